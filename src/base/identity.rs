@@ -29,6 +29,12 @@ use crate::base::{
 /// The folder beside the key in which `warren restore` collects files. It is locked while that command runs.
 pub(crate) const RESTORE_STAGE: &str = "restore.part";
 
+/// The bits of a file's mode that let its group or any user write it.
+const WRITABLE_BY_OTHERS: u32 = 0o022;
+
+/// The bits of a file's mode that let its group or any user read it.
+const READABLE_BY_OTHERS: u32 = 0o044;
+
 /// Why a key cannot be loaded or saved.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
@@ -94,27 +100,27 @@ pub fn load(path: &Path) -> Result<Keypair, IdentityError> {
 /// Like [`load`], but reports a file that others can read in `faults`, the list of problems that the node
 /// shows to the user until their cause is gone.
 pub(crate) fn load_for(path: &Path, faults: &FaultList) -> Result<Keypair, IdentityError> {
-    let read = |e| IdentityError::Read(path.into(), e);
+    let read_error = |e| IdentityError::Read(path.into(), e);
     let file = files::open(path).map_err(|e| match e.kind() {
         io::ErrorKind::InvalidInput => IdentityError::NotAFile(path.into()),
-        _ => read(e),
+        _ => read_error(e),
     })?;
-    let metadata = file.metadata().map_err(read)?;
+    let metadata = file.metadata().map_err(read_error)?;
     if metadata.len() > limits::KEY_FILE_BYTES {
         return Err(IdentityError::Large(path.into(), metadata.len()));
     }
     let mode = metadata.mode() & 0o777;
-    if mode & 0o022 != 0 {
+    if mode & WRITABLE_BY_OTHERS != 0 {
         return Err(IdentityError::Exposed("write", path.into(), mode));
     }
-    if mode & 0o044 != 0 {
+    if mode & READABLE_BY_OTHERS != 0 {
         let message = IdentityError::Exposed("read", path.into(), mode).to_string();
         let key = path.to_owned();
-        let is_exposed = move || key.metadata().is_ok_and(|file| file.mode() & 0o044 != 0);
+        let is_exposed = move || key.metadata().is_ok_and(|file| file.mode() & READABLE_BY_OTHERS != 0);
         faults!(faults, Kind::Identity).begin_while(&path.display(), message, is_exposed);
     }
     let mut bytes = Zeroizing::new(Vec::with_capacity(metadata.len() as usize));
-    file.take(limits::KEY_FILE_BYTES).read_to_end(&mut bytes).map_err(read)?;
+    file.take(limits::KEY_FILE_BYTES).read_to_end(&mut bytes).map_err(read_error)?;
     if bytes.is_empty() {
         return Err(IdentityError::Empty(path.into()));
     }
@@ -163,6 +169,7 @@ impl Drop for PrivateKey {
     }
 }
 
+// The values of `PrivateKey::kind`, from the libp2p specification.
 const RSA: i32 = 0;
 const ED25519: i32 = 1;
 const SECP256K1: i32 = 2;

@@ -11,25 +11,27 @@ pub(crate) fn plain_length(bytes: &[u8], [a, b, c]: [u8; 3], is_word: bool) -> u
     let c = EACH_BYTE * u64::from(c);
     let mut rest = bytes;
     // With `is_word`, this mask lets a byte's own high bit mark it as special: the byte is not ASCII.
-    let high = if is_word { u64::MAX } else { 0 };
+    let non_ascii_mask = if is_word { u64::MAX } else { 0 };
+    let first_plain_byte = if is_word { 0x21 } else { 0x20 };
     loop {
-        // `word` is the next eight bytes, and has nothing to do with `is_word`. If fewer are left, it is
-        // padded with zeros, which are special and so end the search.
-        let (word, later) = match rest.split_first_chunk() {
-            Some((word, later)) => (u64::from_le_bytes(*word), later),
-            None => (rest.iter().rfold(0, |word, byte| word << 8 | u64::from(*byte)), rest),
+        // `chunk` is the next eight bytes. If fewer are left, it is padded with zeros, which are special and
+        // so end the search.
+        let (chunk, later) = match rest.split_first_chunk() {
+            Some((chunk, later)) => (u64::from_le_bytes(*chunk), later),
+            None => (rest.iter().rfold(0, |chunk, byte| chunk << 8 | u64::from(*byte)), rest),
         };
         // Sets the high bit of the first byte that is below `bound`, and of no earlier byte.
-        let below = |word: u64, bound: u64| word.wrapping_sub(EACH_BYTE * bound) & !word;
-        // `word ^ a` has a zero byte wherever a byte equals `a`. Only the high bit of each byte of `found`
-        // counts, and `EACH_BYTE << 7` selects those bits.
-        let found = below(word, 0x20 + u64::from(is_word))
-            | below(word ^ a, 1)
-            | below(word ^ b, 1)
-            | below(word ^ c, 1)
-            | word & high;
-        if found & EACH_BYTE << 7 != 0 {
-            return bytes.len() - rest.len() + (found & EACH_BYTE << 7).trailing_zeros() as usize / 8;
+        let below = |chunk: u64, bound: u64| chunk.wrapping_sub(EACH_BYTE * bound) & !chunk;
+        // `chunk ^ a` has a zero byte wherever a byte equals `a`.
+        let flags = below(chunk, first_plain_byte)
+            | below(chunk ^ a, 1)
+            | below(chunk ^ b, 1)
+            | below(chunk ^ c, 1)
+            | (chunk & non_ascii_mask);
+        // Only the high bit of each byte of `flags` counts.
+        let special_bytes = flags & (EACH_BYTE << 7);
+        if special_bytes != 0 {
+            return bytes.len() - rest.len() + special_bytes.trailing_zeros() as usize / 8;
         }
         rest = later;
     }

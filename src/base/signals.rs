@@ -16,7 +16,12 @@ pub(crate) struct Signals(async_signal::Signals);
 impl Signals {
     /// Catches the signals that stop a program: SIGINT, SIGTERM, and SIGHUP if `with_hangup` is set.
     pub(crate) fn stop(with_hangup: bool) -> io::Result<Self> {
-        Self::new(&[Signal::Int, Signal::Term, Signal::Hup][..2 + usize::from(with_hangup)])
+        let signals: &[Signal] = if with_hangup {
+            &[Signal::Int, Signal::Term, Signal::Hup]
+        } else {
+            &[Signal::Int, Signal::Term]
+        };
+        Self::new(signals)
     }
 
     pub(crate) fn hangup() -> io::Result<Self> {

@@ -17,21 +17,30 @@ const PLAIN_STEM_BYTES: usize = 80;
 /// long is shortened, but keeps its extension.
 pub(crate) fn safe(name: &str) -> String {
     let mut safe = String::new();
-    let mut before = ' ';
+    let mut previous = ' ';
     for c in name.chars() {
-        // Joiners, variation selectors and tags belong to the spelling of Persian, Indic and Mongolian words,
-        // and of emoji. So they are kept after a non-ASCII character, and U+FE0F also in a keycap emoji,
-        // where it follows `#` or a digit.
-        let is_spelling = matches!(c, '\u{180b}'..='\u{180f}' | '\u{200c}' | '\u{200d}' | '\u{fe00}'..='\u{fe0f}' | '\u{e0020}'..='\u{e01ef}')
-            && (!before.is_ascii() || c == '\u{fe0f}' && matches!(before, '#' | '0'..='9'));
-        let is_bad = is_invisible(c) && !is_spelling
-            || "/\\:*?\"<>|".contains(c)
-            || safe.is_empty() && ".- ".contains(c);
-        before = if is_bad { '_' } else { c };
-        safe.push(before);
+        let is_deceptive = is_invisible(c) && !belongs_to_spelling(c, previous);
+        let is_forbidden_on_fat = "/\\:*?\"<>|".contains(c);
+        let is_bad_start = safe.is_empty() && ".- ".contains(c);
+        previous = if is_deceptive || is_forbidden_on_fat || is_bad_start { '_' } else { c };
+        safe.push(previous);
     }
     let (stem, extension) = split(if safe.is_empty() { "_" } else { &safe });
-    [&stem[..stem.floor_char_boundary(limits::FILE_NAME_BYTES - extension.len())], extension].concat()
+    let stem_bytes = stem.floor_char_boundary(limits::FILE_NAME_BYTES - extension.len());
+    [&stem[..stem_bytes], extension].concat()
+}
+
+/// Whether an invisible character is needed after `previous`.
+///
+/// Joiners, variation selectors and tags belong to the spelling of Persian, Indic and Mongolian words, and of
+/// emoji. So they are kept after a non-ASCII character, and U+FE0F also in a keycap emoji, where it follows
+/// `#` or a digit.
+fn belongs_to_spelling(c: char, previous: char) -> bool {
+    let is_joiner = matches!(c, '\u{200c}' | '\u{200d}');
+    let is_selector_or_tag =
+        matches!(c, '\u{180b}'..='\u{180f}' | '\u{fe00}'..='\u{fe0f}' | '\u{e0020}'..='\u{e01ef}');
+    let is_in_keycap = c == '\u{fe0f}' && matches!(previous, '#' | '0'..='9');
+    (is_joiner || is_selector_or_tag) && (!previous.is_ascii() || is_in_keycap)
 }
 
 /// Returns a short ASCII form of a [safe] name, for a file system that rejects even the safe name.

@@ -123,7 +123,9 @@ impl Packer {
             (_, Heads::Listed(heads)) => Head::read(heads)?,
             (_, Heads::Bundle(paths)) => {
                 let Some(path) = paths.pop() else { return Ok(None) };
-                let metadata = file.insert(super::open(&os_text::decode(&path))?).metadata()?;
+                let opened = super::open(&os_text::decode(&path))?;
+                let metadata = opened.metadata()?;
+                file = Some(opened);
                 // In a bundle, a unique number precedes each name. The count of remaining paths serves as
                 // one.
                 let path = format!("{} {}", paths.len(), name_of(&path)).into();
@@ -184,9 +186,9 @@ impl Packer {
         };
         let read = file.read_exact_at(buffer, head.size - *remaining_bytes);
         let metadata = file.metadata()?;
-        let is_same =
+        let is_unchanged =
             metadata.len() == head.size && Entry::Present(FileMetadata::of(&metadata)) == head.entry;
-        if is_same { read } else { Err(changed()) }
+        if is_unchanged { read } else { Err(changed()) }
     }
 }
 

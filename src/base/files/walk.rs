@@ -31,13 +31,13 @@ pub(crate) struct Walk {
     /// The path of the first skipped file, as an example for the user.
     first_skipped: String,
     /// Whether any of warren's own working files were skipped.
-    has_skipped_own: bool,
+    has_skipped_working_file: bool,
 }
 
 impl Walk {
     pub(crate) fn new(root: &Path) -> io::Result<Self> {
         let folders = vec![(fs::read_dir(root)?, PathBuf::new(), FileMetadata::default())];
-        Ok(Walk { folders, skipped: 0, first_skipped: String::new(), has_skipped_own: false })
+        Ok(Walk { folders, skipped: 0, first_skipped: String::new(), has_skipped_working_file: false })
     }
 
     /// Returns the header of the next entry, or `None` at the end. A folder below the root has two entries:
@@ -59,12 +59,16 @@ impl Walk {
                 }
                 None => {
                     self.folders.pop();
-                    Ok((!self.folders.is_empty()).then_some((Entry::Present(metadata), 0)))
+                    // The folder's second entry, which has its time. The root has no entries.
+                    let was_root = self.folders.is_empty();
+                    Ok(if was_root { None } else { Some((Entry::Present(metadata), 0)) })
                 }
             };
-            if let Some((entry, size)) =
-                found.or_else(|e| reason_of(e).map(|why| Some((Entry::LeftOut(why), 0))))?
-            {
+            let found = match found {
+                Ok(found) => found,
+                Err(e) => Some((Entry::LeftOut(reason_of(e)?), 0)),
+            };
+            if let Some((entry, size)) = found {
                 let mut path = path.as_os_str().as_bytes().to_vec();
                 // The system cannot open a longer path, so this truncates only the paths of omitted files.
                 path.truncate(limits::FILE_PATH_BYTES);
@@ -79,7 +83,8 @@ impl Walk {
         match self.skipped {
             0 => String::new(),
             count => {
-                let own = if self.has_skipped_own { "warren's open history and transfers, " } else { "" };
+                let own =
+                    if self.has_skipped_working_file { "warren's open history and transfers, " } else { "" };
                 format!("{own}links and special files are skipped: {count}, such as '{}'", self.first_skipped)
             }
         }
@@ -89,16 +94,16 @@ impl Walk {
     /// folder.
     fn examine(&mut self, entry: &DirEntry, path: &Path) -> io::Result<Option<(Entry, u64)>> {
         let kind = entry.file_type()?;
-        let is_own = is_working_file(&entry.path());
-        if kind.is_file() && !is_own {
+        let is_working = is_working_file(&entry.path());
+        if kind.is_file() && !is_working {
             let metadata = super::open(&entry.path())?.metadata()?;
             return Ok(Some((Entry::Present(FileMetadata::of(&metadata)), metadata.len())));
         }
-        if !kind.is_dir() || is_own {
+        if !kind.is_dir() || is_working {
             if self.skipped == 0 {
                 self.first_skipped = printable(path.as_os_str().as_bytes());
             }
-            self.has_skipped_own |= is_own;
+            self.has_skipped_working_file |= is_working;
             self.skipped += 1;
             return Ok(None);
         }
@@ -125,9 +130,11 @@ fn is_working_file(path: &Path) -> bool {
         clock.and_then(|mut file| file.read_exact(&mut mark)).is_ok() && mark == CLOCK_FILE_PREFIX
     };
     // `locked::check` fails for the open database. SQLite names the write-ahead log `DATABASE-wal`.
-    locked::check(&os_text::decode(text.strip_suffix("-wal").unwrap_or(&text))).is_err()
-        || text.strip_suffix("transfers").is_some_and(is_state)
-        || name.starts_with(".warren-") && (name.ends_with(".part") || name.ends_with(".hashes"))
+    let database = text.strip_suffix("-wal").unwrap_or(&text);
+    let is_open_database = locked::check(&os_text::decode(database)).is_err();
+    let is_partly_received =
+        name.starts_with(".warren-") && (name.ends_with(".part") || name.ends_with(".hashes"));
+    is_open_database || text.strip_suffix("transfers").is_some_and(is_state) || is_partly_received
 }
 
 /// Converts an I/O error into the reason for omitting one file. Returns `Err` if the error would affect any

@@ -56,8 +56,9 @@ impl Code {
         let bare = line.trim_matches(|c: char| !c.is_alphanumeric());
         // A line that is nothing but a code counts even with a wrong checksum. It must have a digit, or any
         // four words of four letters could match. Within a longer line, `hide` finds only valid codes.
-        let is_alone = has_shape(line) || has_shape(bare) && Code::from_letters(bare).is_ok();
-        is_alone && line.contains(|c: char| c.is_ascii_digit()) || Code::hide(line) != line
+        let is_only_code = has_shape(line) || (has_shape(bare) && Code::from_letters(bare).is_ok());
+        let has_digit = line.contains(|c: char| c.is_ascii_digit());
+        (is_only_code && has_digit) || Code::hide(line) != line
     }
 }
 
@@ -76,10 +77,11 @@ fn has_shape(word: &str) -> bool {
         _ => c.is_ascii_alphanumeric(),
     };
     let is_grouped = word.len() == LENGTH + GROUP - 1 && word.char_indices().all(fits);
-    let is_row = word.len() == LENGTH
+    let is_ungrouped = word.len() == LENGTH
         && word.chars().all(|c| c.is_ascii_alphanumeric())
         && word.contains(|c: char| c.is_ascii_digit());
-    (is_grouped || is_row) && word.contains(|c: char| c.is_ascii_alphabetic() && !c.is_ascii_hexdigit())
+    let is_non_hex_letter = |c: char| c.is_ascii_alphabetic() && !c.is_ascii_hexdigit();
+    (is_grouped || is_ungrouped) && word.contains(is_non_hex_letter)
 }
 
 /// Computes the checksum by Horner's rule in GF(32), modulo x⁵ + x² + 1.

@@ -36,6 +36,21 @@ use super::{Timestamp, dating::Steady, limits};
 /// [`limits::CURSOR_RUNS`] positions. The other three quarters of the cursor stay free for other authors.
 const SPARE_POSITIONS: usize = limits::CURSOR_AUTHORS / 4;
 
+/// The lowest two bits of a word's first number, which hold the word's tag.
+const TAG_MASK: u64 = 0b11;
+
+/// The tag of a position or a floor.
+const POSITION_TAG: u64 = 0;
+
+/// The tag of a mark.
+const MARK_TAG: u64 = 1;
+
+/// The tag of a beginning.
+const BEGINNING_TAG: u64 = 2;
+
+/// The tag of a range of skipped messages.
+const RANGE_TAG: u64 = 3;
+
 /// A short ID of an author: 62 bits of its peer ID, too many to find a second key that matches. The lowest
 /// two bits are 0, so that the text form can use them to tag the kind of word.
 pub(crate) type Author = u64;
@@ -146,20 +161,22 @@ impl Cursor {
         let now = Timestamp::from_wall(std::time::SystemTime::now());
         for word in words {
             let position @ Position { author, time, next, .. } = word.parse()?;
-            if let Some(floor) = floors::from_word(position).filter(|floor| floor.author & 0b11 == 0) {
+            if let Some(floor) =
+                floors::from_word(position).filter(|floor| floor.author & TAG_MASK == POSITION_TAG)
+            {
                 cursor.floors.insert(floor);
                 continue;
             }
             visit(position);
-            // Split off the word's tag; the module's documentation lists the tags.
-            let log = author & !0b11;
-            match author - log {
-                1 => cursor.advance_mark(Mark { log, offset: next.run }),
-                2 => {
+            // Every word is parsed as a `Position`. Its tag says what the four numbers really mean.
+            let log = author & !TAG_MASK;
+            match author & TAG_MASK {
+                MARK_TAG => cursor.advance_mark(Mark { log, offset: next.run }),
+                BEGINNING_TAG => {
                     cursor.beginning = Some(Beginning { log, start: time, steady: next.run.cast_signed() });
                     cursor.is_partial = next.number != 0;
                 }
-                3 => cursor.skipped.insert(SkippedRange::from_word(position)),
+                RANGE_TAG => cursor.skipped.insert(SkippedRange::from_word(position)),
                 _ => cursor.take(&Step { position, ..Step::default() }, now),
             }
         }
@@ -175,15 +192,17 @@ impl Cursor {
         let mut words = Vec::new();
         let mut cursor = Self::read(text, &mut |word| words.push(word))?;
         // `appended` yields the positions that the client has copied from events. Only those are followed by
-        // a mark, which is a word with the tag 1.
-        let appended = || words.windows(2).filter(|pair| pair[1].author & 0b11 == 1).map(|pair| pair[0]);
-        for last in cursor.positions.clone() {
-            // Whether `last` is the only position of its author that the client has appended.
-            let is_alone = appended().filter(|word| word.author == last.author).eq([last]);
-            // The author's words, the latest first. `nth(1)` skips `last`, and gives the word before it.
-            let mut before = words.iter().rev().filter(|word| word.author == last.author);
-            if is_alone && before.nth(1).is_none_or(|word| word.next.run < last.next.run) {
-                let is_inexact = |read: &mut Position| read.author == last.author && *read != last;
+        // a mark.
+        let is_mark = |word: &Position| word.author & TAG_MASK == MARK_TAG;
+        let appended = || words.windows(2).filter(|pair| is_mark(&pair[1])).map(|pair| pair[0]);
+        for candidate in cursor.positions.clone() {
+            let is_only_appended = appended().filter(|word| word.author == candidate.author).eq([candidate]);
+            // The author's words, the latest first. `nth(1)` skips `candidate`, and gives the word before it.
+            let mut words_of_author = words.iter().rev().filter(|word| word.author == candidate.author);
+            if is_only_appended
+                && words_of_author.nth(1).is_none_or(|word| word.next.run < candidate.next.run)
+            {
+                let is_inexact = |read: &mut Position| read.author == candidate.author && *read != candidate;
                 for position in cursor.positions.extract_if(.., is_inexact) {
                     cursor.floors.insert(position);
                 }
@@ -212,7 +231,8 @@ impl Cursor {
     /// position: because the client keeps only last positions, or because the author's may have been evicted.
     pub(crate) fn horizon(&self, author: Author) -> Option<&Position> {
         let earliest = self.of_author(author).filter(|read| read.time > Timestamp::default()).last();
-        if self.is_partial || self.of_author(author).count() >= limits::CURSOR_RUNS { earliest } else { None }
+        let may_lack_runs = self.is_partial || self.of_author(author).count() >= limits::CURSOR_RUNS;
+        if may_lack_runs { earliest } else { None }
     }
 
     /// Returns how many positions an author can have before its earliest is evicted, assuming that other
@@ -265,23 +285,31 @@ impl Cursor {
         self.advance_mark(position.mark);
         let author = position.author;
         let positions = &self.positions;
-        let same =
+        let same_run_index =
             positions.iter().rposition(|read| read.author == author && read.next.run == position.next.run);
         let is_pinned = |read: &Position| self.pinned.contains(&(read.author, read.next.run));
-        let replaced = same.or_else(|| {
-            let is_full = self.of_author(author).count() >= self.capacity_for(author, 0);
-            positions.iter().position(|read| is_full && read.author == author && !is_pinned(read))
+        // The new position replaces that of the same run. If there is none, and the author has no space left,
+        // it replaces the author's earliest position that is not pinned.
+        let replaced_index = same_run_index.or_else(|| {
+            let is_author_full = self.of_author(author).count() >= self.capacity_for(author, 0);
+            if !is_author_full {
+                return None;
+            }
+            positions.iter().position(|read| read.author == author && !is_pinned(read))
         });
         let positions = &mut self.positions;
-        self.has_forgotten |=
-            same.is_none() && (replaced.is_some() || positions.len() >= limits::CURSOR_AUTHORS);
-        if let Some(at) = replaced {
-            positions.remove(at);
-        } else if positions.len() >= limits::CURSOR_AUTHORS {
-            let rank = |read: &Position| if read.time > now { Timestamp::default() } else { read.time };
-            let unpinned = (0..positions.len()).filter(|at| !is_pinned(&positions[*at]));
-            let earliest = unpinned.min_by_key(|at| rank(&positions[*at])).unwrap_or(0);
-            self.start = self.start.max(rank(&positions.remove(earliest)));
+        let is_cursor_full = positions.len() >= limits::CURSOR_AUTHORS;
+        let evicts_other_run = same_run_index.is_none() && (replaced_index.is_some() || is_cursor_full);
+        self.has_forgotten |= evicts_other_run;
+        if let Some(index) = replaced_index {
+            positions.remove(index);
+        } else if is_cursor_full {
+            let eviction_time =
+                |read: &Position| if read.time > now { Timestamp::default() } else { read.time };
+            let unpinned = (0..positions.len()).filter(|index| !is_pinned(&positions[*index]));
+            let earliest = unpinned.min_by_key(|index| eviction_time(&positions[*index])).unwrap_or(0);
+            let evicted = positions.remove(earliest);
+            self.start = self.start.max(eviction_time(&evicted));
         }
         positions.push(Position::new(author, position.time, position.next));
     }
@@ -300,7 +328,7 @@ impl Cursor {
 /// Writes the mark with a leading space, or nothing if there is no mark.
 impl fmt::Display for Mark {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.log == 0 { Ok(()) } else { write!(f, " {:x}.0.{:x}.0", self.log | 1, self.offset) }
+        if self.log == 0 { Ok(()) } else { write!(f, " {:x}.0.{:x}.0", self.log | MARK_TAG, self.offset) }
     }
 }
 
@@ -323,7 +351,7 @@ impl fmt::Display for Cursor {
         write!(f, "{:x}", self.start.bits())?;
         if let Some(Beginning { log, start, steady }) = self.beginning {
             let next = SequenceNumber { run: steady.cast_unsigned(), number: self.is_partial.into() };
-            write!(f, " {}", Position::new(log | 2, start, next))?;
+            write!(f, " {}", Position::new(log | BEGINNING_TAG, start, next))?;
         }
         self.marks.iter().rev().try_for_each(|mark| mark.fmt(f))?;
         // Floors get only the space that the positions leave, so that the text stays within `CURSOR_CHARS`.

@@ -77,10 +77,13 @@ impl Invitation {
 
     /// Returns the room of a private invitation in a text, even if the invitation's end is damaged.
     pub(crate) fn private_room(text: &str) -> Option<Room> {
-        let (line, _) =
-            wrapped::find(text.trim_end_matches(spelling::is_quote)).filter(|(_, is_public)| !is_public)?;
-        // The name ends at the `?`. `true` tells `without_slashes` that parameters follow it.
-        decode_percent(url::without_slashes(after_scheme(&line)?.split_once('?')?.0, true))?.parse().ok()
+        let (line, is_public) = wrapped::find(text.trim_end_matches(spelling::is_quote))?;
+        if is_public {
+            return None;
+        }
+        let (name, _parameters) = after_scheme(&line)?.split_once('?')?;
+        let has_parameters = true;
+        decode_percent(url::without_slashes(name, has_parameters))?.parse().ok()
     }
 
     /// Replaces invitation secrets, recovery codes and pairing codes in a text with ellipses. Used for
@@ -222,15 +225,18 @@ impl FromStr for Invitation {
         let Some((mut line, is_public)) = wrapped::find(text) else {
             return Self::from_line(&url::decoded(unframed(text)));
         };
-        let whole = Self::from_line(&line);
+        let unshortened = Self::from_line(&line);
+        if !is_public || unshortened.is_ok() {
+            return unshortened;
+        }
         // The last address of a public invitation may run into the text that follows it. So drop characters
         // from the end until the line parses, but not beyond the `=` of that address.
-        while is_public && whole.is_err() && line.pop().is_some() && !line.ends_with('=') {
+        while line.pop().is_some() && !line.ends_with('=') {
             if let Ok(invitation) = Self::from_line(&line) {
                 return Ok(invitation);
             }
         }
-        whole
+        unshortened
     }
 }
 
@@ -246,9 +252,8 @@ impl Invitation {
         // that name. It is recognised by its parameter `p`, or by a final `?` if it was cut off before that.
         let is_private =
             |parameter: &str| parameter.split(|c: char| !c.is_ascii_alphanumeric()).next() == Some("p");
-        if secret.is_none()
-            && (public.ends_with('?') && parameters.is_empty() || parameters.split('&').any(is_private))
-        {
+        let is_cut_off = public.ends_with('?') && parameters.is_empty();
+        if secret.is_none() && (is_cut_off || parameters.split('&').any(is_private)) {
             return Err(InvitationError::Damaged);
         }
         if features::PRIVATE.is_built

@@ -86,14 +86,14 @@ impl PeerName {
             PeerName::Id(peer) => return Ok(*peer),
             PeerName::Word(word) => word,
         };
-        let shown = look(word.as_str());
-        let is_end = |peer: &PeerId| {
+        let wanted_look = look(word.as_str());
+        let is_end_of_id = |peer: &PeerId| {
             word.as_str().len() >= limits::PEER_ID_END && peer.to_base58().ends_with(word.as_str())
         };
         let mut found: Vec<PeerId> = Vec::new();
         for (peer, nick) in known {
-            let is_called = nick.is_some_and(|nick| look(nick.as_str()) == shown);
-            if !found.contains(peer) && (is_called || is_end(peer)) {
+            let is_called = nick.is_some_and(|nick| look(nick.as_str()) == wanted_look);
+            if !found.contains(peer) && (is_called || is_end_of_id(peer)) {
                 found.push(*peer);
             }
         }
@@ -125,11 +125,11 @@ impl UsedNames {
     /// Records the member's current nickname. `order` numbers all nickname changes in the room.
     pub(crate) fn add(&mut self, nick: &Nick, order: u32) {
         let look = look_of(nick);
-        let before = self.0.iter().position(|(other, _)| *other == look).map(|at| self.0.remove(at));
+        let known_entry = self.0.iter().position(|(other, _)| *other == look).map(|at| self.0.remove(at));
         if self.0.len() >= limits::NAMES_HELD {
             self.0.remove(0);
         }
-        self.0.push(before.unwrap_or((look, order)));
+        self.0.push(known_entry.unwrap_or((look, order)));
     }
 
     /// Returns the `order` at which the member first used a name, or `None` if it has not.
@@ -144,13 +144,14 @@ pub(crate) fn look_of(nick: &Nick) -> Look {
         /// Caches the last result. Every message's nickname is compared, and often equals the previous one.
         static LATEST: RefCell<(String, Look)> = const { RefCell::new((String::new(), 0)) };
     }
-    LATEST.with_borrow_mut(|latest| {
-        if latest.0 != nick.as_str() {
+    LATEST.with_borrow_mut(|(cached_nick, cached_look)| {
+        if cached_nick.as_str() != nick.as_str() {
             let mut hasher = DefaultHasher::new();
             look(nick.as_str()).hash(&mut hasher);
-            *latest = (nick.as_str().into(), hasher.finish());
+            *cached_nick = nick.as_str().into();
+            *cached_look = hasher.finish();
         }
-        latest.1
+        *cached_look
     })
 }
 
@@ -162,18 +163,22 @@ const CONFUSABLES: &str = "аaвbеeкkмmнhоoрpсcтtуyхxіlѕsјjԁdһhӏ
 pub(crate) fn look(nick: &str) -> String {
     let mut look = String::with_capacity(nick.len());
     for c in nick.chars().map(plain_form).flat_map(char::to_lowercase).filter(|c| !is_ignored(*c)) {
-        let mut pairs = CONFUSABLES.chars();
-        look.push(loop {
-            match (pairs.next(), pairs.next()) {
-                (Some(twin), Some(latin)) if twin == c => break latin,
-                (None, _) => break c,
-                _ => {}
-            }
-        });
+        look.push(latin_twin(c));
     }
     let look = look.replace("rn", "m").replace("vv", "w");
     // A name that consists only of ignored characters is compared as it is.
     if look.is_empty() { nick.into() } else { look }
+}
+
+/// Returns the Latin letter that `c` resembles according to [`CONFUSABLES`], or else `c` itself.
+fn latin_twin(c: char) -> char {
+    let mut table = CONFUSABLES.chars();
+    while let (Some(confusable), Some(latin)) = (table.next(), table.next()) {
+        if confusable == c {
+            return latin;
+        }
+    }
+    c
 }
 
 /// Whether readers tend to overlook `c`: spaces, punctuation, combining accents and invisible characters.

@@ -56,7 +56,8 @@ impl RecoveryCode {
     pub(crate) fn find(text: &str) -> Option<&str> {
         // A candidate is a series of whole words with exactly `DIGITS` letters and digits. `count` is the
         // number of letters and digits so far, and `at` is the byte offset. `starts` is a ring that holds
-        // both values for the start of each recent word, at the index `count % DIGITS`.
+        // both values for the start of each recent word, at the index `count % DIGITS`. A code's first word
+        // and the end of its last word are `DIGITS` apart, so both have the same index.
         let mut starts = [None; DIGITS];
         let mut count = 0;
         let mut at = 0;
@@ -64,17 +65,23 @@ impl RecoveryCode {
             if !word.is_empty() {
                 starts[count % DIGITS] = Some((count, at));
                 count += word.len();
-                // The candidate that ends with this word must be grouped like a code, or be the whole text.
-                if let Some((before, start)) = starts[count % DIGITS]
-                    && count - before == DIGITS
-                    && let Some((found, rest)) = text[start..].split_at_checked(at + word.len() - start)
-                    && (is_grouped(found) || before == 0 && words(rest).all(<[u8]>::is_empty))
+                // Look for a word that began exactly `DIGITS` letters and digits ago.
+                if let Some((count_at_start, start)) = starts[count % DIGITS]
+                    && count - count_at_start == DIGITS
+                    && let Some((candidate, rest)) = text[start..].split_at_checked(at + word.len() - start)
+                {
+                    let is_whole_text = count_at_start == 0 && words(rest).all(<[u8]>::is_empty);
+                    let has_shape = is_whole_text || is_grouped(candidate);
                     // Skip candidates with only hexadecimal digits: a program may send millions of numbers
                     // or hashes, of which one would pass the checksum.
-                    && found.bytes().any(|byte| byte.is_ascii_alphabetic() && !byte.is_ascii_hexdigit())
-                    && found.parse::<Self>().is_ok()
-                {
-                    return Some(found);
+                    let is_non_hex_letter =
+                        |byte: u8| byte.is_ascii_alphabetic() && !byte.is_ascii_hexdigit();
+                    if has_shape
+                        && candidate.bytes().any(is_non_hex_letter)
+                        && candidate.parse::<Self>().is_ok()
+                    {
+                        return Some(candidate);
+                    }
                 }
             }
             at += word.len() + 1;
@@ -164,6 +171,7 @@ fn words(text: &str) -> impl Iterator<Item = &[u8]> {
 
 /// Whether the words of a text with [`DIGITS`] letters and digits are as regular as the groups of a code.
 fn is_grouped(text: &str) -> bool {
+    // A bit set: bit `n` is set if a word has `n` characters.
     let lengths = words(text).filter(|word| !word.is_empty()).fold(0u64, |set, word| set | 1 << word.len());
     lengths.count_ones() <= GROUP_LENGTHS
 }

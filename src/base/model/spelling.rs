@@ -74,8 +74,8 @@ pub(crate) fn ambiguity(text: &str) -> &'static str {
 /// one.
 pub(crate) fn may_be_thousands(text: &str) -> bool {
     let text = bare(text);
-    let (whole, fraction) =
-        split_leading(&text, |c| c.is_ascii_digit() || c == '.').0.split_once('.').unwrap_or_default();
+    let (number, _) = split_leading(&text, |c| c.is_ascii_digit() || c == '.');
+    let (whole, fraction) = number.split_once('.').unwrap_or_default();
     fraction.len() == 3 && (1..=3).contains(&whole.len()) && whole != "0"
 }
 
@@ -102,21 +102,24 @@ fn quantity(text: &str, units: &[(&str, u64)], default_unit: u64) -> Option<u64>
         (word, rest) = split_leading(rest, |c| c.is_ascii_alphabetic());
         let (whole, fraction) = number.split_once(['.', ',']).unwrap_or((number, ""));
         // `1,500` is refused, since it may mean 1500 or 1.5.
-        if number.is_empty() || number.contains(',') && fraction.len() == 3 && whole != "0" {
+        let is_ambiguous = number.contains(',') && fraction.len() == 3 && whole != "0";
+        if number.is_empty() || is_ambiguous {
             return None;
         }
         let singular = word.strip_suffix('s').filter(|singular| singular.len() > 1).unwrap_or(word);
-        let is_alone = word.is_empty() && rest.is_empty() && previous_unit == u64::MAX;
+        let is_single_bare_number = word.is_empty() && rest.is_empty() && previous_unit == u64::MAX;
         let unit = match units.iter().find(|(names, _)| names.split(' ').any(|name| name == singular)) {
             Some((_, factor)) => *factor,
-            None if is_alone && (default_unit > 0 || number == "0") => default_unit,
+            None if is_single_bare_number && (default_unit > 0 || number == "0") => default_unit,
             None => return None,
         };
         if unit >= previous_unit {
             return None;
         }
+        // Integer arithmetic: `1.5` is computed as `15 * unit / 10`.
         let digits: u64 = [whole, fraction].concat().parse().ok()?;
-        sum = sum.checked_add(digits.checked_mul(unit)? / 10u64.checked_pow(fraction.len() as u32)?)?;
+        let term = digits.checked_mul(unit)? / 10u64.checked_pow(fraction.len() as u32)?;
+        sum = sum.checked_add(term)?;
         if rest.is_empty() {
             return Some(sum);
         }
@@ -136,12 +139,14 @@ fn split_leading(text: &str, is_of_kind: fn(char) -> bool) -> (&str, &str) {
 pub(crate) fn peer(text: &str) -> Option<PeerId> {
     let text = bare(text);
     let text = text.trim_end_matches(['/', ')']);
-    let (before, id) = text.split_at(text.trim_end_matches(|c: char| c.is_ascii_alphanumeric()).len());
-    let before = keyword(before);
+    let (prefix, id) = text.split_at(text.trim_end_matches(|c: char| c.is_ascii_alphanumeric()).len());
+    let prefix = keyword(prefix);
+    let is_label = ["", "@", "peer id", "peer id:"].contains(&prefix.as_str());
+    let is_one_address =
+        (prefix.ends_with("p2p/") || prefix.ends_with("ipfs/")) && !prefix.contains([' ', ',']);
+    let is_nickname = prefix.ends_with('(') && prefix.len() < limits::NICK_BYTES + 16;
     // After any other prefix, the ID may be the last of a list, whose other entries would be lost.
-    let is_single_id = ["", "@", "peer id", "peer id:"].contains(&before.as_str())
-        || (before.ends_with("p2p/") || before.ends_with("ipfs/")) && !before.contains([' ', ','])
-        || before.ends_with('(') && before.len() < limits::NICK_BYTES + 16;
+    let is_single_id = is_label || is_one_address || is_nickname;
     // The time to decode base58 grows with the square of the length.
     if is_single_id && id.len() <= limits::PEER_ID_CHARS { id.parse().ok() } else { None }
 }
@@ -151,6 +156,7 @@ pub(crate) fn socket(text: &str) -> Option<SocketAddr> {
     // Only the standard parser accepts a numeric IPv6 zone.
     text.parse().ok().or_else(|| {
         let (host, port) = host_and_port(text)?;
+        // A text that has only one part is a port.
         let (host, port) = port.as_ref().map_or(("", &host), |port| (&host, port));
         Some(SocketAddr::new(ip(if host.is_empty() { "localhost" } else { host })?, port.parse().ok()?))
     })

@@ -31,7 +31,7 @@ pub(crate) struct SkippedRange {
 impl Skipped {
     /// Returns the range that contains the message just before `end`.
     pub(crate) fn find(&self, end: Position) -> Option<&SkippedRange> {
-        self.0.iter().find(|range| range.has(end))
+        self.0.iter().find(|range| range.contains_message_before(end))
     }
 
     pub(crate) fn of_author(&self, author: Author) -> Skipped {
@@ -60,7 +60,8 @@ impl Skipped {
 
     /// Removes the `lines` messages before `end`, because they were read or are not wanted.
     pub(crate) fn remove(&mut self, end: Position, lines: u32) {
-        let Some(at) = self.0.iter().position(|range| range.has(end)) else { return };
+        let Some(at) = self.0.iter().position(|range| range.contains_message_before(end)) else { return };
+        // Split the range into the parts before and after the messages. An empty part is dropped below.
         let later = SkippedRange { numbers: end.next.number..self.0[at].numbers.end, ..self.0[at].clone() };
         self.0[at].numbers.end = end.next.before(lines).number;
         self.0.insert(at + 1, later);
@@ -82,12 +83,12 @@ impl Skipped {
     /// Enforces the limits after `author` has gained a range. Evicts the oldest range, preferring those that
     /// are not gaps.
     fn evict_excess(&mut self, author: Author) {
-        let has_many =
+        let is_author_over_limit =
             self.0.iter().filter(|range| range.author == author).count() > limits::CURSOR_AUTHOR_RANGES;
-        let candidates = (0..self.0.len()).filter(|at| !has_many || self.0[*at].author == author);
-        if (has_many || self.0.len() > limits::CURSOR_RANGES)
-            && let Some(oldest) = candidates.min_by_key(|at| self.0[*at].is_gap)
-        {
+        let candidates = (0..self.0.len()).filter(|at| !is_author_over_limit || self.0[*at].author == author);
+        let must_evict = is_author_over_limit || self.0.len() > limits::CURSOR_RANGES;
+        // `min_by_key` returns the first of equal entries, and `false` sorts before `true`.
+        if must_evict && let Some(oldest) = candidates.min_by_key(|at| self.0[*at].is_gap) {
             self.0.remove(oldest);
         }
     }
@@ -98,17 +99,26 @@ impl SkippedRange {
     /// twice the first number, plus 1 for a gap.
     pub(super) fn from_word(Position { author, time, next, .. }: Position) -> Self {
         let numbers = (time.bits() >> 1) as u32..next.number;
-        SkippedRange { author: author & !0b11, run: next.run, numbers, is_gap: time.bits() & 1 == 1 }
+        SkippedRange {
+            author: author & !super::TAG_MASK,
+            run: next.run,
+            numbers,
+            is_gap: time.bits() & 1 == 1,
+        }
     }
 
     /// The inverse of `from_word`. The lowest two bits of the author are set to tag the word as a range.
     fn to_word(&self) -> Position {
         let first = Timestamp::from_bits(u64::from(self.numbers.start) << 1 | u64::from(self.is_gap));
-        Position::new(self.author | 0b11, first, SequenceNumber { run: self.run, number: self.numbers.end })
+        Position::new(
+            self.author | super::RANGE_TAG,
+            first,
+            SequenceNumber { run: self.run, number: self.numbers.end },
+        )
     }
 
     /// Whether the range contains the message just before `end`.
-    fn has(&self, end: Position) -> bool {
+    fn contains_message_before(&self, end: Position) -> bool {
         (self.author, self.run) == (end.author, end.next.run)
             && self.numbers.contains(&end.next.number.wrapping_sub(1))
     }

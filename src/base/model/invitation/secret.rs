@@ -113,8 +113,8 @@ impl FromStr for Secret {
         }
         let bytes = base64::decode_url(text).and_then(|bytes| <[u8; BYTES]>::try_from(bytes).ok());
         let parse = |bytes: [u8; BYTES]| {
-            let (all, sum) = bytes.split_last_chunk::<3>()?;
-            let (role, rest) = all.split_first()?;
+            let (payload, checksum) = bytes.split_last_chunk::<3>()?;
+            let (role, rest) = payload.split_first()?;
             let (issued, rest) = rest.split_first_chunk::<4>()?;
             let (room, rest) = rest.split_first_chunk()?;
             let (seed, owner) = rest.split_first_chunk()?;
@@ -130,7 +130,7 @@ impl FromStr for Secret {
                 owner: owner.try_into().ok()?,
                 lifetime: None,
             };
-            (*sum == fingerprint::<3>(all)).then_some(secret)
+            (*checksum == fingerprint::<3>(payload)).then_some(secret)
         };
         bytes.and_then(parse).ok_or(InvitationError::Damaged)
     }

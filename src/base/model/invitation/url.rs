@@ -18,9 +18,10 @@ const ENCODED_PARAMETERS: [&str; 8] =
 
 /// Whether a text begins with `warren:` whose colon is encoded once (`%3a`) or repeatedly (`%253a`).
 pub(super) fn has_encoded_scheme(text: &str) -> bool {
-    let rest =
-        text.split_at_checked("warren%".len()).filter(|(start, _)| start.eq_ignore_ascii_case("warren%"));
-    rest.is_some_and(|(_, rest)| matches!(rest.trim_start_matches("25").as_bytes(), [b'3', b'a' | b'A', ..]))
+    let Some((start, rest)) = text.split_at_checked("warren%".len()) else { return false };
+    // Each further layer of encoding puts another `25` after the `%`.
+    let escape = rest.trim_start_matches("25");
+    start.eq_ignore_ascii_case("warren%") && matches!(escape.as_bytes(), [b'3', b'a' | b'A', ..])
 }
 
 /// Decodes the first invitation in a text that is wholly or partly percent-encoded.
@@ -62,10 +63,13 @@ fn decode_once(link: &str) -> Option<String> {
     // The invitation may be a parameter of an outer URL, and then ends at the first plain `&`. That `&`
     // belongs to the outer URL if the invitation's own ones are encoded (`%26`), or if it does not begin one
     // of the invitation's parameters.
-    let is_outer = |at: &usize| {
-        link[..*at].contains("%26") || !["&a=", "&m=", "&amp;"].iter().any(|own| link[*at..].starts_with(own))
+    let belongs_to_outer_url = |at: &usize| {
+        let has_encoded_ampersand = link[..*at].contains("%26");
+        let begins_own_parameter = ["&a=", "&m=", "&amp;"].iter().any(|own| link[*at..].starts_with(own));
+        has_encoded_ampersand || !begins_own_parameter
     };
-    decode_percent(&link[..link.find('&').filter(is_outer).unwrap_or(link.len())])
+    let end = link.find('&').filter(belongs_to_outer_url).unwrap_or(link.len());
+    decode_percent(&link[..end])
 }
 
 /// Splits a text before its first question mark or colon.

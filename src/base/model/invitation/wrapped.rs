@@ -6,8 +6,8 @@
 //! room. The secret is in base64url. Its first byte is a role from 0 to 3, so it always begins with `A`.
 //!
 //! An invitation contains neither white space nor `>`, so a text is first *squeezed* by removing those. A
-//! secret has exactly [`LETTERS`] characters and a checksum, so the text that follows is never mistaken for a
-//! part of it.
+//! secret has exactly [`SECRET_CHARS`] characters and a checksum, so the text that follows is never mistaken
+//! for a part of it. A *filler* is any character that squeezing removes.
 
 use std::time::Instant;
 
@@ -20,13 +20,22 @@ use crate::base::{
 };
 
 /// Number of characters in a secret.
-const LETTERS: usize = 72;
+const SECRET_CHARS: usize = 72;
 
 /// Minimum number of consecutive characters after a `#` that are hidden as possibly being most of a secret.
-const MIN_HIDDEN_LETTERS: usize = 40;
+const MIN_HIDDEN_CHARS: usize = 40;
 
 /// Minimum length of a wrapped line other than the last: 20 columns, less the four of the quote marks `> > `.
-const LINE_LETTERS: usize = 16;
+const MIN_LINE_CHARS: usize = 16;
+
+/// Where an invitation begins in a squeezed text.
+#[derive(Clone, Copy)]
+struct Beginning {
+    /// The byte offset.
+    start: usize,
+    /// Whether the invitation is to a public room, and so has no secret.
+    is_public: bool,
+}
 
 /// Reassembles an invitation whose lines arrive as separate texts.
 #[derive(Default)]
@@ -56,41 +65,54 @@ impl Collector {
             let cut = self.text.floor_char_boundary(self.text.len() - limits::INVITATION_BYTES);
             self.text = self.text[cut..].into();
         }
-        let before = self.text.len();
-        let was_open = self.rest_deadline.is_some();
+        let new_text_start = self.text.len();
+        let was_collecting = self.rest_deadline.is_some();
         squeeze(text, &mut self.text);
-        if self.text.len() == before {
+        if self.text.len() == new_text_start {
             return None;
         }
         // Fast path for most piped lines: no secret (`A`) and no parameters (`?`) can begin here.
         // `plain_length` searches for exactly three bytes, so `?` is given twice.
-        let end = &self.text.as_bytes()[before.saturating_sub(LETTERS)..];
-        if !was_open && scan::plain_length(end, *b"A??", false) == end.len() {
+        let tail = &self.text.as_bytes()[new_text_start.saturating_sub(SECRET_CHARS)..];
+        if !was_collecting && scan::plain_length(tail, *b"A??", false) == tail.len() {
             return None;
         }
-        // A line may end within `?a=` or `#AW`.
-        let from = if was_open { before } else { self.text.floor_char_boundary(before.saturating_sub(2)) };
-        // The start of a new invitation in `self.text`, and whether it is public. A line in which a secret
-        // begins counts too, even if the lines before it were not seen.
-        let begun = match beginning(&self.text, from) {
-            Some((_, true)) if !accepts_public => None,
-            None if !was_open && is_secret_line(text, &self.text[from..]) => Some((from, false)),
-            begun => begun,
+
+        // The previous line may have ended within `?a=` or `#AW`, so the search includes two of its bytes.
+        let from = if was_collecting {
+            new_text_start
+        } else {
+            self.text.floor_char_boundary(new_text_start.saturating_sub(2))
         };
-        if let Some((_, is_public)) = begun {
+        let new_invitation = match beginning(&self.text, from) {
+            Some(found) if found.is_public && !accepts_public => None,
+            // A line in which a secret begins counts too, even if the lines before it were not seen.
+            None if !was_collecting && is_secret_line(text, &self.text[from..]) => {
+                Some(Beginning { start: from, is_public: false })
+            }
+            found => found,
+        };
+        if let Some(found) = new_invitation {
             self.rest_deadline = Some(now + limits::INVITATION_REST);
-            self.is_public = is_public;
+            self.is_public = found.is_public;
         }
-        let start = begun.map_or(if was_open { 0 } else { before }, |(start, _)| start);
-        let is_part = begun.is_some() || was_open && is_fragment(text);
+        let start = match new_invitation {
+            Some(found) => found.start,
+            None if was_collecting => 0,
+            None => new_text_start,
+        };
+
+        let is_part = new_invitation.is_some() || (was_collecting && is_fragment(text));
         // An address has no checksum, so an ordinary sentence must not be accepted as its end.
         let may_end_address = self.is_public && (is_part || !text.trim().contains(' '));
-        let is_complete = secret_end(&self.text, before.saturating_sub(LETTERS - 1)).is_some()
-            || may_end_address && self.text[start..].parse::<Invitation>().is_ok();
+        let completes_secret =
+            secret_end(&self.text, new_text_start.saturating_sub(SECRET_CHARS - 1)).is_some();
+        let is_complete =
+            completes_secret || (may_end_address && self.text[start..].parse::<Invitation>().is_ok());
         if !is_complete && !is_part {
             // Another client may send a message between two lines of an invitation.
-            if was_open {
-                self.text.truncate(before);
+            if was_collecting {
+                self.text.truncate(new_text_start);
             }
             return None;
         }
@@ -111,20 +133,22 @@ pub(super) fn find(text: &str) -> Option<(String, bool)> {
     let mut found = String::new();
     squeeze(text, &mut found);
     let mut found = url::decoded(found);
-    let (start, is_public) = match secret_end(&found, 0) {
+    let Beginning { start, is_public } = match secret_end(&found, 0) {
         Some(end) => {
             found.truncate(end);
-            (found.to_ascii_lowercase().rfind(SCHEME).unwrap_or(0), false)
+            let start = found.to_ascii_lowercase().rfind(SCHEME).unwrap_or(0);
+            Beginning { start, is_public: false }
         }
         None => beginning(&found, 0)?,
     };
     let end = found.floor_char_boundary(start + limits::INVITATION_BYTES);
     // The escapes of an ampersand in HTML (possibly applied twice) and JSON.
     let escapes = ["&amp;", "&amp;", "&#38;", "&#x26;", "\\u0026"];
-    Some((
-        escapes.iter().fold(found[start..end].into(), |line: String, escape| line.replace(escape, "&")),
-        is_public,
-    ))
+    let mut line = found[start..end].to_owned();
+    for escape in escapes {
+        line = line.replace(escape, "&");
+    }
+    Some((line, is_public))
 }
 
 /// Whether a text has a whole secret.
@@ -141,7 +165,8 @@ pub(super) fn hide(text: &str) -> String {
     // Whether only fillers have come since the last `#`.
     let mut follows_hash_sign = false;
     while let Some(first) = rest.chars().next() {
-        let mut end = if hidden.ends_with('#') && base64url_length(rest) >= MIN_HIDDEN_LETTERS {
+        // The number of bytes at the start of `rest` that are replaced. With 0, one character is copied.
+        let mut secret_bytes = if hidden.ends_with('#') && base64url_length(rest) >= MIN_HIDDEN_CHARS {
             base64url_length(rest)
         } else {
             0
@@ -150,15 +175,15 @@ pub(super) fn hide(text: &str) -> String {
             // After a `#`, even an incomplete secret is hidden if it starts like one, or if the `?p` of a
             // private invitation came earlier.
             let (word, length) = secret_letters(rest);
-            let is_likely =
-                || starts_like_secret(word.as_bytes()) && word.len() >= LINE_LETTERS || hidden.contains("?p");
-            if is_secret(&word) || follows_hash_sign && is_likely() {
-                end = end.max(length);
+            let looks_like_secret = starts_like_secret(word.as_bytes()) && word.len() >= MIN_LINE_CHARS;
+            let may_be_truncated_secret = follows_hash_sign && (looks_like_secret || hidden.contains("?p"));
+            if is_secret(&word) || may_be_truncated_secret {
+                secret_bytes = secret_bytes.max(length);
             }
         }
-        hidden.push(if end == 0 { first } else { '…' });
-        rest = &rest[end.max(first.len_utf8())..];
-        follows_hash_sign = first == '#' || follows_hash_sign && is_filler(first);
+        hidden.push(if secret_bytes == 0 { first } else { '…' });
+        rest = &rest[secret_bytes.max(first.len_utf8())..];
+        follows_hash_sign = first == '#' || (follows_hash_sign && is_filler(first));
     }
     hidden
 }
@@ -167,23 +192,25 @@ pub(super) fn hide(text: &str) -> String {
 pub(crate) fn is_fragment(text: &str) -> bool {
     let line = text.trim_start_matches(is_filler);
     // Whether the text is indented, quoted, or as long as a wrapped line.
-    let is_marked = line.len() < text.len() || text.len() >= LINE_LETTERS;
-    base64url_length(line) >= LINE_LETTERS
-        || capitals(text).is_some_and(|capitals| capitals >= 2 || is_marked)
+    let is_marked = line.len() < text.len() || text.len() >= MIN_LINE_CHARS;
+    base64url_length(line) >= MIN_LINE_CHARS
+        || count_capitals_in_fragment(text).is_some_and(|capitals| capitals >= 2 || is_marked)
 }
 
 /// Whether a text consists only of wrapped lines in which a secret begins. Links and most hashtags do not
 /// match.
 fn is_secret_line(text: &str, squeezed: &str) -> bool {
     let bytes = squeezed.as_bytes();
-    (1..bytes.len()).any(|at| bytes[at - 1] == b'#' && starts_like_secret(&bytes[at..]))
-        && text.len() >= LINE_LETTERS
-        && capitals(text).is_some_and(|capitals| capitals >= 2)
+    let has_start_of_secret =
+        (1..bytes.len()).any(|at| bytes[at - 1] == b'#' && starts_like_secret(&bytes[at..]));
+    has_start_of_secret
+        && text.len() >= MIN_LINE_CHARS
+        && count_capitals_in_fragment(text).is_some_and(|capitals| capitals >= 2)
 }
 
 /// Counts the capital letters. Returns `None` unless each line is one word that could be part of an
 /// invitation's parameters.
-fn capitals(text: &str) -> Option<usize> {
+fn count_capitals_in_fragment(text: &str) -> Option<usize> {
     let mut capitals = 0;
     for line in text.split('\n') {
         for byte in line.trim_start_matches(is_filler).trim_end().bytes() {
@@ -200,16 +227,17 @@ fn capitals(text: &str) -> Option<usize> {
 /// Whether `c` is white space, a mail program's quote mark, or an invisible character inserted to break a
 /// long word.
 pub(crate) fn is_filler(c: char) -> bool {
-    c.is_whitespace() || matches!(c, '>' | '|' | '\u{ad}') || !c.is_ascii() && unprintable(c)
+    c.is_whitespace() || matches!(c, '>' | '|' | '\u{ad}') || (!c.is_ascii() && unprintable(c))
 }
 
 /// Appends `text` to `squeezed`, without fillers and Markdown escapes.
 fn squeeze(mut text: &str, squeezed: &mut String) {
     loop {
-        // Markdown escapes these.
+        // Markdown puts a backslash before these characters.
         if squeezed.ends_with('\\') && text.starts_with(['_', '-', '&', '#']) {
             squeezed.pop();
         }
+        // Copy everything up to the next byte that may begin a filler or an escape.
         let (plain, rest) = text.split_at(scan::plain_length(text.as_bytes(), *b">|\\", true));
         *squeezed += plain;
         let mut rest = rest.chars();
@@ -221,9 +249,8 @@ fn squeeze(mut text: &str, squeezed: &mut String) {
     }
 }
 
-/// Finds the last `warren:ROOM?p`, `?a=` or `?m=` whose `?` is at or after `from`. Returns the start of the
-/// invitation, and whether it is public.
-fn beginning(squeezed: &str, from: usize) -> Option<(usize, bool)> {
+/// Finds the last `warren:ROOM?p`, `?a=` or `?m=` whose `?` is at or after `from`.
+fn beginning(squeezed: &str, from: usize) -> Option<Beginning> {
     let bytes = squeezed.as_bytes();
     for at in (from..bytes.len()).rev() {
         let is_public = match &bytes[at..] {
@@ -231,13 +258,14 @@ fn beginning(squeezed: &str, from: usize) -> Option<(usize, bool)> {
             [b'?', b'a' | b'm', b'=', ..] => true,
             _ => continue,
         };
-        // Each byte of the name may be percent-encoded.
-        let mut name = (at.saturating_sub(3 * limits::ROOM_NAME_BYTES + ":///".len())..at).rev();
-        if let Some(colon) = name.find(|at| bytes[*at] == b':')
+        // Search backwards for the scheme's colon. Each byte of the name may be percent-encoded.
+        let longest_name = 3 * limits::ROOM_NAME_BYTES + ":///".len();
+        let mut offsets = (at.saturating_sub(longest_name)..at).rev();
+        if let Some(colon) = offsets.find(|at| bytes[*at] == b':')
             && let Some(start) = (colon + 1).checked_sub(SCHEME.len())
             && bytes[start..=colon].eq_ignore_ascii_case(SCHEME.as_bytes())
         {
-            return Some((start, is_public));
+            return Some(Beginning { start, is_public });
         }
     }
     None
@@ -247,12 +275,15 @@ fn beginning(squeezed: &str, from: usize) -> Option<(usize, bool)> {
 fn secret_end(squeezed: &str, from: usize) -> Option<usize> {
     let bytes = squeezed.as_bytes();
     for at in from..bytes.len() {
-        // Few positions pass this test, so a long base64 text costs few hashes.
-        let is_likely =
+        if bytes[at] != b'A' {
+            continue;
+        }
         // The `3` is the end of `%23`, an encoded `#`.
-            bytes[at] == b'A' && (starts_like_secret(&bytes[at..]) || matches!(bytes[..at], [.., b'#' | b'3']));
-        if is_likely && squeezed.get(at..at + LETTERS).is_some_and(is_secret) {
-            return Some(at + LETTERS);
+        let follows_hash_sign = matches!(bytes[..at], [.., b'#' | b'3']);
+        // Few positions pass this test, so a long base64 text costs few hashes.
+        let is_likely = starts_like_secret(&bytes[at..]) || follows_hash_sign;
+        if is_likely && squeezed.get(at..at + SECRET_CHARS).is_some_and(is_secret) {
+            return Some(at + SECRET_CHARS);
         }
     }
     None
@@ -268,9 +299,9 @@ fn starts_like_secret(letters: &[u8]) -> bool {
 /// Verifies the checksum of a secret. This does not parse a `Secret`, which always fails in a build without
 /// private rooms, because such a build must not publish a secret either.
 fn is_secret(word: &str) -> bool {
-    let bytes = if word.len() == LETTERS { decode_url(word) } else { None };
+    let bytes = if word.len() == SECRET_CHARS { decode_url(word) } else { None };
     let parts = bytes.as_ref().and_then(|bytes| bytes.split_last_chunk::<3>());
-    parts.is_some_and(|(all, sum)| sha256_of_secret(all).starts_with(sum))
+    parts.is_some_and(|(payload, checksum)| sha256_of_secret(payload).starts_with(checksum))
 }
 
 /// Collects the characters of a possible secret at the start of a text, skipping fillers. Also returns the
@@ -278,17 +309,17 @@ fn is_secret(word: &str) -> bool {
 fn secret_letters(text: &str) -> (String, usize) {
     let mut word = String::new();
     let mut end = 0;
-    let mut last = ' ';
+    let mut previous = ' ';
     for (at, c) in text.char_indices() {
         // An error message may quote a line break as `\n`, so a backslash and the next character are skipped.
-        if !(is_filler(c) || c == '\\' || last == '\\') {
-            if word.len() == LETTERS || base64url_length(&text[at..at + c.len_utf8()]) == 0 {
+        if !(is_filler(c) || c == '\\' || previous == '\\') {
+            if word.len() == SECRET_CHARS || base64url_length(&text[at..at + c.len_utf8()]) == 0 {
                 break;
             }
             word.push(c);
             end = at + 1;
         }
-        last = c;
+        previous = c;
     }
     (word, end)
 }

@@ -33,12 +33,12 @@ pub(crate) enum Channel {
 /// client for each line.
 #[derive(Default)]
 pub(crate) struct CodeGuard {
-    /// At most [`CHANNELS`] streams, the most recently used last.
-    streams: Vec<Stream>,
+    /// At most [`CHANNELS`] entries, the most recently used last.
+    channels: Vec<ChannelState>,
 }
 
 /// The state of one channel.
-struct Stream {
+struct ChannelState {
     channel: Channel,
     scanner: Scanner,
     /// Number of digits of a rejected code that are still expected in the following lines.
@@ -79,9 +79,9 @@ impl CodeGuard {
         stops_at_first: bool,
         now: Instant,
     ) -> Vec<usize> {
-        let mut stream = match self.streams.iter().rposition(|stream| stream.channel == channel) {
-            Some(at) => self.streams.remove(at),
-            None => Stream {
+        let mut state = match self.channels.iter().rposition(|state| state.channel == channel) {
+            Some(at) => self.channels.remove(at),
+            None => ChannelState {
                 channel,
                 scanner: Scanner::new(),
                 expected_digits: 0,
@@ -89,48 +89,50 @@ impl CodeGuard {
                 is_in_capitals: false,
             },
         };
-        let refused = stream.refused(lines, heads, stops_at_first, now);
-        if self.streams.len() == CHANNELS {
-            self.streams.remove(0);
+        let refused = state.refused(lines, heads, stops_at_first, now);
+        if self.channels.len() == CHANNELS {
+            self.channels.remove(0);
         }
-        self.streams.push(stream);
+        self.channels.push(state);
         refused
     }
 }
 
-impl Stream {
+impl ChannelState {
+    /// Whether further lines of a refused code are still expected.
+    fn expects_rest(&self, now: Instant) -> bool {
+        self.expected_digits > 0 && now < self.rest_deadline
+    }
+
     /// Implements `CodeGuard::refused` for this channel.
     fn refused(&mut self, lines: &[&[u8]], heads: &[Head], stops_at_first: bool, now: Instant) -> Vec<usize> {
-        // Both lists count the digits of the stream: `spans` has the range that each line covers, and `ends`
-        // the position at which each detected code ends or will end.
+        // Positions count the digits that the scanner has read. `spans` has the range that each line covers,
+        // and `code_ends` the position at which each detected code ends or will end.
         let mut spans = Vec::with_capacity(lines.len());
-        let mut ends = Vec::new();
+        let mut code_ends = Vec::new();
         let mut refused = Vec::new();
         for line in lines {
             let start = self.scanner.position();
-            ends.append(&mut self.scanner.feed(line, heads));
-            ends.append(&mut self.scanner.feed(b"\n", &[]));
+            code_ends.append(&mut self.scanner.feed(line, heads));
+            code_ends.append(&mut self.scanner.feed(b"\n", &[]));
             spans.push(start..self.scanner.position());
         }
-        if ends.is_empty() && CodeGuard::is_note_with_code(lines) {
+        if code_ends.is_empty() && CodeGuard::is_note_with_code(lines) {
             return (0..lines.len()).collect();
         }
-        if ends.is_empty() && (self.expected_digits == 0 || now >= self.rest_deadline) {
+        if code_ends.is_empty() && !self.expects_rest(now) {
             return refused;
         }
         for (at, span) in spans.into_iter().enumerate().filter(|(_, span)| !span.is_empty()) {
             // Refuse a line that overlaps a detected code, or that may continue a code refused earlier.
-            if let Some(end) =
-                ends.iter().rfind(|end| (span.start + 1..span.end + DIGITS as u64).contains(end))
-            {
+            // A code covers the `DIGITS` positions before its end.
+            let overlaps_line = |end: &&u64| (span.start + 1..span.end + DIGITS as u64).contains(*end);
+            if let Some(end) = code_ends.iter().rfind(overlaps_line) {
                 self.expected_digits = end.saturating_sub(span.end);
                 self.rest_deadline = now + limits::INVITATION_REST;
                 self.is_in_capitals = lines[at].iter().any(u8::is_ascii_uppercase)
                     && !lines[at].iter().any(u8::is_ascii_lowercase);
-            } else if self.expected_digits > 0
-                && now < self.rest_deadline
-                && may_continue(lines[at], self.is_in_capitals)
-            {
+            } else if self.expects_rest(now) && may_continue(lines[at], self.is_in_capitals) {
                 self.expected_digits = self.expected_digits.saturating_sub(span.end - span.start);
             } else {
                 continue;
@@ -152,15 +154,24 @@ impl Stream {
 fn may_continue(line: &[u8], is_in_capitals: bool) -> bool {
     let line = String::from_utf8_lossy(line);
     // A line break may have cut the first group.
-    let first: Vec<_> = words(&line).filter(|word| !word.is_empty()).take(2).collect();
-    let has = |test: fn(&u8) -> bool| first.iter().any(|word| word.iter().any(test));
+    let first_words: Vec<_> = words(&line).filter(|word| !word.is_empty()).take(2).collect();
+    let has_byte = |test: fn(&u8) -> bool| first_words.iter().any(|word| word.iter().any(test));
+    let has_whole_group = first_words.iter().any(|word| word.len() >= GROUP);
+    if !has_whole_group || has_byte(|byte| byte.eq_ignore_ascii_case(&b'u')) {
+        return false;
+    }
+    if !has_byte(u8::is_ascii_lowercase) {
+        return true;
+    }
+    if is_in_capitals {
+        return false;
+    }
     let is_mixed =
         |word: &&[u8]| word.iter().any(u8::is_ascii_digit) && word.iter().any(u8::is_ascii_alphabetic);
     // In a line with dashes, the first word need not be a whole group.
-    let is_grouped = first.iter().skip(line.contains('-').into()).all(|word| word.len() == GROUP);
-    first.iter().any(|word| word.len() >= GROUP)
-        && !has(|byte| byte.eq_ignore_ascii_case(&b'u'))
-        && (!has(u8::is_ascii_lowercase) || !is_in_capitals && (is_grouped || first.iter().any(is_mixed)))
+    let skipped_words = usize::from(line.contains('-'));
+    let is_grouped = first_words.iter().skip(skipped_words).all(|word| word.len() == GROUP);
+    is_grouped || first_words.iter().any(is_mixed)
 }
 
 #[cfg(test)]

@@ -10,6 +10,10 @@
 //! Any other code is found by its checksum, which one in 2^24 passages matches by chance. A pipe of 100,000
 //! lines a second would hit that in three minutes, so the checksum counts only for [passages that look like a
 //! code](Scanner::is_candidate).
+//!
+//! For speed, the scanner keeps facts about the latest 64 digits in bit masks, which shift left by one for
+//! each new digit. After `AB-CDE`, for example, `word_starts` is `0b10100`: bit 0 is `E`, and the bits of `A`
+//! and `C` are set. A passage consists of whole words if the bit of its first digit is set when a word ends.
 
 use zeroize::Zeroizing;
 
@@ -84,7 +88,7 @@ pub(crate) struct Scanner {
     /// How many digits the stream has had.
     position: u64,
     /// The values of the latest digits, with five bits each.
-    values: u64,
+    latest_values: u64,
     /// Mask of the digits since the last barrier that begin a word.
     word_starts: u64,
     /// Mask of the digits since the last barrier that begin a line.
@@ -95,6 +99,13 @@ pub(crate) struct Scanner {
     is_in_word: bool,
     /// Whether the current line already has a digit or the letter U.
     is_in_line: bool,
+}
+
+/// Whether the latest digits, whose `values` are given, may be a head. `head_filter` is a bit set of the
+/// heads' lowest six bits, and rules out most positions without a search.
+#[inline(always)]
+fn may_end_head(head_filter: u64, values: u64) -> bool {
+    (head_filter >> (values % 64)) & 1 != 0
 }
 
 impl Head {
@@ -109,7 +120,7 @@ impl Scanner {
         Scanner {
             ring: Zeroizing::new([0; RING]),
             position: 0,
-            values: 0,
+            latest_values: 0,
             word_starts: 0,
             line_starts: 0,
             non_hex_letters: 0,
@@ -126,50 +137,52 @@ impl Scanner {
     /// Scans the next bytes, and returns the position at which each detected code ends or will end. A code at
     /// the very end of `bytes` may be detected only with the next separator.
     pub(crate) fn feed(&mut self, bytes: &[u8], heads: &[Head]) -> Vec<u64> {
-        let mut ends = Vec::new();
-        // A quick filter: bit `n` is set if the lowest six bits of some head have the value `n`.
-        let last_bits = heads.iter().fold(0u64, |set, head| set | 1 << (head.0 % 64));
+        let mut code_ends = Vec::new();
+        // Bit `n` is set if the lowest six bits of some head have the value `n`.
+        let head_filter = heads.iter().fold(0u64, |set, head| set | 1 << (head.0 % 64));
         let mut at = 0;
         while at < bytes.len() {
             let byte = bytes[at];
             let value = VALUES[bytes[at] as usize];
             if value < SEPARATOR {
-                at += self.read_digits(&bytes[at..], last_bits);
-                if last_bits >> (self.values % 64) & 1 != 0 && heads.contains(&Head(self.values)) {
-                    ends.push(self.position + (DIGITS - HEAD_DIGITS) as u64);
+                at += self.read_digits(&bytes[at..], head_filter);
+                if may_end_head(head_filter, self.latest_values) && heads.contains(&Head(self.latest_values))
+                {
+                    code_ends.push(self.position + (DIGITS - HEAD_DIGITS) as u64);
                 }
                 continue;
             }
             at += 1;
             // U is no digit, but as a letter it does not end a word.
-            let is_letter = matches!(byte, b'U' | b'u');
-            if self.word_starts & FIRST_DIGIT_BIT != 0 && !is_letter {
-                let fills_lines =
-                    value == LINE_END && self.is_in_line && self.line_starts & FIRST_DIGIT_BIT != 0;
-                if (self.is_in_word || fills_lines) && self.is_candidate(fills_lines) && self.has_checksum() {
-                    ends.push(self.position);
+            let is_letter_u = matches!(byte, b'U' | b'u');
+            let passage_begins_word = self.word_starts & FIRST_DIGIT_BIT != 0;
+            if passage_begins_word && !is_letter_u {
+                let passage_begins_line = self.line_starts & FIRST_DIGIT_BIT != 0;
+                let fills_lines = passage_begins_line && value == LINE_END && self.is_in_line;
+                let passage_ends_here = self.is_in_word || fills_lines;
+                if passage_ends_here && self.is_candidate(fills_lines) && self.has_checksum() {
+                    code_ends.push(self.position);
                 }
             }
             if value == BARRIER {
                 self.word_starts = 0;
                 self.line_starts = 0;
             }
-            self.is_in_word = is_letter;
-            self.is_in_line = is_letter || self.is_in_line && value != LINE_END;
+            self.is_in_word = is_letter_u;
+            self.is_in_line = is_letter_u || (self.is_in_line && value != LINE_END);
             // Only the first of several separators ends a word.
-            while !is_letter && at < bytes.len() && VALUES[bytes[at] as usize] == SEPARATOR {
+            while !is_letter_u && at < bytes.len() && VALUES[bytes[at] as usize] == SEPARATOR {
                 at += 1;
             }
         }
-        ends
+        code_ends
     }
 
     /// Consumes the leading digits of `bytes`, at most a code's length, and returns their number. It stops
-    /// where a head may end: `last_bits` is a bit set of the values of the heads' lowest six bits. This is
-    /// the hot loop for piped input.
-    fn read_digits(&mut self, bytes: &[u8], last_bits: u64) -> usize {
+    /// where a head may end according to `head_filter`. This is the hot loop for piped input.
+    fn read_digits(&mut self, bytes: &[u8], head_filter: u64) -> usize {
         let ring = &mut *self.ring;
-        let mut values = self.values;
+        let mut values = self.latest_values;
         let mut non_hex = self.non_hex_letters;
         let mut count = 0;
         let first = self.position as usize % RING;
@@ -181,13 +194,14 @@ impl Scanner {
             // `value >> 4` is 1 for the values 16 to 31, which are the letters after F.
             non_hex = non_hex << 1 | value >> 4;
             count += 1;
-            if last_bits >> (values % 64) & 1 != 0 {
+            if may_end_head(head_filter, values) {
                 break;
             }
         }
-        self.values = values % (1 << (5 * HEAD_DIGITS));
+        self.latest_values = values % (1 << (5 * HEAD_DIGITS));
         self.non_hex_letters = non_hex;
         self.position += count as u64;
+        // Only the first of these digits can begin a word or a line.
         self.word_starts = (self.word_starts << 1 | u64::from(!self.is_in_word)) << (count - 1);
         self.line_starts = (self.line_starts << 1 | u64::from(!self.is_in_line)) << (count - 1);
         self.is_in_word = true;
@@ -212,38 +226,52 @@ impl Scanner {
         }
         // Reject words of many different lengths, unless none is longer than a group: line breaks may cut the
         // usual groups anywhere.
-        if !fills_lines && lengths.count_ones() > GROUP_LENGTHS && lengths >> (GROUP + 1) != 0 {
+        let has_many_lengths = lengths.count_ones() > GROUP_LENGTHS;
+        let has_word_longer_than_group = lengths >> (GROUP + 1) != 0;
+        if !fills_lines && has_many_lengths && has_word_longer_than_group {
             return false;
         }
         let passage = self.passage();
-        // `seen` is a bit set of the digits' values. `pairs` counts adjacent digits within words, `mixed`
-        // the pairs of a letter and a numeral, and `capitals` those of a small letter and then a capital.
-        let mut seen = 0u32;
+        // A bit set of the digits' values.
+        let mut seen_values = 0u32;
+        // The pairs of adjacent digits within words: all, those of a letter and a numeral, and those of a
+        // small letter and then a capital.
         let mut pairs = 0;
-        let mut mixed = 0;
-        let mut capitals = 0;
+        let mut mixed_pairs = 0;
+        let mut case_changes = 0;
         for (at, &byte) in passage.iter().enumerate() {
             let value = VALUES[usize::from(byte)];
-            seen |= 1 << value;
-            // If this digit does not begin a word, it forms a pair with the one before.
-            if self.word_starts & FIRST_DIGIT_BIT >> at == 0 {
-                let before = passage[at - 1];
-                pairs += 1;
-                mixed += usize::from(before.is_ascii_digit() != byte.is_ascii_digit());
-                // People write O, I and L for 0 and 1 in either case, so pairs with those values do not
-                // count.
-                let is_plain = value.min(VALUES[usize::from(before)]) > 1;
-                capitals += usize::from(is_plain && before.is_ascii_lowercase() && byte.is_ascii_uppercase());
+            seen_values |= 1 << value;
+            let begins_word = self.word_starts & (FIRST_DIGIT_BIT >> at) != 0;
+            if begins_word {
+                continue;
             }
+            let previous = passage[at - 1];
+            pairs += 1;
+            mixed_pairs += usize::from(previous.is_ascii_digit() != byte.is_ascii_digit());
+            // People write O, I and L for 0 and 1 in either case, so pairs with those values do not count.
+            let has_reliable_case = value.min(VALUES[usize::from(previous)]) > 1;
+            let is_case_change = previous.is_ascii_lowercase() && byte.is_ascii_uppercase();
+            case_changes += usize::from(has_reliable_case && is_case_change);
         }
-        let has_any = |set: &[u8]| passage.iter().any(|byte| set.contains(byte));
+
+        let is_varied = seen_values.count_ones() >= MIN_DISTINCT_DIGITS;
+        let has_equal_groups = lengths.count_ones() == 1;
+        let is_mixed = mixed_pairs >= pairs / PAIRS_PER_MIXED;
+        let looks_random = is_varied && (has_equal_groups || is_mixed);
+        if !looks_random || !passage.iter().any(u8::is_ascii_digit) {
+            return false;
+        }
+        let has_long_word = lengths >> ENCODED_WORD_CHARS != 0;
+        if !has_long_word {
+            return true;
+        }
         // Base64 mixes the cases. The base32 of RFC 4648 lacks 0, 1, 8 and 9, and has I, L and O, which a
         // code as warren writes it lacks.
-        let is_encoded = || capitals > 1 || !has_any(b"0189") && has_any(b"ILOilo");
-        seen.count_ones() >= MIN_DISTINCT_DIGITS
-            && (lengths.count_ones() == 1 || mixed >= pairs / PAIRS_PER_MIXED)
-            && passage.iter().any(u8::is_ascii_digit)
-            && !(lengths >> ENCODED_WORD_CHARS != 0 && is_encoded())
+        let has_any = |set: &[u8]| passage.iter().any(|byte| set.contains(byte));
+        let looks_like_base64 = case_changes > 1;
+        let looks_like_base32 = !has_any(b"0189") && has_any(b"ILOilo");
+        !looks_like_base64 && !looks_like_base32
     }
 
     fn has_checksum(&self) -> bool {

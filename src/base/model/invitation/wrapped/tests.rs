@@ -37,7 +37,7 @@ fn each_wrapping(is_private: bool, mut check: impl FnMut(&str, &str, Vec<String>
 }
 
 fn has_part(text: &str, secret: &str) -> bool {
-    (0..LETTERS - 6).any(|at| text.contains(&secret[at..at + 6]))
+    (0..SECRET_CHARS - 6).any(|at| text.contains(&secret[at..at + 6]))
 }
 
 #[test]
