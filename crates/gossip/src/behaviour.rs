@@ -43,17 +43,23 @@ use super::{
 pub struct Behaviour {
     router: Router,
     timer: Delay,
-    /// Peers whose inbound stream needs attention. With a connection: its stream is unreadable, so it has to
-    /// be closed. Without: the peer has just gone down to one connection, and is expected to have a stream on
-    /// that one.
-    stream_checks: Vec<(PeerId, Option<ConnectionId>)>,
+    /// What the next polls have to do about the inbound streams of peers.
+    stream_tasks: Vec<(PeerId, StreamTask)>,
     /// This node's peer ID, and for each topic the code that splits its messages for abridging. With `None`,
     /// connections carry only ordinary gossipsub.
     abridging: Option<(PeerId, Abridgers)>,
     /// Peers whose handler is yet to be told to ask for a sign of life.
-    to_ask: Vec<PeerId>,
+    peers_to_ask: Vec<PeerId>,
     /// Peers that have sent nothing since [`Self::ask`].
     silent: Vec<PeerId>,
+}
+
+/// What has to be done about a peer's inbound stream.
+enum StreamTask {
+    /// Close this connection, because its stream is unreadable.
+    CloseConnection(ConnectionId),
+    /// Tell the handler to expect a stream, because the peer has just gone down to one connection.
+    ExpectStream,
 }
 
 impl Behaviour {
@@ -67,9 +73,9 @@ impl Behaviour {
         Behaviour {
             router,
             timer: Delay::never(),
-            stream_checks: Vec::new(),
+            stream_tasks: Vec::new(),
             abridging: None,
-            to_ask: Vec::new(),
+            peers_to_ask: Vec::new(),
             silent: Vec::new(),
         }
     }
@@ -90,7 +96,7 @@ impl Behaviour {
     /// that does not read records gets no question, but anything that it sends still counts as an answer.
     #[doc(hidden)]
     pub fn ask(&mut self, peer: PeerId) {
-        self.to_ask.push(peer);
+        self.peers_to_ask.push(peer);
         self.silent.push(peer);
     }
 
@@ -174,7 +180,7 @@ impl NetworkBehaviour for Behaviour {
             }) => {
                 self.router.on_disconnected(&peer_id, connection_id, now);
                 if remaining_established == 1 {
-                    self.stream_checks.push((peer_id, None));
+                    self.stream_tasks.push((peer_id, StreamTask::ExpectStream));
                 }
             }
             _ => {}
@@ -194,25 +200,32 @@ impl NetworkBehaviour for Behaviour {
                 self.router.set_on_trial(&peer, connection, false);
             }
             HandlerEvent::Accepted => self.router.on_accepted(&peer),
-            HandlerEvent::Lost => self.router.on_stream_lost(&peer, connection, false),
+            HandlerEvent::Lost => {
+                // The router tries a new stream on the same connection.
+                let is_unsupported = false;
+                self.router.on_stream_lost(&peer, connection, is_unsupported);
+            }
             HandlerEvent::Unsupported => {
                 logs::debug!("{peer} does not support gossipsub on connection {connection}");
-                // `true`: the router stops using this connection. After `Lost`, it tries a new stream.
-                self.router.on_stream_lost(&peer, connection, true);
+                // The router stops using this connection.
+                let is_unsupported = true;
+                self.router.on_stream_lost(&peer, connection, is_unsupported);
             }
             HandlerEvent::Unreadable => {
                 logs::debug!("{peer} sends no readable gossipsub on connection {connection}");
-                self.stream_checks.push((peer, Some(connection)));
+                self.stream_tasks.push((peer, StreamTask::CloseConnection(connection)));
             }
         }
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ToSwarm<Event, HandlerCommand>> {
         let _entered = Account::Mesh.enter();
-        if let Some((peer_id, connection)) = self.stream_checks.pop() {
-            return Poll::Ready(match connection {
-                Some(id) => ToSwarm::CloseConnection { peer_id, connection: CloseConnection::One(id) },
-                None => ToSwarm::NotifyHandler {
+        if let Some((peer_id, task)) = self.stream_tasks.pop() {
+            return Poll::Ready(match task {
+                StreamTask::CloseConnection(id) => {
+                    ToSwarm::CloseConnection { peer_id, connection: CloseConnection::One(id) }
+                }
+                StreamTask::ExpectStream => ToSwarm::NotifyHandler {
                     peer_id,
                     handler: NotifyHandler::Any,
                     event: HandlerCommand::ExpectStream,
@@ -229,7 +242,7 @@ impl NetworkBehaviour for Behaviour {
                 }
                 Some(Action::Report(event)) => return Poll::Ready(ToSwarm::GenerateEvent(event)),
                 None => {
-                    if let Some(peer_id) = self.to_ask.pop() {
+                    if let Some(peer_id) = self.peers_to_ask.pop() {
                         let handler = NotifyHandler::Any;
                         let event = HandlerCommand::Ask;
                         return Poll::Ready(ToSwarm::NotifyHandler { peer_id, handler, event });

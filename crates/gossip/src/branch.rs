@@ -9,7 +9,8 @@ use std::time::Instant;
 
 use super::{seen::RecentIds, topics::TopicId, wire::Note};
 
-/// A peer's chokes and announcements, and the notes that wait for it.
+/// The link to one peer, seen as a branch of the trees: the peer's chokes and announcements, and the notes
+/// that wait for it.
 #[derive(Default)]
 pub(super) struct Branch {
     /// Whether the peer has shown that it supports notes.
@@ -19,9 +20,8 @@ pub(super) struct Branch {
     /// The keys (topic and author) that the peer has choked, because it gets those messages from another
     /// peer.
     pub(super) choked: RecentIds,
-    /// Notes that wait to be sent with the next bytes for the peer, each with a short message ID or an
-    /// author's tag.
-    pub(super) notes: Vec<(Note, TopicId, u64)>,
+    /// Notes that wait to be sent with the next bytes for the peer.
+    pub(super) notes: Vec<WaitingNote>,
     /// The total weight of `notes`, which is usually the size of the messages that they refer to. Once it is
     /// large, the notes are sent without further waiting.
     pub(super) note_weight: usize,
@@ -38,6 +38,14 @@ pub(super) struct Branch {
     pub(super) unconfirmed: Vec<(TopicId, u64)>,
 }
 
+/// A note that has not been sent yet.
+pub(super) struct WaitingNote {
+    pub(super) kind: Note,
+    pub(super) topic: TopicId,
+    /// A message's short ID in an announcement or request, and an author's tag in a choke or unchoke.
+    pub(super) id: u64,
+}
+
 /// An announced message that has not arrived yet.
 pub(super) struct Awaited {
     pub(super) topic: TopicId,
@@ -47,14 +55,14 @@ pub(super) struct Awaited {
     pub(super) due: Instant,
     /// Whether the request has been due before. It is postponed at most once, to let another peer answer
     /// first.
-    pub(super) was_due: bool,
+    pub(super) has_been_due: bool,
 }
 
 impl Branch {
     /// Drops the notes and announcements of a topic that this node has left, because the next topic that it
     /// joins may get the same `TopicId`.
     pub(super) fn on_topic_left(&mut self, topic: TopicId) {
-        self.notes.retain(|(_, other, _)| *other != topic);
+        self.notes.retain(|note| note.topic != topic);
         self.awaited.retain(|awaited| awaited.topic != topic);
     }
 }

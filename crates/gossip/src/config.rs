@@ -141,14 +141,18 @@ impl Config {
             ConfigError { expected, ..error }
         })?;
         let [target, low, high] = self.mesh_sizes;
-        if (1..=target).contains(&low) && (2..=high).contains(&target) && MESH_HIGH.contains(&high) {
+        let is_low_valid = (1..=target).contains(&low);
+        let is_target_valid = (2..=high).contains(&target);
+        if is_low_valid && is_target_valid && MESH_HIGH.contains(&high) {
             return Ok(());
         }
-        let (least, most) = MESH_HIGH.into_inner();
+        let (min_high, max_high) = MESH_HIGH.into_inner();
         Err(ConfigError {
             setting: "mesh_sizes",
             value: format!("low {low}, target {target}, high {high}"),
-            expected: format!("1 <= low <= target <= high, target >= 2, and high from {least} to {most}"),
+            expected: format!(
+                "1 <= low <= target <= high, target >= 2, and high from {min_high} to {max_high}"
+            ),
         })
     }
 

@@ -50,28 +50,37 @@ pub struct Handler {
     link: Option<Link>,
     inbound: Option<Stream>,
     /// Bytes of the inbound stream that do not make a whole RPC yet.
-    received: Splitter,
+    splitter: Splitter,
     /// Whether the inbound stream was reset. The peer then has to open another one before `inbound_deadline`
     /// expires.
-    is_reset: bool,
+    is_inbound_reset: bool,
     /// Whether the inbound stream is read. The router pauses reading to slow the peer down.
     is_reading: bool,
     outbound: Outbound,
-    /// Buffers for the outbound stream, each with the number of bytes that it still *owes*: those that the
-    /// router handed over for it, and that are not yet added to `sent`. An abridged buffer may owe more than
-    /// its length, and one from `signal` owes nothing.
-    pending: VecDeque<(Vec<u8>, usize)>,
+    /// Buffers that wait for the outbound stream.
+    pending: VecDeque<PendingWrite>,
     /// Number of bytes of the first pending buffer that are already written.
-    offset: usize,
+    write_offset: usize,
     /// Number of the router's bytes that are written and not yet reported.
-    sent: usize,
+    unreported_bytes: usize,
     /// Number of consecutive outbound streams that failed to open, or failed soon afterwards.
-    failures: u8,
-    /// The deadline for the peer to open a stream. See [`HandlerCommand::ExpectStream`] and `is_reset`.
+    outbound_failures: u8,
+    /// The deadline for the peer to open a stream. See [`HandlerCommand::ExpectStream`] and
+    /// `is_inbound_reset`.
     inbound_deadline: Option<Delay>,
     events: VecDeque<HandlerEvent>,
 }
 
+/// A buffer that waits for the outbound stream.
+struct PendingWrite {
+    bytes: Vec<u8>,
+    /// How many of the bytes that the router handed over for this buffer do not count as written yet. The
+    /// router counts bytes before abridging, so this can exceed the length of `bytes`. It is 0 for a buffer
+    /// that does not come from the router.
+    router_bytes: usize,
+}
+
+/// The state of the outbound stream.
 enum Outbound {
     Closed,
     Opening,
@@ -119,14 +128,14 @@ impl Handler {
         Handler {
             link,
             inbound: None,
-            received: Splitter::new(max_rpc_bytes),
-            is_reset: false,
+            splitter: Splitter::new(max_rpc_bytes),
+            is_inbound_reset: false,
             is_reading: true,
             outbound: Outbound::Closed,
             pending: VecDeque::new(),
-            offset: 0,
-            sent: 0,
-            failures: 0,
+            write_offset: 0,
+            unreported_bytes: 0,
+            outbound_failures: 0,
             inbound_deadline: None,
             events: VecDeque::new(),
         }
@@ -140,24 +149,24 @@ impl Handler {
 
     /// Sends bytes that do not come from the router, if the outbound stream is open. They are not worth
     /// opening one.
-    fn signal(&mut self, bytes: &[u8]) {
+    fn send_without_router(&mut self, bytes: &[u8]) {
         if matches!(self.outbound, Outbound::Open(..)) {
-            self.pending.push_back((bytes.to_vec(), 0));
+            self.pending.push_back(PendingWrite { bytes: bytes.to_vec(), router_bytes: 0 });
         }
     }
 
     /// Handles the failure of the outbound stream. After too many in a row, the connection counts as
     /// unsupported.
-    fn on_lost(&mut self) {
+    fn on_outbound_failed(&mut self) {
         // A stream that lasted has worked, so the count starts anew. `PROMISE` is the time that a peer has to
         // answer a request.
         if let Outbound::Open(_, opened) = self.outbound
             && opened.elapsed() > limits::PROMISE
         {
-            self.failures = 0;
+            self.outbound_failures = 0;
         }
-        self.failures += 1;
-        let has_failed_too_often = self.failures >= limits::STREAM_TRIES;
+        self.outbound_failures += 1;
+        let has_failed_too_often = self.outbound_failures >= limits::STREAM_TRIES;
         self.close_outbound(if has_failed_too_often {
             HandlerEvent::Unsupported
         } else {
@@ -167,43 +176,44 @@ impl Handler {
 
     /// Handles a peer that has not opened a stream by its deadline.
     fn on_inbound_missing(&mut self) {
-        if self.is_reset {
+        if self.is_inbound_reset {
             self.events.push_back(HandlerEvent::Unreadable);
         } else if matches!(self.outbound, Outbound::Open(..)) {
             self.close_outbound(HandlerEvent::Lost);
         }
     }
 
-    fn close_outbound(&mut self, why: HandlerEvent) {
+    fn close_outbound(&mut self, event: HandlerEvent) {
         self.outbound = Outbound::Closed;
         self.pending.clear();
         if let Some(link) = self.link() {
             link.restart_outbound();
         }
-        self.offset = 0;
-        self.sent = 0;
-        self.events.push_back(why);
+        self.write_offset = 0;
+        self.unreported_bytes = 0;
+        self.events.push_back(event);
     }
 
     /// Writes as much as the stream accepts. Reports the progress if bytes are left, or if the unreported
     /// bytes amount to half of `limits::STREAM_WRITE`.
     fn write(&mut self, cx: &mut Context<'_>) {
-        let before = self.sent;
+        let unreported_before = self.unreported_bytes;
         let mut result = Ok(());
         while let Outbound::Open(stream, _) = &mut self.outbound
-            && let Some((bytes, owed)) = self.pending.front_mut()
+            && let Some(PendingWrite { bytes, router_bytes }) = self.pending.front_mut()
         {
-            match Pin::new(stream).poll_write(cx, &bytes[self.offset..]) {
+            match Pin::new(stream).poll_write(cx, &bytes[self.write_offset..]) {
                 Poll::Ready(Ok(0)) => result = Err(io::ErrorKind::WriteZero.into()),
                 Poll::Ready(Ok(count)) => {
-                    self.offset += count;
-                    // A buffer owes at most as many bytes as it has left to write, so it owes 0 at its end.
-                    let left = (bytes.len() - self.offset).min(*owed);
-                    self.sent += *owed - left;
-                    *owed = left;
-                    if self.offset == bytes.len() {
+                    self.write_offset += count;
+                    // No more of the router's bytes remain than the buffer has left to write, so all of them
+                    // count as written at the buffer's end.
+                    let remaining = (bytes.len() - self.write_offset).min(*router_bytes);
+                    self.unreported_bytes += *router_bytes - remaining;
+                    *router_bytes = remaining;
+                    if self.write_offset == bytes.len() {
                         self.pending.pop_front();
-                        self.offset = 0;
+                        self.write_offset = 0;
                     }
                     continue;
                 }
@@ -220,10 +230,13 @@ impl Handler {
         }
         if let Err(e) = result {
             logs::debug!("a gossipsub stream has ended: {e}");
-            return self.on_lost();
+            return self.on_outbound_failed();
         }
-        if self.sent > before && (!self.pending.is_empty() || self.sent >= limits::STREAM_WRITE / 2) {
-            self.events.push_back(HandlerEvent::Sent(std::mem::take(&mut self.sent)));
+        let has_progressed = self.unreported_bytes > unreported_before;
+        let is_worth_reporting =
+            !self.pending.is_empty() || self.unreported_bytes >= limits::STREAM_WRITE / 2;
+        if has_progressed && is_worth_reporting {
+            self.events.push_back(HandlerEvent::Sent(std::mem::take(&mut self.unreported_bytes)));
         }
     }
 
@@ -241,18 +254,20 @@ impl Handler {
             match read {
                 // The peer has closed the stream, and may open another one.
                 Ok(0) => {}
-                Ok(count) => match self.received.push(&chunk[..count], &mut rpcs) {
+                Ok(count) => match self.splitter.push(&chunk[..count], &mut rpcs) {
                     Ok(()) => continue,
                     Err(TooLong) => is_readable = false,
                 },
+                // The stream was reset. The wake-up makes the next poll start the deadline's timer.
                 Err(_) => {
-                    self.is_reset = true;
+                    self.is_inbound_reset = true;
                     self.inbound_deadline = Some(Delay::new(STREAM_REPLACEMENT_TIMEOUT));
                     cx.waker().wake_by_ref();
                 }
             }
+            // In all cases that get here, nothing more can be read from this stream.
             self.inbound = None;
-            self.received.reset();
+            self.splitter.reset();
         }
         if !rpcs.is_empty() {
             if let Some(link) = self.link() {
@@ -260,7 +275,7 @@ impl Handler {
                 // Pending bytes are a sign of life, too, so they make an answer unnecessary.
                 let is_asked = std::mem::take(&mut link.is_asked);
                 if is_asked && self.pending.is_empty() {
-                    self.signal(link::ANSWER);
+                    self.send_without_router(link::ANSWER);
                 }
             }
             self.events.push_back(HandlerEvent::Received(rpcs));
@@ -316,15 +331,15 @@ impl ConnectionHandler for Handler {
     fn on_behaviour_event(&mut self, command: HandlerCommand) {
         match command {
             HandlerCommand::Send(mut bytes) => {
-                let owed = bytes.len();
+                let router_bytes = bytes.len();
                 if let Some(link) = self.link() {
                     bytes = link.abridge(bytes, Instant::now());
                 }
-                self.pending.push_back((bytes, owed));
+                self.pending.push_back(PendingWrite { bytes, router_bytes });
             }
             HandlerCommand::Ask => {
                 if self.link().is_some_and(|link| link.reads_records()) {
-                    self.signal(link::QUESTION);
+                    self.send_without_router(link::QUESTION);
                 }
             }
             HandlerCommand::Read(is_reading) => self.is_reading = is_reading,
@@ -339,8 +354,8 @@ impl ConnectionHandler for Handler {
                 protocol: (stream, _), ..
             }) => {
                 self.inbound = Some(stream);
-                self.received.reset();
-                self.is_reset = false;
+                self.splitter.reset();
+                self.is_inbound_reset = false;
                 if let Some(link) = self.link() {
                     link.restart_inbound();
                 }
@@ -355,7 +370,7 @@ impl ConnectionHandler for Handler {
             }
             ConnectionEvent::DialUpgradeError(failed) => match failed.error {
                 StreamUpgradeError::NegotiationFailed => self.close_outbound(HandlerEvent::Unsupported),
-                StreamUpgradeError::Timeout | StreamUpgradeError::Io(_) => self.on_lost(),
+                StreamUpgradeError::Timeout | StreamUpgradeError::Io(_) => self.on_outbound_failed(),
                 StreamUpgradeError::Apply(e) => match e {},
             },
             _ => {}

@@ -76,7 +76,7 @@ pub(super) struct Link {
     outbound: Slots,
     inbound: Slots,
     /// The state of the rate limit [`ABRIDGING_RATE`].
-    bucket: Option<Bucket>,
+    rate_state: Option<Bucket>,
     /// Whether the peer has sent a `QUESTION`, and waits for a sign of life.
     pub(super) is_asked: bool,
 }
@@ -90,7 +90,7 @@ impl Link {
             offers: Vec::new(),
             outbound: Slots::default(),
             inbound: Slots::default(),
-            bucket: None,
+            rate_state: None,
             is_asked: false,
         }
     }
@@ -112,6 +112,8 @@ impl Link {
     /// Converts whole RPCs of the router into the bytes to write. They must reach the peer in the order of
     /// the calls.
     pub(super) fn abridge(&mut self, rpcs: Vec<u8>, now: Instant) -> Vec<u8> {
+        // Subscriptions come before messages and control entries, so only an RPC with another first byte can
+        // have any.
         rewrite(rpcs, &mut |rpc| match *rpc.first()? {
             PUBLISH | CONTROL if !self.may_abridge(rpc, now) => None,
             PUBLISH => self.abridge_message(rpc),
@@ -136,15 +138,17 @@ impl Link {
 
     /// Appends an offer for each subscription in an RPC. Returns `None` if there is nothing to offer.
     fn add_offers(&self, rpc: &[u8]) -> Option<Vec<u8>> {
-        let mut longer = rpc.to_vec();
+        let mut extended_rpc = rpc.to_vec();
         let mut has_offer = false;
         for (is_subscribed, topic) in wire::subscriptions(Fields(rpc)) {
             let abridger = if is_subscribed { self.abridgers.find(topic) } else { None };
             let proof = abridger.and_then(|abridger| abridger.proof(&self.local, &self.peer));
-            write_bytes(&mut longer, OFFER, proof.as_ref().map_or(&[], |proof| proof));
+            // A subscription without a proof gets an empty offer, because the peer pairs offers with
+            // subscriptions by position.
+            write_bytes(&mut extended_rpc, OFFER, proof.as_ref().map_or(&[], |proof| proof));
             has_offer |= proof.is_some();
         }
-        has_offer.then_some(longer)
+        has_offer.then_some(extended_rpc)
     }
 
     /// Records the offers in an RPC. Each subscription to a topic, or its end, replaces the earlier offer.
@@ -152,19 +156,20 @@ impl Link {
         let mut offers = rpc.filter(|(tag, _)| *tag == OFFER);
         for (_, topic) in wire::subscriptions(rpc) {
             // `message_id` serves as a general hash function in this file, here for the topic's name.
-            let hash = short_id(&message_id(topic));
-            self.offers.retain(|(other, _)| *other != hash);
+            let topic_hash = short_id(&message_id(topic));
+            self.offers.retain(|(other, _)| *other != topic_hash);
             if let Some((_, Value::Bytes(proof))) = offers.next()
                 && let Ok(proof) = proof.try_into()
             {
-                self.offers.insert(0, (hash, proof));
+                self.offers.insert(0, (topic_hash, proof));
                 self.offers.truncate(TOPICS);
             }
         }
     }
 
+    /// Whether to try to abridge an RPC. If so, the attempt is charged to [`ABRIDGING_RATE`].
     fn may_abridge(&mut self, rpc: &[u8], now: Instant) -> bool {
-        rpc.len() <= RPC_BYTES && self.reads_records() && ABRIDGING_RATE.admit(&mut self.bucket, now)
+        rpc.len() <= RPC_BYTES && self.reads_records() && ABRIDGING_RATE.admit(&mut self.rate_state, now)
     }
 
     fn abridge_message(&mut self, rpc: &[u8]) -> Option<Vec<u8>> {
@@ -175,16 +180,17 @@ impl Link {
     /// Abridges the entries of a control message by leaving out the topic of the first one.
     fn abridge_control(&mut self, rpc: &[u8]) -> Option<Vec<u8>> {
         let mut rest = rpc;
-        let mut length = 0;
-        // Read the key and the length of the control message, of its first entry, and of that entry's topic.
+        let mut topic_length = 0;
+        // Read six varints: the key and the length of the control message, of its first entry, and of that
+        // entry's topic. The last one read is the length of the topic.
         for _ in 0..6 {
-            length = varint(&mut rest)?;
+            topic_length = varint(&mut rest)?;
         }
-        let head = &rpc[..rpc.len() - rest.len()];
-        let (topic, rest) = rest.split_at_checked(length as usize)?;
+        let before_topic = &rpc[..rpc.len() - rest.len()];
+        let (topic, rest) = rest.split_at_checked(topic_length as usize)?;
         // The bytes before the topic change little, so they are sent like a message's counters: only those
         // that differ from the previous record.
-        let parts = || Parts { names: Vec::new(), counters: head.to_vec(), rest: rest.to_vec() };
+        let parts = || Parts { names: Vec::new(), counters: before_topic.to_vec(), rest: rest.to_vec() };
         self.write_record(CONTROL_RECORD, rpc, topic, &|_| Some(parts()))
     }
 
@@ -197,8 +203,8 @@ impl Link {
         topic: &[u8],
         split: &dyn Fn(&dyn Abridger) -> Option<Parts>,
     ) -> Option<Vec<u8>> {
-        let hash = short_id(&message_id(topic));
-        let (_, offer) = self.offers.iter().find(|(other, _)| *other == hash)?;
+        let topic_hash = short_id(&message_id(topic));
+        let (_, offer) = self.offers.iter().find(|(other, _)| *other == topic_hash)?;
         let abridger =
             self.abridgers.find(topic).filter(|abridger| self.is_proof_valid(&**abridger, offer))?;
         let parts = split(&*abridger)?;
@@ -207,7 +213,8 @@ impl Link {
         }
         let proof = abridger.proof(&self.local, &self.peer)?;
         // The label is the part that repeats. A slot remembers it, so the stream carries it only once.
-        let label = [&proof[..], &[topic.len().try_into().ok()?], topic, &parts.names].concat();
+        let topic_length: u8 = topic.len().try_into().ok()?;
+        let label = [&proof[..], &[topic_length], topic, &parts.names].concat();
         let mut record = vec![kind];
         self.outbound.write(&label, &parts.counters, &mut record)?;
         record.extend_from_slice(&parts.rest);
@@ -219,8 +226,8 @@ impl Link {
         // Do this first: the slots must follow the stream even in a topic that this node has left.
         let (label, counters) = self.inbound.read(&mut record)?;
         let (proof, label) = label.split_first_chunk()?;
-        let (length, label) = label.split_first()?;
-        let (topic, names) = label.split_at_checked((*length).into())?;
+        let (topic_length, label) = label.split_first()?;
+        let (topic, names) = label.split_at_checked((*topic_length).into())?;
         let abridger = self.abridgers.find(topic)?;
         if record.len() > RPC_BYTES || !self.is_proof_valid(&*abridger, proof) {
             return None;
@@ -231,7 +238,9 @@ impl Link {
     /// Checks the peer's proof. It compares hashes, so that the timing reveals nothing about the correct
     /// proof.
     fn is_proof_valid(&self, abridger: &dyn Abridger, proof: &Proof) -> bool {
-        abridger.proof(&self.peer, &self.local).is_some_and(|right| message_id(&right) == message_id(proof))
+        abridger
+            .proof(&self.peer, &self.local)
+            .is_some_and(|expected_proof| message_id(&expected_proof) == message_id(proof))
     }
 }
 
@@ -257,21 +266,21 @@ type Replace<'a> = &'a mut dyn FnMut(&[u8]) -> Option<Vec<u8>>;
 fn rewrite(rpcs: Vec<u8>, replace: Replace<'_>) -> Vec<u8> {
     let mut rewritten = Vec::new();
     let mut rest = &rpcs[..];
-    let mut copied = 0;
-    let mut start = 0;
+    let mut copied_until = 0;
+    let mut rpc_start = 0;
     while let Ok(Some(rpc)) = wire::next_rpc(&mut rest, usize::MAX) {
-        let end = rpcs.len() - rest.len();
-        if let Some(other) = replace(rpc) {
-            rewritten.extend_from_slice(&rpcs[copied..start]);
-            wire::write_rpc(&mut rewritten, &other, &[]);
-            copied = end;
+        let rpc_end = rpcs.len() - rest.len();
+        if let Some(replacement) = replace(rpc) {
+            rewritten.extend_from_slice(&rpcs[copied_until..rpc_start]);
+            wire::write_rpc(&mut rewritten, &replacement, &[]);
+            copied_until = rpc_end;
         }
-        start = end;
+        rpc_start = rpc_end;
     }
-    if copied == 0 {
+    if copied_until == 0 {
         return rpcs;
     }
-    rewritten.extend_from_slice(&rpcs[copied..]);
+    rewritten.extend_from_slice(&rpcs[copied_until..]);
     rewritten
 }
 

@@ -16,7 +16,7 @@ use super::{
     branch::Branch,
     limits,
     message::short_id,
-    queue::{Origin, Queue},
+    queue::{Origin, Queue, UNKNOWN_AUTHOR},
     score::Score,
     seen::RecentIds,
     store::StoredMessage,
@@ -26,7 +26,8 @@ use super::{
 
 /// A connected or recently disconnected peer.
 pub(super) struct Peer {
-    /// A compact name for the peer within this router, counted from 1. It survives a quick reconnection.
+    /// A compact name for the peer within this router, counted from 1, so that 0 can stand for no peer. It
+    /// survives a quick reconnection.
     pub(super) number: u32,
     /// The peer's connections, the oldest first.
     pub(super) connections: Vec<Connection>,
@@ -43,14 +44,14 @@ pub(super) struct Peer {
     /// The joined topics that the peer is subscribed to.
     pub(super) subscribed: TopicSet,
     /// The subscriptions that the peer has sent or repeated since its newest connection was established.
-    pub(super) confirmed: TopicSet,
+    pub(super) subscribed_since_connect: TopicSet,
     /// The peer's subscriptions before it restarted. It will probably repeat them soon.
     pub(super) subscribed_before_restart: TopicSet,
     /// Hashes of the names of the peer's other topics, in case this node joins one of them.
     pub(super) other_topics: RecentIds,
     /// Hashes of the names of the topics in which the peer is a sender, whether this node has joined them or
     /// not. A *sender* subscribes to a topic only to publish. All other subscribers are *receivers*.
-    pub(super) sends_only: Vec<u64>,
+    pub(super) sender_topics: Vec<u64>,
     /// Whether the peer has declared that, as a receiver, it acknowledges the messages of connected senders.
     pub(super) acknowledges: bool,
     /// The topics whose mesh includes the peer.
@@ -70,32 +71,34 @@ pub(super) struct Peer {
     /// Number of periodic rounds of greetings that will skip the peer.
     pub(super) greetings_to_skip: u8,
     /// Whether the peer has opened a stream since it connected.
-    pub(super) has_opened: bool,
+    pub(super) has_opened_stream: bool,
     /// The time since which the peer may have missed messages. They are offered before the next write.
-    pub(super) lacks_since: Option<Instant>,
+    pub(super) reoffer_since: Option<Instant>,
     /// Whether the peer has reconnected, and is to be offered recent messages if it turns out not to have
     /// restarted.
     pub(super) has_reconnected: bool,
     /// Whether the peer has sent anything since this node last published.
-    pub(super) is_heard: bool,
+    pub(super) has_sent_since_publish: bool,
     /// A hash that identifies the peer's process. See [`super::Router::on_program`].
-    pub(super) program: Option<u64>,
+    pub(super) process_hash: Option<u64>,
     /// When the peer's current process first connected, as far as that is known. Older messages are not
     /// offered again.
-    pub(super) since: Instant,
+    pub(super) first_connected_at: Instant,
     /// When the newest connection was established.
     pub(super) connected_at: Instant,
     /// Bytes that were handed to the connection, and that its stream has not accepted yet.
-    pub(super) in_flight: usize,
-    /// The part of `in_flight` up to the end of the last write that contains one of this node's own messages.
-    pub(super) own_in_flight: usize,
-    /// When the peer last showed that it is reading.
+    pub(super) in_flight_bytes: usize,
+    /// The part of `in_flight_bytes` up to the end of the last write that contains one of this node's own
+    /// messages.
+    pub(super) own_in_flight_bytes: usize,
+    /// When the peer last showed that it is reading. This field and the following ones, up to `is_stalled`,
+    /// are the measurements by which `router/pace.rs` tells a slow peer from a stalled one.
     pub(super) last_progress: Instant,
     /// Bytes that the stream has accepted towards the next update of `last_progress`, which takes
     /// [`limits::STALLED_BYTES`].
     pub(super) sent_since_progress: usize,
     /// How many bytes the peer has read beyond what [`limits::MIN_RATE`] demands. At 0, it has stalled.
-    pub(super) credit: usize,
+    pub(super) credit_bytes: usize,
     /// Bytes that the stream has accepted since the last heartbeat.
     pub(super) sent_since_heartbeat: usize,
     /// Number of heartbeats since `lags_since` at which the peer had just shown progress. From
@@ -106,12 +109,13 @@ pub(super) struct Peer {
     pub(super) lags_since: Option<Instant>,
     /// Number of coming heartbeats at which the peer gets a *receipt*, which tells it that its data is being
     /// read.
-    pub(super) receipts: u8,
+    pub(super) receipts_owed: u8,
     /// Number of heartbeats at which the stream was full, since this node last queued a message of its own.
-    pub(super) blocked_heartbeats: u8,
+    pub(super) full_stream_heartbeats: u8,
     /// Whether the peer has stalled. It then counts as outside all meshes until its stream has room again.
     pub(super) is_stalled: bool,
-    /// Whether the peer is not read because too many of its messages wait in the queue of a slower peer.
+    /// Whether this node has paused reading from the peer, because too many of the peer's messages wait in
+    /// the queue of a slower peer.
     pub(super) is_congesting: bool,
     /// The time until which the peer is not read, because it has sent too many useless bytes.
     pub(super) paused_until: Option<Instant>,
@@ -125,7 +129,7 @@ pub(super) struct Peer {
 pub(super) struct Connection {
     pub(super) id: ConnectionId,
     /// The earliest time of the messages that may be lost if this connection fails.
-    pub(super) since: Instant,
+    pub(super) at_risk_since: Instant,
     /// Whether the peer does not speak gossipsub on this connection. Some connections serve a single other
     /// protocol.
     pub(super) is_unsupported: bool,
@@ -138,24 +142,32 @@ pub(super) struct Connection {
 #[derive(Clone, Copy)]
 pub(super) struct HeartbeatBudget {
     /// When the interval began.
-    pub(super) since: Instant,
+    pub(super) started_at: Instant,
     /// Number of IDs in the peer's control messages, and of duplicates that were looked up for it.
-    pub(super) ids: usize,
+    pub(super) charged_ids: usize,
     /// Number of messages that were requested from the peer.
-    pub(super) requested: usize,
+    pub(super) requested_messages: usize,
     /// Number of times that the peer left a joined topic.
-    pub(super) left: usize,
+    pub(super) unsubscriptions: usize,
     /// Number of times that the peer switched between sender and receiver.
-    pub(super) roles: usize,
+    pub(super) role_changes: usize,
     /// Received bytes that served no joined topic.
-    pub(super) useless: usize,
+    pub(super) useless_bytes: usize,
     /// Received bytes that served a joined topic.
-    pub(super) read: usize,
+    pub(super) useful_bytes: usize,
 }
 
 impl HeartbeatBudget {
-    fn new(since: Instant) -> Self {
-        HeartbeatBudget { since, ids: 0, requested: 0, left: 0, roles: 0, useless: 0, read: 0 }
+    fn new(started_at: Instant) -> Self {
+        HeartbeatBudget {
+            started_at,
+            charged_ids: 0,
+            requested_messages: 0,
+            unsubscriptions: 0,
+            role_changes: 0,
+            useless_bytes: 0,
+            useful_bytes: 0,
+        }
     }
 }
 
@@ -182,9 +194,9 @@ impl Peer {
             knows_idontwant: false,
             subscribed: TopicSet::default(),
             subscribed_before_restart: TopicSet::default(),
-            confirmed: TopicSet::default(),
+            subscribed_since_connect: TopicSet::default(),
             other_topics: RecentIds::default(),
-            sends_only: Vec::new(),
+            sender_topics: Vec::new(),
             acknowledges: false,
             mesh: TopicSet::default(),
             backoff: Vec::new(),
@@ -195,23 +207,23 @@ impl Peer {
             outbox: Outbox::new(max_control_bytes),
             is_greeted: false,
             greetings_to_skip: 0,
-            has_opened: false,
-            lacks_since: None,
+            has_opened_stream: false,
+            reoffer_since: None,
             has_reconnected: false,
-            is_heard: false,
-            program: None,
-            since: now,
+            has_sent_since_publish: false,
+            process_hash: None,
+            first_connected_at: now,
             connected_at: now,
-            in_flight: 0,
-            own_in_flight: 0,
+            in_flight_bytes: 0,
+            own_in_flight_bytes: 0,
             last_progress: now,
             sent_since_progress: 0,
-            credit: limits::CREDIT_BYTES,
+            credit_bytes: limits::CREDIT_BYTES,
             sent_since_heartbeat: 0,
             slow_heartbeats: 0,
             lags_since: None,
-            receipts: 0,
-            blocked_heartbeats: 0,
+            receipts_owed: 0,
+            full_stream_heartbeats: 0,
             is_stalled: false,
             is_congesting: false,
             paused_until: None,
@@ -220,15 +232,15 @@ impl Peer {
         }
     }
 
-    /// Resets the sending state for a new stream. The messages since `lacks_since` may have been lost with
+    /// Resets the sending state for a new stream. The messages since `reoffer_since` may have been lost with
     /// the old one.
-    pub(super) fn restart(&mut self, lacks_since: Option<Instant>) {
+    pub(super) fn reset_sending(&mut self, reoffer_since: Option<Instant>) {
         self.is_greeted = false;
         self.is_stalled = false;
-        self.in_flight = 0;
-        self.own_in_flight = 0;
+        self.in_flight_bytes = 0;
+        self.own_in_flight_bytes = 0;
         self.known_messages = RecentIds::default();
-        self.lacks_since = lacks_since;
+        self.reoffer_since = reoffer_since;
         self.greetings_to_skip = 0;
     }
 
@@ -242,13 +254,13 @@ impl Peer {
         self.branch = Branch { supports_notes: self.branch.supports_notes, ..Branch::default() };
         self.unanswered_since = None;
         self.is_congesting = false;
-        self.receipts = 0;
-        self.has_opened = false;
+        self.receipts_owed = 0;
+        self.has_opened_stream = false;
     }
 
     /// Records that the peer has a message, and drops the message from its queue. `id` is the message's key,
     /// or its short ID if the topic is unknown. Returns whether this is new information.
-    pub(super) fn on_has(&mut self, id: u64) -> bool {
+    pub(super) fn record_has_message(&mut self, id: u64) -> bool {
         self.branch.unconfirmed.retain(|(_, key)| *key != id);
         let is_new = self.known_messages.insert(id);
         if is_new && !self.queue.is_empty() {
@@ -262,19 +274,19 @@ impl Peer {
     ///
     /// A message that was already sent is not sent again: a request costs the peer little, and this node
     /// much.
-    pub(super) fn answer(&mut self, entry: &StoredMessage, max_bytes: usize) -> bool {
-        let is_answered =
+    pub(super) fn queue_requested(&mut self, entry: &StoredMessage, max_bytes: usize) -> bool {
+        let should_queue =
             self.queue.bytes(Origin::Answer) < max_bytes && self.lacks(entry.topic, &entry.message);
-        if is_answered {
-            // Author 0 means that the message need not keep its order among its author's messages.
-            self.queue.push(Origin::Answer, 0, entry.topic, entry.message.clone());
+        if should_queue {
+            // A requested message need not keep its order among its author's messages.
+            self.queue.push(Origin::Answer, UNKNOWN_AUTHOR, entry.topic, entry.message.clone());
         }
-        is_answered
+        should_queue
     }
 
     /// Whether the peer is a candidate for IHAVE at a heartbeat. A peer that supports notes (see the field
     /// `branch`) gets announcements instead.
-    pub(super) fn is_offered(&self, topic: TopicId) -> bool {
+    pub(super) fn is_ihave_candidate(&self, topic: TopicId) -> bool {
         self.subscribed.contains(topic) && !self.is_in_mesh(topic) && !self.branch.supports_notes
     }
 
@@ -294,7 +306,7 @@ impl Peer {
 
     /// Whether the peer has a connection with gossipsub, and has not stalled.
     pub(super) fn is_usable(&self) -> bool {
-        !self.is_stalled && self.connection().is_some()
+        !self.is_stalled && self.active_connection_id().is_some()
     }
 
     /// Whether the peer is in the topic's mesh and can be sent messages.
@@ -304,7 +316,7 @@ impl Peer {
 
     /// Whether the peer may be grafted: it is a usable subscriber outside the mesh, with no backoff and no
     /// penalty.
-    pub(super) fn is_candidate(&mut self, topic: TopicId, now: Instant) -> bool {
+    pub(super) fn is_graft_candidate(&mut self, topic: TopicId, now: Instant) -> bool {
         self.subscribed.contains(topic)
             && !self.mesh.contains(topic)
             && self.is_usable()
@@ -324,15 +336,15 @@ impl Peer {
 
     /// Returns the budget of the current heartbeat interval, starting a new one if necessary.
     pub(super) fn budget(&mut self, now: Instant) -> &mut HeartbeatBudget {
-        if now >= self.budget.since + limits::GOSSIP_HEARTBEAT {
+        if now >= self.budget.started_at + limits::GOSSIP_HEARTBEAT {
             self.budget = HeartbeatBudget::new(now);
         }
         &mut self.budget
     }
 
     /// Whether the peer's stream is full, so that nothing more is handed to it.
-    pub(super) fn is_blocked(&self) -> bool {
-        self.in_flight >= limits::STREAM_WINDOW
+    pub(super) fn is_stream_full(&self) -> bool {
+        self.in_flight_bytes >= limits::STREAM_WINDOW
     }
 
     /// Takes the bytes of the next write: the whole outbox, and then messages until the write is large
@@ -358,16 +370,18 @@ impl Peer {
         self.connections.iter().rev().find(|connection| !connection.is_unsupported)
     }
 
-    pub(super) fn connection(&self) -> Option<ConnectionId> {
+    pub(super) fn active_connection_id(&self) -> Option<ConnectionId> {
         self.active_connection().map(|connection| connection.id)
     }
 
     /// Whether there is something to send and the stream has room.
-    pub(super) fn is_ready(&self) -> bool {
-        let is_empty = (self.queue.is_empty() || self.is_on_trial()) && self.outbox.is_empty();
-        !self.is_blocked() && !is_empty
+    pub(super) fn is_ready_to_send(&self) -> bool {
+        let has_sendable_messages = !self.queue.is_empty() && !self.is_on_trial();
+        let has_sendable_bytes = has_sendable_messages || !self.outbox.is_empty();
+        has_sendable_bytes && !self.is_stream_full()
     }
 
+    /// Whether messages have to wait until the active connection has shown that it supports gossipsub.
     fn is_on_trial(&self) -> bool {
         self.active_connection().is_some_and(|connection| connection.is_on_trial)
     }
@@ -387,7 +401,7 @@ impl Outbox {
             wire::write_knows_notes(&mut self.subscriptions);
         }
         wire::write_subscription(&mut self.subscriptions, is_subscribed, topic);
-        self.split();
+        self.close_rpc_if_large();
     }
 
     /// Repeats the subscription to a topic, including whether this node only sends there.
@@ -397,36 +411,37 @@ impl Outbox {
         }
         wire::write_knows_notes(&mut self.subscriptions);
         wire::write_sender_subscription(&mut self.subscriptions, &topic.name);
-        self.split();
+        self.close_rpc_if_large();
     }
 
     /// Adds a receipt, unless a subscription or receipt is waiting already, which also shows that this node
     /// is alive. `count` limits how far the receipt is passed on. See `router/pace.rs`.
-    pub(super) fn receipt(&mut self, count: u8) {
+    pub(super) fn add_receipt(&mut self, count: u8) {
         if self.subscriptions.is_empty() {
             wire::write_receipt(&mut self.subscriptions, count);
         }
     }
 
-    /// Adds one entry to the control message. `write` encodes the entry.
-    pub(super) fn control(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
+    /// Adds one entry to the control message. `encode` encodes the entry.
+    pub(super) fn add_control(&mut self, encode: impl FnOnce(&mut Vec<u8>)) {
         // A peer that provokes responses without reading them gets no further ones.
         if self.rpcs.len() < self.max_bytes {
-            write(&mut self.control);
-            self.split();
+            encode(&mut self.control);
+            self.close_rpc_if_large();
         }
     }
 
     /// Finishes the current RPC if it is large. Other implementations reject more than 16 KiB of control
     /// messages in one.
-    fn split(&mut self) {
+    fn close_rpc_if_large(&mut self) {
         if self.subscriptions.len() + self.control.len() >= limits::CONTROL_RPC_BYTES {
             self.close_rpc();
         }
     }
 
+    /// Moves the unfinished RPC to `rpcs`, unless it is empty.
     fn close_rpc(&mut self) {
-        if !(self.subscriptions.is_empty() && self.control.is_empty()) {
+        if !self.subscriptions.is_empty() || !self.control.is_empty() {
             wire::write_rpc(&mut self.rpcs, &self.subscriptions, &self.control);
             self.subscriptions = Vec::new();
             self.control = Vec::new();

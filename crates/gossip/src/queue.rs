@@ -24,7 +24,7 @@ pub(super) struct Queue {
     /// The lanes, none of which is empty.
     lanes: Vec<Lane>,
     /// The index of the lane whose turn it is.
-    turn: usize,
+    next_lane: usize,
     /// The queued bytes of each origin.
     bytes: Vec<(Origin, usize)>,
 }
@@ -33,20 +33,23 @@ pub(super) struct Queue {
 /// its next message joins that lane instead, so that they keep their order.
 struct Lane {
     origin: Origin,
-    messages: VecDeque<Item>,
+    messages: VecDeque<QueuedMessage>,
     /// The author of the message that was last taken from this lane.
-    last: Author,
+    last_author: Author,
 }
 
-struct Item {
+struct QueuedMessage {
     origin: Origin,
     author: Author,
     topic: TopicId,
     message: Arc<Message>,
 }
 
-/// A short hash of an author. 0 means that the author is unknown, and that the order does not matter.
+/// A short hash of an author, or [`UNKNOWN_AUTHOR`].
 pub(super) type Author = u32;
+
+/// Stands for the author of a message that need not keep its order with messages in other lanes.
+pub(super) const UNKNOWN_AUTHOR: Author = 0;
 
 /// Number of messages at the front of a lane that are searched for one of another author.
 const LOOKAHEAD: usize = 64;
@@ -81,54 +84,64 @@ impl Queue {
     }
 
     pub(super) fn push(&mut self, origin: Origin, author: Author, topic: TopicId, message: Arc<Message>) {
-        let has_author = |lane: &Lane| author != 0 && lane.messages.iter().any(|item| item.author == author);
-        let lane = self.lanes.iter().position(has_author);
-        let lane = lane.or_else(|| self.lanes.iter().position(|lane| lane.origin == origin));
-        let lane = lane.unwrap_or_else(|| {
-            self.lanes.push(Lane { origin, messages: VecDeque::new(), last: 0 });
-            self.lanes.len() - 1
-        });
+        let lane = self.choose_lane(origin, author);
         match self.bytes.iter_mut().find(|(other, _)| *other == origin) {
             Some((_, bytes)) => *bytes += message.size(),
             None => self.bytes.push((origin, message.size())),
         }
-        self.lanes[lane].messages.push_back(Item { origin, author, topic, message });
+        self.lanes[lane].messages.push_back(QueuedMessage { origin, author, topic, message });
+    }
+
+    /// Returns the index of the lane for a new message: the lane in which its author already has messages, or
+    /// else the lane of its origin, which is created if necessary.
+    fn choose_lane(&mut self, origin: Origin, author: Author) -> usize {
+        let has_author = |lane: &Lane| lane.messages.iter().any(|item| item.author == author);
+        if author != UNKNOWN_AUTHOR
+            && let Some(index) = self.lanes.iter().position(has_author)
+        {
+            return index;
+        }
+        if let Some(index) = self.lanes.iter().position(|lane| lane.origin == origin) {
+            return index;
+        }
+        self.lanes.push(Lane { origin, messages: VecDeque::new(), last_author: UNKNOWN_AUTHOR });
+        self.lanes.len() - 1
     }
 
     /// Takes the next message, from the lane whose turn it is.
     pub(super) fn pop(&mut self) -> Option<(TopicId, Arc<Message>)> {
-        if self.turn >= self.lanes.len() {
-            self.turn = 0;
+        if self.next_lane >= self.lanes.len() {
+            self.next_lane = 0;
         }
-        let lane = self.lanes.get_mut(self.turn)?;
+        let lane = self.lanes.get_mut(self.next_lane)?;
         let item = lane.pop()?;
         if lane.messages.is_empty() {
-            self.lanes.remove(self.turn);
+            self.lanes.remove(self.next_lane);
         } else {
-            self.turn += 1;
+            self.next_lane += 1;
         }
-        self.forget(&item);
+        self.subtract_bytes(&item);
         Some((item.topic, item.message))
     }
 
     /// Drops a message that the peer already has. `id` is the message's short ID (the first 8 bytes of its
     /// ID), or its key, which combines the short ID with the topic.
     pub(super) fn remove(&mut self, id: u64) {
-        let is_match = |item: &Item| {
+        let is_match = |item: &QueuedMessage| {
             let short = short_id(item.message.id());
             id == short || id == item.topic.key(short)
         };
         for lane in 0..self.lanes.len() {
             let messages = &mut self.lanes[lane].messages;
             if let Some(item) = messages.iter().position(is_match).and_then(|at| messages.remove(at)) {
-                self.forget(&item);
+                self.subtract_bytes(&item);
             }
         }
         self.lanes.retain(|lane| !lane.messages.is_empty());
     }
 
     /// Subtracts a removed message from the bytes of its origin.
-    fn forget(&mut self, item: &Item) {
+    fn subtract_bytes(&mut self, item: &QueuedMessage) {
         if let Some((_, bytes)) = self.bytes.iter_mut().find(|(origin, _)| *origin == item.origin) {
             *bytes -= item.message.size();
         }
@@ -145,10 +158,11 @@ impl Queue {
 impl Lane {
     /// Takes the first message whose author differs from that of the previously taken one. If there is none
     /// within `LOOKAHEAD`, takes the first message.
-    fn pop(&mut self) -> Option<Item> {
-        let other = self.messages.iter().take(LOOKAHEAD).position(|item| item.author != self.last);
-        let item = self.messages.remove(other.unwrap_or(0))?;
-        self.last = item.author;
+    fn pop(&mut self) -> Option<QueuedMessage> {
+        let other_author_index =
+            self.messages.iter().take(LOOKAHEAD).position(|item| item.author != self.last_author);
+        let item = self.messages.remove(other_author_index.unwrap_or(0))?;
+        self.last_author = item.author;
         Some(item)
     }
 }

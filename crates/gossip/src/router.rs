@@ -40,7 +40,7 @@ use fastrand::Rng;
 use libp2p::{PeerId, swarm::ConnectionId};
 use warren_base::{flat::FlatMap, protobuf::Fields};
 
-use self::{spares::SpareBudget, tree::Route};
+use self::{spares::SpareBudget, tree::AuthorTree};
 use super::{
     Config, ConfigError, Message, MessageId,
     config::Bounds,
@@ -70,6 +70,12 @@ const RPC_COST: usize = 4;
 /// `number`, which is lower than this, so it comes first.
 const FIRST_RANDOM_RANK: u32 = 1 << 31;
 
+/// Stands for no peer in place of a `Peer::number`, which is counted from 1.
+const NO_PEER: u32 = 0;
+
+/// Stands for an unknown author, or for this node, in place of an [`author_tag`], which is never 0.
+const NO_AUTHOR_TAG: u64 = 0;
+
 /// The gossipsub state of one node. It does no I/O and takes the time as an argument.
 ///
 /// [`Behaviour`](crate::Behaviour) drives a router in a libp2p swarm. To drive one yourself:
@@ -84,10 +90,10 @@ pub struct Router {
     bounds: Bounds,
     topics: Topics,
     peers: FlatMap<PeerId, Peer>,
-    /// Recently disconnected peers, with the time of disconnection. Their subscriptions and scores are kept:
+    /// Recently disconnected peers, in the order of disconnection. Their subscriptions and scores are kept:
     /// an older version sends its subscriptions only on its first connection, and may not have noticed that
     /// it has closed.
-    former_peers: Vec<(PeerId, Instant, Peer)>,
+    former_peers: Vec<FormerPeer>,
     store: MessageCache,
     /// The keys of recently published and received messages, for detecting duplicates.
     seen: Seen,
@@ -97,9 +103,9 @@ pub struct Router {
     /// Received messages that await validation.
     inbox: VecDeque<Received>,
     /// The keys of the messages that were requested since the last heartbeat.
-    requested: Vec<u64>,
-    /// This node's parent for each author, ordered by the time at which the parent was chosen.
-    routes: Vec<Route>,
+    requested_keys: Vec<u64>,
+    /// This node's position in each author's tree, ordered by the time at which the parent was chosen.
+    trees: Vec<AuthorTree>,
     /// How many more messages this node wants a second copy of, as a guard against lost packets.
     spare_budget: SpareBudget,
     /// When to send the waiting notes.
@@ -111,13 +117,13 @@ pub struct Router {
     left_topics: Vec<(u64, Instant)>,
     actions: VecDeque<Action>,
     /// Whether something has changed that may allow sending, or may pause or resume reading.
-    is_dirty: bool,
+    needs_io_check: bool,
     /// See [`Self::set_busy`].
     is_busy: bool,
     /// Whether a publisher waits for [`Event::Writable`].
     is_publisher_waiting: bool,
     /// When the next heartbeat is due. `None` while there is no work for one.
-    heartbeat: Option<Instant>,
+    next_heartbeat: Option<Instant>,
     /// The target size of a mesh and its lower and upper bound: D, D_low and D_high. See [`limits::MESH`].
     mesh_sizes: [usize; 3],
     /// Whether messages have authors and signatures (StrictSign), or neither (StrictNoSign).
@@ -129,6 +135,13 @@ pub struct Router {
     rng: Rng,
     /// The number that the latest new peer got. Peers are numbered from 1.
     last_peer_number: u32,
+}
+
+/// A recently disconnected peer.
+struct FormerPeer {
+    id: PeerId,
+    disconnected_at: Instant,
+    peer: Peer,
 }
 
 /// A message that a peer has sent, and that awaits validation. See [`Router::next_received`].
@@ -237,17 +250,17 @@ impl Router {
             seen: Seen::new(now),
             overtaken: Seen::new(now),
             inbox: VecDeque::new(),
-            requested: Vec::new(),
-            routes: Vec::new(),
+            requested_keys: Vec::new(),
+            trees: Vec::new(),
             spare_budget: SpareBudget::new(now),
             notes_due: None,
             slow_uplink_until: now,
             left_topics: Vec::new(),
             actions: VecDeque::new(),
-            is_dirty: false,
+            needs_io_check: false,
             is_busy: false,
             is_publisher_waiting: false,
-            heartbeat: None,
+            next_heartbeat: None,
             mesh_sizes: config.mesh_sizes,
             is_signed: config.is_signed,
             next_greeting: now + limits::GREETING,
@@ -291,7 +304,7 @@ impl Router {
     ) -> Result<MessageId, PublishError> {
         let targets = self.targets(topic, now);
         // Check this before hashing, since a publisher that has to wait offers the same message again.
-        if self.peers.iter().any(|(id, peer)| targets.contains(id) && peer.is_full()) {
+        if self.peers.iter().any(|(id, peer)| targets.contains(id) && peer.blocks_publishers()) {
             self.is_publisher_waiting = true;
             return Err(PublishError::Busy);
         }
@@ -304,37 +317,39 @@ impl Router {
         }
         let entry = StoredMessage::new(topic, Arc::new(Message::new(raw, id)), now);
         self.seen.insert(entry.key(), now);
-        let mut is_noted = false;
+        let mut has_waiting_notes = false;
         for (id, peer) in self.peers.iter_mut() {
             let is_target = targets.contains(id);
-            is_noted |= peer.push_or_announce(&entry, is_target, &self.topics);
+            has_waiting_notes |= peer.push_or_announce(&entry, is_target, &self.topics);
             if is_target {
-                peer.blocked_heartbeats = 0;
+                peer.full_stream_heartbeats = 0;
             }
-            peer.is_heard = false;
+            peer.has_sent_since_publish = false;
         }
-        self.cache_message(entry, is_noted);
+        self.cache_message(entry, has_waiting_notes);
         Ok(id)
     }
 
     /// Returns the error for a topic in which no receiver can be sent a message now.
     fn no_receiver_error(&mut self, topic: TopicId, now: Instant) -> PublishError {
         let topics = &self.topics;
-        let is_busy = self.peers.values().any(|peer| peer.receives(topic, topics) && peer.is_stalled);
+        let has_stalled_receiver =
+            self.peers.values().any(|peer| peer.receives(topic, topics) && peer.is_stalled);
         // Leave the flag set otherwise: a publisher in another topic may be waiting.
-        self.is_publisher_waiting |= is_busy;
-        let is_away = |(_, left, peer): &(PeerId, Instant, Peer)| {
-            now < *left + limits::PUBLISH_PATIENCE && peer.receives(topic, topics)
+        self.is_publisher_waiting |= has_stalled_receiver;
+        let has_just_disconnected = |former: &FormerPeer| {
+            now < former.disconnected_at + limits::PUBLISH_PATIENCE && former.peer.receives(topic, topics)
         };
-        let is_starting = |peer: &Peer| {
-            peer.subscribed_before_restart.contains(topic)
-                && !peer.is_sender(topic, topics)
-                && now < peer.connected_at + limits::PUBLISH_PATIENCE
+        let has_just_restarted = |peer: &Peer| {
+            let was_receiver =
+                peer.subscribed_before_restart.contains(topic) && !peer.is_sender(topic, topics);
+            was_receiver && now < peer.connected_at + limits::PUBLISH_PATIENCE
         };
-        let is_expected = self.former_peers.iter().any(is_away) || self.peers.values().any(is_starting);
-        if is_busy {
+        let may_receiver_return = self.former_peers.iter().any(has_just_disconnected)
+            || self.peers.values().any(has_just_restarted);
+        if has_stalled_receiver {
             PublishError::Busy
-        } else if is_expected {
+        } else if may_receiver_return {
             PublishError::Away
         } else {
             PublishError::NoPeers
@@ -345,37 +360,40 @@ impl Router {
     /// limit. Peers that only send are counted separately, so that they displace no receiver.
     fn targets(&mut self, topic: TopicId, now: Instant) -> Vec<PeerId> {
         let mut targets = Vec::new();
-        let mut others = Vec::new();
+        let mut ranked_outside_mesh = Vec::new();
         // Whether all mesh peers are slow, which suggests that this node's own uplink is the bottleneck.
-        let mut is_narrow = true;
+        let mut is_whole_mesh_slow = true;
         let mut senders = Vec::new();
         for (id, peer) in self.peers.iter_mut() {
-            if !peer.subscribed.contains(topic) || !peer.is_usable() || peer.score.value(now) < Score::PUBLISH
-            {
+            let is_usable_subscriber = peer.subscribed.contains(topic) && peer.is_usable();
+            if !is_usable_subscriber || peer.score.value(now) < Score::PUBLISH {
                 continue;
             }
             if peer.is_sender(topic, &self.topics) {
                 senders.push(*id);
             } else if peer.is_in_mesh(topic) {
-                is_narrow &= peer.is_slow();
+                is_whole_mesh_slow &= peer.is_slow();
                 targets.push(*id);
             } else {
                 // Peers that support notes rely on the push, so always choose the same ones: the oldest.
                 // Other peers rank behind them, in random order.
                 let rank =
                     if peer.branch.supports_notes { peer.number } else { self.rng.u32(FIRST_RANDOM_RANK..) };
-                others.insert(others.partition_point(|(other, _)| *other < rank), (rank, *id));
+                let position = ranked_outside_mesh.partition_point(|(other_rank, _)| *other_rank < rank);
+                ranked_outside_mesh.insert(position, (rank, *id));
             }
         }
-        if is_narrow && targets.len() > 1 {
+        if is_whole_mesh_slow && targets.len() > 1 {
             self.slow_uplink_until = now + SLOW_UPLINK_TIME;
         }
         let [target_size, ..] = self.mesh_sizes;
-        for (rank, id) in others {
+        for (rank, id) in ranked_outside_mesh {
             // Peers that support notes fill the list up to 2 D + 2 targets, unless the uplink is slow. Other
             // peers fill it only up to D.
-            let is_served = rank < FIRST_RANDOM_RANK && now >= self.slow_uplink_until;
-            let limit = if is_served { limits::served(target_size) } else { target_size };
+            let supports_notes = rank < FIRST_RANDOM_RANK;
+            let is_uplink_slow = now < self.slow_uplink_until;
+            let limit =
+                if supports_notes && !is_uplink_slow { limits::served(target_size) } else { target_size };
             if targets.len() < limit {
                 targets.push(id);
             }
@@ -406,72 +424,76 @@ impl Router {
         if self.is_signed && message.raw().data.len() >= limits::IDONTWANT_BYTES {
             self.send_idontwant(&from, topic, message.id());
         }
-        let number = self.peers.get(&from).map_or(0, |peer| peer.number);
-        let tag = author.map_or(0, author_tag);
-        let origin = Origin::Peer(number);
-        let mut entry =
-            StoredMessage { author: tag, from: origin, ..StoredMessage::new(topic, message, now) };
-        // While packets get lost, `plan_spare` sets `entry.wants_copy`, so that a second peer keeps pushing.
+        let peer_number = self.peers.get(&from).map_or(NO_PEER, |peer| peer.number);
+        let tag = author.map_or(NO_AUTHOR_TAG, author_tag);
+        let origin = Origin::Peer(peer_number);
+        let mut entry = StoredMessage { author_tag: tag, origin, ..StoredMessage::new(topic, message, now) };
+        // While packets get lost, this sets `entry.wants_spare_copy`, so that a second peer keeps pushing.
         self.plan_spare(&from, &mut entry, now);
-        let is_parent = self.choose_parent(&from, author == Some(&from), &entry, now);
+        let is_from_author = author == Some(&from);
+        let is_from_parent = self.choose_parent(&from, is_from_author, &entry, now);
         // This is `Some` only if the author sends at regular intervals, so that announcements can wait.
-        let previous_burst = self.previous_burst(&entry);
+        let previous_burst_at = self.update_cadence(&entry);
         // A message that did not come from the parent shows a broken tree. Announcements have to repair that,
         // so they are not deferred.
-        let previous = if is_parent { previous_burst } else { None };
-        if previous.is_some() {
+        let previous_burst_at = if is_from_parent { previous_burst_at } else { None };
+        let is_deferrable = previous_burst_at.is_some();
+        if is_deferrable {
             self.wake_at(now + limits::MAX_NOTE_DEFERRAL);
         }
-        // The loop below finds out whether:
-        // - `is_congested`: a peer's queue has too many bytes from `from`, so reading from `from` pauses.
-        // - `is_overfull`: a peer's queue has reached its total limit.
-        // - `is_noted`: an announcement of the message is waiting.
-        // - `is_idle`: a mesh peer has become idle.
-        let mut is_congested = false;
-        let mut is_overfull = false;
-        let mut is_noted = false;
-        let mut is_idle = false;
+        let mut should_pause_source = false;
+        let mut is_any_queue_at_limit = false;
+        let mut has_waiting_notes = false;
+        let mut has_peer_become_idle = false;
         for (peer_id, peer) in self.peers.iter_mut() {
             if *peer_id == from {
                 peer.score.on_forwarded();
-            } else if Some(peer_id) != author {
-                let is_target = peer.is_in_mesh(topic) && peer.lacks(topic, &entry.message);
-                // Choke a mesh peer that has the message already, since the parent delivers it too. Such a
-                // peer has, for example, announced the message, or its copy arrived while this one was being
-                // validated.
-                if is_parent && !is_target && !entry.wants_copy && peer.is_in_mesh(topic) {
-                    peer.note(Note::Choke, topic, tag, entry.message.size(), &self.topics);
-                }
-                // Count the peer as silent only if `previous` is `None`. Otherwise the message is periodic,
-                // and the peer defers its announcement just as this node does.
-                if is_target && previous.is_none() {
-                    // A mesh peer that keeps forwarding nothing becomes idle, and a heartbeat may replace it.
-                    is_idle |= peer.score.on_silence();
-                }
-                let is_choked = || peer.branch.supports_notes && peer.branch.choked.contains(topic.key(tag));
-                if previous.is_some_and(|time| peer.has_needed_no_request_since(time))
-                    && (!is_target || is_choked())
-                {
-                    peer.defer(&entry, &self.topics);
-                    continue;
-                }
-                // A choked peer gets an announcement, or now and then the message itself as a probe.
-                let is_pushed = is_target && (!is_choked() || self.rng.u32(..PROBE_INTERVAL) == 0);
-                is_noted |= peer.push_or_announce(&entry, is_pushed, &self.topics);
-                is_congested |= is_pushed && peer.queue.bytes(origin) >= limits::FORWARD_BYTES;
-                is_overfull |= is_pushed && peer.queue.total_bytes() >= self.bounds.queue_bytes;
+                continue;
+            }
+            if Some(peer_id) == author {
+                continue;
+            }
+            let is_in_mesh = peer.is_in_mesh(topic);
+            let is_target = is_in_mesh && peer.lacks(topic, &entry.message);
+            // Choke a mesh peer that has the message already, since the parent delivers it too. Such a peer
+            // has, for example, announced the message, or its copy arrived while this one was being
+            // validated.
+            let is_redundant_source = is_in_mesh && !is_target;
+            if is_redundant_source && is_from_parent && !entry.wants_spare_copy {
+                peer.queue_note(Note::Choke, topic, tag, entry.message.size(), &self.topics);
+            }
+            // A mesh peer that keeps forwarding nothing becomes idle, and a heartbeat may replace it. A
+            // deferrable message does not count, because the peer defers its announcement just as this node
+            // does.
+            if is_target && !is_deferrable {
+                has_peer_become_idle |= peer.score.on_silence();
+            }
+            let is_choked = || peer.branch.supports_notes && peer.branch.choked.contains(topic.key(tag));
+            let can_peer_wait = previous_burst_at.is_some_and(|time| peer.has_needed_no_request_since(time));
+            if can_peer_wait && (!is_target || is_choked()) {
+                peer.defer_announcement(&entry, &self.topics);
+                continue;
+            }
+            // If the peer has choked this author, it gets an announcement, or now and then the message itself
+            // as a probe.
+            let is_pushed = is_target && (!is_choked() || self.rng.u32(..PROBE_INTERVAL) == 0);
+            has_waiting_notes |= peer.push_or_announce(&entry, is_pushed, &self.topics);
+            if is_pushed {
+                should_pause_source |= peer.queue.bytes(origin) >= limits::FORWARD_BYTES;
+                is_any_queue_at_limit |= peer.queue.total_bytes() >= self.bounds.queue_bytes;
             }
         }
-        if is_idle {
+        if has_peer_become_idle {
             self.schedule_heartbeat(now);
         }
-        if is_congested && let Some(peer) = self.peers.get_mut(&from) {
+        if should_pause_source && let Some(peer) = self.peers.get_mut(&from) {
             peer.is_congesting = true;
         }
-        if is_overfull {
+        if is_any_queue_at_limit {
+            // The next poll then checks for stalled peers.
             self.wake_at(now);
         }
-        self.cache_message(entry, is_noted);
+        self.cache_message(entry, has_waiting_notes);
     }
 
     /// Penalises the peer that sent a provably invalid message.
@@ -493,18 +515,18 @@ impl Router {
         self.schedule_heartbeat(now);
     }
 
-    /// Caches a message that was published or accepted, and schedules the timers for it. `is_noted` is true
-    /// if an announcement of the message is waiting.
-    fn cache_message(&mut self, entry: StoredMessage, is_noted: bool) {
-        if is_noted {
-            self.schedule_notes(entry.at);
+    /// Caches a message that was published or accepted, and schedules the timers for it. `has_waiting_notes`
+    /// is true if an announcement of the message is waiting.
+    fn cache_message(&mut self, entry: StoredMessage, has_waiting_notes: bool) {
+        if has_waiting_notes {
+            self.schedule_notes(entry.cached_at);
         }
-        if self.peers.values().any(|peer| peer.is_offered(entry.topic)) {
-            self.schedule_heartbeat(entry.at);
+        if self.peers.values().any(|peer| peer.is_ihave_candidate(entry.topic)) {
+            self.schedule_heartbeat(entry.cached_at);
         }
-        self.wake_at(entry.at + limits::STORE_TIME);
+        self.wake_at(entry.cached_at + limits::STORE_TIME);
         self.store.insert(entry);
-        self.is_dirty = true;
+        self.needs_io_check = true;
     }
 
     /// Handles bytes from a peer's inbound stream.
@@ -516,18 +538,18 @@ impl Router {
         while let Ok(Some(rpc)) = wire::next_rpc(&mut bytes, self.bounds.rpc_bytes) {
             let Some(peer) = self.peers.get_mut(from) else { return };
             let is_ignored = peer.score.value(now) < Score::IGNORED;
-            let mut useful = 0;
+            let mut useful_bytes = 0;
             if !is_ignored && let Some(fields) = Fields::read(rpc) {
-                useful = self.on_rpc(from, fields, now);
-                self.on_read(from, useful, wire::receipt(fields), now);
+                useful_bytes = self.on_rpc(from, fields, now);
+                self.on_read(from, useful_bytes, wire::receipt(fields), now);
             }
             let Some(peer) = self.peers.get_mut(from) else { return };
             let budget = peer.budget(now);
-            budget.useless += (RPC_COST + rpc.len()).saturating_sub(useful);
-            if budget.useless > limits::USELESS_BYTES {
+            budget.useless_bytes += (RPC_COST + rpc.len()).saturating_sub(useful_bytes);
+            if budget.useless_bytes > limits::USELESS_BYTES {
                 let until = now + limits::GOSSIP_HEARTBEAT;
                 peer.paused_until = Some(until);
-                self.is_dirty = true;
+                self.needs_io_check = true;
                 self.wake_at(until);
             }
         }
@@ -536,7 +558,7 @@ impl Router {
     /// Handles one RPC. Returns how many of its bytes were *useful*, which means that they served a joined
     /// topic.
     fn on_rpc(&mut self, from: &PeerId, rpc: Fields<'_>, now: Instant) -> usize {
-        let mut useful = 0;
+        let mut useful_bytes = 0;
         let knows_notes = wire::knows_notes(rpc);
         let acknowledges = wire::acknowledges(rpc);
         for ((is_subscribed, topic), sends_only) in wire::subscriptions(rpc).zip(wire::sends_only(rpc)) {
@@ -544,17 +566,17 @@ impl Router {
             if is_subscribed && let Some(peer) = self.peers.get_mut(from) {
                 peer.branch.supports_notes = knows_notes;
                 peer.acknowledges = acknowledges;
-                self.on_role(from, topic, sends_only, now);
+                self.update_sender_role(from, topic, sends_only, now);
             }
-            useful += self.on_subscription(from, is_subscribed, topic, now);
+            useful_bytes += self.on_subscription(from, is_subscribed, topic, now);
         }
         for message in wire::messages(rpc) {
-            useful += self.on_message(from, &message, now);
+            useful_bytes += self.on_message(from, &message, now);
         }
         for control in wire::controls(rpc) {
-            useful += self.on_control(from, control, now);
+            useful_bytes += self.on_control(from, control, now);
         }
-        useful
+        useful_bytes
     }
 
     /// Queues a new message for validation, or handles a duplicate. Returns the number of useful bytes.
@@ -573,7 +595,7 @@ impl Router {
         let id = message_id(raw.data);
         let key = topic.key(short_id(&id));
         if let Some(peer) = self.peers.get_mut(from) {
-            let is_new = peer.on_has(key);
+            let is_new = peer.record_has_message(key);
             if is_new && self.seen.contains(key) {
                 peer.score.on_forwarded();
             }
@@ -598,13 +620,10 @@ impl Router {
     fn send_idontwant(&mut self, from: &PeerId, topic: TopicId, id: &MessageId) {
         for (peer_id, peer) in self.peers.iter_mut() {
             // A peer that supports notes is choked instead, which covers all messages of the author.
-            if peer_id != from
-                && peer.is_in_mesh(topic)
-                && peer.knows_idontwant
-                && !peer.branch.supports_notes
-            {
-                peer.outbox.control(|control| wire::write_idontwant(control, id));
-                self.is_dirty = true;
+            let needs_idontwant = peer.knows_idontwant && !peer.branch.supports_notes;
+            if needs_idontwant && peer_id != from && peer.is_in_mesh(topic) {
+                peer.outbox.add_control(|control| wire::write_idontwant(control, id));
+                self.needs_io_check = true;
             }
         }
     }
@@ -629,7 +648,7 @@ impl Router {
     pub fn set_busy(&mut self, is_busy: bool) {
         if self.is_busy != is_busy {
             self.is_busy = is_busy;
-            self.is_dirty = true;
+            self.needs_io_check = true;
         }
     }
 
@@ -643,19 +662,19 @@ impl Router {
         if !self.inbox.is_empty() {
             return Some(Action::Report(Event::Received));
         }
-        if self.is_dirty && self.actions.is_empty() {
-            self.set_reading(now);
+        if self.needs_io_check && self.actions.is_empty() {
+            self.update_reading(now);
         }
         if let Some(action) = self.actions.pop_front() {
             return Some(action);
         }
-        if !self.is_dirty {
+        if !self.needs_io_check {
             return None;
         }
         if let Some(action) = self.next_send(now) {
             return Some(action);
         }
-        self.is_dirty = false;
+        self.needs_io_check = false;
         self.report_writable()
     }
 
@@ -666,36 +685,37 @@ impl Router {
 
     /// Returns the next write for the first peer that has something to send and room in its stream.
     fn next_send(&mut self, now: Instant) -> Option<Action> {
-        for at in 0..self.peers.len() {
-            let (id, peer) = self.peers.iter_mut().nth(at)?;
+        for index in 0..self.peers.len() {
+            let (id, peer) = self.peers.iter_mut().nth(index)?;
             let id = *id;
-            let Some(connection) = peer.connection() else {
+            let Some(connection) = peer.active_connection_id() else {
                 // None of the peer's connections supports gossipsub.
                 peer.queue.clear();
                 peer.outbox.clear();
                 continue;
             };
-            let lacks_since = if peer.is_stalled { None } else { peer.lacks_since.take() };
+            let reoffer_since = if peer.is_stalled { None } else { peer.reoffer_since.take() };
             if !peer.is_greeted {
                 self.greet(&id);
             }
-            if let Some(since) = lacks_since {
+            if let Some(since) = reoffer_since {
                 self.reoffer(&id, since, now);
             }
             let peer = self.peers.get_mut(&id)?;
             peer.attach_notes(&self.topics);
-            while peer.is_ready() {
-                let own = peer.queue.bytes(Origin::Own);
+            while peer.is_ready_to_send() {
+                let own_bytes_before = peer.queue.bytes(Origin::Own);
                 let bytes = peer.next_bytes();
                 if bytes.is_empty() {
                     continue;
                 }
-                peer.in_flight += bytes.len();
+                peer.in_flight_bytes += bytes.len();
                 peer.branch.last_write = Some(now);
-                if peer.queue.bytes(Origin::Own) < own {
-                    peer.own_in_flight = peer.in_flight;
+                if peer.queue.bytes(Origin::Own) < own_bytes_before {
+                    peer.own_in_flight_bytes = peer.in_flight_bytes;
                 }
-                if peer.is_blocked() {
+                if peer.is_stream_full() {
+                    // The wait for the peer begins, so its stall timeout counts from here.
                     peer.last_progress = now;
                     peer.sent_since_progress = 0;
                     self.schedule_heartbeat(now);
@@ -708,7 +728,7 @@ impl Router {
 
     /// Notifies a waiting publisher once no queue is full.
     fn report_writable(&mut self) -> Option<Action> {
-        if !self.is_publisher_waiting || self.peers.values().any(Peer::is_full) {
+        if !self.is_publisher_waiting || self.peers.values().any(Peer::blocks_publishers) {
             return None;
         }
         self.is_publisher_waiting = false;
@@ -718,17 +738,19 @@ impl Router {
     /// Pauses or resumes reading from each peer. A peer is paused if its messages cannot be forwarded as fast
     /// as they arrive, if it sends too many useless bytes, or while this node is busy. The peer's own queue
     /// then fills up, which slows its publishers down.
-    fn set_reading(&mut self, now: Instant) {
-        let is_full = |number: u32| {
+    fn update_reading(&mut self, now: Instant) {
+        let fills_any_queue = |number: u32| {
             let origin = Origin::Peer(number);
             self.peers.values().any(|peer| peer.queue.bytes(origin) >= limits::FORWARD_BYTES)
         };
-        let is_slow = |peer: &&Peer| peer.is_congesting && is_full(peer.number);
-        let slow: Vec<u32> = self.peers.values().filter(is_slow).map(|peer| peer.number).collect();
+        let is_still_congesting = |peer: &&Peer| peer.is_congesting && fills_any_queue(peer.number);
+        let still_congesting: Vec<u32> =
+            self.peers.values().filter(is_still_congesting).map(|peer| peer.number).collect();
         for (id, peer) in self.peers.iter_mut() {
-            peer.is_congesting &= slow.contains(&peer.number);
+            peer.is_congesting &= still_congesting.contains(&peer.number);
             peer.paused_until = peer.paused_until.filter(|until| *until > now);
-            let is_on = !self.is_busy && !peer.is_congesting && peer.paused_until.is_none();
+            let is_peer_paused = peer.is_congesting || peer.paused_until.is_some();
+            let is_on = !self.is_busy && !is_peer_paused;
             if peer.is_reading != is_on {
                 peer.is_reading = is_on;
                 let read = |other: &Connection| Action::Read { peer: *id, connection: other.id, is_on };
@@ -746,7 +768,9 @@ impl Router {
 /// Returns the *tag* that identifies an author in notes: the last 8 bytes of its peer ID, which are part of a
 /// public key or of its hash. The highest bit is set, so a tag is never 0.
 fn author_tag(author: &PeerId) -> u64 {
-    author.as_ref().digest().iter().fold(0, |tag, byte| tag << 8 | u64::from(*byte)) | 1 << 63
+    // Each byte shifts the earlier ones up, so only the last eight remain.
+    let last_bytes: u64 = author.as_ref().digest().iter().fold(0, |tag, byte| tag << 8 | u64::from(*byte));
+    last_bytes | 1 << 63
 }
 
 impl Config {

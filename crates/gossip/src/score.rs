@@ -15,18 +15,30 @@ pub(super) const IDLE_MESSAGES: u8 = 32;
 
 /// How much `Score::silence` falls when the peer sends or announces a message. So a peer that does so for one
 /// message in eight is not idle. In a busy topic, an honest peer does so for about every second message.
-const IDLE_SHARE: u8 = 8;
+const SILENCE_CREDIT: u8 = 8;
+
+/// Number of protocol violations that cost no points, so that a few accidental ones do no harm.
+const FREE_VIOLATIONS: f32 = 6.0;
+
+/// Points that the first invalid message costs. Its sender is then at the threshold [`Score::GOSSIP`].
+const INVALID_MESSAGE_PENALTY: f32 = 10.0;
+
+/// The share of each offence counter that remains after one [`limits::SCORE_DECAY`].
+const DECAY_FACTOR: f32 = 0.9;
+
+/// An offence counter below this becomes zero, which the decay alone would never reach.
+const DECAY_TO_ZERO: f32 = 0.1;
 
 /// The offences of a peer. The score that they result in is zero or negative.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Score {
     /// Number of provably invalid messages. It is squared, so that one that was forwarded by mistake costs
     /// little.
-    invalid: f32,
+    invalid_messages: f32,
     /// Number of protocol violations, such as a GRAFT during a backoff. The first six are free.
     violations: f32,
     /// When the two counters last decayed. They lose a tenth in each [`limits::SCORE_DECAY`].
-    decayed: Instant,
+    decayed_at: Instant,
     /// Number of messages that came from others while the peer was in the mesh, less a credit for those it
     /// forwarded.
     silence: u8,
@@ -41,24 +53,25 @@ impl Score {
     pub(super) const IGNORED: f32 = -80.0;
 
     pub(super) fn new(now: Instant) -> Self {
-        Score { invalid: 0.0, violations: 0.0, decayed: now, silence: 0 }
+        Score { invalid_messages: 0.0, violations: 0.0, decayed_at: now, silence: 0 }
     }
 
     /// Applies the decay up to `now`, and returns the score.
     pub(super) fn value(&mut self, now: Instant) -> f32 {
-        while now >= self.decayed + limits::SCORE_DECAY && self.invalid + self.violations > 0.0 {
-            self.decayed += limits::SCORE_DECAY;
-            for count in [&mut self.invalid, &mut self.violations] {
-                *count = if *count < 0.1 { 0.0 } else { *count * 0.9 };
+        while now >= self.decayed_at + limits::SCORE_DECAY && self.invalid_messages + self.violations > 0.0 {
+            self.decayed_at += limits::SCORE_DECAY;
+            for count in [&mut self.invalid_messages, &mut self.violations] {
+                *count = if *count < DECAY_TO_ZERO { 0.0 } else { *count * DECAY_FACTOR };
             }
         }
-        let violations = (self.violations - 6.0).max(0.0);
-        -10.0 * self.invalid * self.invalid - violations * violations
+        let excess_violations = (self.violations - FREE_VIOLATIONS).max(0.0);
+        -INVALID_MESSAGE_PENALTY * self.invalid_messages * self.invalid_messages
+            - excess_violations * excess_violations
     }
 
     pub(super) fn on_invalid(&mut self, now: Instant) {
         self.update_decay(now);
-        self.invalid += 1.0;
+        self.invalid_messages += 1.0;
     }
 
     pub(super) fn on_violation(&mut self, now: Instant) {
@@ -69,13 +82,14 @@ impl Score {
     /// Records that another peer was the first to deliver a message. Returns whether this peer has just
     /// become idle.
     pub(super) fn on_silence(&mut self) -> bool {
+        // The cap lets an idle peer recover soon once it forwards again.
         self.silence = (self.silence + 1).min(2 * IDLE_MESSAGES);
         self.silence == IDLE_MESSAGES
     }
 
     /// Records that the peer has sent or announced a message that it did not get from this node.
     pub(super) fn on_forwarded(&mut self) {
-        self.silence = self.silence.saturating_sub(IDLE_SHARE);
+        self.silence = self.silence.saturating_sub(SILENCE_CREDIT);
     }
 
     /// Gives the peer a fresh start, because this node has grafted it.
@@ -90,8 +104,8 @@ impl Score {
     /// Brings the decay up to date before an offence is counted. With a clean record, the decay timer starts
     /// now.
     fn update_decay(&mut self, now: Instant) {
-        if self.value(now) == 0.0 && self.invalid + self.violations == 0.0 {
-            self.decayed = now;
+        if self.value(now) == 0.0 && self.invalid_messages + self.violations == 0.0 {
+            self.decayed_at = now;
         }
     }
 }

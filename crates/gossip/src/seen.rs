@@ -16,12 +16,12 @@ pub(super) struct Seen {
     recent: HashSet<u64>,
     older: HashSet<u64>,
     /// When `recent` was started.
-    since: Instant,
+    recent_started_at: Instant,
 }
 
 impl Seen {
     pub(super) fn new(now: Instant) -> Self {
-        Seen { recent: HashSet::new(), older: HashSet::new(), since: now }
+        Seen { recent: HashSet::new(), older: HashSet::new(), recent_started_at: now }
     }
 
     /// Remembers an ID. Returns whether it is new.
@@ -29,9 +29,9 @@ impl Seen {
         if self.contains(id) {
             return false;
         }
-        if self.recent.len() >= limits::SEEN_IDS || now >= self.since + limits::SEEN_TIME {
+        if self.recent.len() >= limits::SEEN_IDS || now >= self.recent_started_at + limits::SEEN_TIME {
             self.older = std::mem::take(&mut self.recent);
-            self.since = now;
+            self.recent_started_at = now;
         }
         self.recent.insert(id)
     }

@@ -82,8 +82,8 @@ impl Span {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Span> {
-        let (place, lines) = bytes.split_last_chunk()?;
-        let first = SequenceNumber::decode(place);
+        let (first_bytes, lines) = bytes.split_last_chunk()?;
+        let first = SequenceNumber::decode(first_bytes);
         if first.run == 0 {
             return None;
         }
@@ -133,14 +133,17 @@ impl Spans {
     /// The caller has given up on the holes below the number `awaited`: of the ranges that start at or before
     /// it, at most [`limits::SPANS`] remain. Later holes may still be filled, so they stay open, up to
     /// `MAX_AWAITED_SPANS` ranges.
+    ///
+    /// For example, closing two holes of `0..2, 4..5, 7..9, 12..13` leaves `0..9, 12..13`. The set is then
+    /// exact only from 7 on.
     pub fn close_holes(&mut self, awaited: u32) {
-        let given_up = self.ranges.partition_point(|range| range.start <= awaited);
-        let surplus = self.ranges.len().saturating_sub(MAX_AWAITED_SPANS);
-        let closed = given_up.saturating_sub(limits::SPANS).max(surplus);
-        if closed > 0 {
-            self.mark_inexact_below(self.ranges[closed].start);
-            self.ranges[0].end = self.ranges[closed].end;
-            self.ranges.drain(1..=closed);
+        let given_up_ranges = self.ranges.partition_point(|range| range.start <= awaited);
+        let surplus_ranges = self.ranges.len().saturating_sub(MAX_AWAITED_SPANS);
+        let holes_to_close = given_up_ranges.saturating_sub(limits::SPANS).max(surplus_ranges);
+        if holes_to_close > 0 {
+            self.mark_inexact_below(self.ranges[holes_to_close].start);
+            self.ranges[0].end = self.ranges[holes_to_close].end;
+            self.ranges.drain(1..=holes_to_close);
         }
         if self.ranges.len() <= limits::SPANS {
             self.ranges.shrink_to(2 * limits::SPANS);

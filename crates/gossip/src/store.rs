@@ -21,73 +21,73 @@ pub(super) struct MessageCache {
     /// The configured maximum of `bytes`.
     max_bytes: usize,
     /// The current maximum of `bytes`, which is lower while the node is short of memory.
-    limit: usize,
+    current_max_bytes: usize,
 }
 
 /// A message in the cache.
 pub(super) struct StoredMessage {
     /// The first 8 bytes of the message's ID. They are copied here so that a search need not follow a pointer
     /// for each entry.
-    pub(super) short: u64,
+    pub(super) short_id: u64,
     pub(super) topic: TopicId,
     pub(super) message: Arc<Message>,
     /// When the message was published or accepted.
-    pub(super) at: Instant,
+    pub(super) cached_at: Instant,
     /// The author's tag, which is 8 bytes of its peer ID, or 0 if the author is this node or unknown.
-    pub(super) author: u64,
+    pub(super) author_tag: u64,
     /// Whether this node published the message, or which peer delivered it first.
-    pub(super) from: Origin,
+    pub(super) origin: Origin,
     /// Whether a second copy is wanted as a guard against lost packets, and has not arrived yet. See
     /// `router/spares.rs`.
-    pub(super) wants_copy: bool,
-    /// Set if the peer that sends the second copies has delivered this message before the *parent*, the peer
-    /// that normally pushes this author's messages. It is then the parent's peer number, and otherwise 0.
-    pub(super) overdue_parent: u32,
+    pub(super) wants_spare_copy: bool,
+    /// The peer number of the *parent*, the peer that normally pushes this author's messages, if the peer
+    /// that sends the second copies has delivered this message before it. Otherwise 0.
+    pub(super) overtaken_parent: u32,
 }
 
 impl StoredMessage {
-    pub(super) fn new(topic: TopicId, message: Arc<Message>, at: Instant) -> Self {
+    pub(super) fn new(topic: TopicId, message: Arc<Message>, cached_at: Instant) -> Self {
         StoredMessage {
-            short: short_id(message.id()),
+            short_id: short_id(message.id()),
             topic,
             message,
-            at,
-            author: 0,
-            from: Origin::Own,
-            wants_copy: false,
-            overdue_parent: 0,
+            cached_at,
+            author_tag: 0,
+            origin: Origin::Own,
+            wants_spare_copy: false,
+            overtaken_parent: 0,
         }
     }
 
     /// Returns one number that identifies the message together with its topic. See [`TopicId::key`].
     pub(super) fn key(&self) -> u64 {
-        self.topic.key(self.short)
+        self.topic.key(self.short_id)
     }
 }
 
 impl MessageCache {
     pub(super) fn new(max_bytes: usize) -> Self {
-        MessageCache { entries: VecDeque::new(), bytes: 0, max_bytes, limit: max_bytes }
+        MessageCache { entries: VecDeque::new(), bytes: 0, max_bytes, current_max_bytes: max_bytes }
     }
 
     pub(super) fn set_limit(&mut self, bytes: usize) {
-        self.limit = bytes.min(self.max_bytes);
+        self.current_max_bytes = bytes.min(self.max_bytes);
     }
 
     pub(super) fn insert(&mut self, entry: StoredMessage) {
-        let now = entry.at;
+        let now = entry.cached_at;
         self.bytes += entry.message.size();
         self.entries.push_back(entry);
-        while self.bytes > self.limit {
-            self.pop();
+        while self.bytes > self.current_max_bytes {
+            self.drop_oldest();
         }
         self.expire(now);
     }
 
     /// Drops the messages that are too old.
     pub(super) fn expire(&mut self, now: Instant) {
-        while self.entries.front().is_some_and(|entry| now >= entry.at + limits::STORE_TIME) {
-            self.pop();
+        while self.entries.front().is_some_and(|entry| now >= entry.cached_at + limits::STORE_TIME) {
+            self.drop_oldest();
         }
         // Release the memory that a flood has left behind.
         if self.entries.capacity() > 64 && self.entries.len() < self.entries.capacity() / 4 {
@@ -95,7 +95,7 @@ impl MessageCache {
         }
     }
 
-    fn pop(&mut self) {
+    fn drop_oldest(&mut self) {
         if let Some(entry) = self.entries.pop_front() {
             self.bytes -= entry.message.size();
         }
@@ -109,7 +109,7 @@ impl MessageCache {
 
     pub(super) fn remove(&mut self, id: &MessageId) {
         let at =
-            self.entries.iter().position(|entry| entry.short == short_id(id) && entry.message.id() == id);
+            self.entries.iter().position(|entry| entry.short_id == short_id(id) && entry.message.id() == id);
         if let Some(entry) = at.and_then(|at| self.entries.remove(at)) {
             self.bytes -= entry.message.size();
         }
@@ -117,7 +117,7 @@ impl MessageCache {
 
     pub(super) fn get(&self, id: &MessageId) -> Option<&StoredMessage> {
         // Search from the newest, since requests are usually for recent messages.
-        self.iter().find(|entry| entry.short == short_id(id) && entry.message.id() == id)
+        self.iter().find(|entry| entry.short_id == short_id(id) && entry.message.id() == id)
     }
 
     /// Finds a message by its [key](TopicId::key).
@@ -132,12 +132,12 @@ impl MessageCache {
 
     /// Returns the messages that are at most `age` old, the newest first.
     pub(super) fn since(&self, age: Duration, now: Instant) -> impl Iterator<Item = &StoredMessage> {
-        self.iter().take_while(move |entry| now <= entry.at + age)
+        self.iter().take_while(move |entry| now <= entry.cached_at + age)
     }
 
     /// Returns when the newest message expires, so that an idle node wakes only once to drop them all.
     pub(super) fn next_timeout(&self) -> Option<Instant> {
-        self.entries.back().map(|entry| entry.at + limits::STORE_TIME)
+        self.entries.back().map(|entry| entry.cached_at + limits::STORE_TIME)
     }
 }
 

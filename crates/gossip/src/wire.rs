@@ -30,6 +30,8 @@
 //!     repeated Acknowledgement acknowledgement = 0x777279;   { string topic_id = 1; bytes span = 2; }   see `spans.rs`
 //!   }
 //! ```
+//! The numeric tags in this file's functions are those of this schema.
+//!
 //! Source: libp2p/specs, pubsub/README.md and pubsub/gossipsub (1.0, 1.1, 1.2).
 
 mod splitter;
@@ -42,10 +44,13 @@ use warren_base::protobuf::{Fields, MOST_VARINT, Value, take, varint, write_byte
 /// The tag of a receipt, and the first tag of our extensions. It is so large that the specification will not
 /// need it.
 const RECEIPT: u64 = 0x77_7272;
+/// The tag of the field by which a node declares which extensions it supports.
 const KNOWS_NOTES: u64 = RECEIPT + 1;
-/// The tag of the first kind of [`Note`].
+/// The tag of the first kind of [`Note`]. The other three follow in the order of the enum.
 const NOTES: u64 = RECEIPT + 2;
+/// The tag of the flag that marks the subscription of a send-only peer.
 const SENDS_ONLY: u64 = RECEIPT + 6;
+/// The tag of an acknowledgement in a control message.
 const ACKNOWLEDGEMENT: u64 = RECEIPT + 7;
 
 /// The lowest value of `knows_notes` by which a peer declares that it acknowledges messages.
@@ -244,14 +249,14 @@ impl<'a> RawMessage<'a> {
     pub(super) fn frame(&self) -> (Box<[u8]>, Range<usize>) {
         let length = self.length();
         // The 1 is the byte of the key of `publish`, the RPC's field 2.
-        let rpc = 1 + varint_length(length) + length;
-        let mut frame = Vec::with_capacity(varint_length(rpc) + rpc);
-        write_varint(&mut frame, rpc as u64);
+        let rpc_length = 1 + varint_length(length) + length;
+        let mut frame = Vec::with_capacity(varint_length(rpc_length) + rpc_length);
+        write_varint(&mut frame, rpc_length as u64);
         write_key(&mut frame, 2);
         write_varint(&mut frame, length as u64);
-        let end = frame.len() + field_length(self.from) + field_length(self.data);
+        let data_end = frame.len() + field_length(self.from) + field_length(self.data);
         self.encode(&mut frame);
-        (frame.into_boxed_slice(), end - self.data.len()..end)
+        (frame.into_boxed_slice(), data_end - self.data.len()..data_end)
     }
 }
 
@@ -360,6 +365,7 @@ pub(super) fn next_rpc<'a>(bytes: &mut &'a [u8], limit: usize) -> Result<Option<
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct TooLong;
 
+/// Returns the length of a number's encoding as a varint, which has 7 bits in each byte.
 fn varint_length(number: usize) -> usize {
     (1 + number.checked_ilog2().unwrap_or(0) as usize / 7).max(1)
 }
@@ -369,11 +375,16 @@ fn field_length(bytes: &[u8]) -> usize {
     if bytes.is_empty() { 0 } else { 1 + varint_length(bytes.len()) + bytes.len() }
 }
 
-/// Appends a control entry whose first field is a topic. `rest` appends its other fields.
-fn write_topic_entry(control: &mut Vec<u8>, tag: u64, topic: &str, rest: impl FnOnce(&mut Vec<u8>)) {
+/// Appends a control entry whose first field is a topic. `write_other_fields` appends its other fields.
+fn write_topic_entry(
+    control: &mut Vec<u8>,
+    tag: u64,
+    topic: &str,
+    write_other_fields: impl FnOnce(&mut Vec<u8>),
+) {
     let mut entry = Vec::new();
     write_bytes(&mut entry, 1, topic.as_bytes());
-    rest(&mut entry);
+    write_other_fields(&mut entry);
     write_bytes(control, tag, &entry);
 }
 

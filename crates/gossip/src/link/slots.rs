@@ -24,7 +24,7 @@ const COUNTER_BYTES: usize = 40;
 pub(super) struct Slots {
     slots: Vec<Slot>,
     /// The index of the slot that the writer assigns to the next new label.
-    next: usize,
+    next_index: usize,
 }
 
 struct Slot {
@@ -42,30 +42,31 @@ impl Slots {
         if label.len() > LABEL_BYTES || counters.len() > COUNTER_BYTES {
             return None;
         }
-        let known = self.slots.iter().position(|slot| slot.label == label);
+        let known_index = self.slots.iter().position(|slot| slot.label == label);
         // An empty label tells the reader that the slot keeps its label.
-        let (at, new_label) = match known {
-            Some(at) => (at, &[][..]),
+        let (slot_index, new_label) = match known_index {
+            Some(slot_index) => (slot_index, &[][..]),
             None => {
-                let at = self.next;
-                self.next = (at + 1) % SLOTS;
-                (at, label)
+                let slot_index = self.next_index;
+                self.next_index = (slot_index + 1) % SLOTS;
+                (slot_index, label)
             }
         };
-        record.extend_from_slice(&[at as u8, new_label.len() as u8, counters.len() as u8]);
+        record.extend_from_slice(&[slot_index as u8, new_label.len() as u8, counters.len() as u8]);
         record.extend_from_slice(new_label);
-        let slot = self.open(at, new_label)?;
+        let slot = self.prepare_slot(slot_index, new_label)?;
         // The counters are sent in groups of 8 bytes: a mask with one bit for each byte that has changed,
-        // and then only those bytes. `mask` is the index in `record` of the current group's mask.
-        let mut mask = 0;
+        // and then only those bytes. For example, if only bytes 0 and 2 have changed, a group is `0b101` and
+        // these two bytes.
+        let mut mask_position = 0;
         for (index, byte) in counters.iter().enumerate() {
             if index % 8 == 0 {
-                mask = record.len();
+                mask_position = record.len();
                 record.push(0);
             }
             if slot.counters[index] != *byte {
                 slot.counters[index] = *byte;
-                record[mask] |= 1 << (index % 8);
+                record[mask_position] |= 1 << (index % 8);
                 record.push(*byte);
             }
         }
@@ -75,9 +76,9 @@ impl Slots {
     /// Consumes what [`Self::write`] has appended, and returns the label and the counters. Returns `None` if
     /// the record is malformed.
     pub(super) fn read(&mut self, record: &mut &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
-        let &[at, label_length, count] = take(record, 3)? else { return None };
-        let slot = self.open(at.into(), take(record, label_length.into())?)?;
-        let counters = slot.counters.get_mut(..count.into())?;
+        let &[slot_index, label_length, counters_length] = take(record, 3)? else { return None };
+        let slot = self.prepare_slot(slot_index.into(), take(record, label_length.into())?)?;
+        let counters = slot.counters.get_mut(..counters_length.into())?;
         let mut mask = 0;
         for (index, byte) in counters.iter_mut().enumerate() {
             if index % 8 == 0 {
@@ -92,15 +93,15 @@ impl Slots {
 
     /// Returns the slot at an index. Unless `new_label` is empty, the slot first gets that label and zeroed
     /// counters.
-    fn open(&mut self, at: usize, new_label: &[u8]) -> Option<&mut Slot> {
+    fn prepare_slot(&mut self, slot_index: usize, new_label: &[u8]) -> Option<&mut Slot> {
         if !new_label.is_empty() {
             let slot = Slot { label: new_label.to_vec(), counters: [0; COUNTER_BYTES] };
-            if at == self.slots.len() && at < SLOTS {
+            if slot_index == self.slots.len() && slot_index < SLOTS {
                 self.slots.push(slot);
             } else {
-                *self.slots.get_mut(at)? = slot;
+                *self.slots.get_mut(slot_index)? = slot;
             }
         }
-        self.slots.get_mut(at)
+        self.slots.get_mut(slot_index)
     }
 }

@@ -23,35 +23,38 @@ const MIN_PERIOD: Duration = Duration::from_secs(4);
 #[derive(Clone, Copy)]
 pub(super) struct Cadence {
     /// When the latest burst began.
-    latest: Instant,
+    burst_started_at: Instant,
     /// The two intervals between the starts of the latest three bursts, the older one first.
-    pauses_ms: [u32; 2],
+    intervals_ms: [u32; 2],
 }
 
 impl Cadence {
     pub(super) fn new(now: Instant) -> Self {
-        Cadence { latest: now, pauses_ms: [0; 2] }
+        Cadence { burst_started_at: now, intervals_ms: [0; 2] }
     }
 
     /// Records a message. If it is *periodic*, which means that the last two intervals were long and about
     /// equal, returns when the previous burst began.
     fn on_message(&mut self, now: Instant) -> Option<Instant> {
-        let pause = now.duration_since(self.latest);
-        if pause >= BURST {
-            *self = Cadence { latest: now, pauses_ms: [self.pauses_ms[1], pause.as_millis() as u32] };
+        let since_burst_start = now.duration_since(self.burst_started_at);
+        if since_burst_start >= BURST {
+            *self = Cadence {
+                burst_started_at: now,
+                intervals_ms: [self.intervals_ms[1], since_burst_start.as_millis() as u32],
+            };
         }
-        let [before, period] = self.pauses_ms.map(|ms| Duration::from_millis(ms.into()));
-        let is_periodic = period >= MIN_PERIOD && period.abs_diff(before) < BURST;
-        is_periodic.then(|| self.latest - period)
+        let [previous_period, period] = self.intervals_ms.map(|ms| Duration::from_millis(ms.into()));
+        let is_periodic = period >= MIN_PERIOD && period.abs_diff(previous_period) < BURST;
+        if is_periodic { Some(self.burst_started_at - period) } else { None }
     }
 }
 
 impl Router {
     /// Records a message in its author's [`Cadence`]. If the message is periodic, returns when the previous
     /// burst began.
-    pub(super) fn previous_burst(&mut self, entry: &StoredMessage) -> Option<Instant> {
-        // A route is what the trees record for one author in one topic.
-        self.routes.iter_mut().find(|route| route.carries(entry))?.cadence.on_message(entry.at)
+    pub(super) fn update_cadence(&mut self, entry: &StoredMessage) -> Option<Instant> {
+        let tree = self.trees.iter_mut().find(|tree| tree.is_for(entry))?;
+        tree.cadence.on_message(entry.cached_at)
     }
 
     /// Sends the deferred announcements that are due, and schedules the next ones.
@@ -72,17 +75,21 @@ impl Peer {
     /// is in nobody's mesh depends on announcements and requests each message, so its announcements must not
     /// be deferred.
     pub(super) fn has_needed_no_request_since(&self, time: Instant) -> bool {
-        self.connected_at < time && self.branch.last_request.is_none_or(|asked| asked < time)
+        self.connected_at < time && self.branch.last_request.is_none_or(|requested_at| requested_at < time)
     }
 
     /// Queues a deferred announcement of a message. If *notes* (announcements and the trees' other control
     /// messages) are already waiting for the peer, their deadline stays.
-    pub(super) fn defer(&mut self, entry: &StoredMessage, topics: &Topics) {
-        let is_first = self.branch.notes.is_empty();
-        let due =
-            if is_first { Some(entry.at + limits::MAX_NOTE_DEFERRAL) } else { self.branch.deferred_until };
-        // `false` selects an announcement instead of a push. The result says whether notes are waiting now.
-        if self.push_or_announce(entry, false, topics) {
+    pub(super) fn defer_announcement(&mut self, entry: &StoredMessage, topics: &Topics) {
+        let is_first_note = self.branch.notes.is_empty();
+        let due = if is_first_note {
+            Some(entry.cached_at + limits::MAX_NOTE_DEFERRAL)
+        } else {
+            self.branch.deferred_until
+        };
+        let is_pushed = false;
+        let has_waiting_notes = self.push_or_announce(entry, is_pushed, topics);
+        if has_waiting_notes {
             self.branch.deferred_until = due;
         }
     }

@@ -9,7 +9,7 @@ use std::{net::IpAddr, time::Instant};
 use libp2p::{PeerId, swarm::ConnectionId};
 use warren_base::prefix::Prefix;
 
-use super::{Action, Event, Router};
+use super::{Action, Event, FormerPeer, Router};
 use crate::{
     limits,
     message::{message_id, short_id},
@@ -26,9 +26,9 @@ impl Router {
     /// peers have displaced it.
     pub fn on_connected(&mut self, id: PeerId, connection: ConnectionId, is_outbound: bool, now: Instant) {
         if !self.peers.contains_key(&id) {
-            self.former_peers.retain(|(_, left, _)| now < *left + limits::FORMER_TIME);
-            let peer = match self.former_peers.iter().position(|(other, ..)| *other == id) {
-                Some(at) => self.resume(at),
+            self.former_peers.retain(|former| now < former.disconnected_at + limits::FORMER_TIME);
+            let peer = match self.former_peers.iter().position(|former| former.id == id) {
+                Some(index) => self.take_former_peer(index),
                 None => {
                     self.last_peer_number = self.last_peer_number.wrapping_add(1);
                     Peer::new(self.last_peer_number, self.bounds.control_bytes, now)
@@ -37,34 +37,29 @@ impl Router {
             self.peers.insert(id, peer);
         }
         let Some(peer) = self.peers.get_mut(&id) else { return };
-        // A peer that reconnects is normally offered all recent messages. In a large topic that is costly,
-        // since connections outside the meshes come and go all the time. So the offer is skipped if the peer
-        // is in no mesh, supports *notes* (the control messages of `tree.rs`), and gossipsub does not sign
-        // the messages, as in warren, which signs them in its own format. Such a peer has a mesh of its own,
-        // and also gets missed messages by comparing its stored history with those of others.
-        let needs_offer = !peer.branch.supports_notes || !peer.mesh.is_empty() || self.is_signed;
-        peer.has_reconnected = needs_offer && (!peer.connections.is_empty() || peer.program.is_some());
+        let has_connected_before = !peer.connections.is_empty() || peer.process_hash.is_some();
+        peer.has_reconnected = has_connected_before && peer.needs_offer_after_reconnecting(self.is_signed);
         if peer.connections.is_empty() {
             peer.mesh = TopicSet::default();
         }
-        let is_behind = peer.lacks_since.is_some() || !peer.queue.is_empty() || peer.is_stalled;
-        // `since` is the time of the oldest message that the peer may lack if this connection fails. If the
-        // peer is up to date on an older connection, only the very latest messages can be missing.
-        let since = if is_behind || peer.connections.is_empty() {
-            peer.since
+        let is_behind = peer.reoffer_since.is_some() || !peer.queue.is_empty() || peer.is_stalled;
+        // `at_risk_since` is the time of the oldest message that the peer may lack if this connection fails.
+        // If the peer is up to date on an older connection, only the very latest messages can be missing.
+        let at_risk_since = if is_behind || peer.connections.is_empty() {
+            peer.first_connected_at
         } else {
-            now.checked_sub(limits::REQUEST_DELAY).unwrap_or(peer.since)
+            now.checked_sub(limits::REQUEST_DELAY).unwrap_or(peer.first_connected_at)
         };
         // Reset the sending state. `None` means that no messages are marked as lost yet.
-        peer.restart(None);
+        peer.reset_sending(None);
         peer.connected_at = now;
         peer.connections.push(Connection {
             id: connection,
-            since,
+            at_risk_since,
             is_unsupported: false,
             is_on_trial: false,
         });
-        peer.confirmed = TopicSet::default();
+        peer.subscribed_since_connect = TopicSet::default();
         peer.is_outbound |= is_outbound;
         if !peer.is_reading {
             self.actions.push_back(Action::Read { peer: id, connection, is_on: false });
@@ -75,7 +70,7 @@ impl Router {
             self.fill_mesh(topic, now);
         }
         self.schedule_heartbeat(now);
-        self.is_dirty = true;
+        self.needs_io_check = true;
     }
 
     /// Starts or ends the *trial* of a connection, during which messages are held back. An additional
@@ -87,7 +82,7 @@ impl Router {
                 other.is_on_trial = is_on_trial;
             }
         }
-        self.is_dirty = true;
+        self.needs_io_check = true;
     }
 
     /// Records the remote IP address of a peer's newest connection.
@@ -98,8 +93,8 @@ impl Router {
     }
 
     /// Takes a reconnected peer out of the list of disconnected ones, and reports its subscriptions again.
-    fn resume(&mut self, at: usize) -> Peer {
-        let (id, _, peer) = self.former_peers.remove(at);
+    fn take_former_peer(&mut self, index: usize) -> Peer {
+        let FormerPeer { id, peer, .. } = self.former_peers.remove(index);
         for topic in peer.subscribed.iter() {
             self.actions.push_back(Action::Report(Event::Subscribed { peer: id, topic }));
         }
@@ -118,23 +113,23 @@ impl Router {
             if self.former_peers.len() >= limits::FORMER_PEERS {
                 self.former_peers.remove(0);
             }
-            self.former_peers.push((*id, now, peer));
+            self.former_peers.push(FormerPeer { id: *id, disconnected_at: now, peer });
             self.replace_parents();
         }
-        self.is_dirty = true;
+        self.needs_io_check = true;
         self.schedule_heartbeat(now);
     }
 
     /// Whether a recently disconnected peer was in a mesh.
     #[doc(hidden)]
     pub fn was_in_mesh(&self, id: &PeerId) -> bool {
-        self.former_peers.iter().any(|(other, _, peer)| other == id && !peer.mesh.is_empty())
+        self.former_peers.iter().any(|former| former.id == *id && !former.peer.mesh.is_empty())
     }
 
     /// Whether a peer has exactly one connection, and has sent something since this node last published.
     #[doc(hidden)]
     pub fn is_heard(&self, id: &PeerId) -> bool {
-        self.peers.get(id).is_some_and(|peer| peer.is_heard && peer.connections.len() == 1)
+        self.peers.get(id).is_some_and(|peer| peer.has_sent_since_publish && peer.connections.len() == 1)
     }
 
     /// Identifies the process at the other end of a connection, so that the router can tell a restart from a
@@ -148,28 +143,32 @@ impl Router {
     /// A call for a connection that the router does not send on is ignored.
     pub fn on_program(&mut self, id: &PeerId, connection: ConnectionId, program: &str) {
         let Some(peer) = self.peers.get_mut(id) else { return };
-        if peer.connection() != Some(connection) {
+        if peer.active_connection_id() != Some(connection) {
             return;
         }
-        let program = short_id(&message_id(program.as_bytes()));
-        match peer.program.replace(program) {
-            Some(before) if before != program => {
-                for topic in peer.subscribed.iter().filter(|topic| !peer.confirmed.contains(*topic)) {
+        let process_hash = short_id(&message_id(program.as_bytes()));
+        match peer.process_hash.replace(process_hash) {
+            // The peer has restarted. Only the subscriptions that the new process has sent remain valid.
+            Some(previous_hash) if previous_hash != process_hash => {
+                for topic in
+                    peer.subscribed.iter().filter(|topic| !peer.subscribed_since_connect.contains(*topic))
+                {
                     self.actions.push_back(Action::Report(Event::Unsubscribed { peer: *id, topic }));
                 }
                 peer.subscribed_before_restart =
-                    std::mem::replace(&mut peer.subscribed, peer.confirmed.clone());
-                peer.mesh.intersect(&peer.confirmed);
-                peer.since = peer.connected_at;
+                    std::mem::replace(&mut peer.subscribed, peer.subscribed_since_connect.clone());
+                peer.mesh.intersect(&peer.subscribed_since_connect);
+                peer.first_connected_at = peer.connected_at;
                 self.replace_parents();
             }
+            // The same process has reconnected, and may have lost messages with its old connection.
             Some(_) if peer.has_reconnected => {
                 peer.has_reconnected = false;
-                peer.lacks_since = Some(peer.since);
+                peer.reoffer_since = Some(peer.first_connected_at);
             }
             _ => {}
         }
-        self.is_dirty = true;
+        self.needs_io_check = true;
     }
 
     /// Whether a peer was still subscribed to a topic when it restarted. [`Event::Unsubscribed`] then means
@@ -197,11 +196,11 @@ impl Router {
     /// second of two connections.
     pub(crate) fn on_accepted(&mut self, id: &PeerId) {
         if let Some(peer) = self.peers.get_mut(id) {
-            if peer.has_opened {
+            if peer.has_opened_stream {
                 peer.is_greeted = false;
             }
-            peer.has_opened = true;
-            self.is_dirty = true;
+            peer.has_opened_stream = true;
+            self.needs_io_check = true;
         }
     }
 
@@ -215,7 +214,7 @@ impl Router {
         for other in peer.connections.iter_mut().filter(|other| other.id == connection) {
             other.is_unsupported = is_unsupported;
         }
-        self.is_dirty = true;
+        self.needs_io_check = true;
     }
 
     /// Reports that the outbound stream of a connection has accepted this many more bytes of
@@ -225,42 +224,59 @@ impl Router {
     /// detects a *stalled* peer, one that reads too little, by the absence of these calls.
     pub fn on_sent(&mut self, id: &PeerId, connection: ConnectionId, bytes: usize, now: Instant) {
         let Some(peer) = self.peers.get_mut(id) else { return };
-        if peer.connection() != Some(connection) {
+        if peer.active_connection_id() != Some(connection) {
             return;
         }
-        peer.in_flight = peer.in_flight.saturating_sub(bytes);
-        peer.own_in_flight = peer.own_in_flight.saturating_sub(bytes);
+        peer.in_flight_bytes = peer.in_flight_bytes.saturating_sub(bytes);
+        peer.own_in_flight_bytes = peer.own_in_flight_bytes.saturating_sub(bytes);
         peer.sent_since_progress += bytes;
         peer.sent_since_heartbeat = peer.sent_since_heartbeat.saturating_add(bytes);
-        peer.credit = (peer.credit + bytes).min(limits::CREDIT_BYTES);
-        let has_moved = peer.sent_since_progress >= limits::STALLED_BYTES;
-        if has_moved {
+        peer.credit_bytes = (peer.credit_bytes + bytes).min(limits::CREDIT_BYTES);
+        let has_progressed = peer.sent_since_progress >= limits::STALLED_BYTES;
+        if has_progressed {
             peer.last_progress = now;
             peer.sent_since_progress = 0;
         }
-        if peer.is_stalled && !peer.is_blocked() {
+        if peer.is_stalled && !peer.is_stream_full() {
+            // The peer is reading again. Its queue was dropped, so it is greeted and offered the recent
+            // messages.
             peer.is_stalled = false;
             peer.is_greeted = false;
-            peer.lacks_since = Some(peer.since);
+            peer.reoffer_since = Some(peer.first_connected_at);
             self.schedule_heartbeat(now);
         }
-        if has_moved {
-            // A *receipt* shows that a peer is reading: see `pace.rs`.
+        if has_progressed {
+            // The peers whose messages wait for this one get *receipts*, so that they do not take this node
+            // for stalled. See `pace.rs`.
             self.pass_receipt(id, limits::FORWARDED_RECEIPTS, now);
         }
-        self.is_dirty = true;
+        self.needs_io_check = true;
     }
 }
 
 impl Peer {
+    /// Whether the peer is to be offered all recent messages when it reconnects, which is the normal case.
+    ///
+    /// In a large topic the offer is costly, since connections outside the meshes come and go all the time.
+    /// So it is skipped if all of the following hold:
+    /// - The peer is in none of this node's meshes. It then has a mesh of its own.
+    /// - The peer supports *notes*, the control messages of `tree.rs`.
+    /// - Gossipsub does not sign the messages. That is so in warren, which signs them in its own format, and
+    ///   whose nodes also get missed messages by comparing their stored histories.
+    fn needs_offer_after_reconnecting(&self, are_messages_signed: bool) -> bool {
+        let can_recover_elsewhere = self.branch.supports_notes && !are_messages_signed;
+        !self.mesh.is_empty() || !can_recover_elsewhere
+    }
+
     /// Handles the end of a connection or its stream. If it was in use, the peer may lack what was sent on
     /// it.
     fn on_lost(&mut self, connection: ConnectionId) {
-        if let Some(used) = self.active_connection()
-            && used.id == connection
+        if let Some(active) = self.active_connection()
+            && active.id == connection
         {
-            let since = self.lacks_since.map_or(used.since, |since| since.min(used.since));
-            self.restart(Some(since));
+            let since =
+                self.reoffer_since.map_or(active.at_risk_since, |since| since.min(active.at_risk_since));
+            self.reset_sending(Some(since));
         }
     }
 }

@@ -35,9 +35,10 @@ impl Router {
         }
         let topic = self.topics.insert(name)?;
         let hash = hash(name.as_bytes());
-        // If this node has left the topic recently, `left` is the end of the backoff that began then.
+        // If this node has left the topic recently, the backoff that began then still applies.
         self.left_topics.retain(|(_, until)| *until > now);
-        let left = self.left_topics.iter().find(|(other, _)| *other == hash).map(|(_, until)| *until);
+        let backoff_until =
+            self.left_topics.iter().find(|(other, _)| *other == hash).map(|(_, until)| *until);
         for peer in self.peers.values_mut() {
             peer.outbox.subscribe(true, name);
             // `other_topics` has the hashes of the peer's topics that this node has not joined.
@@ -45,35 +46,38 @@ impl Router {
                 peer.subscribed.insert(topic);
             }
             // Peers would treat a GRAFT within the backoff as a protocol violation.
-            if let Some(until) = left {
+            if let Some(until) = backoff_until {
                 peer.back_off(topic, until);
             }
         }
         self.fill_mesh(topic, now);
-        self.is_dirty = true;
+        self.needs_io_check = true;
         Some(topic)
     }
 
     /// Leaves a topic, and drops its cached messages and those that await validation. The handle becomes
     /// invalid.
     pub fn unsubscribe(&mut self, topic: TopicId, now: Instant) {
-        let Some(left) = self.topics.remove(topic) else { return };
-        let hash = hash(left.name.as_bytes());
+        let Some(left_topic) = self.topics.remove(topic) else { return };
+        let hash = hash(left_topic.name.as_bytes());
         self.left_topics.push((hash, now + limits::LEAVE_BACKOFF + limits::BACKOFF_SLACK));
-        for (_, _, peer) in &mut self.former_peers {
-            peer.on_topic_left(topic);
+        for former in &mut self.former_peers {
+            former.peer.on_topic_left(topic);
         }
         for peer in self.peers.values_mut() {
             if peer.mesh.contains(topic) {
-                peer.outbox.control(|control| wire::write_prune(control, &left.name, limits::LEAVE_BACKOFF));
+                peer.outbox.add_control(|control| {
+                    wire::write_prune(control, &left_topic.name, limits::LEAVE_BACKOFF)
+                });
             }
-            peer.outbox.subscribe(false, &left.name);
-            if peer.on_topic_left(topic) {
+            peer.outbox.subscribe(false, &left_topic.name);
+            let was_subscribed = peer.on_topic_left(topic);
+            if was_subscribed {
                 peer.other_topics.insert_with_limit(hash, self.bounds.other_topics);
             }
         }
         self.store.forget(topic);
-        self.routes.retain(|route| route.topic != topic);
+        self.trees.retain(|tree| tree.topic != topic);
         self.inbox.retain(|received| received.topic != topic);
         // Drop the pending events of this topic, because the next topic may get the same number.
         self.actions.retain(|action| match action {
@@ -82,7 +86,7 @@ impl Router {
             ) => *other != topic,
             _ => true,
         });
-        self.is_dirty = true;
+        self.needs_io_check = true;
     }
 
     /// Returns the name of a joined topic.
@@ -124,19 +128,21 @@ impl Router {
     ///
     /// Up to 8 KiB that were passed to a stream and not yet reported by [`Self::on_sent`] do not count.
     pub fn has_unsent(&self) -> bool {
-        let waits = |peer: &Peer| !peer.queue.is_empty() || peer.in_flight >= limits::STREAM_WRITE / 2;
-        self.peers.values().any(|peer| peer.connection().is_some() && (peer.is_stalled || waits(peer)))
+        self.peers.values().any(|peer| {
+            let has_waiting_bytes = !peer.queue.is_empty() || peer.has_unwritten_bytes();
+            peer.active_connection_id().is_some() && (peer.is_stalled || has_waiting_bytes)
+        })
     }
 
     /// Whether messages that this node has published still wait for a peer, in its queue or in its connection
     /// handler. No event reports the end of that state.
     #[doc(hidden)]
     pub fn has_own_unsent(&self) -> bool {
-        let waits = |peer: &Peer| {
-            peer.queue.bytes(Origin::Own) > 0
-                || (peer.own_in_flight > 0 && peer.in_flight >= limits::STREAM_WRITE / 2)
-        };
-        self.peers.values().any(|peer| peer.is_usable() && waits(peer))
+        self.peers.values().any(|peer| {
+            let waits_in_queue = peer.queue.bytes(Origin::Own) > 0;
+            let waits_in_handler = peer.own_in_flight_bytes > 0 && peer.has_unwritten_bytes();
+            peer.is_usable() && (waits_in_queue || waits_in_handler)
+        })
     }
 
     /// Whether a peer is stalled, which lasts from [`Event::Stalled`] until its stream has room again, or
@@ -152,12 +158,16 @@ impl Router {
     /// extra time: as much as a yamux window takes at 256 kbit/s.
     #[doc(hidden)]
     pub fn is_taking(&self, id: &PeerId, connection: ConnectionId, now: Instant) -> bool {
-        let has_taken = |peer: &Peer| {
-            let is_full = peer.is_stalled || peer.is_blocked();
-            peer.receipts > 0
-                || now < peer.last_progress + peer.stall_timeout() + limits::STALLED * u32::from(is_full)
-        };
-        self.peers.get(id).is_some_and(|peer| peer.connection() == Some(connection) && has_taken(peer))
+        let Some(peer) = self.peers.get(id) else { return false };
+        if peer.active_connection_id() != Some(connection) {
+            return false;
+        }
+        if peer.receipts_owed > 0 {
+            return true;
+        }
+        let extra_time =
+            if peer.is_stalled || peer.is_stream_full() { limits::STALLED } else { Duration::ZERO };
+        now < peer.last_progress + peer.stall_timeout() + extra_time
     }
 
     /// Returns the peers that are in the mesh of any topic.
@@ -171,7 +181,7 @@ impl Router {
     #[doc(hidden)]
     pub fn on_goodbye(&mut self, id: &PeerId, topic: TopicId) {
         if let Some(peer) = self.peers.get_mut(id) {
-            peer.forget(topic);
+            peer.remove_subscription(topic);
         }
         self.replace_parents();
     }
@@ -197,8 +207,8 @@ impl Router {
         };
         if is_subscribed {
             self.on_subscriber(from, topic, now);
-        } else if peer.forget(topic) {
-            peer.budget(now).left += 1;
+        } else if peer.remove_subscription(topic) {
+            peer.budget(now).unsubscriptions += 1;
             self.actions.push_back(Action::Report(Event::Unsubscribed { peer: *from, topic }));
             self.replace_parents();
             self.schedule_heartbeat(now);
@@ -209,21 +219,20 @@ impl Router {
     /// Records that a peer is subscribed to a topic, because it has subscribed or has sent a GRAFT or IHAVE
     /// for it.
     fn on_subscriber(&mut self, id: &PeerId, topic: TopicId, now: Instant) {
-        let in_mesh = self.mesh(topic).count();
+        let mesh_size = self.mesh(topic).count();
         let Some(peer) = self.peers.get_mut(id) else { return };
-        // Each change causes an event, so ignore a peer that keeps leaving and joining. The budget's `left`
-        // counts how often it has left a topic in this heartbeat. An honest peer cannot leave more topics
-        // than it has.
-        if peer.budget(now).left > self.bounds.peer_topics {
+        // Each change causes an event, so ignore a peer that keeps leaving and joining. Within one heartbeat,
+        // an honest peer does not leave more topics than it has.
+        if peer.budget(now).unsubscriptions > self.bounds.peer_topics {
             return;
         }
-        peer.confirmed.insert(topic);
+        peer.subscribed_since_connect.insert(topic);
         if !peer.subscribed.insert(topic) {
             return;
         }
         self.actions.push_back(Action::Report(Event::Subscribed { peer: *id, topic }));
         let [_, low, _] = self.mesh_sizes;
-        if in_mesh < low && peer.is_candidate(topic, now) {
+        if mesh_size < low && peer.is_graft_candidate(topic, now) {
             self.graft(id, topic);
         } else {
             self.schedule_heartbeat(now);
@@ -246,14 +255,14 @@ impl Router {
             ControlMessage::IWant(ids) => self.on_iwant(from, ids, now),
             ControlMessage::IDontWant(ids) => {
                 let Some(peer) = self.peers.get_mut(from) else { return 0 };
-                let mut useful = 0;
+                let mut useful_bytes = 0;
                 for id in peer.charge_ids(ids, now) {
                     if let Ok(id) = id.try_into() {
-                        peer.on_has(short_id(id));
-                        useful += ID_BYTES;
+                        peer.record_has_message(short_id(id));
+                        useful_bytes += ENCODED_ID_BYTES;
                     }
                 }
-                useful
+                useful_bytes
             }
             ControlMessage::Graft(name) => {
                 let Some(topic) = self.topics.find(name) else { return 0 };
@@ -283,67 +292,72 @@ impl Router {
         if peer.score.value(now) < Score::GOSSIP {
             return 0;
         }
-        let mut useful = 0;
+        let mut useful_bytes = 0;
         let mut missing = Vec::new();
         for id in peer.charge_ids(ids, now) {
-            useful += id.len();
-            // An ID of another length than ours is *foreign*, and is known by its hash. `own` is `Ok` if the
-            // ID has our length.
-            let own = <&MessageId>::try_from(id);
-            // The hash of a foreign ID is inverted. Otherwise a peer could offer the data of a short message as
-            // an ID, and the message itself would count as a duplicate.
-            let key = topic.key(own.map_or_else(|_| !hash(id), short_id));
-            peer.on_has(key);
-            if self.seen.contains(key) || self.requested.contains(&key) {
+            useful_bytes += id.len();
+            // An ID of another length than ours is *foreign*, and is known by its hash.
+            let is_foreign = id.len() != size_of::<MessageId>();
+            let short = match <&MessageId>::try_from(id) {
+                Ok(id) => short_id(id),
+                // The hash is inverted. Otherwise a peer could offer the data of a short message as an ID,
+                // and the message itself would count as a duplicate.
+                Err(_) => !hash(id),
+            };
+            let key = topic.key(short);
+            peer.record_has_message(key);
+            if self.seen.contains(key) || self.requested_keys.contains(&key) {
                 continue;
             }
             let budget = peer.budget(now);
-            if self.requested.len() >= limits::WANTED || budget.requested >= limits::WANTED_OF_PEER {
+            if self.requested_keys.len() >= limits::WANTED
+                || budget.requested_messages >= limits::WANTED_OF_PEER
+            {
                 break;
             }
-            budget.requested += 1;
-            self.requested.push(key);
+            budget.requested_messages += 1;
+            self.requested_keys.push(key);
             missing.push(id);
             // Other implementations use other IDs by default. Only the message itself shows whether this node
             // has it already, so mark the foreign ID as seen to request it just once.
-            if own.is_err() {
+            if is_foreign {
                 self.seen.insert(key, now);
             }
         }
         if !missing.is_empty() {
             for ids in missing.chunks(limits::IDS_PER_REQUEST) {
-                peer.outbox.control(|control| wire::write_iwant(control, ids.iter().copied()));
+                peer.outbox.add_control(|control| wire::write_iwant(control, ids.iter().copied()));
             }
             peer.unanswered_since.get_or_insert(now);
-            self.is_dirty = true;
+            self.needs_io_check = true;
             self.schedule_heartbeat(now);
         }
-        useful
+        useful_bytes
     }
 
     /// Handles IWANT: queues the requested messages that are in the cache.
     fn on_iwant(&mut self, from: &PeerId, ids: Ids<'_>, now: Instant) -> usize {
         let Some(peer) = self.peers.get_mut(from) else { return 0 };
         let max_bytes = self.bounds.answer_bytes;
-        let mut count = 0;
+        let mut queued_count = 0;
         for id in peer.charge_ids(ids, now).filter_map(|id| id.try_into().ok()) {
             if peer.queue.bytes(Origin::Answer) >= max_bytes {
                 break;
             }
             if let Some(entry) = self.store.get(id)
-                && peer.answer(entry, max_bytes)
+                && peer.queue_requested(entry, max_bytes)
             {
-                count += 1;
+                queued_count += 1;
             }
         }
-        self.is_dirty |= count > 0;
-        count * ID_BYTES
+        self.needs_io_check |= queued_count > 0;
+        queued_count * ENCODED_ID_BYTES
     }
 
     /// Handles GRAFT: adds the peer to the mesh, or answers with PRUNE.
     fn on_graft(&mut self, from: &PeerId, topic: TopicId, now: Instant) {
         self.on_subscriber(from, topic, now);
-        let in_mesh = self.mesh(topic).count();
+        let mesh_size = self.mesh(topic).count();
         let [_, _, high] = self.mesh_sizes;
         let sources = self.sources(topic);
         let Some(peer) = self.peers.get_mut(from) else { return };
@@ -354,12 +368,14 @@ impl Router {
         // dialled. At exactly `high`, it also accepts a further source of messages that it needs: a peer that
         // is not idle, and that is in another IP network than the present sources. See `Sources` in
         // `heartbeat.rs`.
-        let is_welcome = peer.is_outbound || (in_mesh == high && sources.would_gain(peer));
-        let backoff = peer.backoff_of(topic, now);
-        if backoff.is_some() {
+        let is_needed_source = mesh_size == high && sources.would_gain(peer);
+        let has_space = mesh_size < high || peer.is_outbound || is_needed_source;
+        let is_within_backoff = peer.backoff_of(topic, now).is_some();
+        if is_within_backoff {
             peer.score.on_violation(now);
         }
-        if backoff.is_some() || peer.score.value(now) < 0.0 || (in_mesh >= high && !is_welcome) {
+        let is_misbehaving = is_within_backoff || peer.score.value(now) < 0.0;
+        if is_misbehaving || !has_space {
             self.prune(from, topic, now);
         } else {
             peer.mesh.insert(topic);
@@ -374,8 +390,8 @@ impl Router {
         if let Some(peer) = self.peers.get_mut(id) {
             peer.mesh.insert(topic);
             peer.score.on_grafted();
-            peer.outbox.control(|control| wire::write_graft(control, name));
-            self.is_dirty = true;
+            peer.outbox.add_control(|control| wire::write_graft(control, name));
+            self.needs_io_check = true;
         }
     }
 
@@ -385,8 +401,8 @@ impl Router {
         if let Some(peer) = self.peers.get_mut(id) {
             peer.leave_mesh(topic);
             peer.back_off(topic, now + limits::PRUNE_BACKOFF);
-            peer.outbox.control(|control| wire::write_prune(control, name, limits::PRUNE_BACKOFF));
-            self.is_dirty = true;
+            peer.outbox.add_control(|control| wire::write_prune(control, name, limits::PRUNE_BACKOFF));
+            self.needs_io_check = true;
         }
     }
 
@@ -399,7 +415,7 @@ impl Router {
         for (topic, state) in self.topics.iter() {
             peer.outbox.resubscribe(state);
             if peer.mesh.contains(topic) {
-                peer.outbox.control(|control| wire::write_graft(control, &state.name));
+                peer.outbox.add_control(|control| wire::write_graft(control, &state.name));
             }
         }
     }
@@ -412,27 +428,27 @@ impl Router {
     pub(super) fn reoffer(&mut self, id: &PeerId, since: Instant, now: Instant) {
         let Some(peer) = self.peers.get_mut(id) else { return };
         let topics = peer.subscribed.clone();
-        let age = now.duration_since(since.max(peer.since)).min(limits::OFFER_AGAIN);
+        let age = now.duration_since(since.max(peer.first_connected_at)).min(limits::OFFER_AGAIN);
         if peer.branch.supports_notes {
             return self.offer(id, &topics, age, now);
         }
         let tag = author_tag(id);
-        let mut latest = Vec::new();
+        let mut to_resend = Vec::new();
         let mut bytes = peer.queue.bytes(Origin::Answer);
         for entry in self.store.since(age, now) {
             // The peer would treat its own message as a forgery.
-            let is_its_own = entry.author == tag || entry.from == Origin::Peer(peer.number);
-            if topics.contains(entry.topic) && !is_its_own && peer.lacks(entry.topic, &entry.message) {
+            let came_from_peer = entry.author_tag == tag || entry.origin == Origin::Peer(peer.number);
+            if topics.contains(entry.topic) && !came_from_peer && peer.lacks(entry.topic, &entry.message) {
                 bytes += entry.message.size();
                 if bytes > self.bounds.answer_bytes {
                     break;
                 }
-                latest.push(entry);
+                to_resend.push(entry);
             }
         }
-        // `latest` has the newest message first, so this queues the oldest first.
-        while let Some(entry) = latest.pop() {
-            peer.answer(entry, self.bounds.answer_bytes);
+        // `to_resend` has the newest message first, so this queues the oldest first.
+        while let Some(entry) = to_resend.pop() {
+            peer.queue_requested(entry, self.bounds.answer_bytes);
         }
     }
 
@@ -447,15 +463,16 @@ impl Router {
             // Put the oldest first: the peer requests the messages in this order, and receives them in it.
             ids.reverse();
             for ids in ids.chunks(limits::IDS_PER_RPC) {
-                peer.outbox.control(|control| wire::write_ihave(control, &state.name, ids.iter().copied()));
-                self.is_dirty = true;
+                peer.outbox
+                    .add_control(|control| wire::write_ihave(control, &state.name, ids.iter().copied()));
+                self.needs_io_check = true;
             }
         }
     }
 }
 
 /// Size of one of our message IDs in a control message, with its key and length.
-const ID_BYTES: usize = 34;
+const ENCODED_ID_BYTES: usize = 34;
 
 /// Hashes a topic's name or a foreign message ID to 64 bits.
 pub(super) fn hash(bytes: &[u8]) -> u64 {
@@ -463,11 +480,18 @@ pub(super) fn hash(bytes: &[u8]) -> u64 {
 }
 
 impl Peer {
+    /// Whether the connection handler has bytes left to write, or a report of them is on its way. Once it has
+    /// written everything, a handler leaves less than half of `limits::STREAM_WRITE` unreported, so a smaller
+    /// amount in flight proves nothing.
+    fn has_unwritten_bytes(&self) -> bool {
+        self.in_flight_bytes >= limits::STREAM_WRITE / 2
+    }
+
     /// Removes the peer from a topic. Returns whether it was subscribed. The backoff stays, because the peer
     /// may come back before its PRUNE allows a GRAFT.
-    fn forget(&mut self, topic: TopicId) -> bool {
+    fn remove_subscription(&mut self, topic: TopicId) -> bool {
         self.leave_mesh(topic);
-        self.confirmed.remove(topic);
+        self.subscribed_since_connect.remove(topic);
         self.subscribed_before_restart.remove(topic);
         self.subscribed.remove(topic)
     }
@@ -477,7 +501,7 @@ impl Peer {
     fn on_topic_left(&mut self, topic: TopicId) -> bool {
         self.backoff.retain(|(other, _)| *other != topic);
         self.branch.on_topic_left(topic);
-        self.forget(topic)
+        self.remove_subscription(topic)
     }
 
     /// Charges message IDs to the peer's budget for this heartbeat, and returns those that fit. Skips
@@ -485,8 +509,8 @@ impl Peer {
     fn charge_ids<'a>(&mut self, ids: Ids<'a>, now: Instant) -> impl Iterator<Item = &'a [u8]> + use<'a> {
         let ids = ids.filter(|id| id.len() <= limits::ID_BYTES);
         let budget = self.budget(now);
-        let admitted = ids.clone().count().min(limits::PEER_ID_BUDGET.saturating_sub(budget.ids));
-        budget.ids += admitted;
+        let admitted = ids.clone().count().min(limits::PEER_ID_BUDGET.saturating_sub(budget.charged_ids));
+        budget.charged_ids += admitted;
         ids.take(admitted)
     }
 }

@@ -39,26 +39,28 @@ pub(super) struct Sources {
 impl Sources {
     /// Whether there are too few sources, and the peer would be another one.
     pub(super) fn would_gain(&self, peer: &Peer) -> bool {
-        self.networks.len() < self.wanted
-            && !peer.score.is_idle()
-            && (peer.network.is_none() || !self.networks.contains(&peer.network))
+        if self.networks.len() >= self.wanted || peer.score.is_idle() {
+            return false;
+        }
+        // An unknown network counts as a new one.
+        peer.network.is_none() || !self.networks.contains(&peer.network)
     }
 
     /// Adds the peer if it is a further source that is needed. Returns whether it was added.
     fn add(&mut self, peer: &Peer) -> bool {
-        let counts = self.would_gain(peer);
-        if counts {
+        let is_needed = self.would_gain(peer);
+        if is_needed {
             self.networks.push(peer.network);
         }
-        counts
+        is_needed
     }
 }
 
 impl Router {
-    /// Returns the sources in a topic's mesh. At most D_low (`mesh_sizes[1]`) of them are wanted.
+    /// Returns the sources in a topic's mesh. At most D_low, the lower bound of a mesh's size, are wanted.
     pub(super) fn sources(&self, topic: TopicId) -> Sources {
-        let mut sources =
-            Sources { networks: Vec::new(), wanted: limits::MESH_SOURCES.min(self.mesh_sizes[1]) };
+        let [_, low, _] = self.mesh_sizes;
+        let mut sources = Sources { networks: Vec::new(), wanted: limits::MESH_SOURCES.min(low) };
         for peer in self.peers.values().filter(|peer| peer.is_in_mesh(topic)) {
             sources.add(peer);
         }
@@ -67,7 +69,7 @@ impl Router {
 
     /// Schedules a heartbeat, unless one is pending.
     pub(super) fn schedule_heartbeat(&mut self, now: Instant) {
-        let due = *self.heartbeat.get_or_insert(now + limits::GOSSIP_HEARTBEAT);
+        let due = *self.next_heartbeat.get_or_insert(now + limits::GOSSIP_HEARTBEAT);
         self.wake_at(due);
     }
 
@@ -75,8 +77,8 @@ impl Router {
     pub(super) fn on_timeout(&mut self, now: Instant) {
         self.next_timeout = None;
         self.detect_stalled(now);
-        if self.heartbeat.is_some_and(|due| due <= now) {
-            self.heartbeat = None;
+        if self.next_heartbeat.is_some_and(|due| due <= now) {
+            self.next_heartbeat = None;
             let has_more_work = self.on_heartbeat(now);
             if has_more_work {
                 self.schedule_heartbeat(now);
@@ -101,29 +103,29 @@ impl Router {
             }
         }
         // The expired timers may have changed what can be read and sent.
-        self.is_dirty = true;
-        let is_meshed = self.peers.values().any(|peer| !peer.mesh.is_empty());
-        let pauses = self.peers.values().filter_map(|peer| peer.paused_until).min();
-        let due = [
-            self.heartbeat,
+        self.needs_io_check = true;
+        let has_mesh_peers = self.peers.values().any(|peer| !peer.mesh.is_empty());
+        let first_pause_end = self.peers.values().filter_map(|peer| peer.paused_until).min();
+        let deadlines = [
+            self.next_heartbeat,
             self.notes_due,
-            is_meshed.then_some(self.next_greeting),
-            pauses,
+            has_mesh_peers.then_some(self.next_greeting),
+            first_pause_end,
             self.store.next_timeout(),
         ];
-        for due in due.into_iter().flatten() {
+        for due in deadlines.into_iter().flatten() {
             self.wake_at(due);
         }
     }
 
     /// Runs a heartbeat. Returns whether another one is needed.
     fn on_heartbeat(&mut self, now: Instant) -> bool {
-        let mut has_more_work = !std::mem::take(&mut self.requested).is_empty();
+        let mut has_more_work = !std::mem::take(&mut self.requested_keys).is_empty();
         for peer in self.peers.values_mut() {
             // Leaving a request unanswered is a violation. But while `is_congesting`, this node does not read
             // the peer, because its messages wait for a slower peer, so its answer may be waiting in the
             // stream. A pause for another reason is no excuse.
-            if peer.unanswered_since.is_some_and(|asked| now >= asked + limits::PROMISE) {
+            if peer.unanswered_since.is_some_and(|requested_at| now >= requested_at + limits::PROMISE) {
                 peer.unanswered_since = None;
                 if !peer.is_congesting {
                     peer.score.on_violation(now);
@@ -134,7 +136,7 @@ impl Router {
         }
         let topics: Vec<TopicId> = self.topics.iter().map(|(topic, _)| topic).collect();
         for topic in &topics {
-            self.trim(*topic, now);
+            self.trim_mesh(*topic, now);
             has_more_work |= self.fill_mesh(*topic, now);
         }
         let offers = self.choose_offers(&topics, now);
@@ -150,10 +152,10 @@ impl Router {
     /// heartbeat may have to continue.
     pub(super) fn fill_mesh(&mut self, topic: TopicId, now: Instant) -> bool {
         let [target, low, _] = self.mesh_sizes;
-        let in_mesh = self.mesh(topic).count();
-        let is_small = in_mesh < low;
-        let missing = if is_small {
-            target - in_mesh
+        let mesh_size = self.mesh(topic).count();
+        let is_small = mesh_size < low;
+        let missing_count = if is_small {
+            target - mesh_size
         } else {
             let dialled = self.peers.values().filter(|peer| peer.is_in_mesh(topic) && peer.is_outbound);
             limits::MESH_DIALLED.saturating_sub(dialled.count())
@@ -161,50 +163,56 @@ impl Router {
         let sources = self.sources(topic);
         let mut candidates: Vec<PeerId> = Vec::new();
         for (id, peer) in self.peers.iter_mut() {
-            let is_wanted = is_small || (missing > 0 && peer.is_outbound) || sources.would_gain(peer);
-            if is_wanted && peer.is_candidate(topic, now) {
+            let is_needed_as_dialled = missing_count > 0 && peer.is_outbound;
+            let is_wanted = is_small || is_needed_as_dialled || sources.would_gain(peer);
+            if is_wanted && peer.is_graft_candidate(topic, now) {
                 candidates.push(*id);
             }
         }
         self.rng.shuffle(&mut candidates);
         // If no peers are missing, the candidates are new sources, of which one is added at a time.
-        candidates.truncate(missing.max(1));
+        candidates.truncate(missing_count.max(1));
         for id in &candidates {
             self.graft(id, topic);
         }
-        let is_growing = !is_small && !candidates.is_empty();
-        is_growing || in_mesh + candidates.len() < low.min(self.subscribers(topic).count())
+        // A mesh of sufficient size that has gained a peer may need a further source or dialled peer.
+        if !is_small && !candidates.is_empty() {
+            return true;
+        }
+        // A mesh that is still too small can grow later if it lacks some subscribers, as during a backoff.
+        let reachable_size = low.min(self.subscribers(topic).count());
+        mesh_size + candidates.len() < reachable_size
     }
 
     /// Prunes the peers with a negative score. If the mesh is too large, also prunes random peers, idle ones
     /// first. It prefers to keep the [`Sources`], and some peers that this node dialled, because an attacker
     /// cannot choose those.
-    fn trim(&mut self, topic: TopicId, now: Instant) {
+    fn trim_mesh(&mut self, topic: TopicId, now: Instant) {
         let mut to_prune = Vec::new();
-        let mut others = Vec::new();
+        let mut unpenalised = Vec::new();
         for (id, peer) in self.peers.iter_mut().filter(|(_, peer)| peer.is_in_mesh(topic)) {
             if peer.score.value(now) < 0.0 {
                 to_prune.push(*id);
             } else {
-                others.push(*id);
+                unpenalised.push(*id);
             }
         }
         let [target, low, high] = self.mesh_sizes;
-        if others.len() > high {
-            self.rng.shuffle(&mut others);
+        if unpenalised.len() > high {
+            self.rng.shuffle(&mut unpenalised);
             let mut sources = Sources { networks: Vec::new(), wanted: limits::MESH_SOURCES.min(low) };
-            let mut dialled = 0;
+            let mut dialled_count = 0;
             let mut preferred = Vec::new();
             let mut active = Vec::new();
             let mut idle = Vec::new();
-            for id in others {
+            for id in unpenalised {
                 let Some(peer) = self.peers.get(&id) else { continue };
-                let is_dialled = peer.is_outbound && dialled < limits::MESH_DIALLED;
-                if is_dialled {
-                    dialled += 1;
+                let is_kept_as_dialled = peer.is_outbound && dialled_count < limits::MESH_DIALLED;
+                if is_kept_as_dialled {
+                    dialled_count += 1;
                 }
                 let is_source = sources.add(peer);
-                if is_source || is_dialled {
+                if is_source || is_kept_as_dialled {
                     preferred.push(id);
                 } else if peer.score.is_idle() {
                     idle.push(id);
@@ -212,6 +220,7 @@ impl Router {
                     active.push(id);
                 }
             }
+            // Keep the first `target` peers in this order of preference.
             to_prune.extend([preferred, active, idle].iter().flatten().skip(target));
         }
         for id in &to_prune {
@@ -231,15 +240,16 @@ impl Router {
             if !self.store.since(limits::OFFER_TIME, now).any(|entry| entry.topic == *topic) {
                 continue;
             }
-            let mut others = Vec::new();
+            let mut candidates = Vec::new();
             for (id, peer) in self.peers.iter_mut() {
-                if is_offered(peer, *topic, now) {
-                    others.push(*id);
+                if may_send_ihave(peer, *topic, now) {
+                    candidates.push(*id);
                 }
             }
-            self.rng.shuffle(&mut others);
-            let count = limits::OFFERED_PEERS.max(others.len() / 4);
-            for id in others.into_iter().take(count) {
+            self.rng.shuffle(&mut candidates);
+            // A quarter is gossipsub's default gossip factor.
+            let count = limits::OFFERED_PEERS.max(candidates.len() / 4);
+            for id in candidates.into_iter().take(count) {
                 offers.get_or_insert(id, TopicSet::default()).insert(*topic);
             }
         }
@@ -248,8 +258,8 @@ impl Router {
 }
 
 /// Whether a peer may be sent IHAVE for a topic at this heartbeat.
-fn is_offered(peer: &mut Peer, topic: TopicId, now: Instant) -> bool {
-    peer.is_offered(topic)
+fn may_send_ihave(peer: &mut Peer, topic: TopicId, now: Instant) -> bool {
+    peer.is_ihave_candidate(topic)
         && !peer.mesh.contains(topic)
         && !peer.is_stalled
         && peer.score.value(now) >= Score::GOSSIP

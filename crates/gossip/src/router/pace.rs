@@ -44,20 +44,21 @@ impl Router {
     /// receipt in the RPC, if it has one.
     pub(super) fn on_read(&mut self, from: &PeerId, bytes: usize, receipt: Option<u8>, now: Instant) {
         let Some(peer) = self.peers.get_mut(from) else { return };
-        peer.is_heard = true;
+        peer.has_sent_since_publish = true;
         // While the peer's stream is full, any RPC counts as progress, because the receipts of a peer that
         // sends much wait behind its messages.
-        if receipt.is_some() || peer.is_blocked() {
+        if receipt.is_some() || peer.is_stream_full() {
             peer.last_progress = now;
         }
         let budget = peer.budget(now);
-        budget.read += bytes;
-        if budget.read >= RECEIPT_BYTES {
-            if peer.receipts == 0 {
-                peer.outbox.receipt(RECEIPTS);
-                self.is_dirty = true;
+        budget.useful_bytes += bytes;
+        if budget.useful_bytes >= RECEIPT_BYTES {
+            // The first receipt is sent at once, and the following ones at heartbeats.
+            if peer.receipts_owed == 0 {
+                peer.outbox.add_receipt(RECEIPTS);
+                self.needs_io_check = true;
             }
-            peer.receipts = RECEIPTS;
+            peer.receipts_owed = RECEIPTS;
             self.schedule_heartbeat(now);
         }
         if let Some(count) = receipt {
@@ -65,16 +66,16 @@ impl Router {
         }
     }
 
-    /// Passes on that the peer `taker` is reading. The peers that this node has stopped reading from, because
-    /// their messages fill the queue for `taker`, get up to `count` receipts.
-    pub(super) fn pass_receipt(&mut self, taker: &PeerId, count: u8, now: Instant) {
-        let Some(taker) = self.peers.get(taker) else { return };
-        let waiting = taker.queue.paused_origins();
-        if waiting.is_empty() {
+    /// Passes on that the peer `reader` is reading. The peers that this node has stopped reading from,
+    /// because their messages fill the queue for `reader`, get up to `count` receipts.
+    pub(super) fn pass_receipt(&mut self, reader: &PeerId, count: u8, now: Instant) {
+        let Some(reader) = self.peers.get(reader) else { return };
+        let paused_origins = reader.queue.paused_origins();
+        if paused_origins.is_empty() {
             return;
         }
-        for source in self.peers.values_mut().filter(|peer| waiting.contains(&peer.number)) {
-            source.receipts = source.receipts.max(count.min(limits::FORWARDED_RECEIPTS));
+        for source in self.peers.values_mut().filter(|peer| paused_origins.contains(&peer.number)) {
+            source.receipts_owed = source.receipts_owed.max(count.min(limits::FORWARDED_RECEIPTS));
         }
         self.schedule_heartbeat(now);
     }
@@ -82,20 +83,24 @@ impl Router {
     /// Detects stalled peers, and drops their queues. A stalled peer counts as outside all meshes until its
     /// stream has room again. Then it is offered the messages that it lacks.
     pub(super) fn detect_stalled(&mut self, now: Instant) {
-        let mut next = None;
-        for (id, peer) in self.peers.iter_mut().filter(|(_, peer)| peer.is_blocked() && !peer.is_stalled) {
+        let mut next_check = None;
+        for (id, peer) in self.peers.iter_mut().filter(|(_, peer)| peer.is_stream_full() && !peer.is_stalled)
+        {
             let due = peer.last_progress + peer.stall_timeout();
-            if due <= now || peer.credit == 0 || peer.queue.total_bytes() >= self.bounds.queue_bytes {
+            let has_timed_out = due <= now;
+            let is_below_min_rate = peer.credit_bytes == 0;
+            let is_queue_at_limit = peer.queue.total_bytes() >= self.bounds.queue_bytes;
+            if has_timed_out || is_below_min_rate || is_queue_at_limit {
                 peer.is_stalled = true;
                 let event = Event::Stalled { peer: *id, messages: peer.queue.clear() };
                 self.actions.push_back(Action::Report(event));
-                self.heartbeat.get_or_insert(now);
+                self.next_heartbeat.get_or_insert(now);
             } else {
-                next = Some(next.map_or(due, |next: Instant| next.min(due)));
+                next_check = Some(next_check.map_or(due, |next_check: Instant| next_check.min(due)));
             }
         }
-        if let Some(next) = next {
-            self.wake_at(next);
+        if let Some(next_check) = next_check {
+            self.wake_at(next_check);
         }
     }
 }
@@ -105,39 +110,43 @@ impl Peer {
     /// its stream is full. The credit is the bytes by which the peer is ahead of the minimum rate. Returns
     /// whether another heartbeat is needed.
     pub(super) fn update_pace(&mut self, now: Instant) -> bool {
-        if self.receipts > 0 {
+        if self.receipts_owed > 0 {
             if self.is_congesting {
-                self.receipts = self.receipts.min(limits::FORWARDED_RECEIPTS);
+                self.receipts_owed = self.receipts_owed.min(limits::FORWARDED_RECEIPTS);
                 // This node is not reading from the peer, so it cannot see the peer's signs of life.
                 self.last_progress = now;
             }
-            self.receipts -= 1;
-            self.outbox.receipt(self.receipts);
+            self.receipts_owed -= 1;
+            self.outbox.add_receipt(self.receipts_owed);
         }
-        let is_waited_for = self.is_blocked() && !self.is_stalled;
+        let is_waited_for = self.is_stream_full() && !self.is_stalled;
         if is_waited_for {
-            self.blocked_heartbeats = self.blocked_heartbeats.saturating_add(1);
+            self.full_stream_heartbeats = self.full_stream_heartbeats.saturating_add(1);
             // `STALLED_BYTES` is what `MIN_RATE` amounts to in one heartbeat.
-            self.credit = self.credit.saturating_sub(limits::STALLED_BYTES);
+            self.credit_bytes = self.credit_bytes.saturating_sub(limits::STALLED_BYTES);
         }
-        let moved = std::mem::take(&mut self.sent_since_heartbeat);
-        if moved >= TRANSPORT_WINDOW || !self.is_blocked() {
+        let sent_bytes = std::mem::take(&mut self.sent_since_heartbeat);
+        // A peer *lags* while its stream is full and accepts less than a window in each heartbeat.
+        let is_keeping_up = sent_bytes >= TRANSPORT_WINDOW || !self.is_stream_full();
+        if is_keeping_up {
             self.slow_heartbeats = 0;
             self.lags_since = None;
         } else {
             self.lags_since.get_or_insert(now);
-            if now < self.last_progress + limits::GOSSIP_HEARTBEAT {
+            let has_recent_progress = now < self.last_progress + limits::GOSSIP_HEARTBEAT;
+            if has_recent_progress {
                 self.slow_heartbeats = self.slow_heartbeats.saturating_add(1);
             }
         }
-        is_waited_for || self.receipts > 0
+        is_waited_for || self.receipts_owed > 0
     }
 
     /// Returns how long the peer may neither read nor send before it counts as stalled.
     pub(super) fn stall_timeout(&self) -> Duration {
         // A peer that has shown signs of life while it lagged is slow rather than dead, and gets more time.
-        let lags_alive = self.lags_since.is_some_and(|since| self.last_progress > since + IN_FLIGHT_TIME);
-        if lags_alive { limits::STALLED_IF_SLOW } else { limits::STALLED }
+        let was_alive_while_lagging =
+            self.lags_since.is_some_and(|since| self.last_progress > since + IN_FLIGHT_TIME);
+        if was_alive_while_lagging { limits::STALLED_IF_SLOW } else { limits::STALLED }
     }
 
     pub(super) fn is_slow(&self) -> bool {
@@ -146,8 +155,8 @@ impl Peer {
 
     /// Whether a publisher has to wait, because this node's own messages fill their share of the peer's
     /// queue. After `PUBLISH_HEARTBEATS` with a full stream, one more message may be added anyway.
-    pub(super) fn is_full(&self) -> bool {
+    pub(super) fn blocks_publishers(&self) -> bool {
         self.queue.bytes(Origin::Own) >= limits::PUBLISH_BYTES
-            && self.blocked_heartbeats < limits::PUBLISH_HEARTBEATS
+            && self.full_stream_heartbeats < limits::PUBLISH_HEARTBEATS
     }
 }

@@ -30,7 +30,7 @@ impl Router {
             for peer in self.peers.values_mut() {
                 peer.outbox.resubscribe(topic);
             }
-            self.is_dirty = true;
+            self.needs_io_check = true;
         }
     }
 
@@ -73,9 +73,9 @@ impl Router {
         {
             for span in spans.iter() {
                 peer.outbox
-                    .control(|control| wire::write_acknowledgement(control, &topic.name, &span.encode()));
+                    .add_control(|control| wire::write_acknowledgement(control, &topic.name, &span.encode()));
             }
-            self.is_dirty = true;
+            self.needs_io_check = true;
         }
     }
 
@@ -100,32 +100,32 @@ impl Router {
         topic.acknowledged.insert(span);
         // Cause an `Event::Writable`, which wakes a publisher that waits for the acknowledgement.
         self.is_publisher_waiting = true;
-        self.is_dirty = true;
+        self.needs_io_check = true;
         name.len() + bytes.len() + ACKNOWLEDGEMENT_FRAMING
     }
 
     /// Records whether a peer's subscription is that of a sender. A change is reported as
     /// [`Event::Subscribed`], a limited number of times in each heartbeat.
-    pub(super) fn on_role(&mut self, from: &PeerId, name: &[u8], sends_only: bool, now: Instant) {
+    pub(super) fn update_sender_role(&mut self, from: &PeerId, name: &[u8], sends_only: bool, now: Instant) {
         let Some(peer) = self.peers.get_mut(from) else { return };
-        if !sends_only && peer.sends_only.is_empty() {
+        if !sends_only && peer.sender_topics.is_empty() {
             return;
         }
         let hash = hash(name);
-        let was_sender = peer.sends_only.contains(&hash);
-        peer.sends_only.retain(|other| *other != hash);
+        let was_sender = peer.sender_topics.contains(&hash);
+        peer.sender_topics.retain(|other| *other != hash);
         if sends_only {
-            peer.sends_only.push(hash);
+            peer.sender_topics.push(hash);
         }
-        if peer.sends_only.len() > self.bounds.peer_topics {
-            peer.sends_only.remove(0);
+        if peer.sender_topics.len() > self.bounds.peer_topics {
+            peer.sender_topics.remove(0);
         }
         if was_sender != sends_only
             && let Some(topic) = self.topics.find(name)
             && peer.subscribed.contains(topic)
-            && peer.budget(now).roles < self.bounds.peer_topics
+            && peer.budget(now).role_changes < self.bounds.peer_topics
         {
-            peer.budget(now).roles += 1;
+            peer.budget(now).role_changes += 1;
             self.actions.push_back(Action::Report(Event::Subscribed { peer: *from, topic }));
         }
     }
@@ -138,8 +138,10 @@ const ACKNOWLEDGEMENT_FRAMING: usize = 11 + super::RPC_COST;
 
 impl Peer {
     pub(super) fn is_sender(&self, topic: TopicId, topics: &Topics) -> bool {
-        !self.sends_only.is_empty()
-            && topics.get(topic).is_some_and(|topic| self.sends_only.contains(&hash(topic.name.as_bytes())))
+        !self.sender_topics.is_empty()
+            && topics
+                .get(topic)
+                .is_some_and(|topic| self.sender_topics.contains(&hash(topic.name.as_bytes())))
     }
 
     /// Whether the peer is a receiver of the topic: subscribed, and not only to send.

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 
-use super::{Router, author_tag};
+use super::{NO_PEER, Router, author_tag};
 use crate::{limits, peer::Peer, store::StoredMessage, wire::Note};
 
 /// Number of spare copies that each late message earns. Spares therefore stay while more than one message in
@@ -50,7 +50,7 @@ const SPARE_SEARCH_INTERVAL: u8 = 32;
 /// This node's budget of spare copies, for all authors together.
 pub(super) struct SpareBudget {
     /// Number of messages that may still get a spare copy.
-    messages: u16,
+    remaining_copies: u16,
     /// Until this time, a late message earns nothing. It is set after a late message, because one lost packet
     /// delays several messages, and for longer after bulk traffic or congestion.
     suspended_until: Instant,
@@ -58,24 +58,24 @@ pub(super) struct SpareBudget {
     is_metered: bool,
 }
 
-/// The spare of one *route*, which is the node's record of one author's parent.
+/// The spare in the tree of one author.
 #[derive(Clone, Copy)]
 pub(super) struct Spare {
-    /// The spare's [`Peer::number`], or 0 if there is no spare.
+    /// The spare's [`Peer::number`], or `NO_PEER` if there is no spare.
     pub(super) peer: u32,
     /// Number of consecutive messages for which a second copy was wanted and has not arrived.
     pub(super) misses: u8,
     /// When the author's latest message arrived.
-    latest: Option<Instant>,
+    last_message_at: Option<Instant>,
 }
 
 impl Spare {
-    pub(super) const NONE: Self = Spare { peer: 0, misses: 0, latest: None };
+    pub(super) const NONE: Self = Spare { peer: NO_PEER, misses: 0, last_message_at: None };
 }
 
 impl SpareBudget {
     pub(super) fn new(now: Instant) -> Self {
-        SpareBudget { messages: 0, suspended_until: now, is_metered: false }
+        SpareBudget { remaining_copies: 0, suspended_until: now, is_metered: false }
     }
 
     /// Records that a parent has delivered a message `delay` after another peer had it.
@@ -83,13 +83,13 @@ impl SpareBudget {
         if delay >= limits::CONGESTED_DELAY {
             self.suspend(now);
         } else if delay >= limits::LATE && now >= self.suspended_until && !self.is_metered {
-            self.messages = (self.messages + SPARES_PER_LATE_MESSAGE).min(MAX_SPARES);
+            self.remaining_copies = (self.remaining_copies + SPARES_PER_LATE_MESSAGE).min(MAX_SPARES);
             self.suspended_until = now + limits::REQUEST_DELAY;
         }
     }
 
     fn suspend(&mut self, now: Instant) {
-        self.messages = 0;
+        self.remaining_copies = 0;
         self.suspended_until = now + SPARE_SUSPENSION;
     }
 }
@@ -112,49 +112,56 @@ impl Router {
     /// Decides whether a new message should get a second copy, and looks for a spare if no such copy has
     /// arrived lately.
     pub(super) fn plan_spare(&mut self, from: &PeerId, entry: &mut StoredMessage, now: Instant) {
-        let Self { peers, routes, spare_budget, topics, .. } = self;
-        let Some(&Peer { number, budget, .. }) = peers.get(from) else { return };
-        if budget.read > BULK_BYTES {
+        let Self { peers, trees, spare_budget, topics, .. } = self;
+        let Some(&Peer { number: from_number, budget, .. }) = peers.get(from) else { return };
+        if budget.useful_bytes > BULK_BYTES {
             spare_budget.suspend(now);
         }
-        let Some(route) = routes.iter_mut().find(|route| route.carries(entry)) else { return };
+        let Some(tree) = trees.iter_mut().find(|tree| tree.is_for(entry)) else { return };
         let is_small = entry.message.frame().len() <= MAX_SPARE_BYTES;
-        if is_small && number == route.parent && now >= spare_budget.suspended_until {
+        let is_from_parent = from_number == tree.parent;
+        if is_small && is_from_parent && now >= spare_budget.suspended_until {
+            // Find out how long ago the first announcement of this message arrived.
             let mut delay = Duration::ZERO;
             for awaited in peers.values().flat_map(|peer| &peer.branch.awaited) {
-                if awaited.id == entry.short {
-                    // This is the time since the announcement, which was `REQUEST_DELAY` before `due`. The
-                    // result is too small if `Peer::request_overdue` has postponed `due`.
-                    delay = delay.max((now + limits::REQUEST_DELAY).duration_since(awaited.due));
+                if awaited.id == entry.short_id {
+                    // The announcement arrived `REQUEST_DELAY` before `due`. The result is too small if
+                    // `Peer::request_overdue` has postponed `due`.
+                    let since_announcement = (now + limits::REQUEST_DELAY).duration_since(awaited.due);
+                    delay = delay.max(since_announcement);
                 }
             }
             // Unless the parent is the author, the announcing peer may just be some hops closer to the
             // author, so its lead counts half.
-            spare_budget.on_delay(if route.is_direct { delay } else { delay / 2 }, now);
+            spare_budget.on_delay(if tree.is_parent_author { delay } else { delay / 2 }, now);
         }
-        let previous = route.spare.latest.replace(now);
-        let is_busy = previous.is_some_and(|previous| now < previous + BUSY_AUTHOR_PAUSE);
-        if !is_small || !is_busy || spare_budget.messages == 0 {
+        let previous = tree.spare.last_message_at.replace(now);
+        let is_author_busy = previous.is_some_and(|previous| now < previous + BUSY_AUTHOR_PAUSE);
+        let deserves_spare = is_small && is_author_busy;
+        if !deserves_spare || spare_budget.remaining_copies == 0 {
             // The former spare is choked when its next copy arrives.
-            route.spare.peer = 0;
+            tree.spare.peer = NO_PEER;
             return;
         }
-        spare_budget.messages -= 1;
-        entry.wants_copy = true;
-        if number == route.spare.peer {
+        spare_budget.remaining_copies -= 1;
+        entry.wants_spare_copy = true;
+        if from_number == tree.spare.peer {
             // The spare has delivered this message before the parent.
-            entry.overdue_parent = route.parent;
+            entry.overtaken_parent = tree.parent;
         }
         // Each message counts as a miss until its second copy arrives. A search starts at the first miss if
         // there is no spare, or else at `MAX_SPARE_MISSES`, and is repeated every `SPARE_SEARCH_INTERVAL`.
-        route.spare.misses = route.spare.misses.wrapping_add(1);
-        let search_at = if route.spare.peer == 0 { 1 } else { MAX_SPARE_MISSES };
-        if route.spare.misses % SPARE_SEARCH_INTERVAL == search_at {
+        tree.spare.misses = tree.spare.misses.wrapping_add(1);
+        let misses_before_search = if tree.spare.peer == NO_PEER { 1 } else { MAX_SPARE_MISSES };
+        if tree.spare.misses % SPARE_SEARCH_INTERVAL == misses_before_search {
             // Let these peers race with the next message. `on_duplicate` chokes all but the one that comes
             // second.
             for (id, peer) in peers.iter_mut() {
-                if id != from && author_tag(id) != entry.author && peer.may_be_spare(entry) {
-                    peer.note(Note::Unchoke, entry.topic, entry.author, 0, topics);
+                let is_other_forwarder = id != from && author_tag(id) != entry.author_tag;
+                if is_other_forwarder && peer.may_be_spare(entry) {
+                    // The note is not urgent.
+                    let weight = 0;
+                    peer.queue_note(Note::Unchoke, entry.topic, entry.author_tag, weight, topics);
                 }
             }
             self.schedule_notes(now);
@@ -163,6 +170,7 @@ impl Router {
 }
 
 impl Peer {
+    /// Whether the peer may be asked for spare copies in the message's topic.
     pub(super) fn may_be_spare(&self, entry: &StoredMessage) -> bool {
         self.mesh.contains(entry.topic) && !self.branch.is_metered
     }

@@ -7,6 +7,9 @@
 //! and to a limited number of other neighbours, and is never choked. The idea is that of Plumtree (Leitão,
 //! Pereira, Rodrigues, 2007).
 //!
+//! For example, this node gets a message of the author A from B, and then again from C. B becomes its parent
+//! for A, and it chokes C. From then on, B pushes A's messages, and C sends only 8 bytes for each.
+//!
 //! A tree is repaired in three ways:
 //! - A node that loses a parent unchokes its other peers at once.
 //! - A node requests a message that was announced but does not arrive, which also unchokes the peer that it
@@ -28,10 +31,10 @@ use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 
-use super::{Router, author_tag, cadence::Cadence, spares::Spare};
+use super::{NO_AUTHOR_TAG, NO_PEER, Router, author_tag, cadence::Cadence, spares::Spare};
 use crate::{
     MessageId,
-    branch::Awaited,
+    branch::{Awaited, WaitingNote},
     limits,
     message::short_id,
     peer::Peer,
@@ -46,7 +49,7 @@ use crate::{
 /// Maximum number of authors, across all topics, for which a node remembers its parent, at about 80 bytes
 /// each. A peer can choke [`limits::PEER_IDS`] authors. Beyond either limit, the oldest entry is forgotten. A
 /// peer whose choke is forgotten is pushed that author's messages again.
-const MAX_ROUTES: usize = 2 * limits::PEER_IDS;
+const MAX_TREES: usize = 2 * limits::PEER_IDS;
 
 /// Minimum time before a faster peer other than the author replaces a parent. It exceeds the time that a
 /// message takes to spread, because two nodes could otherwise choose each other.
@@ -78,81 +81,95 @@ const MAX_UNCONFIRMED: usize = 32;
 /// flood, the announced messages would be gone from the cache before the peer could request them.
 const URGENT_NOTE_WEIGHT: usize = limits::STORE_BYTES / 32;
 
-/// A weight for [`Peer::note`] that makes the note go out at once.
+/// A weight for [`Peer::queue_note`] that makes the note go out at once.
 const AT_ONCE: usize = URGENT_NOTE_WEIGHT;
 
 /// This node's position in the tree of one author in one topic.
-pub(super) struct Route {
+pub(super) struct AuthorTree {
     pub(super) topic: TopicId,
     /// The author's tag.
     author: u64,
     /// The parent's [`Peer::number`].
     pub(super) parent: u32,
     /// Whether the parent is the author itself, which need not be in the mesh.
-    pub(super) is_direct: bool,
+    pub(super) is_parent_author: bool,
     /// Until this time, only the author can replace the parent. In a burst, each message may come first on
     /// another path.
-    held_until: Instant,
+    parent_fixed_until: Instant,
     pub(super) spare: Spare,
     pub(super) cadence: Cadence,
 }
 
-impl Route {
-    /// Whether the message has this route's topic and author.
-    pub(super) fn carries(&self, entry: &StoredMessage) -> bool {
-        self.topic == entry.topic && self.author == entry.author
+impl AuthorTree {
+    /// Whether the message has this tree's topic and author.
+    pub(super) fn is_for(&self, entry: &StoredMessage) -> bool {
+        self.topic == entry.topic && self.author == entry.author_tag
     }
 }
 
 impl Router {
-    /// Considers the peer that has delivered a new message as the parent for its author. `is_direct` is true
-    /// if the peer is the author. Returns whether the peer is the parent afterwards.
+    /// Considers the peer that has delivered a new message as the parent for its author. `is_from_author` is
+    /// true if the peer is the author. Returns whether the peer is the parent afterwards.
     pub(super) fn choose_parent(
         &mut self,
         from: &PeerId,
-        is_direct: bool,
+        is_from_author: bool,
         entry: &StoredMessage,
         now: Instant,
     ) -> bool {
-        let StoredMessage { topic, author, from: Origin::Peer(parent), .. } = *entry else { return false };
-        let at = self.routes.iter().position(|route| route.carries(entry));
-        if let Some(route) = at.and_then(|at| self.routes.get(at))
-            && (route.parent == parent || (!is_direct && now < route.held_until))
-        {
-            return route.parent == parent;
+        let StoredMessage { topic, author_tag: author, origin: Origin::Peer(candidate), .. } = *entry else {
+            return false;
+        };
+        let tree_index = self.trees.iter().position(|tree| tree.is_for(entry));
+        if let Some(tree) = tree_index.and_then(|index| self.trees.get(index)) {
+            if tree.parent == candidate {
+                return true;
+            }
+            if !is_from_author && now < tree.parent_fixed_until {
+                return false;
+            }
         }
-        // The tag 0 means that the author is unknown or this node, and such a message has no tree. A
-        // requested message has won no race: the next message will show whether the parent has failed.
-        let has_won = author != 0 && !self.requested.contains(&entry.key());
-        if !has_won {
+        // A message without a known author has no tree. A requested message does not show that its sender is
+        // on the fastest path: the next message will show whether the parent has failed.
+        if author == NO_AUTHOR_TAG || self.requested_keys.contains(&entry.key()) {
             return false;
         }
         let Some(peer) = self.peers.get_mut(from) else { return false };
-        if !is_direct && !peer.mesh.contains(topic) {
+        if !is_from_author && !peer.mesh.contains(topic) {
             return false;
         }
-        // `overdue_parent` is the parent's number if the spare was faster, and otherwise 0. The two then swap
-        // roles. Both are pushing already, so no unchoke is needed.
-        let is_swap = entry.overdue_parent != 0;
-        if !is_direct && !is_swap && at.is_some() {
-            peer.note(Note::Unchoke, topic, author, AT_ONCE, &self.topics);
+        // If the spare was faster than the parent, the two swap roles. Both are pushing already, so no
+        // unchoke is needed.
+        let is_swap = entry.overtaken_parent != NO_PEER;
+        // Any other successor of a parent may be choked, unless it is the author.
+        let may_be_choked = tree_index.is_some() && !is_from_author;
+        if may_be_choked && !is_swap {
+            peer.queue_note(Note::Unchoke, topic, author, AT_ONCE, &self.topics);
         }
-        let (mut spare, cadence) = match at {
-            Some(at) => {
-                let former = self.routes.remove(at);
+        let (mut spare, cadence) = match tree_index {
+            Some(tree_index) => {
+                let former = self.trees.remove(tree_index);
                 (former.spare, former.cadence)
             }
             None => (Spare::NONE, Cadence::new(now)),
         };
         if is_swap {
-            spare.peer = entry.overdue_parent;
+            spare.peer = entry.overtaken_parent;
         }
-        if self.routes.len() >= MAX_ROUTES {
-            self.routes.remove(0);
+        if self.trees.len() >= MAX_TREES {
+            self.trees.remove(0);
         }
-        let held_until = now + MIN_PARENT_TIME;
-        self.routes.push(Route { topic, author, parent, is_direct, held_until, spare, cadence });
-        if is_direct && !is_swap {
+        let parent_fixed_until = now + MIN_PARENT_TIME;
+        self.trees.push(AuthorTree {
+            topic,
+            author,
+            parent: candidate,
+            is_parent_author: is_from_author,
+            parent_fixed_until,
+            spare,
+            cadence,
+        });
+        if is_from_author && !is_swap {
             // This node may now be a better parent than the ones that its peers have, so drop their chokes.
             for peer in self.peers.values_mut() {
                 peer.branch.choked.remove(topic.key(author));
@@ -172,59 +189,62 @@ impl Router {
             return;
         }
         let Some(entry) = self.store.find(key) else { return };
-        let Some(route) = self.routes.iter_mut().find(|route| route.carries(entry)) else { return };
-        let delay = now.duration_since(entry.at);
+        let Some(tree) = self.trees.iter_mut().find(|tree| tree.is_for(entry)) else { return };
+        let delay = now.duration_since(entry.cached_at);
         // This is the parent's copy of a message that the spare has delivered first.
-        if entry.overdue_parent == peer.number {
+        if entry.overtaken_parent == peer.number {
             self.spare_budget.on_delay(delay, now);
         }
-        // If this node wants a second copy as a guard against lost packets, the first fit peer to send one
-        // (`is_second`) becomes or stays the spare. A spare whose copy is not that one loses its role.
-        let is_author = entry.author == author_tag(from);
-        let is_fit = is_author || (peer.may_be_spare(entry) && delay < limits::CONGESTED_DELAY);
-        let is_second = is_fit && entry.wants_copy;
-        if is_second {
-            entry.wants_copy = false;
-            route.spare.misses = 0;
+        // If this node wants a second copy as a guard against lost packets, the first suitable peer to send
+        // one becomes or stays the spare. A spare that sends any other copy loses its role.
+        let is_author = entry.author_tag == author_tag(from);
+        let is_suitable = is_author || (peer.may_be_spare(entry) && delay < limits::CONGESTED_DELAY);
+        let is_spare_copy = is_suitable && entry.wants_spare_copy;
+        if is_spare_copy {
+            entry.wants_spare_copy = false;
+            tree.spare.misses = 0;
         }
-        if entry.from != Origin::Peer(route.parent) || route.parent == peer.number {
+        let was_parent_first = entry.origin == Origin::Peer(tree.parent);
+        if !was_parent_first || tree.parent == peer.number {
             return;
         }
-        let was_spare = route.spare.peer == peer.number;
-        if is_second != was_spare {
-            route.spare.peer = if is_second { peer.number } else { 0 };
+        let was_spare = tree.spare.peer == peer.number;
+        if is_spare_copy {
+            tree.spare.peer = peer.number;
+        } else if was_spare {
+            tree.spare.peer = NO_PEER;
         }
-        let stays_spare = is_second && was_spare;
+        let stays_spare = is_spare_copy && was_spare;
         if !is_author && !stays_spare {
             // A new spare needs an unchoke: it may be choked, and this may be one of the occasional messages
             // that are pushed in spite of a choke.
             let (note, weight) =
-                if is_second { (Note::Unchoke, AT_ONCE) } else { (Note::Choke, entry.message.size()) };
-            peer.note(note, entry.topic, entry.author, weight, &self.topics);
-            self.is_dirty = true;
+                if is_spare_copy { (Note::Unchoke, AT_ONCE) } else { (Note::Choke, entry.message.size()) };
+            peer.queue_note(note, entry.topic, entry.author_tag, weight, &self.topics);
+            self.needs_io_check = true;
             self.schedule_notes(now);
         }
     }
 
-    /// Drops the routes whose parent has left the mesh or has disconnected, and unchokes the mesh for their
+    /// Drops the trees whose parent has left the mesh or has disconnected, and unchokes the mesh for their
     /// authors. All mesh peers then push these authors' messages, until one of them becomes the parent. A
     /// parent that is the author itself only has to stay subscribed, in the mesh or not.
     pub(super) fn replace_parents(&mut self) {
-        let Self { routes, peers, topics, .. } = self;
-        routes.retain(|&Route { topic, author, parent, is_direct, .. }| {
+        let Self { trees, peers, topics, .. } = self;
+        trees.retain(|&AuthorTree { topic, author, parent, is_parent_author, .. }| {
             let is_parent = |peer: &Peer| {
-                let topics = if is_direct { &peer.subscribed } else { &peer.mesh };
+                let topics = if is_parent_author { &peer.subscribed } else { &peer.mesh };
                 peer.number == parent && topics.contains(topic)
             };
             if peers.values().any(is_parent) {
                 return true;
             }
             for peer in peers.values_mut().filter(|peer| peer.mesh.contains(topic)) {
-                peer.note(Note::Unchoke, topic, author, AT_ONCE, topics);
+                peer.queue_note(Note::Unchoke, topic, author, AT_ONCE, topics);
             }
             false
         });
-        self.is_dirty = true;
+        self.needs_io_check = true;
     }
 
     /// Handles notes of one kind. `ids` has 8 bytes for each note: a short message ID, or an author's tag.
@@ -233,21 +253,22 @@ impl Router {
         peer.branch.supports_notes = true;
         // Announcements get only half of the budget, so that they cannot crowd out the notes that repair a
         // tree.
-        let budget = limits::PEER_ID_BUDGET * if note == Note::Have { 1 } else { 2 };
-        for id in ids.as_chunks().0.iter().map(|id| u64::from_be_bytes(*id)) {
+        let max_ids = if note == Note::Have { limits::PEER_ID_BUDGET } else { 2 * limits::PEER_ID_BUDGET };
+        let (whole_ids, _incomplete_id) = ids.as_chunks();
+        for id in whole_ids.iter().map(|id| u64::from_be_bytes(*id)) {
             let key = topic.key(id);
-            if !peer.charge_id(budget, now) {
+            if !peer.charge_id(max_ids, now) {
                 break;
             }
             match note {
                 Note::Have => {
-                    let is_new = peer.on_has(key);
+                    let is_new = peer.record_has_message(key);
                     if !self.seen.contains(key) {
                         peer.branch.awaited.push(Awaited {
                             topic,
                             id,
                             due: now + limits::REQUEST_DELAY,
-                            was_due: false,
+                            has_been_due: false,
                         });
                     } else if is_new {
                         peer.score.on_forwarded();
@@ -256,8 +277,8 @@ impl Router {
                 Note::Want => {
                     peer.branch.last_request = Some(now);
                     if let Some(entry) = self.store.find(key) {
-                        peer.branch.choked.remove(topic.key(entry.author));
-                        peer.answer(entry, self.bounds.answer_bytes);
+                        peer.branch.choked.remove(topic.key(entry.author_tag));
+                        peer.queue_requested(entry, self.bounds.answer_bytes);
                     }
                 }
                 Note::Choke => {
@@ -273,10 +294,11 @@ impl Router {
                 }
             }
         }
-        self.is_dirty |= note != Note::Have;
+        self.needs_io_check |= note != Note::Have;
         if peer.branch.awaited.len() > MAX_AWAITED {
-            peer.request_overdue(MAX_AWAITED / 2, &self.seen, &mut self.requested, &self.topics, now);
-            self.is_dirty = true;
+            // Too many announcements are waiting, so request the oldest messages without further delay.
+            peer.request_overdue(MAX_AWAITED / 2, &self.seen, &mut self.requested_keys, &self.topics, now);
+            self.needs_io_check = true;
             self.schedule_heartbeat(now);
         }
         if note == Note::Have && self.peers.get(from).is_some_and(|peer| !peer.branch.awaited.is_empty()) {
@@ -286,16 +308,16 @@ impl Router {
 
     /// Requests the announced messages that have not arrived in time, and schedules the next check.
     pub(super) fn request_overdue(&mut self, now: Instant) {
-        let mut next = None;
+        let mut next_check = None;
         for peer in self.peers.values_mut().filter(|peer| !peer.branch.awaited.is_empty()) {
-            peer.request_overdue(MAX_AWAITED, &self.seen, &mut self.requested, &self.topics, now);
-            next = peer.branch.awaited.iter().map(|awaited| awaited.due).chain(next).min();
+            peer.request_overdue(MAX_AWAITED, &self.seen, &mut self.requested_keys, &self.topics, now);
+            next_check = peer.branch.awaited.iter().map(|awaited| awaited.due).chain(next_check).min();
         }
-        if let Some(next) = next {
+        if let Some(next_check) = next_check {
             // Check in batches, so that a peer cannot cause a separate pass for each ID.
-            self.wake_at(next.max(now + limits::REQUEST_DELAY / 8));
+            self.wake_at(next_check.max(now + limits::REQUEST_DELAY / 8));
         }
-        if !self.requested.is_empty() {
+        if !self.requested_keys.is_empty() {
             self.schedule_heartbeat(now);
         }
     }
@@ -345,6 +367,7 @@ impl Router {
     /// Schedules the sending of waiting notes. The delay is random: of two peers that both have a message,
     /// the first to announce it saves the other one a packet.
     pub(super) fn schedule_notes(&mut self, now: Instant) {
+        // From half of `NOTE_DELAY` to all of it, in steps of 1/64.
         let delay = NOTE_DELAY / 64 * self.rng.u32(32..=64);
         let due = *self.notes_due.get_or_insert(now + delay);
         self.wake_at(due);
@@ -358,8 +381,8 @@ impl Router {
             if peer.branch.notes.is_empty() || peer.branch.deferred_until.is_some() {
                 continue;
             }
-            let pace = if peer.mesh.is_empty() { limits::GOSSIP_HEARTBEAT } else { NOTE_INTERVAL };
-            if peer.branch.last_write.is_some_and(|written| now < written + pace) {
+            let min_interval = if peer.mesh.is_empty() { limits::GOSSIP_HEARTBEAT } else { NOTE_INTERVAL };
+            if peer.branch.last_write.is_some_and(|written_at| now < written_at + min_interval) {
                 has_waiting_notes = true;
             } else {
                 peer.write_notes(&self.topics);
@@ -380,64 +403,65 @@ impl Peer {
         is_pushed: bool,
         topics: &Topics,
     ) -> bool {
-        let StoredMessage { topic, ref message, author, from, .. } = *entry;
+        let StoredMessage { topic, ref message, origin, .. } = *entry;
         if is_pushed {
-            self.queue.push(from, author as u32, topic, message.clone());
+            // The queue tells authors apart by the lower half of their tags.
+            self.queue.push(origin, entry.author_tag as u32, topic, message.clone());
         } else if self.subscribed.contains(topic) && self.is_usable() {
-            self.note(Note::Have, topic, entry.short, message.size(), topics);
+            self.queue_note(Note::Have, topic, entry.short_id, message.size(), topics);
         }
         !is_pushed && !self.branch.notes.is_empty()
     }
 
     /// Requests the messages that this peer has announced and that are overdue, and also all but the latest
-    /// `max`. Of the peers that have announced a message, one is asked first, and all others later.
+    /// `max_awaited`. Of the peers that have announced a message, one is asked first, and all others later.
     fn request_overdue(
         &mut self,
-        max: usize,
+        max_awaited: usize,
         seen: &Seen,
-        requested: &mut Vec<u64>,
+        requested_keys: &mut Vec<u64>,
         topics: &Topics,
         now: Instant,
     ) {
-        let mut all = std::mem::take(&mut self.branch.awaited);
+        let mut announcements = std::mem::take(&mut self.branch.awaited);
         let is_trusted = self.score.value(now) >= Score::GOSSIP;
-        let mut left = all.len();
-        all.retain_mut(|awaited| {
-            left -= 1;
+        let mut newer_count = announcements.len();
+        announcements.retain_mut(|awaited| {
+            newer_count -= 1;
             let key = awaited.topic.key(awaited.id);
             if seen.contains(key) || !is_trusted {
                 return false;
             }
-            // If another peer has been asked already, wait `SECOND_REQUEST_DELAY` in all. `was_due` lets that
-            // extension happen only once.
-            if now >= awaited.due && !awaited.was_due {
-                awaited.was_due = true;
-                if requested.contains(&key) {
+            // If another peer has been asked already, wait `SECOND_REQUEST_DELAY` in all. `has_been_due` lets
+            // that extension happen only once.
+            if now >= awaited.due && !awaited.has_been_due {
+                awaited.has_been_due = true;
+                if requested_keys.contains(&key) {
                     awaited.due += SECOND_REQUEST_DELAY - limits::REQUEST_DELAY;
                 }
             }
-            let waits = now < awaited.due && left < max;
-            if !waits && self.budget(now).requested < limits::WANTED_OF_PEER {
-                self.budget.requested += 1;
-                self.note(Note::Want, awaited.topic, awaited.id, AT_ONCE, topics);
+            let keeps_waiting = now < awaited.due && newer_count < max_awaited;
+            if !keeps_waiting && self.budget(now).requested_messages < limits::WANTED_OF_PEER {
+                self.budget.requested_messages += 1;
+                self.queue_note(Note::Want, awaited.topic, awaited.id, AT_ONCE, topics);
                 self.unanswered_since.get_or_insert(now);
-                if requested.len() < limits::WANTED {
-                    requested.push(key);
+                if requested_keys.len() < limits::WANTED {
+                    requested_keys.push(key);
                 }
             }
-            waits
+            keeps_waiting
         });
-        all.shrink_to(2 * all.len());
-        self.branch.awaited = all;
+        announcements.shrink_to(2 * announcements.len());
+        self.branch.awaited = announcements;
     }
 
-    /// Queues a note, if the peer supports notes. `bytes` is the note's weight, usually the size of the
+    /// Queues a note, if the peer supports notes. `weight` is the note's weight, usually the size of the
     /// message that it refers to. Waiting notes are sent at once when their weights reach
     /// [`URGENT_NOTE_WEIGHT`].
-    pub(super) fn note(&mut self, note: Note, topic: TopicId, id: u64, bytes: usize, topics: &Topics) {
+    pub(super) fn queue_note(&mut self, note: Note, topic: TopicId, id: u64, weight: usize, topics: &Topics) {
         if self.branch.supports_notes {
-            self.branch.notes.push((note, topic, id));
-            self.branch.note_weight += bytes;
+            self.branch.notes.push(WaitingNote { kind: note, topic, id });
+            self.branch.note_weight += weight;
             self.branch.deferred_until = None;
             if self.branch.notes.len() >= limits::IDS_PER_RPC {
                 self.write_notes(topics);
@@ -447,7 +471,7 @@ impl Peer {
 
     /// Moves the waiting notes to the outbox if other bytes are about to be sent, or if the notes are urgent.
     pub(super) fn attach_notes(&mut self, topics: &Topics) {
-        if self.branch.note_weight >= URGENT_NOTE_WEIGHT || self.is_ready() {
+        if self.branch.note_weight >= URGENT_NOTE_WEIGHT || self.is_ready_to_send() {
             self.write_notes(topics);
         }
     }
@@ -459,13 +483,13 @@ impl Peer {
         self.branch.deferred_until = None;
         let mut notes = std::mem::take(&mut self.branch.notes);
         notes
-            .retain(|(note, topic, id)| *note != Note::Have || !self.known_messages.contains(topic.key(*id)));
+            .retain(|note| note.kind != Note::Have || !self.known_messages.contains(note.topic.key(note.id)));
         // Group only adjacent notes. Their order matters, because an unchoke may cancel a choke.
-        for run in notes.chunk_by(|one, other| (one.0, one.1) == (other.0, other.1)) {
-            let (note, topic, _) = run[0];
+        for group in notes.chunk_by(|one, other| one.kind == other.kind && one.topic == other.topic) {
+            let WaitingNote { kind, topic, .. } = group[0];
             if let Some(topic) = topics.get(topic) {
-                let ids = run.iter().map(|(.., id)| *id);
-                self.outbox.control(|control| wire::write_notes(control, note, &topic.name, ids));
+                let ids = group.iter().map(|note| note.id);
+                self.outbox.add_control(|control| wire::write_notes(control, kind, &topic.name, ids));
             }
         }
     }
@@ -473,10 +497,10 @@ impl Peer {
     /// Charges one ID to the peer's budget for this heartbeat. Returns `false` if it has already used `max`.
     fn charge_id(&mut self, max: usize, now: Instant) -> bool {
         let budget = self.budget(now);
-        if budget.ids >= max {
+        if budget.charged_ids >= max {
             return false;
         }
-        budget.ids += 1;
+        budget.charged_ids += 1;
         true
     }
 }

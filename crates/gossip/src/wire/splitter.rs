@@ -20,6 +20,9 @@ pub(super) const MAX_LONG_RPC_BYTES: usize = 4 * 1024 * 1024;
 /// passed on with this prefix, so that the router counts them as useless and slows their sender down.
 const MALFORMED: &[u8] = &[7];
 
+/// The prefix of usable bytes, which are passed on unchanged.
+const NO_PREFIX: &[u8] = &[];
+
 /// The state of reading one inbound stream.
 pub(crate) struct Splitter {
     /// Size of the largest RPC that is passed on.
@@ -28,9 +31,9 @@ pub(crate) struct Splitter {
     held: Vec<u8>,
     /// Number of bytes yet to skip: the rest of a field that is too long, or of a long RPC with a malformed
     /// field.
-    skipped: usize,
+    bytes_to_skip: usize,
     /// Number of bytes of the current long RPC that remain after the skipped ones. 0 outside a long RPC.
-    left: usize,
+    long_rpc_remaining: usize,
 }
 
 #[cfg(any(test, feature = "fuzzing"))]
@@ -42,7 +45,7 @@ impl Default for Splitter {
 
 impl Splitter {
     pub(crate) fn new(max_rpc_bytes: usize) -> Self {
-        Splitter { max_rpc_bytes, held: Vec::new(), skipped: 0, left: 0 }
+        Splitter { max_rpc_bytes, held: Vec::new(), bytes_to_skip: 0, long_rpc_remaining: 0 }
     }
 
     /// Discards all state, for a new stream.
@@ -61,38 +64,42 @@ impl Splitter {
         held.extend_from_slice(bytes);
         let mut rest = &held[..];
         while !rest.is_empty() {
-            let (start, piece) = if self.skipped > 0 {
+            // The next RPC to pass on is `prefix` followed by `piece`. `piece` is `None` if it is still
+            // incomplete.
+            let (prefix, piece) = if self.bytes_to_skip > 0 {
                 // Within skipped bytes.
-                let count = self.skipped.min(rest.len()).min(limits::STREAM_WRITE);
-                self.skipped -= count;
+                let count = self.bytes_to_skip.min(rest.len()).min(limits::STREAM_WRITE);
+                self.bytes_to_skip -= count;
                 (MALFORMED, take(&mut rest, count))
-            } else if self.left == 0 {
+            } else if self.long_rpc_remaining == 0 {
                 // Between RPCs. A short one is passed on whole, and a long one switches to reading fields.
                 let Ok(rpc) = next_rpc(&mut rest, self.max_rpc_bytes) else {
                     let length = varint(&mut rest).filter(|n| *n <= MAX_LONG_RPC_BYTES as u64);
-                    self.left = length.ok_or(TooLong)? as usize;
+                    self.long_rpc_remaining = length.ok_or(TooLong)? as usize;
                     continue;
                 };
-                (&[][..], rpc)
+                (NO_PREFIX, rpc)
             } else {
                 // Within a long RPC. A field's header is at most two varints, so with fewer bytes it may just
                 // be incomplete. A malformed field counts as endless, so that the rest of the RPC is skipped.
+                let may_be_incomplete = rest.len() < self.long_rpc_remaining.min(2 * MOST_VARINT);
                 let length = match next_field_length(rest) {
-                    None if rest.len() < self.left.min(2 * MOST_VARINT) => break,
-                    length => length.unwrap_or(usize::MAX),
+                    Some(length) => length,
+                    None if may_be_incomplete => break,
+                    None => usize::MAX,
                 };
-                if length > self.left.min(self.max_rpc_bytes) {
-                    self.skipped = length.min(self.left);
-                    self.left -= self.skipped;
+                if length > self.long_rpc_remaining.min(self.max_rpc_bytes) {
+                    self.bytes_to_skip = length.min(self.long_rpc_remaining);
+                    self.long_rpc_remaining -= self.bytes_to_skip;
                     continue;
                 }
                 let field = take(&mut rest, length);
-                self.left -= field.map_or(0, <[u8]>::len);
-                (&[][..], field)
+                self.long_rpc_remaining -= field.map_or(0, <[u8]>::len);
+                (NO_PREFIX, field)
             };
             let Some(piece) = piece else { break };
-            write_varint(rpcs, (start.len() + piece.len()) as u64);
-            rpcs.extend_from_slice(start);
+            write_varint(rpcs, (prefix.len() + piece.len()) as u64);
+            rpcs.extend_from_slice(prefix);
             rpcs.extend_from_slice(piece);
         }
         // Copying the remainder frees the memory of the bytes that were passed on.
@@ -111,12 +118,13 @@ impl Splitter {
 fn next_field_length(bytes: &[u8]) -> Option<usize> {
     let mut rest = bytes;
     // The key's lowest three bits are the wire type: 0 varint, 1 fixed64, 2 length-delimited, 5 fixed32.
-    let value = match varint(&mut rest)? & 7 {
+    let value_length = match varint(&mut rest)? & 7 {
+        // Reading a varint takes it off `rest`, so it is counted with the header.
         0 => varint(&mut rest).map(|_| 0)?,
         1 => 8,
         2 => usize::try_from(varint(&mut rest)?).ok()?,
         5 => 4,
         _ => return None,
     };
-    value.checked_add(bytes.len() - rest.len())
+    value_length.checked_add(bytes.len() - rest.len())
 }

@@ -277,6 +277,6 @@ fn a_chat_causes_no_receipts() {
     for number in 0..100 {
         network.publish(0, "den", &format!("{number:0300}")).expect("published");
         network.run(Duration::from_millis(500));
-        assert!(network.nodes[1].router.heartbeat.is_none());
+        assert!(network.nodes[1].router.next_heartbeat.is_none());
     }
 }

@@ -217,7 +217,7 @@ fn announcements_and_chokes_without_end_take_bounded_memory() {
         let router = &mut network.nodes[0].router;
         router.on_bytes(&peer, &rpc, network.now);
         let branch = &router.peers.get(&peer).expect("connected").branch;
-        assert!(branch.awaited.len() <= MAX_AWAITED && router.requested.len() <= limits::WANTED_OF_PEER);
+        assert!(branch.awaited.len() <= MAX_AWAITED && router.requested_keys.len() <= limits::WANTED_OF_PEER);
     }
     network.run(Duration::from_secs(60));
     let router = &network.nodes[0].router;
