@@ -66,101 +66,139 @@ pub struct PathReport {
 pub struct PathReports(Arc<Mutex<(Option<PathReport>, Option<Waker>)>>);
 
 impl PathReports {
-    pub(super) fn report(&self, strain: PathReport) {
+    pub(super) fn report(&self, report: PathReport) {
         let (latest, waker) = &mut *self.0.lock();
-        *latest = Some(strain);
+        *latest = Some(report);
         wake(waker);
     }
 
     /// Removes and returns the latest report, or waits for the next one.
     pub fn poll(&self, cx: &mut Context<'_>) -> Poll<PathReport> {
         let (latest, waker) = &mut *self.0.lock();
-        latest.take().map_or_else(|| wait(waker, cx), Poll::Ready)
+        match latest.take() {
+            Some(report) => Poll::Ready(report),
+            None => wait(waker, cx),
+        }
     }
 }
 
-/// The wrapping totals of a connection, in this order: bytes sent, bytes received, bytes lost, bytes sent in
-/// large datagrams, bytes received in large datagrams, and acknowledgements received.
-pub(super) type Counters = [u32; 6];
+/// The wrapping totals of a connection, or their growth in one period. All but `acks` are bytes.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Counters {
+    pub(super) sent: u32,
+    pub(super) received: u32,
+    pub(super) lost: u32,
+    /// The part of `sent` that was in large datagrams, which show that a sender has data waiting.
+    pub(super) large_sent: u32,
+    /// The part of `received` that was in large datagrams.
+    pub(super) large_received: u32,
+    /// The number of acknowledgements received.
+    pub(super) acks: u32,
+}
 
 /// Finds symptoms by comparing the counters at the start and the end of each period. It does no I/O and takes
 /// the time as an argument.
 pub(super) struct Gauge {
     /// When the current period began.
-    since: Instant,
+    period_began_at: Instant,
     /// The counters at the start of the current period.
-    before: Counters,
+    counters_at_start: Counters,
     /// The number of slow periods in a row so far.
     slow_periods: u8,
     /// When the latest slow period ended.
-    slow_at: Instant,
+    last_slow_period_at: Instant,
     /// Whether the received data trickled in the latest slow period.
-    is_inbound: bool,
+    was_trickle_inbound: bool,
 }
 
 impl Gauge {
     pub(super) fn new(now: Instant) -> Self {
-        Gauge { since: now + GAUGE_WARM_UP, before: [0; _], slow_periods: 0, slow_at: now, is_inbound: false }
+        Gauge {
+            period_began_at: now + GAUGE_WARM_UP,
+            counters_at_start: Counters::default(),
+            slow_periods: 0,
+            last_slow_period_at: now,
+            was_trickle_inbound: false,
+        }
     }
 
     /// Whether the current period is long enough for [`Self::end_period`].
-    pub(super) fn is_due(&self, now: Instant) -> bool {
-        now >= self.since + GAUGE_PERIOD
+    pub(super) fn is_period_over(&self, now: Instant) -> bool {
+        now >= self.period_began_at + GAUGE_PERIOD
     }
 
     /// Whether most of what was sent in this period so far has arrived.
     pub(super) fn is_delivering(&self, counters: Counters) -> bool {
-        let [sent, _, lost, .., acks] = self.growth(counters);
+        let Counters { sent, lost, acks, .. } = self.growth(counters);
         acks > 0 && lost <= sent / 2
     }
 
     /// Returns by how much each counter has grown in the current period.
     fn growth(&self, counters: Counters) -> Counters {
-        std::array::from_fn(|at| counters[at].wrapping_sub(self.before[at]))
+        let start = &self.counters_at_start;
+        Counters {
+            sent: counters.sent.wrapping_sub(start.sent),
+            received: counters.received.wrapping_sub(start.received),
+            lost: counters.lost.wrapping_sub(start.lost),
+            large_sent: counters.large_sent.wrapping_sub(start.large_sent),
+            large_received: counters.large_received.wrapping_sub(start.large_received),
+            acks: counters.acks.wrapping_sub(start.acks),
+        }
     }
 
     /// Ends the current period, begins the next, and returns the symptom if there is one.
     pub(super) fn end_period(&mut self, counters: Counters, now: Instant) -> Option<Symptom> {
-        let [sent, received, lost, large_sent, large_received, acks] = self.growth(counters);
-        let seconds = now.duration_since(self.since).as_secs().max(1) as u32;
-        // `is_low`: neither direction delivers `SLOW_RATE`, which is also true of an idle connection.
-        // `is_slow`, below: one direction *trickles*. It carries at least `GAUGE_BYTES` a second, mostly in
-        // large datagrams, and yet delivers less than `SLOW_RATE`.
-        let is_low = received.max(sent.saturating_sub(lost)) / seconds < limits::SLOW_RATE;
-        // Each direction is judged by itself, since a link may throttle only one. Bytes are compared and not
-        // numbers of datagrams, because the acknowledgements for the other direction can far outnumber the
-        // large datagrams.
-        let trickles = |bytes: u32, lost: u32, large: u32| {
-            bytes / seconds >= GAUGE_BYTES
-                && bytes.saturating_sub(lost) / seconds < limits::SLOW_RATE
-                && large > bytes / 2
+        let Counters { sent, received, lost, large_sent, large_received, acks } = self.growth(counters);
+        let seconds = now.duration_since(self.period_began_at).as_secs().max(1) as u32;
+        let receives_little = received / seconds < limits::SLOW_RATE;
+        let delivers_little = sent.saturating_sub(lost) / seconds < limits::SLOW_RATE;
+        // This is also true of an idle connection.
+        let is_rate_low = receives_little && delivers_little;
+
+        // A direction *trickles* if it has data to carry, and yet delivers less than `SLOW_RATE`. Each
+        // direction is judged by itself, since a link may throttle only one.
+        let trickles = |bytes: u32, lost: u32, large_bytes: u32| {
+            // Bytes are compared and not numbers of datagrams, because the acknowledgements for the other
+            // direction can far outnumber the large datagrams.
+            let has_data_to_carry = bytes / seconds >= GAUGE_BYTES && large_bytes > bytes / 2;
+            has_data_to_carry && bytes.saturating_sub(lost) / seconds < limits::SLOW_RATE
         };
-        let is_inbound = trickles(received, 0, large_received);
-        let is_slow = trickles(sent, lost, large_sent) || is_inbound;
+        // Only the sender knows of losses, so none are counted for the inbound direction.
+        let trickles_inbound = trickles(received, 0, large_received);
+        let is_slow = trickles(sent, lost, large_sent) || trickles_inbound;
         // While this node sends fast, the many small acknowledgements that it receives hide an inbound
         // trickle.
-        let is_hidden = self.is_inbound && received / seconds < limits::SLOW_RATE;
-        // Only a slow period adds to the row. A low or hidden one merely does not reset it.
-        let continues_row = (is_low || is_slow || is_hidden) && now <= self.slow_at + GAUGE_PAUSE;
-        let slow_periods =
-            u8::from(is_slow).saturating_add(if continues_row { self.slow_periods } else { 0 });
-        self.since = now;
-        self.before = counters;
-        self.slow_periods = slow_periods;
-        if is_slow {
-            self.slow_at = now;
-            self.is_inbound = is_inbound;
+        let may_hide_trickle = self.was_trickle_inbound && receives_little;
+
+        // A row of slow periods ends with a period that is evidently fast, or with a long gap.
+        let may_be_slow = is_slow || is_rate_low || may_hide_trickle;
+        let continues_row = may_be_slow && now <= self.last_slow_period_at + GAUGE_PAUSE;
+        if !continues_row {
+            self.slow_periods = 0;
         }
+        if is_slow {
+            self.slow_periods = self.slow_periods.saturating_add(1);
+            self.last_slow_period_at = now;
+            self.was_trickle_inbound = trickles_inbound;
+        }
+        self.period_began_at = now;
+        self.counters_at_start = counters;
+
         // The receiver of a fast flow may send nothing but acknowledgements, which are not acknowledged in
         // turn. So a lack of them counts only if little is received.
-        let is_unanswered = acks == 0 && received / seconds < limits::SLOW_RATE;
-        if sent >= GAUGE_BYTES && (is_unanswered || is_low && lost > sent / 2) {
+        let is_unanswered = acks == 0 && receives_little;
+        let is_mostly_lost = is_rate_low && lost > sent / 2;
+        if sent >= GAUGE_BYTES && (is_unanswered || is_mostly_lost) {
             return Some(Symptom::Void);
         }
-        if slow_periods > 1 && lost > GAUGE_BYTES.max(sent / GAUGE_LOSS_PART) {
+        let is_lossy = lost > GAUGE_BYTES.max(sent / GAUGE_LOSS_PART);
+        if is_lossy && self.slow_periods > 1 {
             return Some(Symptom::Loss);
         }
-        (is_slow && slow_periods >= GAUGE_TRICKLE_PERIODS).then_some(Symptom::Trickle)
+        if is_slow && self.slow_periods >= GAUGE_TRICKLE_PERIODS {
+            return Some(Symptom::Trickle);
+        }
+        None
     }
 }
 
@@ -168,13 +206,18 @@ impl Gauge {
 mod tests {
     use super::*;
 
+    fn named([sent, received, lost, large_sent, large_received, acks]: [u32; 6]) -> Counters {
+        Counters { sent, received, lost, large_sent, large_received, acks }
+    }
+
     /// After each of some equal periods, in the first of which the counters wrap.
-    fn symptoms<const N: usize>(period: Counters) -> [Option<Symptom>; N] {
+    fn symptoms<const N: usize>(period: [u32; 6]) -> [Option<Symptom>; N] {
         let start = Instant::now();
-        let mut gauge = Gauge { since: start, before: [u32::MAX; _], ..Gauge::new(start) };
+        let mut gauge =
+            Gauge { period_began_at: start, counters_at_start: named([u32::MAX; 6]), ..Gauge::new(start) };
         std::array::from_fn(|at| {
             let n = at as u32 + 1;
-            gauge.end_period(period.map(|count| (n * count).wrapping_sub(1)), start + n * GAUGE_PERIOD)
+            gauge.end_period(named(period.map(|count| (n * count).wrapping_sub(1))), start + n * GAUGE_PERIOD)
         })
     }
 
@@ -216,12 +259,12 @@ mod tests {
 
     #[test]
     fn the_acknowledgements_of_a_burst_do_not_end_a_trickle_that_comes_in() {
-        let (mut gauge, mut counters) = (Gauge::new(Instant::now()), [0; _]);
+        let (mut gauge, mut counters) = (Gauge::new(Instant::now()), [0u32; 6]);
         let trickle = [400, 16_000, 0, 0, 15_000, 1];
         let burst = [139_000, 6500, 0, 138_000, 2900, 11];
         let symptoms = [trickle, trickle, burst, trickle, trickle, burst, trickle].map(|period| {
             counters = std::array::from_fn(|at| counters[at] + period[at]);
-            gauge.end_period(counters, gauge.since + GAUGE_PERIOD)
+            gauge.end_period(named(counters), gauge.period_began_at + GAUGE_PERIOD)
         });
         assert!(matches!(symptoms, [.., None, Some(Symptom::Trickle)]), "{symptoms:?}");
     }
@@ -230,10 +273,10 @@ mod tests {
     fn a_trickle_may_pause_but_single_bursts_are_none() {
         for (every, is_noticed) in [(2, true), (6, false)] {
             let mut gauge = Gauge::new(Instant::now());
-            let start = gauge.since;
+            let start = gauge.period_began_at;
             let read = |n: u32| {
                 let counters = [400, 16_000, 0, 0, 15_000, 0].map(|count| n / every * count);
-                gauge.end_period(counters, start + n * GAUGE_PERIOD)
+                gauge.end_period(named(counters), start + n * GAUGE_PERIOD)
             };
             assert_eq!((1..60).find_map(read), is_noticed.then_some(Symptom::Trickle));
         }
@@ -243,7 +286,7 @@ mod tests {
     fn one_acknowledgement_ends_a_stall_unless_it_shows_losses() {
         let gauge = Gauge::new(Instant::now());
         let periods = [[0, 40, 0, 0, 0, 1], [2400, 40, 0, 2400, 0, 0], [40, 40, 2400, 0, 0, 1]];
-        assert_eq!(periods.map(|counters| gauge.is_delivering(counters)), [true, false, false]);
+        assert_eq!(periods.map(|counters| gauge.is_delivering(named(counters))), [true, false, false]);
     }
 
     #[test]

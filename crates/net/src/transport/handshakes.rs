@@ -55,7 +55,7 @@ struct State {
     rate_limiter: RateLimiter,
     /// Aborts the latest handshake. One slot is enough, because the swarm reports each handshake to its
     /// behaviours before it polls the transport again.
-    latest: Option<AbortHandle>,
+    latest_abort_handle: Option<AbortHandle>,
     /// The configured web origins whose pages may open a WebSocket.
     web_origins: Vec<String>,
     /// Whether a proxy on this machine forwards connections of unknown hosts to the TCP port.
@@ -67,11 +67,11 @@ struct State {
     handover: Handover,
     /// Addresses with which QUIC has performed far worse than TCP. QUIC handshakes with them are refused in
     /// both directions.
-    shunned: Vec<IpAddr>,
+    quic_blocked_ips: Vec<IpAddr>,
     /// Whether this node is on a metered link, and so asks its peers for rare keep-alives.
     is_metered: bool,
     /// The peers to which a QUIC dial offers rare keep-alives, the oldest entry first.
-    patient: Vec<PeerId>,
+    patient_peers: Vec<PeerId>,
 }
 
 impl Handshakes {
@@ -82,12 +82,12 @@ impl Handshakes {
 
     /// Sets the addresses with which QUIC handshakes are refused, in both directions.
     pub fn set_quic_blocked(&self, ips: Vec<IpAddr>) {
-        self.0.lock().shunned = ips;
+        self.0.lock().quic_blocked_ips = ips;
     }
 
     /// Whether QUIC handshakes with this address are refused.
-    pub(super) fn is_shunned(&self, ip: IpAddr) -> bool {
-        self.0.lock().shunned.contains(&ip.to_canonical())
+    pub(super) fn is_quic_blocked(&self, ip: IpAddr) -> bool {
+        self.0.lock().quic_blocked_ips.contains(&ip.to_canonical())
     }
 
     /// Sets whether this node is on a metered link. Must be called before a transport is created.
@@ -102,20 +102,20 @@ impl Handshakes {
     /// Sets whether QUIC dials of `peer` offer rare keep-alives. If the list is full, the oldest peer is
     /// forgotten.
     pub(crate) fn set_offers_rare_keep_alives(&self, peer: PeerId, is_patient: bool) {
-        let patient = &mut self.0.lock().patient;
-        if let Some(at) = patient.iter().position(|other| *other == peer) {
-            patient.remove(at);
-        } else if is_patient && patient.len() == PATIENT_PEERS {
-            patient.remove(0);
+        let patient_peers = &mut self.0.lock().patient_peers;
+        if let Some(index) = patient_peers.iter().position(|other| *other == peer) {
+            patient_peers.remove(index);
+        } else if is_patient && patient_peers.len() == PATIENT_PEERS {
+            patient_peers.remove(0);
         }
         if is_patient {
-            patient.push(peer);
+            patient_peers.push(peer);
         }
     }
 
     /// Whether QUIC dials of `peer` offer rare keep-alives.
     pub(crate) fn is_patient(&self, peer: &PeerId) -> bool {
-        self.0.lock().patient.contains(peer)
+        self.0.lock().patient_peers.contains(peer)
     }
 
     /// Sets the web origins whose pages may open a WebSocket, in addition to the local ones.
@@ -144,7 +144,7 @@ impl Handshakes {
     }
 
     /// Returns a WebSocket that was passed to [`Self::hand_over`], and registers the task for the next one.
-    pub(super) fn take_over(&self, cx: &Context<'_>) -> Option<(TcpStream, SocketAddr)> {
+    pub(super) fn take_handed_over(&self, cx: &Context<'_>) -> Option<(TcpStream, SocketAddr)> {
         self.0.lock().handover.take(cx)
     }
 
@@ -167,8 +167,8 @@ impl Handshakes {
     /// swarm got `remote`, which lacks `/ws` or `/webtransport`, before that was known.
     pub fn take_browser(&self, remote: &Multiaddr) -> Option<Multiaddr> {
         let browsers = &mut self.0.lock().browsers;
-        let at = browsers.iter().position(|addr| addr.starts_with(remote))?;
-        Some(browsers.remove(at))
+        let index = browsers.iter().position(|addr| addr.starts_with(remote))?;
+        Some(browsers.remove(index))
     }
 
     /// Returns the address under which a peer counts for the limits per network, or `None` if the peer is
@@ -191,7 +191,7 @@ impl Handshakes {
 
     /// Takes the handle that aborts the handshake which the swarm has reported last.
     pub fn latest(&self) -> Option<AbortHandle> {
-        self.0.lock().latest.take()
+        self.0.lock().latest_abort_handle.take()
     }
 
     /// Wraps an inbound handshake so that it can be aborted with the handle from [`Self::latest`].
@@ -200,10 +200,10 @@ impl Handshakes {
         upgrade: BoxFuture<'static, io::Result<O>>,
     ) -> BoxFuture<'static, io::Result<O>> {
         let (handle, registration) = AbortHandle::new_pair();
-        self.0.lock().latest = Some(handle);
-        let ended =
+        self.0.lock().latest_abort_handle = Some(handle);
+        let aborted_error =
             |_| Err(io::Error::new(io::ErrorKind::ConnectionAborted, "it made way for another network"));
-        Abortable::new(upgrade, registration).map(move |result| result.unwrap_or_else(ended)).boxed()
+        Abortable::new(upgrade, registration).map(move |result| result.unwrap_or_else(aborted_error)).boxed()
     }
 }
 
@@ -211,19 +211,19 @@ impl Handshakes {
 /// reached, because thousands of homes may share one network.
 #[derive(Debug, Default)]
 struct RateLimiter {
-    all: Option<Bucket>,
+    total: Option<Bucket>,
     /// Has at most [`limits::HANDSHAKE_OWNERS`] entries.
     networks: FlatMap<Prefix, Bucket>,
 }
 
 impl RateLimiter {
     fn is_reached(&self, now: Instant) -> bool {
-        TOTAL_RATE.take(self.all, now).is_none()
+        TOTAL_RATE.take(self.total, now).is_none()
     }
 
     /// Counts one handshake, and returns whether it may begin.
     fn take(&mut self, origin: Origin, now: Instant) -> bool {
-        if TOTAL_RATE.admit(&mut self.all, now) {
+        if TOTAL_RATE.admit(&mut self.total, now) {
             return true;
         }
         let Some(network) = origin.map(Prefix::of_owner) else { return true };

@@ -109,7 +109,7 @@ pub struct Transport {
     /// The sockets for dials while there is no listener, for IPv4 and for IPv6.
     dialers: [Option<Lease>; 2],
     /// The sockets of removed listeners, which stay open while they have connections.
-    former: Vec<Weak<Endpoint>>,
+    former_listeners: Vec<Weak<Endpoint>>,
     /// The listening sockets, and the queues for the non-QUIC datagrams that they receive.
     sockets: Arc<Sockets>,
     webtransport: Option<Arc<WebTransport>>,
@@ -145,7 +145,7 @@ impl Transport {
             driver: sender,
             listeners: Listeners::default(),
             dialers: [None, None],
-            former: Vec::new(),
+            former_listeners: Vec::new(),
             sockets: Arc::new(Sockets::new(uplinks)),
             webtransport: None,
         };
@@ -165,8 +165,9 @@ impl Transport {
 
     /// Starts listening at `addr`. Reuses the socket of a removed listener there, if it is still open.
     fn listen(&mut self, id: ListenerId, addr: SocketAddr) -> io::Result<()> {
-        self.former.retain(|endpoint| endpoint.strong_count() > 0);
-        let former = self.former.iter().filter_map(Weak::upgrade).find(|former| former.local() == addr);
+        self.former_listeners.retain(|endpoint| endpoint.strong_count() > 0);
+        let former =
+            self.former_listeners.iter().filter_map(Weak::upgrade).find(|former| former.local() == addr);
         if former.is_some() {
             // A former listener's socket stays bound even if the machine has lost its address. This trial
             // fails in that case, as a new listener would.
@@ -182,9 +183,10 @@ impl Transport {
         Ok(())
     }
 
-    /// Opens a socket and passes it to the driver. With `listening`, the socket accepts inbound connections.
-    fn open(&self, addr: SocketAddr, listening: bool) -> io::Result<Lease> {
-        self.drive(Endpoint::bind(&self.setup, addr, listening, &self.sockets)?)
+    /// Opens a socket and passes it to the driver. With `is_listening`, the socket accepts inbound
+    /// connections.
+    fn open(&self, addr: SocketAddr, is_listening: bool) -> io::Result<Lease> {
+        self.drive(Endpoint::bind(&self.setup, addr, is_listening, &self.sockets)?)
     }
 
     /// Passes an endpoint to the driver, and returns the lease that keeps it open.
@@ -201,22 +203,23 @@ impl Transport {
     }
 
     /// Takes the socket that has punched a hole to `target`, if there is one, and passes it to the driver.
-    /// `listening` is true if this node waits on it for the peer's dial, and false if this node dials.
-    fn punched(&self, target: &address::Endpoint, listening: bool) -> io::Result<Option<Lease>> {
+    /// `is_listening` is true if this node waits on it for the peer's dial, and false if this node dials.
+    fn take_punched(&self, target: &address::Endpoint, is_listening: bool) -> io::Result<Option<Lease>> {
         let Some(socket) = self.sockets.take_punched(SocketAddr::new(target.ip, target.port)) else {
             return Ok(None);
         };
         let socket = Socket::from_udp(socket, &self.sockets.uplinks)?;
-        self.drive(Endpoint::new(&self.setup, socket, listening, &self.sockets)).map(Some)
+        self.drive(Endpoint::new(&self.setup, socket, is_listening, &self.sockets)).map(Some)
     }
 
     /// Chooses or opens the socket for a dial of `target`.
-    fn source(&mut self, target: &address::Endpoint, port_use: PortUse) -> io::Result<DialSocket> {
+    fn dial_socket(&mut self, target: &address::Endpoint, port_use: PortUse) -> io::Result<DialSocket> {
         let remote = target.ip;
-        if let Some(punched) = self.punched(target, false)? {
+        let is_listening = false;
+        if let Some(punched) = self.take_punched(target, is_listening)? {
             return Ok(DialSocket::Own(punched));
         }
-        let (any, family) = match remote {
+        let (wildcard, family_index) = match remote {
             IpAddr::V4(_) => (SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)), 0),
             IpAddr::V6(_) => (SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)), 1),
         };
@@ -224,16 +227,16 @@ impl Transport {
             return Err(io::Error::other(Error::NoDriver));
         }
         if let PortUse::New = port_use {
-            return Ok(DialSocket::Own(self.open(any, false)?));
+            return Ok(DialSocket::Own(self.open(wildcard, is_listening)?));
         }
         if let Some(endpoint) = self.listener_for(remote) {
             return Ok(DialSocket::Shared(Arc::clone(endpoint)));
         }
-        let dialer = match self.dialers[family].take() {
+        let dialer = match self.dialers[family_index].take() {
             Some(dialer) => dialer,
-            None => self.open(any, false)?,
+            None => self.open(wildcard, is_listening)?,
         };
-        Ok(DialSocket::Shared(Arc::clone(self.dialers[family].insert(dialer).endpoint())))
+        Ok(DialSocket::Shared(Arc::clone(self.dialers[family_index].insert(dialer).endpoint())))
     }
 }
 
@@ -257,7 +260,7 @@ impl libp2p::Transport for Transport {
     /// connections continue and keep the port, on which a new listener can be opened in the meantime.
     fn remove_listener(&mut self, id: ListenerId) -> bool {
         let Some(listener) = self.listeners.remove(id) else { return false };
-        self.former.push(Arc::downgrade(listener.endpoint()));
+        self.former_listeners.push(Arc::downgrade(listener.endpoint()));
         true
     }
 
@@ -267,13 +270,14 @@ impl libp2p::Transport for Transport {
         };
         let no_socket = |source| TransportError::Other(Error::Socket { addr: target.to_string(), source });
         // QUIC is blocked for addresses with which it has performed far worse than TCP.
-        if self.setup.handshakes.is_shunned(target.ip) {
+        if self.setup.handshakes.is_quic_blocked(target.ip) {
             return Err(no_socket(io::Error::other("it has carried far less than TCP")));
         }
         // This node's part of a hole punch is to wait for the peer's dial: on a socket that has already
         // punched a path, or else on a listener's socket, while it opens the NAT.
         if let Role::Listener = opts.role {
-            if let Some(punched) = self.punched(&target, true).map_err(no_socket)? {
+            let is_listening = true;
+            if let Some(punched) = self.take_punched(&target, is_listening).map_err(no_socket)? {
                 return Ok(dial::accept(punched, target).boxed());
             }
             let Some(endpoint) = self.listener_for(target.ip) else {
@@ -286,7 +290,7 @@ impl libp2p::Transport for Transport {
             _ => None,
         });
         let config = self.setup.client(expected).map_err(TransportError::Other)?;
-        let source = self.source(&target, opts.port_use).map_err(no_socket)?;
+        let source = self.dial_socket(&target, opts.port_use).map_err(no_socket)?;
         Ok(dial::dial(source, target, config).boxed())
     }
 

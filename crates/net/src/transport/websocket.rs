@@ -73,14 +73,14 @@ impl libp2p::Transport for Transport {
     }
 
     fn dial(&mut self, addr: Multiaddr, mut opts: DialOpts) -> Result<Upgrade, TransportError<io::Error>> {
-        let below: Multiaddr =
+        let tcp_addr: Multiaddr =
             addr.iter().filter(|part| !matches!(part, Protocol::Ws(path) if path == "/")).collect();
-        let is_websocket = below != addr;
+        let is_websocket = tcp_addr != addr;
         if is_websocket {
             // The listener's port may already have a plain TCP connection to the same address.
             opts.port_use = PortUse::New;
         }
-        let dial = self.tcp.dial(below, opts).map_err(|e| match e {
+        let dial = self.tcp.dial(tcp_addr, opts).map_err(|e| match e {
             TransportError::MultiaddrNotSupported(_) => TransportError::MultiaddrNotSupported(addr),
             TransportError::Other(e) => TransportError::Other(io::Error::other(e)),
         })?;
@@ -92,7 +92,7 @@ impl libp2p::Transport for Transport {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<TransportEvent<Upgrade, io::Error>> {
         // The HTTP server of `--web` passes on the WebSockets that browsers open at its port.
-        while let Some((socket, remote)) = self.handshakes.take_over(cx) {
+        while let Some((socket, remote)) = self.handshakes.take_handed_over(cx) {
             let Ok(local) = socket.local_addr() else { continue };
             let handshakes = self.handshakes.clone();
             // These are the remote addresses of connections that the node considers dead. Such a connection
@@ -106,13 +106,14 @@ impl libp2p::Transport for Transport {
             });
         }
         Pin::new(&mut self.tcp).poll(cx).map(|mut event| {
-            // Behind a proxy, remote browsers seem to come from loopback. `origin` then replaces loopback by
-            // a reserved address.
+            // Behind a proxy, remote browsers seem to come from loopback. `attributed_ip` then replaces
+            // loopback by a reserved address.
             if let TransportEvent::Incoming { send_back_addr: from, .. } = &mut event
                 && let Some(ip) = scope::ip_of(from).filter(IpAddr::is_loopback)
-                && let Some(counted) = from.replace(0, |_| Some(origin(ip, &self.handshakes).into()))
+                && let Some(attributed_addr) =
+                    from.replace(0, |_| Some(attributed_ip(ip, &self.handshakes).into()))
             {
-                *from = counted;
+                *from = attributed_addr;
             }
             let event =
                 event.map_upgrade(|stream| accept(stream.into_inner(), self.handshakes.clone()).boxed());
@@ -123,7 +124,7 @@ impl libp2p::Transport for Transport {
 
 /// Returns the IP address to which an inbound connection is attributed. Hosts behind a proxy must not get the
 /// exemptions of loopback.
-fn origin(ip: IpAddr, handshakes: &Handshakes) -> IpAddr {
+fn attributed_ip(ip: IpAddr, handshakes: &Handshakes) -> IpAddr {
     if ip.is_loopback() && handshakes.has_proxy() { BEHIND_PROXY.into() } else { ip }
 }
 
@@ -134,8 +135,8 @@ async fn open(mut stream: tcp::Stream) -> io::Result<Unsecured> {
     stream.write_all(request.as_bytes()).await?;
     let (io, head) = read_head(stream).await?;
     handshake::check_response(&head, &key).map_err(io::Error::other)?;
-    // The `true` selects the client's side of the framing.
-    Ok(Unsecured::new(Framed::new(Unsecured::new(io), true, limits::WEBSOCKET_FRAME_BYTES)))
+    let is_client = true;
+    Ok(Unsecured::new(Framed::new(Unsecured::new(io), is_client, limits::WEBSOCKET_FRAME_BYTES)))
 }
 
 /// Runs the server's side of the WebSocket handshake if the connection begins like an HTTP `GET`. Returns any
@@ -154,11 +155,11 @@ async fn accept(stream: Result<tcp::Stream, tcp::Error>, handshakes: Handshakes)
     if accepted.is_browser {
         let socket = io.get_ref().get_ref();
         let mut remote = socket.peer_addr()?;
-        remote.set_ip(origin(remote.ip(), &handshakes));
+        remote.set_ip(attributed_ip(remote.ip(), &handshakes));
         note_browser(socket, remote, &handshakes)?;
     }
-    // The `false` selects the server's side of the framing.
-    Ok(Unsecured::new(Framed::new(Unsecured::new(io), false, limits::WEBSOCKET_FRAME_BYTES)))
+    let is_client = false;
+    Ok(Unsecured::new(Framed::new(Unsecured::new(io), is_client, limits::WEBSOCKET_FRAME_BYTES)))
 }
 
 /// Wraps a WebSocket whose handshake the server of `--web` has already answered.
@@ -172,7 +173,8 @@ fn adopt(
     sockopt::set_socket_keepalive(&socket, true)?;
     note_browser(&socket, remote, handshakes)?;
     let stream = Unsecured::new(tcp::Stream::new(socket)?.reset_if_in(given_up));
-    Ok(Unsecured::new(Framed::new(stream, false, limits::WEBSOCKET_FRAME_BYTES)))
+    let is_client = false;
+    Ok(Unsecured::new(Framed::new(stream, is_client, limits::WEBSOCKET_FRAME_BYTES)))
 }
 
 /// Records that a connection comes from a browser, and gives it the longer TCP timeouts of browsers.
@@ -198,8 +200,9 @@ pub fn for_mqtt(
     let _ = Pin::new(&mut io).poll_write(cx, response.as_bytes());
     let _ = Pin::new(&mut io).poll_flush(cx);
     answer.map_err(|refusal| io::Error::new(io::ErrorKind::InvalidData, refusal.why))?;
+    let is_client = false;
     // Frames need no size limit, because the MQTT server limits the size of its packets.
-    Ok(Unsecured::new(Framed::new(io, false, u32::MAX)))
+    Ok(Unsecured::new(Framed::new(io, is_client, u32::MAX)))
 }
 
 /// Reads an HTTP header up to its empty line, or up to [`limits::WEBSOCKET_HEAD_BYTES`]. The bytes that

@@ -78,13 +78,14 @@ impl Setup {
     pub(super) fn with_keys(key: &Keypair, keys: Keys, handshakes: Handshakes) -> Result<Self, Error> {
         let credentials = tls::Credentials::new(key).map_err(Error::tls)?;
         let congestion = Arc::default();
-        // The final `false` is `has_http3`, which only `add_webtransport` turns on.
+        // Only `add_webtransport` turns HTTP/3 on.
+        let has_http3 = false;
         let server = Arc::new(server_config(
             credentials.server_config().map_err(Error::tls)?,
             &keys,
             &congestion,
             listeners_offer(&handshakes),
-            false,
+            has_http3,
         )?);
         let budget = Budget::new(UNREAD_BYTES);
         Ok(Setup { keys, credentials, server, congestion, handshakes, budget })
@@ -92,8 +93,11 @@ impl Setup {
 
     /// Makes the server configuration accept WebTransport too, with its ALPN and its certificates.
     pub(super) fn add_webtransport(&mut self, key: &Keypair) -> Result<Arc<WebTransport>, Error> {
-        // `true` makes the client's certificate optional, since a browser presents none.
-        let mut tls = self.credentials.server_config_with(true).map_err(Error::tls)?;
+        // A browser presents no certificate.
+        let is_client_certificate_optional = true;
+        let has_http3 = true;
+        let mut tls =
+            self.credentials.server_config_with(is_client_certificate_optional).map_err(Error::tls)?;
         let server = Arc::new(WebTransport::new(key, self.handshakes.clone(), tls.cert_resolver));
         tls.cert_resolver = server.clone();
         tls.alpn_protocols.push(webtransport::ALPN.to_vec());
@@ -102,7 +106,7 @@ impl Setup {
             &self.keys,
             &self.congestion,
             listeners_offer(&self.handshakes),
-            true,
+            has_http3,
         )?);
         Ok(server)
     }
@@ -146,9 +150,13 @@ impl fmt::Debug for Setup {
     }
 }
 
-/// Returns the transport parameters of a connection. `is_fast` means that the processor has instructions for
-/// AES, which small routers lack.
-pub(super) fn transport_config(offer: Rhythm, congestion: &Arc<Factory>, is_fast: bool) -> TransportConfig {
+/// Returns the transport parameters of a connection. `has_fast_cpu` means that the processor has instructions
+/// for AES, which small routers lack.
+pub(super) fn transport_config(
+    offer: Rhythm,
+    congestion: &Arc<Factory>,
+    has_fast_cpu: bool,
+) -> TransportConfig {
     let mut config = TransportConfig::default();
     let mut mtu_search = MtuDiscoveryConfig::default();
     mtu_search.interval(QUIC_MTU_SEARCH);
@@ -163,11 +171,12 @@ pub(super) fn transport_config(offer: Rhythm, congestion: &Arc<Factory>, is_fast
         .send_window(limits::QUIC_SEND_WINDOW)
         .congestion_controller_factory(congestion.clone())
         .time_threshold(LOSS_ROUND_TRIPS)
+        // Losses are detected by time alone, since any fixed number of packets may be reordered.
         .packet_threshold(u32::MAX)
         .crypto_buffer_size(limits::QUIC_CRYPTO_BUFFER)
         .max_idle_timeout(Some(IdleTimeout::from(VarInt::from_u32(millis(offer.offer())))))
         .mtu_discovery_config(Some(mtu_search))
-        .ack_frequency_config((!is_fast).then(few_acknowledgements));
+        .ack_frequency_config((!has_fast_cpu).then(few_acknowledgements));
     // Defaults that are kept: an initial round-trip time of 333 ms (RFC 9002, section 6.2.2), MTU discovery up
     // to 1452 bytes.
     config
@@ -292,25 +301,33 @@ fn derive(secret: &[u8; 32], purpose: &[u8]) -> [u8; 32] {
     derived
 }
 
-/// The clock for Retry tokens, which the transport's state machine (`core`) advances. It holds the first time
-/// that was set, and the time that has elapsed since.
+/// The clock for Retry tokens, which the transport's state machine (`core`) advances. It counts from the
+/// first time that was set.
 ///
 /// The wall clock is unsuitable: on a router it jumps by decades when NTP sets it, which would make recent
 /// tokens look old.
 #[derive(Debug, Default)]
-pub(super) struct TokenClock(Mutex<(Option<Instant>, Duration)>);
+pub(super) struct TokenClock(Mutex<TokenTime>);
+
+#[derive(Debug, Default)]
+struct TokenTime {
+    /// The first time that was set.
+    start: Option<Instant>,
+    /// The time from `start` to the latest time that was set.
+    elapsed: Duration,
+}
 
 impl TokenClock {
     pub(super) fn set(&self, now: Instant) {
         let mut clock = self.0.lock();
-        let start = *clock.0.get_or_insert(now);
-        clock.1 = now.saturating_duration_since(start);
+        let start = *clock.start.get_or_insert(now);
+        clock.elapsed = now.saturating_duration_since(start);
     }
 }
 
 impl TimeSource for TokenClock {
     fn now(&self) -> SystemTime {
-        SystemTime::UNIX_EPOCH + self.0.lock().1
+        SystemTime::UNIX_EPOCH + self.0.lock().elapsed
     }
 }
 

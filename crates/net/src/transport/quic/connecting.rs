@@ -54,9 +54,12 @@ impl Future for Connecting {
         // `with` gives access to the connection's state, and returns `None` if the connection no longer
         // exists.
         let connected = connection.with(|state| state.poll_connected(cx).map_ok(|()| state.peer_chain()));
+        let is_connected = matches!(connected, Some(Poll::Ready(Ok(_))));
+        let asks_for_webtransport =
+            || connection.with(|state| state.alpn()).flatten().as_deref() == Some(webtransport::ALPN);
         if features::WEBTRANSPORT
-            && matches!(connected, Some(Poll::Ready(Ok(_))))
-            && connection.with(|state| state.alpn()).flatten().as_deref() == Some(webtransport::ALPN)
+            && is_connected
+            && asks_for_webtransport()
             && let (Some(server), Some(connection)) = (self.webtransport.take(), self.connection.take())
         {
             let session = session::accept(server, Connection::new(connection, addr.ip()), addr).boxed();

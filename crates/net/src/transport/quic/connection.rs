@@ -79,9 +79,13 @@ impl Connection {
     /// Registers the connection under its authenticated peer, so that the symptoms of a poor network path are
     /// reported for that peer, and tunnels to it can send datagrams.
     pub(super) fn register_peer(self, peer: PeerId) -> Self {
-        self.connection.watch(peer);
-        let add = || self.connection.carriers().add(peer, self.connection.reference());
-        Connection { _carrier: features::DATAGRAMS.then(add), ..self }
+        self.connection.monitor_path(peer);
+        let carrier = if features::DATAGRAMS {
+            Some(self.connection.carriers().add(peer, self.connection.reference()))
+        } else {
+            None
+        };
+        Connection { _carrier: carrier, ..self }
     }
 
     /// Sends `bytes` on a new HTTP/3 control stream, and returns `false` if the peer does not permit that.

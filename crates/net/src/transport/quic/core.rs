@@ -87,13 +87,13 @@ pub(super) struct Core {
     /// The next deadline of each connection that has one. The earliest is the deadline of the whole endpoint.
     timers: BTreeSet<(Instant, Id)>,
     /// Connections that may have something to send; each at most once.
-    ready: VecDeque<Id>,
+    send_queue: VecDeque<Id>,
     /// Responses that belong to no connection: Retry, refusal, version negotiation, stateless reset.
     replies: VecDeque<(Transmit, Vec<u8>)>,
     /// Inbound connections that were not polled yet, limited by [`Self::admit`].
     arrivals: VecDeque<PendingInbound>,
     /// The number of inbound connections that are still in their handshake.
-    half_open: usize,
+    half_open_count: usize,
     /// Recognises datagrams that cannot be QUIC packets for this endpoint.
     filter: Filter,
     /// Remembers the addresses at which dials went unanswered. After several such dials an address is
@@ -118,10 +118,10 @@ impl Core {
             handles: HashMap::new(),
             next_id: 0,
             timers: BTreeSet::new(),
-            ready: VecDeque::new(),
+            send_queue: VecDeque::new(),
             replies: VecDeque::new(),
             arrivals: VecDeque::new(),
-            half_open: 0,
+            half_open_count: 0,
             filter: Filter::new(keys),
             silent: SilentAddresses::default(),
             token_clock: Arc::clone(&keys.token_clock),
@@ -135,7 +135,7 @@ impl Core {
     }
 
     /// Starts or stops accepting connections. Existing ones stay.
-    pub(super) fn accept(&mut self, server: Option<Arc<ServerConfig>>) {
+    pub(super) fn set_server_config(&mut self, server: Option<Arc<ServerConfig>>) {
         self.endpoint.set_server_config(server);
     }
 
@@ -159,36 +159,40 @@ impl Core {
         // An address that counted as silent has answered, so the dials that wait for it may continue.
         if self.silent.on_datagram(meta.from) {
             for (id, dial) in &mut self.connections {
-                if dial.remote() == meta.from && dial.end_restraint() && !dial.is_ready {
-                    dial.is_ready = true;
-                    self.ready.push_back(*id);
+                if dial.remote() != meta.from {
+                    continue;
+                }
+                let was_restrained = dial.end_restraint();
+                if was_restrained && !dial.is_in_send_queue {
+                    dial.is_in_send_queue = true;
+                    self.send_queue.push_back(*id);
                 }
             }
         }
-        let is_known = || self.connections.values().any(|connection| connection.remote() == meta.from);
-        if !self.filter.is_plausible(bytes, is_known) {
+        let is_sender_known = || self.connections.values().any(|connection| connection.remote() == meta.from);
+        if !self.filter.is_plausible(bytes, is_sender_known) {
             self.drops.garbage = self.drops.garbage.wrapping_add(1);
             return;
         }
         self.token_clock.set(now);
-        let mut answer = Vec::new();
+        let mut response = Vec::new();
         let Meta { from, local_ip, ecn } = meta;
-        match self.endpoint.handle(now, from, local_ip, ecn, BytesMut::from(bytes), &mut answer) {
+        match self.endpoint.handle(now, from, local_ip, ecn, BytesMut::from(bytes), &mut response) {
             Some(DatagramEvent::ConnectionEvent(handle, event)) => {
                 let Some(&id) = self.handles.get(&handle) else { return };
                 if let Some(connection) = self.connections.get_mut(&id) {
                     connection.handle_datagram(now, event, bytes.len());
                     // A connection that is already queued for sending gets its timer updated in
                     // `poll_transmit`. So of many datagrams in a row, only the first pays for that here.
-                    if connection.is_ready && !connection.is_half_open() {
+                    if connection.is_in_send_queue && !connection.is_half_open() {
                         return connection.poll_events();
                     }
                 }
-                self.mark_ready(id);
+                self.queue_for_sending(id);
                 self.process_events(id);
             }
-            Some(DatagramEvent::NewConnection(incoming)) => self.admit(now, incoming, answer),
-            Some(DatagramEvent::Response(transmit)) => self.reply(transmit, answer),
+            Some(DatagramEvent::NewConnection(incoming)) => self.admit(now, incoming, response),
+            Some(DatagramEvent::Response(transmit)) => self.reply(transmit, response),
             None => {}
         }
     }
@@ -201,7 +205,7 @@ impl Core {
             if let Some(connection) = self.connections.get_mut(&id) {
                 connection.handle_timeout(now);
             }
-            self.mark_ready(id);
+            self.queue_for_sending(id);
             self.process_events(id);
         }
     }
@@ -223,13 +227,13 @@ impl Core {
             buf.extend_from_slice(&bytes);
             return Some(transmit);
         }
-        while let Some(id) = self.ready.pop_front() {
+        while let Some(id) = self.send_queue.pop_front() {
             let Some(connection) = self.connections.get_mut(&id) else { continue };
             if let Some(transmit) = connection.poll_transmit(now, segments, buf) {
-                self.ready.push_back(id);
+                self.send_queue.push_back(id);
                 return Some(transmit);
             }
-            connection.is_ready = false;
+            connection.is_in_send_queue = false;
             self.process_events(id);
         }
         None
@@ -237,7 +241,7 @@ impl Core {
 
     /// Whether [`Self::poll_transmit`] may return a datagram.
     pub(super) fn wants_transmit(&self) -> bool {
-        !self.ready.is_empty() || !self.replies.is_empty()
+        !self.send_queue.is_empty() || !self.replies.is_empty()
     }
 
     /// Returns the next inbound connection. The caller owns it until it calls [`Self::release`].
@@ -254,8 +258,8 @@ impl Core {
     pub(super) fn with<R>(&mut self, id: Id, act: impl FnOnce(&mut ConnectionState) -> R) -> Option<R> {
         let connection = self.connections.get_mut(&id)?;
         let result = act(connection);
-        if connection.take_dirty() {
-            self.mark_ready(id);
+        if connection.take_new_output() {
+            self.queue_for_sending(id);
         }
         Some(result)
     }
@@ -264,9 +268,9 @@ impl Core {
     pub(super) fn release(&mut self, id: Id) {
         if let Some(connection) = self.connections.get_mut(&id) {
             // Later dials of the same address need to know whether this one was answered.
-            connection.note_end(&mut self.silent);
+            connection.record_end(&mut self.silent);
             connection.release();
-            self.mark_ready(id);
+            self.queue_for_sending(id);
             self.process_events(id);
         }
     }
@@ -277,7 +281,7 @@ impl Core {
         let migrated = self.connections.iter_mut().filter_map(|(id, state)| state.migrate().then_some(*id));
         let ids: Vec<Id> = migrated.collect();
         for id in ids {
-            self.mark_ready(id);
+            self.queue_for_sending(id);
         }
     }
 
@@ -288,7 +292,7 @@ impl Core {
             connection.end();
         }
         self.timers.clear();
-        self.ready.clear();
+        self.send_queue.clear();
     }
 
     /// Whether there is no connection left, not even one that only answers late packets after its close.
@@ -304,7 +308,9 @@ impl Core {
     /// Returns the number of connections and of timers.
     #[cfg(test)]
     pub(super) fn size(&self) -> (usize, usize) {
-        assert!(self.handles.len() <= self.connections.len() && self.half_open <= self.connections.len());
+        assert!(
+            self.handles.len() <= self.connections.len() && self.half_open_count <= self.connections.len()
+        );
         (self.connections.len(), self.timers.len())
     }
 
@@ -313,68 +319,76 @@ impl Core {
     /// A handshake costs memory ([`limits::QUIC_HALF_OPEN`]) and a signature. The first few are accepted at
     /// once. After that, a client has to prove that it receives packets at its address (RFC 9000, section
     /// 8.1), and only then the limits for its network apply.
-    fn admit(&mut self, now: Instant, incoming: Incoming, mut answer: Vec<u8>) {
+    fn admit(&mut self, now: Instant, incoming: Incoming, mut response: Vec<u8>) {
         // Finished handshakes that were not polled yet count as well. `arrivals` can also hold half-open
         // ones, so a sum would count those twice.
-        let pending = self.half_open.max(self.arrivals.len());
+        let pending = self.half_open_count.max(self.arrivals.len());
         let needs_retry = pending >= limits::QUIC_RETRY_ABOVE || self.handshakes.is_rate_limit_reached(now);
         if needs_retry && !incoming.remote_address_validated() {
             self.drops.retried = self.drops.retried.wrapping_add(1);
-            return match self.endpoint.retry(incoming, &mut answer) {
-                Ok(transmit) => self.reply(transmit, answer),
+            return match self.endpoint.retry(incoming, &mut response) {
+                Ok(transmit) => self.reply(transmit, response),
                 Err(error) => self.endpoint.ignore(error.into_incoming()),
             };
         }
         let ip = incoming.remote_address().ip();
-        // `is_shunned` means that this node has blocked QUIC with that address.
-        if self.handshakes.is_shunned(ip) || !self.handshakes.may_begin(ip, now) || !self.make_room(ip) {
+        // The order matters: `may_begin` charges the rate limit, and finding a slot may close another
+        // handshake.
+        let is_admitted = !self.handshakes.is_quic_blocked(ip)
+            && self.handshakes.may_begin(ip, now)
+            && self.find_handshake_slot(ip);
+        if !is_admitted {
             self.drops.refused = self.drops.refused.wrapping_add(1);
             // The peer tries TCP sooner after a refusal.
-            let transmit = self.endpoint.refuse(incoming, &mut answer);
-            return self.reply(transmit, answer);
+            let transmit = self.endpoint.refuse(incoming, &mut response);
+            return self.reply(transmit, response);
         }
         let remote = incoming.remote_address();
         let local_ip = incoming.local_ip();
-        match self.endpoint.accept(incoming, now, &mut answer, None) {
+        match self.endpoint.accept(incoming, now, &mut response, None) {
             Ok((handle, quic)) => {
-                let silence = Silence::new(listeners_offer(&self.handshakes), None);
+                // Only dials have a restraint.
+                let restraint = None;
+                let silence = Silence::new(listeners_offer(&self.handshakes), restraint);
                 let id = self.insert(ConnectionState::accepted(handle, quic, silence, now));
-                self.half_open += 1;
+                self.half_open_count += 1;
                 self.arrivals.push_back(PendingInbound { id, remote, local_ip });
                 self.process_events(id);
             }
             Err(error) => {
                 logs::trace!("cannot accept a handshake from {remote}: {}", error.cause);
                 if let Some(transmit) = error.response {
-                    self.reply(transmit, answer);
+                    self.reply(transmit, response);
                 }
             }
         }
     }
 
-    /// Whether there is room for a handshake from `ip`, if necessary after displacing another handshake.
-    fn make_room(&mut self, ip: IpAddr) -> bool {
+    /// Whether there is a free slot for a handshake from `ip`, if necessary after displacing another
+    /// handshake.
+    fn find_handshake_slot(&mut self, ip: IpAddr) -> bool {
         if self.arrivals.len() >= limits::QUIC_HALF_OPEN {
             return false;
         }
-        self.half_open < limits::QUIC_HALF_OPEN || self.displace(ip)
+        self.half_open_count < limits::QUIC_HALF_OPEN || self.displace(ip)
     }
 
     /// Closes a pending handshake of the network that has the most, to make room for a peer at `ip`. Returns
     /// `false` if no network has more than that peer's network would have.
     fn displace(&mut self, ip: IpAddr) -> bool {
         let half_open = self.connections.iter().filter(|(_, connection)| connection.is_half_open());
-        let mut taken: Vec<_> =
+        let mut pending_handshakes: Vec<_> =
             half_open.map(|(id, state)| (*id, self.handshakes.origin(state.remote().ip()), 1)).collect();
-        taken.sort_unstable_by_key(|(id, ..)| *id);
-        // Each entry of `taken` is a handshake with its origin and a size of 1, the oldest first.
-        let Some(id) = shares::displaced((self.handshakes.origin(ip), 1), taken.into_iter()) else {
+        pending_handshakes.sort_unstable_by_key(|(id, ..)| *id);
+        // Each handshake is listed with its origin and a size of 1, the oldest first.
+        let Some(id) = shares::displaced((self.handshakes.origin(ip), 1), pending_handshakes.into_iter())
+        else {
             return false;
         };
         if let Some(connection) = self.connections.get_mut(&id) {
             connection.close();
         }
-        self.mark_ready(id);
+        self.queue_for_sending(id);
         self.process_events(id);
         true
     }
@@ -394,17 +408,17 @@ impl Core {
         self.next_id += 1;
         self.handles.insert(connection.handle, id);
         self.connections.insert(id, Box::new(connection));
-        self.mark_ready(id);
+        self.queue_for_sending(id);
         id
     }
 
     /// Queues a connection for sending.
-    fn mark_ready(&mut self, id: Id) {
+    fn queue_for_sending(&mut self, id: Id) {
         if let Some(connection) = self.connections.get_mut(&id)
-            && !connection.is_ready
+            && !connection.is_in_send_queue
         {
-            connection.is_ready = true;
-            self.ready.push_back(id);
+            connection.is_in_send_queue = true;
+            self.send_queue.push_back(id);
         }
     }
 
@@ -413,24 +427,24 @@ impl Core {
     fn process_events(&mut self, id: Id) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         while let Some(event) = connection.poll_endpoint_event() {
-            if let Some(answer) = self.endpoint.handle_event(connection.handle, event) {
-                connection.handle_event(answer);
+            if let Some(response) = self.endpoint.handle_event(connection.handle, event) {
+                connection.handle_event(response);
             }
         }
         connection.poll_events();
         if connection.take_end_of_handshake() {
-            self.half_open -= 1;
+            self.half_open_count -= 1;
         }
         // By the time a drained connection is released, a new connection may have its handle.
         if connection.is_drained && self.handles.get(&connection.handle) == Some(&id) {
             self.handles.remove(&connection.handle);
         }
-        let (before, after) = connection.next_deadline();
-        if before != after {
-            if let Some(due) = before {
+        let (previous_deadline, deadline) = connection.update_deadline();
+        if previous_deadline != deadline {
+            if let Some(due) = previous_deadline {
                 self.timers.remove(&(due, id));
             }
-            if let Some(due) = after {
+            if let Some(due) = deadline {
                 self.timers.insert((due, id));
             }
         }

@@ -74,12 +74,12 @@ pub(super) async fn punch(
         return Err(Error::PunchUnderWay { addr: target.to_string() });
     }
     let expected = ExpectedConnection { endpoint: &endpoint, remote };
-    let late = async {
+    let time_out = async {
         Delay::new(limits::PUNCH_TIMEOUT).await;
         Err(Error::Punch { addr: target.to_string(), after: limits::PUNCH_TIMEOUT })
     };
     let arrived = async { Ok(expected.arrived().await) };
-    let connection = future::or(arrived, future::or(late, expected.send_noise())).await?;
+    let connection = future::or(arrived, future::or(time_out, expected.send_random_datagrams())).await?;
     Connecting::new(remote, connection).await
 }
 
@@ -97,7 +97,7 @@ pub(super) async fn accept(socket: Lease, target: address::Endpoint) -> Result<(
 /// Our sockets have many peers, so they are not connected and get no error for an unreachable target; a dial
 /// would wait in vain. A separate connected socket reports the error at once, and sends nothing.
 fn resolve(target: &address::Endpoint, uplinks: &UplinkTable) -> Result<SocketAddr, Error> {
-    let route = |remote: SocketAddr| {
+    let check_route = |remote: SocketAddr| {
         // If this node chooses the way out itself (another uplink or a NAT64), the kernel's route is
         // irrelevant.
         if uplinks.lookup(remote.ip(), None) != Egress::Kernel {
@@ -108,7 +108,10 @@ fn resolve(target: &address::Endpoint, uplinks: &UplinkTable) -> Result<SocketAd
         connect(&socket, &remote)?;
         Ok(remote)
     };
-    target.resolve().and_then(route).map_err(|source| Error::Socket { addr: target.to_string(), source })
+    target
+        .resolve()
+        .and_then(check_route)
+        .map_err(|source| Error::Socket { addr: target.to_string(), source })
 }
 
 /// An inbound connection that the endpoint reserves for this dial.
@@ -123,12 +126,12 @@ impl ExpectedConnection<'_> {
     }
 
     /// Sends random datagrams until the future is dropped.
-    async fn send_noise<T>(&self) -> T {
+    async fn send_random_datagrams<T>(&self) -> T {
         let [shortest, longest] = limits::PUNCH_INTERVAL.map(|interval| interval.as_millis() as u64);
-        let mut noise = [0; limits::PUNCH_BYTES];
+        let mut random_bytes = [0; limits::PUNCH_BYTES];
         loop {
-            fastrand::fill(&mut noise);
-            if let Err(error) = self.endpoint.socket.send_to(&noise, self.remote, None) {
+            fastrand::fill(&mut random_bytes);
+            if let Err(error) = self.endpoint.socket.send_to(&random_bytes, self.remote, None) {
                 // The next packet may find a route.
                 logs::trace!("cannot send a punch packet to {}: {error}", self.remote);
             }

@@ -38,14 +38,14 @@ const QUIC_BUSY_TURNS: u8 = 8;
 #[must_use = "nothing is sent or received unless this future runs"]
 pub struct Driver {
     /// New sockets. There is one for each listener and each dial with its own port, which the swarm limits.
-    new: Pin<Box<async_channel::Receiver<Arc<Endpoint>>>>,
+    new_endpoints: Pin<Box<async_channel::Receiver<Arc<Endpoint>>>>,
     /// The drivers of the open sockets. Only those that were woken are polled.
     running: FuturesUnordered<EndpointDriver>,
 }
 
 impl Driver {
-    pub(super) fn new(new: async_channel::Receiver<Arc<Endpoint>>) -> Self {
-        Driver { new: Box::pin(new), running: FuturesUnordered::new() }
+    pub(super) fn new(new_endpoints: async_channel::Receiver<Arc<Endpoint>>) -> Self {
+        Driver { new_endpoints: Box::pin(new_endpoints), running: FuturesUnordered::new() }
     }
 }
 
@@ -53,15 +53,15 @@ impl Future for Driver {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        let is_last = loop {
-            match self.new.poll_next_unpin(cx) {
+        let is_transport_dropped = loop {
+            match self.new_endpoints.poll_next_unpin(cx) {
                 Poll::Ready(Some(endpoint)) => self.running.push(EndpointDriver::new(endpoint)),
                 Poll::Ready(None) => break true,
                 Poll::Pending => break false,
             }
         };
         while let Poll::Ready(Some(())) = self.running.poll_next_unpin(cx) {}
-        if is_last && self.running.is_empty() { Poll::Ready(()) } else { Poll::Pending }
+        if is_transport_dropped && self.running.is_empty() { Poll::Ready(()) } else { Poll::Pending }
     }
 }
 
@@ -75,14 +75,14 @@ struct EndpointDriver {
     endpoint: Arc<Endpoint>,
     receiver: Receiver,
     /// The datagrams to send, written by the core.
-    sending: Vec<u8>,
-    /// The destination and size of the datagrams in `sending`, while they wait for room in the socket.
+    send_buffer: Vec<u8>,
+    /// The destination and size of the datagrams in `send_buffer`, while they wait for room in the socket.
     unsent: Option<Transmit>,
     timer: Delay,
     /// The number of receive errors in a row.
-    errors: usize,
+    consecutive_errors: usize,
     /// After too many errors, no datagrams are received until this time.
-    pause: Option<Instant>,
+    paused_until: Option<Instant>,
     /// The number of further turns for which a transfer is assumed to be in progress.
     busy_turns: u8,
 }
@@ -92,28 +92,28 @@ impl EndpointDriver {
         EndpointDriver {
             receiver: Receiver::new(&endpoint.socket),
             endpoint,
-            sending: Vec::new(),
+            send_buffer: Vec::new(),
             unsent: None,
             timer: Delay::never(),
-            errors: 0,
-            pause: None,
+            consecutive_errors: 0,
+            paused_until: None,
             busy_turns: 0,
         }
     }
 
     /// Receives a bounded number of datagrams. Returns `true` if there may be more.
     fn receive(&mut self, state: &mut EndpointState, now: Instant, cx: &mut Context<'_>) -> bool {
-        if self.pause.is_some_and(|until| now < until) {
+        if self.paused_until.is_some_and(|until| now < until) {
             return false;
         }
-        self.pause = None;
+        self.paused_until = None;
         let Endpoint { socket, sockets, .. } = &*self.endpoint;
         for _ in 0..limits::QUIC_RECEIVE_CALLS {
-            let mut count = 0;
-            let mut size = 0;
+            let mut datagram_count = 0;
+            let mut received_bytes = 0;
             let polled = self.receiver.poll(socket, cx, |meta, bytes| {
-                count += 1;
-                size += bytes.len();
+                datagram_count += 1;
+                received_bytes += bytes.len();
                 match DatagramKind::of(bytes) {
                     Some(kind) => sockets.deliver(kind, meta, socket.local, bytes),
                     // KRPC is the protocol of the mainline DHT.
@@ -121,24 +121,24 @@ impl EndpointDriver {
                     None => state.core.handle_datagram(now, meta, bytes),
                 }
             });
-            if size >= QUIC_BUSY_BYTES {
+            if received_bytes >= QUIC_BUSY_BYTES {
                 self.busy_turns = QUIC_BUSY_TURNS;
             }
             match polled {
                 Poll::Pending => return false,
                 Poll::Ready(Ok(())) => {
-                    self.errors = 0;
+                    self.consecutive_errors = 0;
                     // The call did not fill all buffers, so the socket is probably empty. During a transfer,
                     // do the turn's other work before asking it again.
-                    if self.busy_turns > 0 && count < limits::QUIC_RECEIVE_BUFFERS {
+                    if self.busy_turns > 0 && datagram_count < limits::QUIC_RECEIVE_BUFFERS {
                         break;
                     }
                 }
                 Poll::Ready(Err(error)) => {
                     logs::debug!("receiving on UDP {}: {error}", socket.local);
-                    self.errors += 1;
-                    if self.errors >= limits::QUIC_RECEIVE_ERRORS {
-                        self.pause = Some(now + limits::QUIC_RECEIVE_PAUSE);
+                    self.consecutive_errors += 1;
+                    if self.consecutive_errors >= limits::QUIC_RECEIVE_ERRORS {
+                        self.paused_until = Some(now + limits::QUIC_RECEIVE_PAUSE);
                         return false;
                     }
                 }
@@ -152,11 +152,11 @@ impl EndpointDriver {
         let socket = &self.endpoint.socket;
         for _ in 0..limits::QUIC_SEND_CALLS {
             if self.unsent.is_none() {
-                self.sending.clear();
-                self.unsent = state.core.poll_transmit(now, socket.segments(), &mut self.sending);
+                self.send_buffer.clear();
+                self.unsent = state.core.poll_transmit(now, socket.segments(), &mut self.send_buffer);
             }
             let Some(transmit) = &self.unsent else { return false };
-            if socket.poll_send(cx, transmit, &self.sending).is_pending() {
+            if socket.poll_send(cx, transmit, &self.send_buffer).is_pending() {
                 return false;
             }
             if transmit.size >= QUIC_BUSY_BYTES {
@@ -169,8 +169,8 @@ impl EndpointDriver {
 
     /// Sets the timer to `due`, or to the end of the pause if that is earlier. Returns `true` if that time
     /// has passed already.
-    fn arm(&mut self, due: Option<Instant>, cx: &mut Context<'_>) -> bool {
-        let Some(due) = due.into_iter().chain(self.pause).min() else { return false };
+    fn set_timer(&mut self, due: Option<Instant>, cx: &mut Context<'_>) -> bool {
+        let Some(due) = due.into_iter().chain(self.paused_until).min() else { return false };
         self.timer.set(Some(due));
         self.timer.poll_unpin(cx).is_ready()
     }
@@ -207,12 +207,13 @@ impl Future for EndpointDriver {
             return Poll::Ready(());
         }
         // The timer is needed only if the driver is going to wait.
-        let again = may_receive_more || may_send_more || this.arm(state.core.poll_timeout(), cx);
+        let has_more_work =
+            may_receive_more || may_send_more || this.set_timer(state.core.poll_timeout(), cx);
         drop(state);
         // Reset streams if all connections together hold too many unread bytes. The endpoint's lock must be
         // released first.
         endpoint.budget.enforce();
-        if again {
+        if has_more_work {
             cx.waker().wake_by_ref();
         }
         Poll::Pending

@@ -47,9 +47,9 @@ pub(super) struct EndpointState {
     pub(super) core: Core,
     /// The driver's waker while it waits. The first caller with work for the driver takes the waker, so that
     /// several writes in a row wake the driver only once, and their data shares datagrams.
-    driver: Option<Waker>,
+    driver_waker: Option<Waker>,
     /// The transport's waker while it waits for connections.
-    transport: Option<Waker>,
+    transport_waker: Option<Waker>,
     /// Inbound connections that a hole punch waits for, by remote address. The swarm limits them.
     expected: FlatMap<SocketAddr, Expected>,
     /// Whether no listener or dial uses the socket any more, so that the driver may finish after the last
@@ -68,23 +68,28 @@ enum Expected {
 }
 
 impl Endpoint {
-    /// Binds a socket. It accepts connections if it is `listening`.
+    /// Binds a socket. With `is_listening`, it accepts connections.
     pub(super) fn bind(
         setup: &Setup,
         addr: SocketAddr,
-        listening: bool,
+        is_listening: bool,
         sockets: &Arc<Sockets>,
     ) -> io::Result<Arc<Self>> {
-        Ok(Self::new(setup, Socket::bind(addr, &sockets.uplinks)?, listening, sockets))
+        Ok(Self::new(setup, Socket::bind(addr, &sockets.uplinks)?, is_listening, sockets))
     }
 
-    /// Creates an endpoint on an existing socket. It accepts connections if it is `listening`.
-    pub(super) fn new(setup: &Setup, socket: Socket, listening: bool, sockets: &Arc<Sockets>) -> Arc<Self> {
+    /// Creates an endpoint on an existing socket. With `is_listening`, it accepts connections.
+    pub(super) fn new(
+        setup: &Setup,
+        socket: Socket,
+        is_listening: bool,
+        sockets: &Arc<Sockets>,
+    ) -> Arc<Self> {
         let socket = Arc::new(socket);
-        let server = listening.then(|| setup.server());
+        let server = is_listening.then(|| setup.server());
         let mut core = Core::new(&setup.keys.of_socket(socket.local), server, socket.never_fragments());
         core.set_handshakes(setup.handshakes.clone());
-        if listening {
+        if is_listening {
             sockets.add(&socket);
         }
         Arc::new(Endpoint {
@@ -93,8 +98,8 @@ impl Endpoint {
             budget: Arc::clone(&setup.budget),
             state: Mutex::new(EndpointState {
                 core,
-                driver: None,
-                transport: None,
+                driver_waker: None,
+                transport_waker: None,
                 expected: FlatMap::default(),
                 is_closing: false,
                 has_ended: false,
@@ -141,7 +146,7 @@ impl Endpoint {
                 Poll::Ready((self.guard(arrival.id), arrival))
             }
             None => {
-                state.transport = Some(cx.waker().clone());
+                state.transport_waker = Some(cx.waker().clone());
                 Poll::Pending
             }
         }
@@ -195,7 +200,7 @@ impl Endpoint {
         if !state.is_closing || state.has_ended {
             return None;
         }
-        state.core.accept(Some(setup.server()));
+        state.core.set_server_config(Some(setup.server()));
         state.is_closing = false;
         drop(state);
         self.sockets.add(&self.socket);
@@ -206,7 +211,7 @@ impl Endpoint {
     /// and the socket closes with the last one.
     fn close(&self) {
         let mut state = self.lock();
-        state.core.accept(None);
+        state.core.set_server_config(None);
         state.is_closing = true;
         while let Some(arrival) = state.next_arrival() {
             state.core.release(arrival.id);
@@ -239,23 +244,23 @@ impl EndpointState {
 
     /// Stores the driver's waker for [`Self::wake_driver`].
     pub(super) fn park_driver(&mut self, cx: &Context<'_>) {
-        match &mut self.driver {
+        match &mut self.driver_waker {
             Some(waker) => waker.clone_from(cx.waker()),
-            None => self.driver = Some(cx.waker().clone()),
+            None => self.driver_waker = Some(cx.waker().clone()),
         }
     }
 
     /// Wakes the transport if there are inbound connections.
     pub(super) fn wake_transport(&mut self) {
         if self.core.has_incoming()
-            && let Some(waker) = self.transport.take()
+            && let Some(waker) = self.transport_waker.take()
         {
             waker.wake();
         }
     }
 
     fn wake_driver(&mut self) {
-        wake(&mut self.driver);
+        wake(&mut self.driver_waker);
     }
 
     /// Returns the next inbound connection that is not reserved. Reserved ones are passed to their hole
@@ -265,8 +270,8 @@ impl EndpointState {
             let arrival = self.core.poll_incoming()?;
             match self.expected.get_mut(&arrival.remote) {
                 Some(expected @ Expected::Waiting(_)) => {
-                    let before = std::mem::replace(expected, Expected::Arrived(arrival.id));
-                    if let Expected::Waiting(Some(waker)) = before {
+                    let previous = std::mem::replace(expected, Expected::Arrived(arrival.id));
+                    if let Expected::Waiting(Some(waker)) = previous {
                         waker.wake();
                     }
                 }
@@ -327,8 +332,8 @@ impl ConnectionGuard {
     }
 
     /// Starts reporting symptoms of a poor path for this connection.
-    pub(super) fn watch(&self, peer: libp2p::PeerId) {
-        self.with(|state| state.watch(peer, self.endpoint.sockets.strains.clone()));
+    pub(super) fn monitor_path(&self, peer: libp2p::PeerId) {
+        self.with(|state| state.monitor_path(peer, self.endpoint.sockets.strains.clone()));
     }
 
     /// Returns a reference that does not own the connection, for streams, which may outlive it.

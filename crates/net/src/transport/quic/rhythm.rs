@@ -58,7 +58,7 @@ const QUIC_HEARD_STEP: Duration = Duration::from_millis(20);
 
 /// A packet that is sent later than this after the peer's latest packet is assumed to need an answer. A mere
 /// acknowledgement is sent within 25 ms.
-const QUIC_ACKNOWLEDGED: Duration = Duration::from_millis(200);
+const QUIC_MAX_ACK_DELAY: Duration = Duration::from_millis(200);
 
 /// A keep-alive schedule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -92,33 +92,37 @@ impl Rhythm {
     /// Returns the schedule that follows from the offers of both ends. It is the usual one if either end
     /// offers that. Otherwise one metered end is enough to make it metered.
     pub(super) fn agree(self, other: Rhythm) -> Self {
-        if self.min(other) == Rhythm::Usual { Rhythm::Usual } else { self.max(other) }
+        match (self, other) {
+            (Rhythm::Usual, _) | (_, Rhythm::Usual) => Rhythm::Usual,
+            (Rhythm::Metered, _) | (_, Rhythm::Metered) => Rhythm::Metered,
+            (Rhythm::Punched, Rhythm::Punched) => Rhythm::Punched,
+        }
     }
 }
 
 /// The timers of an established connection.
 pub(super) struct KeepAlive {
     /// How long the peer may be silent before a ping is sent.
-    interval: Duration,
+    ping_interval: Duration,
     /// How long after that ping the connection counts as lost.
-    grace: Duration,
+    ping_timeout: Duration,
     /// The timeout for an answer to packets other than that ping.
-    patience: Duration,
+    answer_timeout: Duration,
     /// The time after which a ping is repeated, in addition to QUIC's retransmissions, whose intervals
     /// double.
-    repeat: Duration,
+    ping_repeat_interval: Duration,
     /// The pause before a nudge, followed by the shorter pauses that are left to try. Empty if this end sends
     /// no nudges.
-    nudges: &'static [Duration],
+    nudge_pauses: &'static [Duration],
     trial: Trial,
     /// When the peer was last heard.
-    heard: Instant,
+    last_heard_at: Instant,
     /// When this end last sent anything.
-    sent: Instant,
+    last_sent_at: Instant,
     /// When the next ping is due.
-    ping: Instant,
+    next_ping_at: Instant,
     /// When the connection counts as lost, unless the peer is heard before.
-    end: Instant,
+    lost_at: Instant,
 }
 
 /// The state of the ping that tests whether the NAT outlasts the pause between nudges.
@@ -128,6 +132,7 @@ enum Trial {
     Impossible,
     /// A ping replaces the next nudge.
     Due,
+    /// The trial was sent at this time.
     Sent(Instant),
 }
 
@@ -148,51 +153,54 @@ impl KeepAlive {
     pub(super) fn new(rhythm: Rhythm, is_dialler: bool, has_nat: bool, now: Instant) -> Self {
         let may_be_browser = features::WEBTRANSPORT && rhythm == Rhythm::Usual && !is_dialler;
         // If the peer has offered a shorter timeout, quinn-proto closes the connection first.
-        let patience = if may_be_browser { limits::WEBTRANSPORT_IDLE } else { limits::QUIC_IDLE };
-        let (mut interval, grace, repeat) = match rhythm {
-            Rhythm::Usual => (limits::QUIC_KEEP_ALIVE, patience, patience),
+        let answer_timeout = if may_be_browser { limits::WEBTRANSPORT_IDLE } else { limits::QUIC_IDLE };
+        let (mut ping_interval, ping_timeout, ping_repeat_interval) = match rhythm {
+            Rhythm::Usual => (limits::QUIC_KEEP_ALIVE, answer_timeout, answer_timeout),
             Rhythm::Punched => (QUIC_KEEP_ALIVE_PUNCHED, QUIC_GRACE_PUNCHED, limits::QUIC_PING_AGAIN),
-            Rhythm::Metered => (QUIC_KEEP_ALIVE_METERED, patience, patience),
+            Rhythm::Metered => (QUIC_KEEP_ALIVE_METERED, answer_timeout, answer_timeout),
         };
         // The listener waits a little longer, so that the dialler's ping normally arrives first and is the
         // only one.
         if !is_dialler {
-            interval += const { limits::QUIC_KEEP_ALIVE_ACCEPTED.saturating_sub(limits::QUIC_KEEP_ALIVE) };
+            ping_interval +=
+                const { limits::QUIC_KEEP_ALIVE_ACCEPTED.saturating_sub(limits::QUIC_KEEP_ALIVE) };
         }
-        let ping = now + interval;
+        let next_ping_at = now + ping_interval;
         KeepAlive {
-            interval,
-            grace,
-            patience,
-            repeat,
-            nudges: if has_nat && rhythm == Rhythm::Metered { &QUIC_NUDGES } else { &[] },
+            ping_interval,
+            ping_timeout,
+            answer_timeout,
+            ping_repeat_interval,
+            nudge_pauses: if has_nat && rhythm == Rhythm::Metered { &QUIC_NUDGES } else { &[] },
             trial: if is_dialler { Trial::Due } else { Trial::Impossible },
-            heard: now,
-            sent: now,
-            ping,
-            end: ping + grace,
+            last_heard_at: now,
+            last_sent_at: now,
+            next_ping_at,
+            lost_at: next_ping_at + ping_timeout,
         }
     }
 
     /// Whether a packet that arrives now is worth a call of [`Self::on_heard`].
     pub(super) fn is_update_due(&self, now: Instant) -> bool {
-        now >= self.heard + QUIC_HEARD_STEP
+        now >= self.last_heard_at + QUIC_HEARD_STEP
     }
 
     /// Restarts the timers because an authentic packet has arrived.
     pub(super) fn on_heard(&mut self, now: Instant) {
-        self.heard = now;
-        self.ping = now + self.interval;
-        self.end = self.ping + self.grace;
+        self.last_heard_at = now;
+        self.next_ping_at = now + self.ping_interval;
+        self.lost_at = self.next_ping_at + self.ping_timeout;
     }
 
     /// Handles that the peer has seen this end at a new address, and schedules another trial. The pause
     /// between nudges is shortened only if this answers a recent trial, since otherwise the cause may be a
     /// different one.
     pub(super) fn on_moved(&mut self, now: Instant) {
-        let Trial::Sent(sent) = self.trial else { return };
-        if now < sent + self.patience && self.nudges.len() > 1 {
-            self.nudges = &self.nudges[1..];
+        let Trial::Sent(trial_sent_at) = self.trial else { return };
+        let is_trial_recent = now < trial_sent_at + self.answer_timeout;
+        let has_shorter_pause = self.nudge_pauses.len() > 1;
+        if is_trial_recent && has_shorter_pause {
+            self.nudge_pauses = &self.nudge_pauses[1..];
         }
         self.trial = Trial::Due;
     }
@@ -200,19 +208,23 @@ impl KeepAlive {
     /// Records that a QUIC packet was sent. If it seems to need an answer, the deadline for hearing the peer
     /// moves closer.
     pub(super) fn on_sent(&mut self, now: Instant) {
-        self.sent = now;
-        if now >= self.heard + QUIC_ACKNOWLEDGED && now + self.patience < self.end {
-            self.end = now + self.patience;
+        self.last_sent_at = now;
+        let seems_to_need_answer = now >= self.last_heard_at + QUIC_MAX_ACK_DELAY;
+        if seems_to_need_answer && now + self.answer_timeout < self.lost_at {
+            self.lost_at = now + self.answer_timeout;
             // On a busy machine the packet may be a late acknowledgement after all, which gets no answer. So
             // a ping is sent before the deadline.
-            self.ping = self.ping.min(now + self.patience / 2);
+            self.next_ping_at = self.next_ping_at.min(now + self.answer_timeout / 2);
         }
     }
 
     /// Returns when the next ping, nudge or timeout is due.
     pub(super) fn next_timeout(&self, rtt: Duration) -> Instant {
-        let due = self.ping.min(self.end(rtt));
-        self.nudges.first().map_or(due, |pause| due.min(self.sent + *pause))
+        let due = self.next_ping_at.min(self.loss_deadline(rtt));
+        match self.nudge_pauses.first() {
+            Some(pause) => due.min(self.last_sent_at + *pause),
+            None => due,
+        }
     }
 
     /// Returns the action that is due, if any. The caller has to perform it.
@@ -220,11 +232,11 @@ impl KeepAlive {
         if now < self.next_timeout(rtt) {
             return None;
         }
-        self.sent = now;
-        Some(if now >= self.end(rtt) {
+        self.last_sent_at = now;
+        Some(if now >= self.loss_deadline(rtt) {
             Due::Lost
-        } else if now >= self.ping {
-            self.ping = now + self.repeat;
+        } else if now >= self.next_ping_at {
+            self.next_ping_at = now + self.ping_repeat_interval;
             Due::Ping
         } else if self.trial == Trial::Due {
             self.trial = Trial::Sent(now);
@@ -235,7 +247,7 @@ impl KeepAlive {
     }
 
     /// Returns when the connection counts as lost. That is later on a link whose round trips take seconds.
-    fn end(&self, rtt: Duration) -> Instant {
-        self.end + (QUIC_GRACE_ROUND_TRIPS * rtt).saturating_sub(self.grace)
+    fn loss_deadline(&self, rtt: Duration) -> Instant {
+        self.lost_at + (QUIC_GRACE_ROUND_TRIPS * rtt).saturating_sub(self.ping_timeout)
     }
 }

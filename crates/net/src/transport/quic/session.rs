@@ -75,12 +75,13 @@ pub(super) async fn accept(
         return Err(io::Error::other("its request is not for libp2p"));
     }
     request.write_all(OK).await?;
-    // The stream is inbound (`true`), so it begins with a WebTransport header that has to be skipped. The
-    // empty `Weak` gives it no list in which to linger after a drop: the session keeps this stream itself.
-    let stream = poll_fn(|cx| connection.poll_inbound_unpin(cx)).await?.in_session(true, Weak::new());
+    // The stream is inbound, so it begins with a WebTransport header that has to be skipped. The empty `Weak`
+    // gives it no list in which to linger after a drop: the session keeps this stream itself.
+    let is_inbound = true;
+    let stream = poll_fn(|cx| connection.poll_inbound_unpin(cx)).await?.in_session(is_inbound, Weak::new());
     let noise = server.noise(SystemTime::now()).map_err(io::Error::other)?;
-    // With `false`, this node is the responder of the Noise handshake.
-    let (peer, mut stream) = noise::secure(Unsecured::new(stream), &noise, false).await?;
+    let is_initiator = false;
+    let (peer, mut stream) = noise::secure(Unsecured::new(stream), &noise, is_initiator).await?;
     stream.close().await?;
     connection.session = Some(Session { request, _handshake: Mutex::new(stream), lingering: Arc::default() });
     server.handshakes.on_browser(quic_multiaddr(remote).with(Protocol::WebTransport));
@@ -103,7 +104,9 @@ pub(super) fn headers(mut bytes: &[u8]) -> Option<&[u8]> {
 /// Consumes a variable-length integer (RFC 9000, section 16).
 fn varint(bytes: &mut &[u8]) -> Option<u64> {
     let first = *bytes.split_off_first()?;
-    let rest = bytes.split_off(..(1 << (first >> 6)) - 1)?;
+    // The top two bits select a length of 1, 2, 4 or 8 bytes. The other six begin the number.
+    let length: usize = 1 << (first >> 6);
+    let rest = bytes.split_off(..length - 1)?;
     Some(rest.iter().fold(u64::from(first & 0x3f), |number, byte| number << 8 | u64::from(*byte)))
 }
 

@@ -69,7 +69,7 @@ pub(super) struct Socket {
     /// first such datagram.
     nat64_socket: OnceLock<Box<Socket>>,
     /// The receiving task, which is woken when `nat64_socket` is opened, so that it polls that socket too.
-    receiver: AtomicWaker,
+    receiver_waker: AtomicWaker,
     pub(super) uplinks: UplinkTable,
 }
 
@@ -103,7 +103,7 @@ impl Socket {
             state,
             local,
             nat64_socket: OnceLock::new(),
-            receiver: AtomicWaker::new(),
+            receiver_waker: AtomicWaker::new(),
             uplinks: uplinks.clone(),
         })
     }
@@ -174,7 +174,7 @@ impl Socket {
 
     /// Sends datagrams and counts them for the traffic meter.
     fn try_send(&self, transmit: &quinn_udp::Transmit<'_>) -> io::Result<()> {
-        self.route(transmit)?;
+        self.send_by_egress(transmit)?;
         let to = transmit.destination.ip();
         let bytes = transmit.contents.len();
         meter::count(Direction::Out, to, meter::UDP, bytes, transmit.segment_size.unwrap_or(bytes));
@@ -182,7 +182,7 @@ impl Socket {
     }
 
     /// Sends datagrams by the egress that the uplink table chooses. Only a wildcard socket is redirected.
-    fn route(&self, transmit: &quinn_udp::Transmit<'_>) -> io::Result<()> {
+    fn send_by_egress(&self, transmit: &quinn_udp::Transmit<'_>) -> io::Result<()> {
         let to = transmit.destination;
         let is_wildcard = self.local.ip().is_unspecified();
         match (self.uplinks.lookup(to.ip(), transmit.src_ip), to.ip()) {
@@ -194,7 +194,8 @@ impl Socket {
             ),
             (Egress::Nat64(prefix), IpAddr::V4(ip)) if is_wildcard => {
                 let destination = (prefix.embed(ip), to.port()).into();
-                let sent = self.nat64_socket()?.route(&quinn_udp::Transmit { destination, ..*transmit });
+                let sent =
+                    self.nat64_socket()?.send_by_egress(&quinn_udp::Transmit { destination, ..*transmit });
                 // The error's kind is hidden, because after `WouldBlock` callers would wait for the wrong
                 // socket. So the datagram is lost if the NAT64 socket is full.
                 sent.map_err(io::Error::other)
@@ -210,7 +211,7 @@ impl Socket {
         }
         let new = Box::new(Socket::bind((Ipv6Addr::UNSPECIFIED, 0).into(), &self.uplinks)?);
         let socket = self.nat64_socket.get_or_init(|| new);
-        self.receiver.wake();
+        self.receiver_waker.wake();
         Ok(socket)
     }
 
@@ -235,7 +236,7 @@ impl Socket {
 pub(super) struct Receiver {
     buffers: Box<[u8]>,
     /// The size of each of the contiguous buffers in `buffers`, in bytes.
-    each: usize,
+    buffer_bytes: usize,
     metas: [RecvMeta; limits::QUIC_RECEIVE_BUFFERS],
     /// The number of calls left until the single buffer of a new socket is replaced by the full set.
     calls_until_all_buffers: u32,
@@ -243,53 +244,54 @@ pub(super) struct Receiver {
 
 impl Receiver {
     pub(super) fn new(socket: &Socket) -> Self {
-        let each = if socket.state.gro_segments() > 1 { MERGED_BYTES } else { DATAGRAM_BYTES };
+        let buffer_bytes = if socket.state.gro_segments() > 1 { MERGED_BYTES } else { DATAGRAM_BYTES };
         Receiver {
-            buffers: vec![0; each].into(),
+            buffers: vec![0; buffer_bytes].into(),
             calls_until_all_buffers: QUIC_CALLS_OF_ONE_BUFFER,
-            each,
+            buffer_bytes,
             metas: [RecvMeta::default(); limits::QUIC_RECEIVE_BUFFERS],
         }
     }
 
     /// Receives with one system call, plus one for the NAT64 socket if there is one, and passes each datagram
-    /// to `take`.
+    /// to `on_datagram`.
     pub(super) fn poll(
         &mut self,
         socket: &Socket,
         cx: &mut Context<'_>,
-        mut take: impl FnMut(Meta, &[u8]),
+        mut on_datagram: impl FnMut(Meta, &[u8]),
     ) -> Poll<io::Result<()>> {
         // Only a build that chooses the egress itself can open a NAT64 socket, and needs to be woken for it.
         if egress::IS_BUILT {
-            socket.receiver.register(cx.waker());
+            socket.receiver_waker.register(cx.waker());
         }
-        let own = self.receive(socket, false, cx, &mut take)?;
+        let from_main_socket = self.receive(socket, false, cx, &mut on_datagram)?;
         match socket.nat64_socket.get() {
-            Some(nat64_socket) if self.receive(nat64_socket, true, cx, &mut take)?.is_ready() => {
+            Some(nat64_socket) if self.receive(nat64_socket, true, cx, &mut on_datagram)?.is_ready() => {
                 Poll::Ready(Ok(()))
             }
-            _ => own.map(Ok),
+            _ => from_main_socket.map(Ok),
         }
     }
 
-    /// Receives from `socket` with one system call, and passes each datagram to `take`. With `is_nat64`, the
-    /// senders' addresses are translated back to IPv4.
+    /// Receives from `socket` with one system call, and passes each datagram to `on_datagram`. With
+    /// `is_nat64`, the senders' addresses are translated back to IPv4.
     fn receive(
         &mut self,
         socket: &Socket,
         is_nat64: bool,
         cx: &mut Context<'_>,
-        take: &mut dyn FnMut(Meta, &[u8]),
+        on_datagram: &mut dyn FnMut(Meta, &[u8]),
     ) -> Poll<io::Result<()>> {
-        let buffers = self.buffers.len() / self.each;
+        let buffer_count = self.buffers.len() / self.buffer_bytes;
         let count = ready!(socket.io.poll_read(cx, |udp| {
-            let mut slices = self.buffers.chunks_exact_mut(self.each).map(IoSliceMut::new);
+            // The array has a fixed size, so it is padded with empty slices while there is only one buffer.
+            let mut slices = self.buffers.chunks_exact_mut(self.buffer_bytes).map(IoSliceMut::new);
             let mut slices: [_; limits::QUIC_RECEIVE_BUFFERS] =
                 std::array::from_fn(|_| slices.next().unwrap_or_else(|| IoSliceMut::new(&mut [])));
-            socket.state.recv(udp.into(), &mut slices[..buffers], &mut self.metas)
+            socket.state.recv(udp.into(), &mut slices[..buffer_count], &mut self.metas)
         }))?;
-        for (buffer, meta) in self.buffers.chunks_exact(self.each).zip(&self.metas).take(count) {
+        for (buffer, meta) in self.buffers.chunks_exact(self.buffer_bytes).zip(&self.metas).take(count) {
             let ecn = meta.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8));
             let (from, local_ip) = if is_nat64 {
                 // Only the NAT64 knows this port, so datagrams from elsewhere are ignored.
@@ -300,17 +302,17 @@ impl Receiver {
             };
             socket.uplinks.on_received(from.ip(), local_ip);
             meter::count(Direction::In, from.ip(), meter::UDP, meta.len, meta.stride);
-            let meta_of_each = Meta { from, local_ip, ecn };
+            let datagram_meta = Meta { from, local_ip, ecn };
             // GRO may have merged several datagrams of `stride` bytes each. An empty datagram has a stride of
             // 0, and is ignored.
-            for datagram in buffer[..meta.len.min(self.each)].chunks(meta.stride.max(1)) {
-                take(meta_of_each, datagram);
+            for datagram in buffer[..meta.len.min(self.buffer_bytes)].chunks(meta.stride.max(1)) {
+                on_datagram(datagram_meta, datagram);
             }
         }
         self.calls_until_all_buffers = self.calls_until_all_buffers.saturating_sub(1);
-        if self.calls_until_all_buffers == 0 && buffers == 1 {
+        if self.calls_until_all_buffers == 0 && buffer_count == 1 {
             // Unused buffers cost no memory, since the kernel allocates zeroed pages on first use.
-            self.buffers = vec![0; self.each * limits::QUIC_RECEIVE_BUFFERS].into();
+            self.buffers = vec![0; self.buffer_bytes * limits::QUIC_RECEIVE_BUFFERS].into();
         }
         Poll::Ready(Ok(()))
     }

@@ -30,9 +30,9 @@ pub struct Stream {
     connection: ConnectionRef,
     id: StreamId,
     /// Whether a read has returned the end of the stream or an error.
-    is_read: bool,
+    is_read_closed: bool,
     /// Whether the writing direction is closed.
-    is_written: bool,
+    is_write_closed: bool,
     /// The part of the WebTransport header that still has to be read.
     unread_header: &'static [u8],
     /// The part of the WebTransport header that still has to be written.
@@ -46,8 +46,8 @@ impl Stream {
         Stream {
             connection,
             id,
-            is_read: false,
-            is_written: false,
+            is_read_closed: false,
+            is_write_closed: false,
             unread_header: &[],
             unwritten_header: &[],
             lingering: Weak::new(),
@@ -97,19 +97,19 @@ impl Stream {
 
 impl AsyncRead for Stream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
-        if self.is_read || buf.is_empty() {
+        if self.is_read_closed || buf.is_empty() {
             return Poll::Ready(Ok(0));
         }
         ready!(self.poll_header(cx))?;
         let polled = self.read_raw(cx, buf);
-        self.is_read = matches!(polled, Poll::Ready(Ok(0) | Err(_)));
+        self.is_read_closed = matches!(polled, Poll::Ready(Ok(0) | Err(_)));
         polled
     }
 }
 
 impl AsyncWrite for Stream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        if self.is_written {
+        if self.is_write_closed {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
         ready!(self.poll_header(cx))?;
@@ -128,9 +128,9 @@ impl AsyncWrite for Stream {
 
     /// Closes the writing direction. The end is sent after the written data, even if the stream is dropped.
     fn poll_close(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if !self.is_written {
+        if !self.is_write_closed {
             self.with(|state| state.finish(self.id))??;
-            self.is_written = true;
+            self.is_write_closed = true;
         }
         Poll::Ready(Ok(()))
     }
@@ -138,16 +138,18 @@ impl AsyncWrite for Stream {
 
 impl Drop for Stream {
     fn drop(&mut self) {
-        let reading = !self.is_read;
-        let writing = !self.is_written;
-        let lingering = if features::WEBTRANSPORT && reading { self.lingering.upgrade() } else { None };
+        let is_read_open = !self.is_read_closed;
+        let lingering = if features::WEBTRANSPORT && is_read_open { self.lingering.upgrade() } else { None };
+        // The peer is not asked to stop sending on a stream that lingers. See `Lingering`.
+        let stop_reading = is_read_open && lingering.is_none();
+        let finish_writing = !self.is_write_closed;
         // A connection that is gone has no streams.
-        let _ = self.with(|state| state.drop_stream(self.id, reading && lingering.is_none(), writing));
+        let _ = self.with(|state| state.drop_stream(self.id, stop_reading, finish_writing));
         if let Some(lingering) = lingering {
             // A second handle takes over the reading direction, which was left open above.
-            let mut rest = Stream::new(self.connection.clone(), self.id);
-            rest.is_written = true;
-            lingering.add(rest);
+            let mut read_half = Stream::new(self.connection.clone(), self.id);
+            read_half.is_write_closed = true;
+            lingering.add(read_half);
         }
     }
 }

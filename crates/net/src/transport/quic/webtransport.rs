@@ -41,9 +41,9 @@ pub struct WebTransport {
     /// peer is a browser.
     pub(super) handshakes: Handshakes,
     /// Provides the certificate for clients that ask for libp2p's ALPN.
-    native: Arc<dyn ResolvesServerCert>,
+    libp2p_resolver: Arc<dyn ResolvesServerCert>,
     /// The period that was used last, as a cache.
-    latest: Mutex<Option<Arc<Period>>>,
+    cached_period: Mutex<Option<Arc<Period>>>,
 }
 
 /// The certificate of one period, and what is derived from it.
@@ -59,8 +59,12 @@ struct Period {
 }
 
 impl WebTransport {
-    pub(super) fn new(key: &Keypair, handshakes: Handshakes, native: Arc<dyn ResolvesServerCert>) -> Self {
-        WebTransport { key: key.clone(), handshakes, native, latest: Mutex::new(None) }
+    pub(super) fn new(
+        key: &Keypair,
+        handshakes: Handshakes,
+        libp2p_resolver: Arc<dyn ResolvesServerCert>,
+    ) -> Self {
+        WebTransport { key: key.clone(), handshakes, libp2p_resolver, cached_period: Mutex::new(None) }
     }
 
     /// Returns the part of an address that follows `/quic-v1` at this time:
@@ -86,27 +90,27 @@ impl WebTransport {
             );
         }
         let number = seconds / (limits::CERTIFICATE_DAYS * DAY_SECONDS);
-        let mut latest = self.latest.lock();
-        if latest.as_ref().is_none_or(|period| period.number != number) {
-            *latest = self.renew(number).map(Arc::new);
+        let mut cached_period = self.cached_period.lock();
+        if cached_period.as_ref().is_none_or(|period| period.number != number) {
+            *cached_period = self.derive_period(number).map(Arc::new);
         }
-        latest.clone().ok_or("no WebTransport: no certificate can be derived from this node's key")
+        cached_period.clone().ok_or("no WebTransport: no certificate can be derived from this node's key")
     }
 
     /// Derives the certificate, the address suffix and the Noise configuration of the period `number`.
-    fn renew(&self, number: u64) -> Option<Period> {
-        let (_, before) = self.certificate(number - 1)?;
-        let (certificate, present) = self.certificate(number)?;
-        let (_, next) = self.certificate(number + 1)?;
+    fn derive_period(&self, number: u64) -> Option<Period> {
+        let (_, previous_hash) = self.certificate(number - 1)?;
+        let (certificate, current_hash) = self.certificate(number)?;
+        let (_, next_hash) = self.certificate(number + 1)?;
         let suffix = Multiaddr::empty()
             .with(Protocol::WebTransport)
-            .with(Protocol::Certhash(present))
-            .with(Protocol::Certhash(next));
-        let mut confirmed = HashSet::from([before, present, next]);
+            .with(Protocol::Certhash(current_hash))
+            .with(Protocol::Certhash(next_hash));
+        let mut confirmed_hashes = HashSet::from([previous_hash, current_hash, next_hash]);
         for ahead in 2..=CERTIFICATES_AHEAD {
-            confirmed.insert(self.certificate(number + ahead)?.1);
+            confirmed_hashes.insert(self.certificate(number + ahead)?.1);
         }
-        let noise = noise::Config::new(&self.key).ok()?.with_webtransport_certhashes(confirmed);
+        let noise = noise::Config::new(&self.key).ok()?.with_webtransport_certhashes(confirmed_hashes);
         Some(Period { number, certificate, suffix, noise: Arc::new(noise) })
     }
 
@@ -125,7 +129,7 @@ impl WebTransport {
 impl ResolvesServerCert for WebTransport {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         if hello.alpn()?.any(|protocol| protocol == tls::ALPN) {
-            return self.native.resolve(hello);
+            return self.libp2p_resolver.resolve(hello);
         }
         Some(Arc::clone(&self.period(SystemTime::now()).ok()?.certificate))
     }

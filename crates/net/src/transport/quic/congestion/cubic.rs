@@ -19,9 +19,9 @@ pub(super) struct Cubic {
     /// The window at which the curve is flat: `W_max`.
     plateau: f32,
     /// The time since the curve reached its plateau, which is negative at first: `t - K`.
-    age: f32,
+    time_since_plateau: f32,
     /// The window that Reno would have: `W_est`.
-    reno: f32,
+    reno_window: f32,
 }
 
 impl Cubic {
@@ -31,21 +31,23 @@ impl Cubic {
         // the previous plateau. This code does so after every loss. Otherwise a new flow, which finds the
         // link full, would need a minute to get its share.
         self.plateau = window * (1.0 + BETA) / 2.0;
-        self.reno = window * BETA;
-        self.age = ((self.reno - self.plateau) / C).cbrt();
-        self.reno
+        self.reno_window = window * BETA;
+        self.time_since_plateau = ((self.reno_window - self.plateau) / C).cbrt();
+        self.reno_window
     }
 
     /// Advances the curve by one round trip of `round_trip` seconds, and returns by how much the window
     /// grows.
     pub(super) fn grow(&mut self, round_trip: f32) -> f32 {
         let before = self.window();
-        self.age += round_trip;
-        self.reno += ALPHA;
+        self.time_since_plateau += round_trip;
+        self.reno_window += ALPHA;
         self.window() - before
     }
 
     fn window(&self) -> f32 {
-        self.reno.max(self.plateau + C * self.age * self.age * self.age)
+        self.reno_window.max(
+            self.plateau + C * self.time_since_plateau * self.time_since_plateau * self.time_since_plateau,
+        )
     }
 }

@@ -10,11 +10,11 @@ use std::time::{Duration, Instant};
 use super::{PACKET, seconds};
 
 /// A delay of more than this many seconds indicates a queue. It is half of CoDel's target.
-const QUEUE: f32 = 0.0025;
+const NOTICEABLE_QUEUE_DELAY: f32 = 0.0025;
 
 /// A delay of more than this many seconds indicates a deep buffer, since no router that manages its queue
 /// allows it for long. It is twice the usual target of PIE.
-const DEEP_QUEUE: f32 = 0.03;
+const DEEP_QUEUE_DELAY: f32 = 0.03;
 
 /// The round-trip time without a queue is remembered for one to two such periods, since a path may grow
 /// longer.
@@ -65,16 +65,15 @@ pub(super) enum Cause {
 /// were sent before that time: a packet sent before `queued_until`, for example, may have met a queue.
 #[derive(Clone)]
 pub(super) struct Losses {
-    /// The current sample: its start, its number of packets, and their minimum round-trip time in seconds.
-    sample: (Instant, u8, f32),
-    /// The value of the previous sample.
-    previous: f32,
+    sample: Sample,
+    /// The minimum round-trip time of the previous sample, in seconds.
+    previous_sample_rtt: f32,
     /// The round-trip time without a queue, in this period and in the one before: the lowest value that two
     /// samples in a row did not exceed. A single sample can be too short, if the task was held up after it
     /// read the clock.
-    floors: [f32; 2],
+    floor_rtts: [f32; 2],
     /// When the current [`FLOOR_PERIOD`] began.
-    period: Instant,
+    floor_period_began_at: Instant,
     /// When a deep queue was last seen.
     deep_until: Instant,
     /// When any queue was last seen.
@@ -84,117 +83,137 @@ pub(super) struct Losses {
     /// Until when the link is assumed to have a policer.
     policed_until: Instant,
     /// The time of the first heavy loss since a buffer was last seen. One alone may be a gap in reception.
-    overrun: Option<Instant>,
+    first_overrun_at: Option<Instant>,
     /// The lost bytes beyond [`RANDOM_LOSS`].
-    excess: f32,
+    excess_lost_bytes: f32,
     /// The number of round trips with random losses since the last congestion.
     random_rounds: u8,
     /// The number of round trips with [`Cause::Unclear`] losses since the last random loss.
     unclear_rounds: u8,
     /// When a round trip with losses was last counted.
-    counted: Instant,
+    round_counted_at: Instant,
+}
+
+/// The sample that is being collected. See [`SAMPLE_PACKETS`].
+#[derive(Clone, Copy)]
+struct Sample {
+    began_at: Instant,
+    packets: u8,
+    /// The minimum round-trip time of the packets, in seconds.
+    min_rtt: f32,
 }
 
 impl Losses {
     pub(super) fn new(now: Instant) -> Self {
         Losses {
-            sample: (now, 0, f32::MAX),
-            previous: f32::MAX,
-            floors: [f32::MAX; 2],
-            period: now,
+            sample: Sample { began_at: now, packets: 0, min_rtt: f32::MAX },
+            previous_sample_rtt: f32::MAX,
+            floor_rtts: [f32::MAX; 2],
+            floor_period_began_at: now,
             deep_until: now,
             queued_until: now,
             buffered_until: now,
             policed_until: now,
-            overrun: None,
-            excess: 0.0,
+            first_overrun_at: None,
+            excess_lost_bytes: 0.0,
             random_rounds: 0,
             unclear_rounds: 0,
-            counted: now,
+            round_counted_at: now,
         }
     }
 
-    /// Records an acknowledged packet. If that completes a sample, returns the sample's value for
-    /// [`Self::on_sample`].
+    /// Records an acknowledged packet. If that completes a sample, returns the sample's minimum round-trip
+    /// time for [`Self::on_sample`].
     pub(super) fn on_acknowledged(&mut self, now: Instant, round_trip: f32, bytes: f32) -> Option<f32> {
-        if self.excess > 0.0 {
-            self.excess = (self.excess - bytes * RANDOM_LOSS).max(0.0);
+        if self.excess_lost_bytes > 0.0 {
+            self.excess_lost_bytes = (self.excess_lost_bytes - bytes * RANDOM_LOSS).max(0.0);
         }
-        let (start, packets, least) = self.sample;
+        let Sample { began_at, packets, min_rtt } = self.sample;
         // A sample needs enough packets, and has to last longer than an eighth of a round trip.
-        let is_complete = packets >= SAMPLE_PACKETS && start < now && seconds(start, now) > least / 8.0;
-        self.sample = if is_complete {
-            (now, 1, round_trip)
-        } else {
-            (start, packets.saturating_add(1), least.min(round_trip))
-        };
-        is_complete.then_some(least)
+        let is_long_enough = || began_at < now && seconds(began_at, now) > min_rtt / 8.0;
+        if packets >= SAMPLE_PACKETS && is_long_enough() {
+            // This packet is the first of the next sample.
+            self.sample = Sample { began_at: now, packets: 1, min_rtt: round_trip };
+            return Some(min_rtt);
+        }
+        self.sample =
+            Sample { began_at, packets: packets.saturating_add(1), min_rtt: min_rtt.min(round_trip) };
+        None
     }
 
     /// Records which kinds of queue a sample shows. `target_delay` is the queueing delay that congestion
     /// control aims at, in seconds.
     pub(super) fn on_sample(&mut self, now: Instant, round_trip: f32, target_delay: f32) {
-        if now > self.period + FLOOR_PERIOD {
-            self.floors = [f32::MAX, self.floors[0]];
-            self.period = now;
+        if now > self.floor_period_began_at + FLOOR_PERIOD {
+            self.floor_rtts = [f32::MAX, self.floor_rtts[0]];
+            self.floor_period_began_at = now;
         }
-        self.floors[0] = self.floors[0].min(round_trip.max(self.previous));
-        self.previous = round_trip;
-        let floor = self.floors[0].min(self.floors[1]);
-        let wait = round_trip - floor;
-        if wait > QUEUE {
+        self.floor_rtts[0] = self.floor_rtts[0].min(round_trip.max(self.previous_sample_rtt));
+        self.previous_sample_rtt = round_trip;
+        let floor_rtt = self.floor_rtts[0].min(self.floor_rtts[1]);
+        let queue_delay = round_trip - floor_rtt;
+        if queue_delay > NOTICEABLE_QUEUE_DELAY {
             self.queued_until = now;
         }
         // A delay near the target shows that the link has a buffer, so heavy loss is no sign of a policer.
-        if wait > target_delay * 0.75 {
+        if queue_delay > target_delay * 0.75 {
             self.buffered_until = now + BUFFER_MEMORY;
-            self.overrun = None;
+            self.first_overrun_at = None;
         }
         // On a long path, CoDel allows higher peaks before its drops take effect.
-        if wait > DEEP_QUEUE.max(1.5 * target_delay).max(0.75 * floor) {
+        if queue_delay > DEEP_QUEUE_DELAY.max(1.5 * target_delay).max(0.75 * floor_rtt) {
             self.deep_until = now;
         }
     }
 
-    /// Records the queueing delay `wait` of a *round*, which is one round trip of the congestion controller.
-    /// The delay is the minimum over the whole round, so it cannot be a short peak.
-    pub(super) fn on_round(&mut self, now: Instant, wait: f32, target_delay: f32) {
-        if wait > DEEP_QUEUE.max(1.5 * target_delay) {
+    /// Records the queueing delay of a *round*, which is one round trip of the congestion
+    /// controller. The delay is the minimum over the whole round, so it cannot be a short peak.
+    pub(super) fn on_round(&mut self, now: Instant, queue_delay: f32, target_delay: f32) {
+        if queue_delay > DEEP_QUEUE_DELAY.max(1.5 * target_delay) {
             self.deep_until = now;
         }
     }
 
     /// Whether a packet that was sent at `sent` met a queue that only a large, unmanaged buffer allows.
-    pub(super) fn is_deep(&self, sent: Instant) -> bool {
+    pub(super) fn has_met_deep_queue(&self, sent: Instant) -> bool {
         sent < self.deep_until
     }
 
     /// Classifies the loss of `lost` bytes that were sent at `sent`. `lost` is 0 if a router has only marked
     /// a packet (ECN).
     pub(super) fn classify(&mut self, now: Instant, sent: Instant, lost: f32) -> Cause {
-        self.excess += lost;
-        if self.excess > EXCESS_LOSS {
+        self.excess_lost_bytes += lost;
+        if self.excess_lost_bytes > EXCESS_LOSS {
             // Without a buffer, the first heavy loss is only noted. If packets that were sent after it are
             // lost heavily too, a policer is assumed.
-            if sent >= self.buffered_until && sent > *self.overrun.get_or_insert(now) {
-                self.policed_until = now + POLICER_MEMORY;
+            let may_lack_buffer = sent >= self.buffered_until;
+            if may_lack_buffer {
+                let first_overrun_at = *self.first_overrun_at.get_or_insert(now);
+                if sent > first_overrun_at {
+                    self.policed_until = now + POLICER_MEMORY;
+                }
             }
-            self.excess = 0.0;
+            self.excess_lost_bytes = 0.0;
             self.random_rounds = 0;
             return Cause::Overrun;
         }
-        // Only the first loss of a round trip counts: `rounds` is 1 for it, and 0 for the others.
-        let rounds = u8::from(sent > self.counted);
-        if rounds > 0 {
-            self.counted = now;
+        // Only the first loss of a round trip is counted.
+        let is_new_round = sent > self.round_counted_at;
+        if is_new_round {
+            self.round_counted_at = now;
         }
-        if lost > 0.0 && sent >= self.policed_until {
-            if sent >= self.queued_until {
+        let rounds = u8::from(is_new_round);
+        // An ECN mark is never random, and neither is a loss behind a policer.
+        let may_be_random = lost > 0.0 && sent >= self.policed_until;
+        if may_be_random {
+            let has_met_queue = sent < self.queued_until;
+            if !has_met_queue {
                 self.random_rounds = self.random_rounds.saturating_add(rounds);
                 self.unclear_rounds = 0;
                 return if self.random_rounds < LOSSY_ROUNDS { Cause::Random } else { Cause::LossyLink };
             }
-            if self.random_rounds >= LOSSY_ROUNDS && self.unclear_rounds < UNCLEAR_ROUNDS {
+            let is_link_lossy = self.random_rounds >= LOSSY_ROUNDS;
+            if is_link_lossy && self.unclear_rounds < UNCLEAR_ROUNDS {
                 self.unclear_rounds += rounds;
                 return Cause::Unclear;
             }

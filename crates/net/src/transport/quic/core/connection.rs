@@ -35,7 +35,7 @@ use warren_base::{
 };
 
 pub(super) use self::silence::Silence;
-use self::windows::Bulk;
+use self::windows::Windows;
 use super::unread::Unread;
 use crate::{
     features,
@@ -51,17 +51,17 @@ pub(in crate::transport::quic) struct ConnectionState {
     pub(super) handle: ConnectionHandle,
     quic: Connection,
     /// The deadline of the handshake. `None` once the handshake is complete.
-    handshake_by: Option<Instant>,
+    handshake_deadline: Option<Instant>,
     /// Whether this is an inbound handshake that the core counts as half-open.
     is_half_open: bool,
-    /// Why the connection has ended.
-    lost: Option<ConnectionError>,
-    close: Close,
+    /// Why the connection has ended. `None` while it is being established or open.
+    end_reason: Option<ConnectionError>,
+    close: CloseState,
     /// Whether it is in the core's queue of connections that may send.
-    pub(super) is_ready: bool,
-    /// Whether something new to send has come up since the core last called `take_dirty`. Unlike `is_ready`,
-    /// this is set by the connection, to ask the core for a place in that queue.
-    is_dirty: bool,
+    pub(super) is_in_send_queue: bool,
+    /// Whether something new to send has come up since the core last called `take_new_output`. Unlike
+    /// `is_in_send_queue`, this is set by the connection, to ask the core for a place in that queue.
+    has_new_output: bool,
     /// Whether quinn-proto's endpoint has forgotten the connection.
     pub(super) is_drained: bool,
     /// Whether the connection's owner has released it.
@@ -75,7 +75,7 @@ pub(in crate::transport::quic) struct ConnectionState {
     /// The size of the latest received datagram, or 0 if none has arrived.
     last_datagram_bytes: usize,
     /// When the latest datagram was received. Methods without a `now` argument use it as the current time.
-    received: Instant,
+    last_received_at: Instant,
     /// Decides what is sent while the peer is silent, such as keep-alives.
     silence: Silence,
     /// An upper bound for the unread bytes of each stream.
@@ -83,9 +83,9 @@ pub(in crate::transport::quic) struct ConnectionState {
     /// The state of unreliable QUIC datagrams (RFC 9221).
     unreliable: datagrams::Unreliable,
     /// The state for sizing the windows, and for sharing the sending among the streams.
-    bulk: Bulk,
+    windows: Windows,
     /// Detects poor performance. `None` until the peer is known.
-    watch: Option<strain::PathMonitor>,
+    path_monitor: Option<strain::PathMonitor>,
     /// This connection's part of the budget for unread bytes. `None` until the handshake is complete.
     share: Option<Share>,
     /// Streams that this node has reset because the budget was exceeded, until they are dropped.
@@ -97,8 +97,9 @@ pub(in crate::transport::quic) struct ConnectionState {
 
 /// The progress of closing the connection from this end.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Close {
-    No,
+enum CloseState {
+    /// This end has not begun to close the connection.
+    Open,
     /// The close was requested, but written data is sent first.
     Requested,
     /// CONNECTION_CLOSE is queued.
@@ -133,23 +134,23 @@ impl ConnectionState {
             handle,
             remote: quic.remote_address(),
             quic,
-            handshake_by: Some(now + limits::QUIC_HANDSHAKE_TIMEOUT),
+            handshake_deadline: Some(now + limits::QUIC_HANDSHAKE_TIMEOUT),
             is_half_open: false,
-            lost: None,
-            close: Close::No,
-            is_ready: false,
-            is_dirty: false,
+            end_reason: None,
+            close: CloseState::Open,
+            is_in_send_queue: false,
+            has_new_output: false,
             is_drained: false,
             is_released: false,
             deadline: None,
             has_moved: false,
             last_datagram_bytes: 0,
-            received: now,
+            last_received_at: now,
             silence,
             unread: Unread::default(),
             unreliable: Default::default(),
-            bulk: Bulk::new(),
-            watch: None,
+            windows: Windows::new(),
+            path_monitor: None,
             share: None,
             discarded: FlatSet::default(),
             stream_rate: None,
@@ -182,9 +183,9 @@ impl ConnectionState {
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<Result<(), ConnectionError>> {
-        match &self.lost {
+        match &self.end_reason {
             Some(error) => Poll::Ready(Err(error.clone())),
-            None if self.handshake_by.is_none() => Poll::Ready(Ok(())),
+            None if self.handshake_deadline.is_none() => Poll::Ready(Ok(())),
             None => wait(&mut self.waiters.change, cx),
         }
     }
@@ -194,7 +195,7 @@ impl ConnectionState {
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<Result<SocketAddr, ConnectionError>> {
-        match &self.lost {
+        match &self.end_reason {
             Some(error) => Poll::Ready(Err(error.clone())),
             None if std::mem::take(&mut self.has_moved) => Poll::Ready(Ok(self.remote)),
             None => wait(&mut self.waiters.change, cx),
@@ -208,14 +209,14 @@ impl ConnectionState {
     ) -> Poll<Result<StreamId, ConnectionError>> {
         if let Some(stream) = self.quic.streams().accept(Dir::Bi) {
             // `take` returns `None` if the peer has no token left for another stream.
-            self.stream_rate = STREAM_PACE.take(self.stream_rate, self.received);
+            self.stream_rate = STREAM_PACE.take(self.stream_rate, self.last_received_at);
             if self.stream_rate.is_some() {
                 return Poll::Ready(Ok(stream));
             }
             logs::debug!("{} opens streams too fast", self.remote);
             self.close();
         }
-        match &self.lost {
+        match &self.end_reason {
             Some(error) => Poll::Ready(Err(error.clone())),
             None => wait(&mut self.waiters.inbound, cx),
         }
@@ -226,7 +227,7 @@ impl ConnectionState {
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<Result<StreamId, ConnectionError>> {
-        if let Some(error) = &self.lost {
+        if let Some(error) = &self.end_reason {
             return Poll::Ready(Err(error.clone()));
         }
         match self.quic.streams().open(Dir::Bi) {
@@ -238,7 +239,9 @@ impl ConnectionState {
     /// Closes the connection, after sending as much of the written data as flow control permits at once.
     /// Returns `Ready` when CONNECTION_CLOSE was sent, which happens only once.
     pub(in crate::transport::quic) fn poll_close(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        if self.close == Close::Sent || (self.lost.is_some() && self.close == Close::No) {
+        // A connection that has ended without a close from this end has nothing to send.
+        let has_ended_otherwise = self.end_reason.is_some() && self.close == CloseState::Open;
+        if self.close == CloseState::Sent || has_ended_otherwise {
             return Poll::Ready(());
         }
         self.close();
@@ -255,7 +258,7 @@ impl ConnectionState {
     pub(in crate::transport::quic) fn unread(&self) -> usize {
         // `self.unread` overestimates each stream. The result is capped because, with a large window, the
         // overestimates for several streams would add up to the whole budget.
-        self.unread.sum().max(self.bulk.backlog).min(BULK_WINDOW)
+        self.unread.sum().max(self.windows.backlog).min(BULK_WINDOW)
     }
 
     /// Resets the stream with the most unread data, and discards that data. If no stream has any, falls back
@@ -268,7 +271,7 @@ impl ConnectionState {
         // An error means that this direction has ended already.
         let _ = self.quic.recv_stream(stream).stop(NO_ERROR);
         let _ = self.quic.send_stream(stream).reset(NO_ERROR);
-        self.is_dirty = true;
+        self.has_new_output = true;
         self.discarded.insert(stream);
         wake(&mut self.waiters.readers.remove(&stream));
         wake(&mut self.waiters.writers.remove(&stream));
@@ -278,11 +281,11 @@ impl ConnectionState {
     fn clear_unread(&mut self, stream: StreamId) {
         let count = self.unread.clear(stream);
         self.shrink_backlog(count);
-        self.count_unread();
+        self.report_unread();
     }
 
     /// Reports the current amount of unread data to the budget.
-    fn count_unread(&self) {
+    fn report_unread(&self) {
         if let Some(share) = &self.share {
             share.set(self.unread());
         }
@@ -307,7 +310,7 @@ impl ConnectionState {
             }
         };
         let mut count = 0;
-        let end = loop {
+        let read_error = loop {
             if count == buf.len() {
                 break None;
             }
@@ -320,7 +323,7 @@ impl ConnectionState {
                 Err(error) => break Some(error),
             }
         };
-        self.is_dirty |= chunks.finalize().should_transmit();
+        self.has_new_output |= chunks.finalize().should_transmit();
         // A short read has emptied the stream, so the estimate of its unread bytes can return to zero.
         if count < buf.len() {
             self.unread.clear(stream);
@@ -328,8 +331,8 @@ impl ConnectionState {
             self.unread.read(stream, count);
         }
         self.on_read(stream, count);
-        self.count_unread();
-        match (end, &self.lost) {
+        self.report_unread();
+        match (read_error, &self.end_reason) {
             (Some(ReadError::Reset(_)), _) if count == 0 => {
                 Poll::Ready(Err(reset("the peer reset the stream")))
             }
@@ -349,7 +352,7 @@ impl ConnectionState {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        if let Some(error) = &self.lost {
+        if let Some(error) = &self.end_reason {
             return Poll::Ready(Err(error.clone().into()));
         }
         // A stream that writes faster than the path carries has to let the other writers run first.
@@ -359,7 +362,7 @@ impl ConnectionState {
         }
         match self.write(stream, bytes) {
             Ok(count) => {
-                self.is_dirty = true;
+                self.has_new_output = true;
                 Poll::Ready(Ok(count))
             }
             Err(WriteError::Blocked) => {
@@ -373,36 +376,43 @@ impl ConnectionState {
 
     /// Closes the writing direction of a stream, after the written data.
     pub(in crate::transport::quic) fn finish(&mut self, stream: StreamId) -> io::Result<()> {
-        if let Some(error) = &self.lost {
+        if let Some(error) = &self.end_reason {
             return Err(error.clone().into());
         }
-        self.end_stream(stream);
+        self.finish_or_reset(stream);
         Ok(())
     }
 
-    /// Forgets a stream. With `reading`, asks the peer to stop sending. With `writing`, closes the writing
-    /// direction.
+    /// Forgets a stream. With `stop_reading`, asks the peer to stop sending. With `finish_writing`, closes
+    /// the writing direction.
     ///
     /// Written data is still delivered, followed by the end of the stream, because protocols such as Kademlia
     /// drop a stream right after their last message.
-    pub(in crate::transport::quic) fn drop_stream(&mut self, stream: StreamId, reading: bool, writing: bool) {
+    pub(in crate::transport::quic) fn drop_stream(
+        &mut self,
+        stream: StreamId,
+        stop_reading: bool,
+        finish_writing: bool,
+    ) {
         self.waiters.readers.remove(&stream);
         self.waiters.writers.remove(&stream);
         self.discarded.remove(&stream);
         self.forget_bulk(stream);
         self.clear_unread(stream);
         // An error means that this direction has ended already.
-        if reading && self.quic.recv_stream(stream).stop(NO_ERROR).is_ok() {
-            self.is_dirty = true;
+        if stop_reading && self.quic.recv_stream(stream).stop(NO_ERROR).is_ok() {
+            self.has_new_output = true;
         }
-        if writing {
-            self.end_stream(stream);
+        if finish_writing {
+            self.finish_or_reset(stream);
         }
     }
 
-    fn end_stream(&mut self, stream: StreamId) {
+    /// Closes the writing direction of a stream: normally after the written data, but with a reset if the
+    /// peer has stopped reading.
+    fn finish_or_reset(&mut self, stream: StreamId) {
         let mut send = self.quic.send_stream(stream);
-        self.is_dirty |= match send.finish() {
+        self.has_new_output |= match send.finish() {
             Ok(()) => true,
             // A peer that stopped reading still needs the end of the stream: it waits for it (RFC 9000, section 3.5).
             Err(FinishError::Stopped(_)) => send.reset(NO_ERROR).is_ok(),
@@ -411,18 +421,18 @@ impl ConnectionState {
     }
 
     /// Returns whether there is something new to send since the previous call.
-    pub(super) fn take_dirty(&mut self) -> bool {
-        std::mem::take(&mut self.is_dirty)
+    pub(super) fn take_new_output(&mut self) -> bool {
+        std::mem::take(&mut self.has_new_output)
     }
 
     /// Handles the event that the endpoint made of a received datagram of `bytes` bytes.
     pub(super) fn handle_datagram(&mut self, now: Instant, event: ConnectionEvent, bytes: usize) {
-        self.received = now;
+        self.last_received_at = now;
         self.last_datagram_bytes = bytes;
         self.quic.handle_event(event);
-        self.note_received(now);
-        if let Some(watch) = &mut self.watch {
-            watch.on_received(bytes);
+        self.on_peer_datagram(now);
+        if let Some(monitor) = &mut self.path_monitor {
+            monitor.on_received(bytes);
         }
     }
 
@@ -434,8 +444,8 @@ impl ConnectionState {
         self.deadline = None;
         self.quic.handle_timeout(now);
         self.poll_keep_alive(now);
-        if self.handshake_by.is_some_and(|by| by <= now) {
-            self.set_lost(ConnectionError::TimedOut);
+        if self.handshake_deadline.is_some_and(|deadline| deadline <= now) {
+            self.mark_lost(ConnectionError::TimedOut);
             self.close();
         }
     }
@@ -459,22 +469,23 @@ impl ConnectionState {
         self.read_gauge(now);
         loop {
             if let Some(transmit) = self.next_datagrams(now, segments, buf) {
-                if let Some(watch) = &mut self.watch {
-                    watch.on_sent(&transmit, now);
+                if let Some(monitor) = &mut self.path_monitor {
+                    monitor.on_sent(&transmit, now);
                 }
                 return Some(transmit);
             }
+            // All data that can be sent is out, so a requested close advances by one step.
             match self.close {
-                Close::Requested => {
+                CloseState::Requested => {
                     self.quic.close(now, NO_ERROR, bytes::Bytes::new());
-                    self.close = Close::Queued;
+                    self.close = CloseState::Queued;
                 }
-                Close::Queued => {
-                    self.close = Close::Sent;
+                CloseState::Queued => {
+                    self.close = CloseState::Sent;
                     wake(&mut self.waiters.closed);
                     return None;
                 }
-                Close::No | Close::Sent => return None,
+                CloseState::Open | CloseState::Sent => return None,
             }
         }
     }
@@ -497,9 +508,12 @@ impl ConnectionState {
 
     /// Returns `true` once, when an inbound handshake has succeeded or failed.
     pub(super) fn take_end_of_handshake(&mut self) -> bool {
-        let ended = self.is_half_open && (self.handshake_by.is_none() || self.lost.is_some());
-        self.is_half_open &= !ended;
-        ended
+        let is_handshake_over = self.handshake_deadline.is_none() || self.end_reason.is_some();
+        if !self.is_half_open || !is_handshake_over {
+            return false;
+        }
+        self.is_half_open = false;
+        true
     }
 
     pub(super) fn is_half_open(&self) -> bool {
@@ -508,16 +522,20 @@ impl ConnectionState {
 
     /// Recomputes the connection's deadline. Returns the previous deadline, which is in the core's timer
     /// table, and the new one.
-    pub(super) fn next_deadline(&mut self) -> (Option<Instant>, Option<Instant>) {
-        let before = self.deadline;
-        let own = if self.lost.is_none() {
-            self.handshake_by.into_iter().chain(self.silence_deadline()).min()
+    pub(super) fn update_deadline(&mut self) -> (Option<Instant>, Option<Instant>) {
+        let previous = self.deadline;
+        // These are the timers that this type keeps in addition to quinn-proto's.
+        let extra_deadline = if self.end_reason.is_none() {
+            self.handshake_deadline.into_iter().chain(self.silence_deadline()).min()
         } else {
             None
         };
-        self.deadline =
-            if self.is_drained { None } else { self.quic.poll_timeout().into_iter().chain(own).min() };
-        (before, self.deadline)
+        self.deadline = if self.is_drained {
+            None
+        } else {
+            self.quic.poll_timeout().into_iter().chain(extra_deadline).min()
+        };
+        (previous, self.deadline)
     }
 
     /// Handles that the owner has dropped the connection, and closes it if it is still open.
@@ -528,28 +546,29 @@ impl ConnectionState {
         if self.share.as_ref().is_some_and(|share| share.budget().is_crowded()) {
             while self.end_largest_stream() {}
         }
-        if self.lost.is_none() {
+        if self.end_reason.is_none() {
             self.close();
         }
     }
 
     /// Ends the connection without notifying the peer.
     pub(super) fn end(&mut self) {
-        self.set_lost(ConnectionError::LocallyClosed);
+        self.mark_lost(ConnectionError::LocallyClosed);
         self.is_drained = true;
         self.deadline = None;
-        self.close = Close::Sent;
+        self.close = CloseState::Sent;
         wake(&mut self.waiters.closed);
     }
 
     /// Starts a migration to a new local address, and returns `true`, if this is an established connection
     /// that we dialled.
     pub(super) fn migrate(&mut self) -> bool {
-        let can = self.quic.side() == Side::Client && self.handshake_by.is_none() && self.lost.is_none();
-        if can {
+        let is_established = self.handshake_deadline.is_none() && self.end_reason.is_none();
+        let can_migrate = is_established && self.quic.side() == Side::Client;
+        if can_migrate {
             self.quic.local_address_changed();
         }
-        can
+        can_migrate
     }
 
     fn on_event(&mut self, event: Event) {
@@ -558,7 +577,7 @@ impl ConnectionState {
         }
         match event {
             Event::Connected => {
-                self.handshake_by = None;
+                self.handshake_deadline = None;
                 self.begin_keep_alive();
                 wake(&mut self.waiters.change);
             }
@@ -566,8 +585,8 @@ impl ConnectionState {
             Event::Stream(StreamEvent::Opened { .. }) => wake(&mut self.waiters.inbound),
             Event::Stream(StreamEvent::Available { .. }) => wake(&mut self.waiters.outbound),
             Event::Stream(StreamEvent::Readable { id }) => {
-                self.unread.receive(id, self.last_datagram_bytes, self.window());
-                self.count_unread();
+                self.unread.receive(id, self.last_datagram_bytes, self.receive_window());
+                self.report_unread();
                 self.on_readable();
                 wake(&mut self.waiters.readers.remove(&id));
             }
@@ -580,17 +599,17 @@ impl ConnectionState {
 
     /// Requests the close, and fails the waiting tasks. `poll_transmit` sends CONNECTION_CLOSE afterwards.
     pub(super) fn close(&mut self) {
-        if self.close == Close::No {
-            self.close = Close::Requested;
-            self.is_dirty = true;
-            self.set_lost(ConnectionError::LocallyClosed);
+        if self.close == CloseState::Open {
+            self.close = CloseState::Requested;
+            self.has_new_output = true;
+            self.mark_lost(ConnectionError::LocallyClosed);
         }
     }
 
     /// Marks the connection as lost, and wakes its tasks. Only the first reason is kept.
-    fn set_lost(&mut self, reason: ConnectionError) {
-        if self.lost.is_none() {
-            self.lost = Some(reason);
+    fn mark_lost(&mut self, reason: ConnectionError) {
+        if self.end_reason.is_none() {
+            self.end_reason = Some(reason);
             self.waiters.wake_all();
         }
     }

@@ -11,7 +11,7 @@ use crate::transport::quic::config::Keys;
 const INITIAL_BYTES: usize = 1200;
 
 /// RFC 9000, section 10.3: a valid packet is not shorter than a stateless reset.
-const SHORTEST: usize = 21;
+const MIN_PACKET_BYTES: usize = 21;
 
 /// Length of our connection IDs, in bytes.
 pub(super) const ID_BYTES: usize = 8;
@@ -27,19 +27,19 @@ impl Filter {
         Filter(keys.connection_ids())
     }
 
-    /// Whether a datagram may be a QUIC packet for this endpoint. `is_known` returns whether there is a
-    /// connection with the sender, which matters because a stateless reset has no connection ID.
-    pub(super) fn is_plausible(&self, bytes: &[u8], is_known: impl FnOnce() -> bool) -> bool {
-        if bytes.len() < SHORTEST {
+    /// Whether a datagram may be a QUIC packet for this endpoint. `is_sender_known` returns whether there is
+    /// a connection with the sender, which matters because a stateless reset has no connection ID.
+    pub(super) fn is_plausible(&self, bytes: &[u8], is_sender_known: impl FnOnce() -> bool) -> bool {
+        if bytes.len() < MIN_PACKET_BYTES {
             return false;
         }
         // The top bit of the first byte gives the form of the header.
         match bytes[0] & 0x80 {
             // A short header: the connection ID follows, in the length of our IDs.
-            0 => self.is_ours(&bytes[1..=ID_BYTES]) || is_known(),
+            0 => self.is_ours(&bytes[1..=ID_BYTES]) || is_sender_known(),
             // A long one: version (4 bytes), length of the ID (1 byte), ID. A peer that begins a connection, or
             // negotiates versions, chooses the ID; otherwise it is one of ours.
-            _ => bytes.len() >= INITIAL_BYTES || long_id(bytes).is_some_and(|id| self.is_ours(id)),
+            _ => bytes.len() >= INITIAL_BYTES || long_header_id(bytes).is_some_and(|id| self.is_ours(id)),
         }
     }
 
@@ -49,7 +49,7 @@ impl Filter {
 }
 
 /// Returns the destination connection ID of a packet with a long header.
-fn long_id(bytes: &[u8]) -> Option<&[u8]> {
+fn long_header_id(bytes: &[u8]) -> Option<&[u8]> {
     let len = usize::from(*bytes.get(5)?);
     bytes.get(6..6 + len)
 }

@@ -29,7 +29,7 @@ struct Address {
     /// Known if a warren node was connected at this address.
     knock_header: Option<KnockHeader>,
     /// The number of unanswered dials in a row.
-    misses: u32,
+    unanswered_dials: u32,
 }
 
 /// A limit on what a dial may send until the address answers.
@@ -39,8 +39,8 @@ pub(super) enum Restraint {
     OneDatagram,
     /// No packet at all, as after `OneDatagram` has been used up.
     Nothing,
-    /// Only knocks, at growing intervals. The dial began at `since`, and the next knock is due at `due`.
-    Knocks { knock_header: KnockHeader, since: Instant, due: Instant },
+    /// Only knocks, at growing intervals.
+    Knocks { knock_header: KnockHeader, dial_began_at: Instant, next_knock_at: Instant },
 }
 
 impl SilentAddresses {
@@ -56,9 +56,9 @@ impl SilentAddresses {
             return;
         }
         let known = self.position(remote).map(|at| self.0.remove(at));
-        let mut address = known.unwrap_or(Address { remote, knock_header, misses: 0 });
+        let mut address = known.unwrap_or(Address { remote, knock_header, unanswered_dials: 0 });
         address.knock_header = knock_header.or(address.knock_header);
-        address.misses = address.misses.wrapping_add(is_unanswered.into());
+        address.unanswered_dials = address.unanswered_dials.wrapping_add(is_unanswered.into());
         if self.0.len() == QUIC_SILENT_ADDRESSES {
             self.0.remove(0);
         }
@@ -68,20 +68,24 @@ impl SilentAddresses {
     /// Records that `from` has sent a datagram, which ends its silence. Returns whether it was silent until
     /// now, in which case dials under way may still have a restraint.
     pub(super) fn on_datagram(&mut self, from: SocketAddr) -> bool {
-        let address = self.0.iter_mut().find(|address| address.misses > 0 && address.remote == from);
-        address.is_some_and(|address| std::mem::take(&mut address.misses) >= limits::QUIC_SILENT_DIALS)
+        let has_unanswered_dials =
+            |address: &&mut Address| address.unanswered_dials > 0 && address.remote == from;
+        let Some(address) = self.0.iter_mut().find(has_unanswered_dials) else { return false };
+        let was_silent = address.unanswered_dials >= limits::QUIC_SILENT_DIALS;
+        address.unanswered_dials = 0;
+        was_silent
     }
 
     /// Returns the restraint for a new dial of `remote`, or `None` if the address is not silent.
     pub(super) fn restraint(&self, remote: SocketAddr, now: Instant) -> Option<Restraint> {
-        let Address { knock_header, misses, .. } = self.0[self.position(remote)?];
-        if misses < limits::QUIC_SILENT_DIALS {
+        let Address { knock_header, unanswered_dials, .. } = self.0[self.position(remote)?];
+        if unanswered_dials < limits::QUIC_SILENT_DIALS {
             return None;
         }
         Some(match knock_header {
             // Now and then a dial sends a real handshake, since a node with another key answers no knock.
-            Some(knock_header) if !misses.is_multiple_of(limits::QUIC_KNOCKING_DIALS) => {
-                Restraint::Knocks { knock_header, since: now, due: now }
+            Some(knock_header) if !unanswered_dials.is_multiple_of(limits::QUIC_KNOCKING_DIALS) => {
+                Restraint::Knocks { knock_header, dial_began_at: now, next_knock_at: now }
             }
             _ => Restraint::OneDatagram,
         })

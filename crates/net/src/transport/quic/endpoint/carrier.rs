@@ -16,6 +16,7 @@ use std::{
     collections::VecDeque,
     sync::{Arc, MutexGuard, Weak},
     task::{Context, Waker},
+    time::Instant,
 };
 
 use libp2p::PeerId;
@@ -27,6 +28,9 @@ use crate::transport::limits;
 /// Length of the header before the payload of each datagram.
 const HEADER_BYTES: usize = 8;
 
+/// The part number of a datagram that is not split.
+const WHOLE: u32 = 0;
+
 /// The registry of a transport's connections, and of the tunnels that receive datagrams.
 #[derive(Default)]
 pub struct Carriers(Mutex<Table>);
@@ -37,31 +41,41 @@ struct Table {
     inboxes: Vec<Inbox>,
 }
 
+/// Identifies a tunnel at this end.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct TunnelId {
+    peer: PeerId,
+    /// The number that the peer puts into each datagram for this tunnel.
+    tag: u32,
+}
+
 /// The received datagrams of one tunnel.
 struct Inbox {
-    /// The peer and the tag.
-    owner: (PeerId, u32),
+    owner: TunnelId,
     queue: VecDeque<Vec<u8>>,
     /// The bytes of memory that the queue takes.
     bytes: usize,
-    /// The part number and the payload of a first half that waits for its second half.
-    half: (u32, Vec<u8>),
+    /// The payload of a first half that waits for its second half.
+    first_half: Vec<u8>,
+    /// The part number of `first_half`, or 0 if no first half waits.
+    first_half_part: u32,
     waker: Option<Waker>,
 }
 
 /// The handle through which one tunnel sends and receives datagrams.
 pub struct Carrier {
     carriers: Arc<Carriers>,
-    /// The peer and the tag of this tunnel's inbox.
-    owner: (PeerId, u32),
+    /// Identifies this tunnel's inbox.
+    owner: TunnelId,
     /// The part number of the latest second half that was sent.
-    part: u32,
+    last_part: u32,
 }
 
 /// The connection that was chosen for sending to the other end of a tunnel. It is meant for one poll of the
 /// tunnel's task.
 pub struct Route<'a> {
-    part: &'a mut u32,
+    /// The carrier's counter of part numbers.
+    last_part: &'a mut u32,
     connection: Arc<ConnectionRef>,
     /// The number that identifies the tunnel at the peer.
     tag: u32,
@@ -91,17 +105,23 @@ impl Carriers {
         let (tag, rest) = bytes.split_first_chunk()?;
         let (part, bytes) = rest.split_first_chunk()?;
         let mut table = self.table();
-        let inbox = table.inboxes.iter_mut().find(|inbox| inbox.owner == (peer, u32::from_be_bytes(*tag)))?;
+        let owner = TunnelId { peer, tag: u32::from_be_bytes(*tag) };
+        let inbox = table.inboxes.iter_mut().find(|inbox| inbox.owner == owner)?;
         let datagram = match u32::from_be_bytes(*part) {
-            0 => bytes.to_vec(),
+            WHOLE => bytes.to_vec(),
             part if part % 2 == 1 => {
-                inbox.half = (part, bytes.to_vec());
+                inbox.first_half = bytes.to_vec();
+                inbox.first_half_part = part;
                 return None;
             }
-            part if part - 1 == inbox.half.0 => [&std::mem::take(&mut inbox.half).1, bytes].concat(),
+            part if part - 1 == inbox.first_half_part => {
+                inbox.first_half_part = 0;
+                [&std::mem::take(&mut inbox.first_half), bytes].concat()
+            }
+            // This second half has lost its first half.
             _ => return None,
         };
-        inbox.bytes += cost(&datagram);
+        inbox.bytes += memory_bytes(&datagram);
         inbox.queue.push_back(datagram);
         while inbox.bytes > limits::CARRIER_QUEUE_BYTES {
             inbox.pop()?;
@@ -118,23 +138,30 @@ impl Carriers {
 impl Inbox {
     fn pop(&mut self) -> Option<Vec<u8>> {
         let datagram = self.queue.pop_front()?;
-        self.bytes -= cost(&datagram);
+        self.bytes -= memory_bytes(&datagram);
         Some(datagram)
     }
 }
 
 /// Returns the bytes of memory that a datagram takes in a queue.
-fn cost(datagram: &[u8]) -> usize {
+fn memory_bytes(datagram: &[u8]) -> usize {
     datagram.len() + 2 * size_of::<Vec<u8>>()
 }
 
 impl Carrier {
     /// Registers a tunnel that receives what `peer` sends to `tag`.
     pub fn new(carriers: &Arc<Carriers>, peer: PeerId, tag: u32) -> Self {
-        let owner = (peer, tag);
-        let inbox = Inbox { owner, queue: VecDeque::new(), bytes: 0, half: Default::default(), waker: None };
+        let owner = TunnelId { peer, tag };
+        let inbox = Inbox {
+            owner,
+            queue: VecDeque::new(),
+            bytes: 0,
+            first_half: Vec::new(),
+            first_half_part: 0,
+            waker: None,
+        };
         carriers.table().inboxes.push(inbox);
-        Carrier { carriers: carriers.clone(), owner, part: 0 }
+        Carrier { carriers: carriers.clone(), owner, last_part: 0 }
     }
 
     /// Returns the next received datagram, if there is one. The task is woken when another arrives.
@@ -148,24 +175,25 @@ impl Carrier {
     /// Returns a route to the peer's tunnel `tag`, over the connection on which the peer was last heard.
     /// Returns `None` if there is no QUIC connection with the peer.
     pub fn route(&mut self, tag: u32, cx: &Context<'_>) -> Option<Route<'_>> {
-        let mut all = Vec::new();
-        let mut best = None;
+        let mut connections = Vec::new();
+        let mut latest: Option<(Instant, Arc<ConnectionRef>)> = None;
         // The connections are copied out first, because a socket's lock must never be taken while the table
         // is locked.
         for (_, connection) in
-            self.carriers.table().connections.iter().filter(|(peer, _)| *peer == self.owner.0)
+            self.carriers.table().connections.iter().filter(|(peer, _)| *peer == self.owner.peer)
         {
-            all.push(connection.clone());
+            connections.push(connection.clone());
         }
-        for connection in all.iter().filter_map(Weak::upgrade) {
-            let heard = connection.with(|state| state.heard()).flatten();
-            if heard > best.as_ref().map(|(heard, _)| *heard) {
-                best = heard.map(|heard| (heard, connection));
+        for connection in connections.iter().filter_map(Weak::upgrade) {
+            // A connection that has ended has no such time.
+            let Some(heard_at) = connection.with(|state| state.last_heard_at()).flatten() else { continue };
+            if latest.as_ref().is_none_or(|(latest_at, _)| heard_at > *latest_at) {
+                latest = Some((heard_at, connection));
             }
         }
-        let connection = best?.1;
+        let (_, connection) = latest?;
         let is_full = connection.with(|state| state.is_full_of_datagrams(cx))?;
-        Some(Route { part: &mut self.part, connection, tag, is_full })
+        Some(Route { last_part: &mut self.last_part, connection, tag, is_full })
     }
 }
 
@@ -180,17 +208,19 @@ impl Route<'_> {
     /// the connection cannot send datagrams.
     pub fn send(&mut self, bytes: &[u8], cx: &Context<'_>) -> bool {
         let sent = self.connection.with(|state| {
-            let most =
-                state.datagram_bytes()?.checked_sub(HEADER_BYTES).filter(|most| bytes.len() <= 2 * most)?;
+            let max_payload = state.max_datagram_bytes()?.checked_sub(HEADER_BYTES)?;
+            if bytes.len() > 2 * max_payload {
+                return None;
+            }
             let mut send = |part: u32, bytes: &[u8]| {
                 state.send_datagram([&self.tag.to_be_bytes(), &part.to_be_bytes(), bytes].concat())
             };
-            if bytes.len() <= most {
-                send(0, bytes);
+            if bytes.len() <= max_payload {
+                send(WHOLE, bytes);
             } else {
-                *self.part = self.part.checked_add(2).unwrap_or(2);
-                send(*self.part - 1, &bytes[..bytes.len() / 2]);
-                send(*self.part, &bytes[bytes.len() / 2..]);
+                *self.last_part = self.last_part.checked_add(2).unwrap_or(2);
+                send(*self.last_part - 1, &bytes[..bytes.len() / 2]);
+                send(*self.last_part, &bytes[bytes.len() / 2..]);
             }
             Some(state.is_full_of_datagrams(cx))
         });

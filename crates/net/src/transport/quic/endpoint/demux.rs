@@ -56,8 +56,9 @@ impl DatagramKind {
         }
         let header = bytes.get(..STUN_HEADER)?;
         let length = usize::from(u16::from_be_bytes([header[2], header[3]]));
-        let is_stun =
-            header[0] & 0xc0 == 0 && header[4..8] == STUN_COOKIE && bytes.len() == STUN_HEADER + length;
+        let has_zero_bits = header[0] & 0xc0 == 0;
+        let has_cookie = header[4..8] == STUN_COOKIE;
+        let is_stun = has_zero_bits && has_cookie && bytes.len() == STUN_HEADER + length;
         is_stun.then_some(DatagramKind::Stun)
     }
 }
@@ -83,14 +84,14 @@ impl Datagrams {
     /// # Errors
     /// `AddrNotAvailable` if there is no such socket, `WouldBlock` if it is full, and the kernel's errors.
     pub fn send_to(&self, bytes: &[u8], to: SocketAddr) -> io::Result<()> {
-        let socket = self.sockets.of_family(to).ok_or(io::ErrorKind::AddrNotAvailable)?;
+        let socket = self.sockets.socket_for(to).ok_or(io::ErrorKind::AddrNotAvailable)?;
         socket.send_to(bytes, to, None)
     }
 
     /// Opens this node's NAT towards `to` with a datagram that expires after `hops` routers. It uses the same
     /// socket as [`Self::send_to`].
     pub(crate) fn send_opener(&self, to: SocketAddr, hops: u8) -> io::Result<()> {
-        self.sockets.of_family(to).ok_or(io::ErrorKind::AddrNotAvailable)?.send_opener(to, hops)
+        self.sockets.socket_for(to).ok_or(io::ErrorKind::AddrNotAvailable)?.send_opener(to, hops)
     }
 
     /// Responds to the sender of `request`.
@@ -108,7 +109,7 @@ impl Datagrams {
 
     /// Returns the bound address of the socket that [`Self::send_to`] would use.
     pub fn local_for(&self, to: SocketAddr) -> Option<SocketAddr> {
-        self.sockets.of_family(to).map(|socket| socket.local)
+        self.sockets.socket_for(to).map(|socket| socket.local)
     }
 
     /// Hands over a non-blocking socket that has punched a hole to `remote`, for the next dial of that
@@ -199,14 +200,14 @@ impl Sockets {
     /// Creates the queue for one kind of datagrams, which replaces any earlier queue for that kind.
     pub(crate) fn register(self: &Arc<Self>, kind: DatagramKind) -> Datagrams {
         let (sender, queue) = async_channel::bounded(limits::DATAGRAM_QUEUE);
-        *self.table().of_kind(kind) = Some(sender);
+        *self.table().queue_of(kind) = Some(sender);
         Datagrams { queue, sockets: Arc::clone(self) }
     }
 
     /// Puts a datagram into the queue of its kind. It is copied only if there is room.
     pub(crate) fn deliver(&self, kind: DatagramKind, meta: Meta, to: SocketAddr, bytes: &[u8]) {
-        if let Some(sender) = self.table().of_kind(kind)
-            && fits(bytes, limits::DATAGRAM_BYTES)
+        if let Some(sender) = self.table().queue_of(kind)
+            && is_within_limit(bytes, limits::DATAGRAM_BYTES)
             && !sender.is_full()
         {
             // The receiver may be gone.
@@ -221,12 +222,13 @@ impl Sockets {
     /// as a whole bencoded dictionary (`d` to `e`) with the key `y` and a value of one byte (`1:y1:`). A QUIC
     /// packet resembles that with a probability of less than 1 in 2^50.
     pub(crate) fn deliver_krpc(&self, meta: Meta, to: SocketAddr, bytes: &[u8]) -> bool {
-        if !matches!(bytes, [b'd', _, b':', .., b'e']) || !bytes.windows(5).any(|part| part == b"1:y1:") {
+        let is_dictionary = matches!(bytes, [b'd', _, b':', .., b'e']);
+        if !is_dictionary || !bytes.windows(5).any(|part| part == b"1:y1:") {
             return false;
         }
         let table = self.table();
         let Some(sender) = table.krpc.as_ref().filter(|sender| !sender.is_closed()) else { return false };
-        if fits(bytes, MAINLINE_ANSWER_BYTES) {
+        if is_within_limit(bytes, MAINLINE_ANSWER_BYTES) {
             // If the queue is full, the message is lost, as it may be in the network.
             let _ = sender.try_send(Datagram::new(meta, to, bytes));
         }
@@ -241,7 +243,7 @@ impl Sockets {
     }
 
     /// Returns the first listening socket that can reach `addr`.
-    fn of_family(&self, addr: SocketAddr) -> Option<Arc<Socket>> {
+    fn socket_for(&self, addr: SocketAddr) -> Option<Arc<Socket>> {
         let table = self.table();
         let mut sockets = table.sockets.iter().filter_map(Weak::upgrade);
         sockets.find(|socket| can_reach(socket.local.ip(), addr.ip()))
@@ -257,7 +259,7 @@ impl Sockets {
 }
 
 impl Table {
-    fn of_kind(&mut self, kind: DatagramKind) -> &mut Option<async_channel::Sender<Datagram>> {
+    fn queue_of(&mut self, kind: DatagramKind) -> &mut Option<async_channel::Sender<Datagram>> {
         match kind {
             DatagramKind::Stun => &mut self.stun,
             DatagramKind::Punch => &mut self.punch,
@@ -266,7 +268,7 @@ impl Table {
 }
 
 /// Whether a datagram is within its limit. Logs one that is not.
-fn fits(bytes: &[u8], limit: usize) -> bool {
+fn is_within_limit(bytes: &[u8], limit: usize) -> bool {
     if bytes.len() > limit {
         logs::debug!("ignored a datagram of more than {limit} bytes");
     }

@@ -122,14 +122,14 @@ impl<'a> Certificate<'a> {
     /// Checks the dates. See the parent module's [documentation](super) about wrong clocks.
     fn verify_validity(&self, now: UnixTime) -> Result<(), CertificateError> {
         let now = now.as_secs();
-        let instant = i64::try_from(now).unwrap_or(i64::MAX);
+        let now_signed = i64::try_from(now).unwrap_or(i64::MAX);
         let from = *self.valid.start();
         let until = *self.valid.end();
-        if instant > until {
+        if now_signed > until {
             return Err(CertificateError::Expired { until, now });
         }
         // A clock before `CLOCK_FLOOR` has evidently not been set, so it cannot show that it is too early.
-        if instant < from && now >= limits::CLOCK_FLOOR {
+        if now_signed < from && now >= limits::CLOCK_FLOOR {
             return Err(CertificateError::NotYetValid { from, now });
         }
         Ok(())
@@ -262,12 +262,15 @@ fn date(dates: &mut Reader<'_>) -> Option<i64> {
     let hour = hour?;
     let minute = minute?;
     let second = second?;
-    if !(1..=12).contains(&month) || !(1..=31).contains(&day) || hour > 23 || minute > 59 || second > 59 {
+    let is_date_valid = (1..=12).contains(&month) && (1..=31).contains(&day);
+    let is_time_valid = hour <= 23 && minute <= 59 && second <= 59;
+    if !is_date_valid || !is_time_valid {
         return None;
     }
     Some(((days_since_1970(year, month, day) * 24 + hour) * 60 + minute) * 60 + second)
 }
 
+/// Parses decimal digits. Returns `None` if there is any other byte.
 fn number(digits: &[u8]) -> Option<i64> {
     digits
         .iter()

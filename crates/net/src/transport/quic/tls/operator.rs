@@ -62,9 +62,12 @@ impl Chain {
 
 /// Consumes and decodes the next PEM block (RFC 7468) whose first and last line end with `label`.
 fn block(text: &mut &str, label: &str) -> Option<Vec<u8>> {
-    let (inside, rest) = text.split_once(label)?.1.split_once(label)?;
+    let (_, after_first_line) = text.split_once(label)?;
+    let (inside, rest) = after_first_line.split_once(label)?;
     *text = rest;
-    let mut digits = String::from(inside.split_once('-')?.0);
+    // `inside` ends with the start of the last line, `-----END`.
+    let (encoded, _) = inside.split_once('-')?;
+    let mut digits = String::from(encoded);
     digits.retain(|digit| !digit.is_ascii_whitespace());
     base64::decode(&digits)
 }

@@ -16,7 +16,7 @@ impl ConnectionState {
     /// does not permit that.
     pub(in crate::transport::quic) fn open_control(&mut self, bytes: &[u8]) -> bool {
         // This makes the socket's state machine poll the connection for packets to send.
-        self.is_dirty = true;
+        self.has_new_output = true;
         let stream = self.quic.streams().open(Dir::Uni);
         stream.is_some_and(|stream| self.quic.send_stream(stream).write(bytes) == Ok(bytes.len()))
     }
@@ -45,7 +45,7 @@ impl ConnectionState {
         // `true` reads the data in order.
         if let Ok(mut chunks) = self.quic.recv_stream(stream).read(true) {
             while let Ok(Some(_)) = chunks.next(usize::MAX) {}
-            self.is_dirty |= chunks.finalize().should_transmit();
+            self.has_new_output |= chunks.finalize().should_transmit();
         }
     }
 }

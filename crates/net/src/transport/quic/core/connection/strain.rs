@@ -17,7 +17,7 @@ use quinn_proto::{ConnectionError, Transmit};
 
 use super::ConnectionState;
 use crate::transport::{
-    gauge::{Gauge, PathReport, PathReports, Symptom},
+    gauge::{Counters, Gauge, PathReport, PathReports, Symptom},
     limits::FULL_DATAGRAM_BYTES,
     quic::congestion::Congestion,
 };
@@ -31,7 +31,7 @@ pub(super) struct PathMonitor {
     gauge: Gauge,
     peer: PeerId,
     /// Where the symptoms are reported. All connections of the transport share it.
-    strains: PathReports,
+    reports: PathReports,
     /// Whether the connection's packets currently vanish. It is shared with the reports.
     is_void: Arc<AtomicBool>,
     /// The bytes that were sent and received in large datagrams. Both totals wrap.
@@ -60,12 +60,12 @@ impl PathMonitor {
 }
 
 impl ConnectionState {
-    /// Starts reporting this connection's symptoms to `strains`.
-    pub(in crate::transport::quic) fn watch(&mut self, peer: PeerId, strains: PathReports) {
-        self.watch = Some(PathMonitor {
-            gauge: Gauge::new(self.received),
+    /// Starts reporting this connection's symptoms to `reports`.
+    pub(in crate::transport::quic) fn monitor_path(&mut self, peer: PeerId, reports: PathReports) {
+        self.path_monitor = Some(PathMonitor {
+            gauge: Gauge::new(self.last_received_at),
             peer,
-            strains,
+            reports,
             is_void: Arc::default(),
             large_sent: 0,
             large_received: 0,
@@ -76,33 +76,37 @@ impl ConnectionState {
     /// Updates `is_void`. At the end of one of the gauge's measuring periods, also reports the symptom if
     /// there is one.
     pub(super) fn read_gauge(&mut self, now: Instant) {
-        let Some(watch) = &mut self.watch else { return };
-        let was_void = watch.is_void.load(Relaxed);
-        if self.lost.is_some() || !watch.gauge.is_due(now) && !was_void {
+        let Some(monitor) = &mut self.path_monitor else { return };
+        let was_void = monitor.is_void.load(Relaxed);
+        // During a void the counters are read at each call, to notice its end at once.
+        let is_reading_due = was_void || monitor.gauge.is_period_over(now);
+        if self.end_reason.is_some() || !is_reading_due {
             return;
         }
         let stats = self.quic.stats();
-        let counters = [
-            stats.udp_tx.bytes as u32,
-            stats.udp_rx.bytes as u32,
-            stats.path.lost_bytes as u32,
-            watch.large_sent,
-            watch.large_received,
-            stats.frame_rx.acks as u32,
-        ];
+        let counters = Counters {
+            sent: stats.udp_tx.bytes as u32,
+            received: stats.udp_rx.bytes as u32,
+            lost: stats.path.lost_bytes as u32,
+            large_sent: monitor.large_sent,
+            large_received: monitor.large_received,
+            acks: stats.frame_rx.acks as u32,
+        };
         // A path that drops only full datagrams still delivers small ones, whose acknowledgements prove
         // nothing. So if a full datagram was ever sent, a void lasts until the peer acknowledges a full one
         // after the latest was sent.
-        let stays_void = was_void
-            && watch.last_full_sent.is_some()
-            && Congestion::last_full_acknowledgement(&self.quic) <= watch.last_full_sent;
-        if !stays_void && watch.gauge.is_delivering(counters) {
-            watch.is_void.store(false, Relaxed);
+        let is_full_unacknowledged = |sent_at: Instant| {
+            Congestion::last_full_acknowledgement(&self.quic)
+                .is_none_or(|acknowledged_at| acknowledged_at <= sent_at)
+        };
+        let stays_void = was_void && monitor.last_full_sent.is_some_and(is_full_unacknowledged);
+        if !stays_void && monitor.gauge.is_delivering(counters) {
+            monitor.is_void.store(false, Relaxed);
         }
-        if watch.gauge.is_due(now)
-            && let Some(symptom) = watch.gauge.end_period(counters, now)
+        if monitor.gauge.is_period_over(now)
+            && let Some(symptom) = monitor.gauge.end_period(counters, now)
         {
-            watch.is_void.store(stays_void || symptom == Symptom::Void, Relaxed);
+            monitor.is_void.store(stays_void || symptom == Symptom::Void, Relaxed);
             self.report(symptom);
         }
     }
@@ -113,16 +117,16 @@ impl ConnectionState {
     /// arrived. This is reported, because it is the only symptom that this node sees if large packets vanish
     /// on their way here.
     pub(super) fn on_lost(&mut self, reason: ConnectionError) {
-        if matches!(reason, ConnectionError::Reset) && self.lost.is_none() {
+        if matches!(reason, ConnectionError::Reset) && self.end_reason.is_none() {
             self.report(Symptom::Void);
         }
-        self.set_lost(reason);
+        self.mark_lost(reason);
     }
 
     fn report(&self, symptom: Symptom) {
-        if let Some(PathMonitor { peer, strains, is_void, .. }) = &self.watch {
+        if let Some(PathMonitor { peer, reports, is_void, .. }) = &self.path_monitor {
             let ip = self.remote.ip().to_canonical();
-            strains.report(PathReport { peer: *peer, ip, symptom, is_void: Arc::clone(is_void) });
+            reports.report(PathReport { peer: *peer, ip, symptom, is_void: Arc::clone(is_void) });
         }
     }
 }
