@@ -77,7 +77,15 @@ impl Config {
         });
         let holder = Arc::downgrade(&shared);
         shared.unread.budget().add(holder);
-        Muxer { io, shared, frame: Vec::new(), written: 0, unflushed: 0, closing: None, has_failed: false }
+        Muxer {
+            io,
+            shared,
+            frame: Vec::new(),
+            written: 0,
+            unflushed: 0,
+            close_deadline: None,
+            has_failed: false,
+        }
     }
 }
 
@@ -132,7 +140,7 @@ pub struct Muxer<C> {
     /// The number of bytes of earlier frames that are not flushed yet.
     unflushed: usize,
     /// The deadline for closing, once closing has begun.
-    closing: Option<Delay>,
+    close_deadline: Option<Delay>,
     /// Whether the connection has failed. `io` must then not be polled again: it may itself be a libp2p
     /// stream, which panics at its next use if its protocol was proposed but never confirmed.
     has_failed: bool,
@@ -151,7 +159,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Muxer<C> {
                 Poll::Ready(Ok(count)) => count,
                 Poll::Ready(Err(error)) => return Poll::Ready(error.into()),
                 Poll::Pending => {
-                    return self.poll_frames(cx).map(|sent| sent.err().unwrap_or(Error::Closed));
+                    return self.poll_send_until_end(cx);
                 }
             };
             match self.shared.with(|core| core.receive(now, &buf[..count])) {
@@ -166,7 +174,16 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Muxer<C> {
         }
         // There may be more to receive, but yield first so that the streams are read.
         cx.waker().wake_by_ref();
-        self.poll_frames(cx).map(|sent| sent.err().unwrap_or(Error::Closed))
+        self.poll_send_until_end(cx)
+    }
+
+    /// Sends frames like [`Self::poll_frames`]. Returns `Ready` with the reason when the connection has
+    /// ended.
+    fn poll_send_until_end(&mut self, cx: &mut Context<'_>) -> Poll<Error> {
+        match ready!(self.poll_frames(cx)) {
+            Ok(()) => Poll::Ready(Error::Closed),
+            Err(error) => Poll::Ready(error),
+        }
     }
 
     /// Sends frames as long as `io` accepts them. Returns `Ready` when the core is closed and its last frame
@@ -183,6 +200,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Muxer<C> {
                     }
                 }
             }
+            // Flush before a new frame that would not fit into the same Noise message.
             if self.written == 0 && self.unflushed + self.frame.len() > MESSAGE_BYTES {
                 ready!(self.poll_flush(cx))?;
             }
@@ -244,8 +262,8 @@ impl<C: AsyncRead + AsyncWrite + Unpin> StreamMuxer for Muxer<C> {
         self.shared.with(Core::close);
         // The swarm waits for the close, and the peer may never read, so there is a timeout. Dropping the
         // connection closes it too.
-        let late = self.closing.get_or_insert_with(|| Delay::new(limits::YAMUX_CLOSE));
-        if Pin::new(late).poll(cx).is_ready() || self.has_failed {
+        let deadline = self.close_deadline.get_or_insert_with(|| Delay::new(limits::YAMUX_CLOSE));
+        if Pin::new(deadline).poll(cx).is_ready() || self.has_failed {
             return Poll::Ready(Ok(()));
         }
         ready!(self.poll_frames(cx))?;

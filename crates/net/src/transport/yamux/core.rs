@@ -40,17 +40,17 @@ pub(super) struct Core {
     arrivals: VecDeque<u32>,
     /// Streams for which a reset waits to be sent: those that the peer opened beyond the limit, and unknown
     /// ones to which it sent data.
-    refused: Vec<u32>,
+    streams_to_reset: Vec<u32>,
     /// The rate limiter for the streams that the peer opens.
     stream_rate: Option<Bucket>,
-    input: ReadState,
+    read_state: ReadState,
     /// The IDs of the ordinary stream and of the bulk stream that sent last. Within each kind, streams take
     /// turns.
     last_sender: [u32; 2],
     /// The value of the latest ping that still has to be answered.
-    pong: Option<u32>,
+    unanswered_ping: Option<u32>,
     /// Whether a ping of this node waits to be sent.
-    has_ping: bool,
+    must_send_ping: bool,
     /// Whether the connection is closed or closing. Received data can still be read.
     is_closed: bool,
     /// Whether a GoAway frame has to be sent after all other frames.
@@ -60,7 +60,7 @@ pub(super) struct Core {
     /// The bytes that the budget allows for the windows of all bulk streams together.
     pub(super) bulk_room: usize,
     /// When bytes were last received.
-    received: Option<Instant>,
+    last_received_at: Option<Instant>,
     round_trip: RoundTrip,
     /// The task that sends and receives. The first caller with work for that task wakes it.
     driver: Option<Waker>,
@@ -87,17 +87,17 @@ enum RoundTrip {
 enum ReadState {
     /// A header, and the number of its bytes that have arrived.
     Header([u8; HEADER_BYTES], usize),
-    /// The payload of a data frame, of which `left` bytes are still to come.
+    /// The payload of a data frame, of which `remaining_bytes` are still to come.
     Data {
         stream: u32,
-        left: u32,
-        /// Whether the frame has the FIN flag.
-        is_last: bool,
+        remaining_bytes: u32,
+        /// Whether the frame has the FIN flag, and so is the stream's last.
+        has_fin: bool,
     },
 }
 
 /// The state between two frames.
-const EMPTY: ReadState = ReadState::Header([0; HEADER_BYTES], 0);
+const BETWEEN_FRAMES: ReadState = ReadState::Header([0; HEADER_BYTES], 0);
 
 impl Core {
     pub(super) fn new(is_client: bool) -> Self {
@@ -106,17 +106,17 @@ impl Core {
             streams: FlatMap::default(),
             next_id: Some(if is_client { 1 } else { 2 }),
             arrivals: VecDeque::new(),
-            refused: Vec::new(),
+            streams_to_reset: Vec::new(),
             stream_rate: None,
-            input: EMPTY,
+            read_state: BETWEEN_FRAMES,
             last_sender: [0; 2],
-            pong: None,
-            has_ping: false,
+            unanswered_ping: None,
+            must_send_ping: false,
             is_closed: false,
             must_send_go_away: false,
             is_crowded: false,
             bulk_room: 0,
-            received: None,
+            last_received_at: None,
             round_trip: RoundTrip::Unneeded,
             driver: None,
             acceptor: None,
@@ -126,7 +126,7 @@ impl Core {
 
     /// Returns the bytes of memory that the unread and unsent data of all streams takes.
     pub(super) fn unread(&self) -> usize {
-        self.streams.values().map(StreamState::unread).sum()
+        self.streams.values().map(StreamState::buffered_bytes).sum()
     }
 
     /// Handles received bytes. Returns the number of frame headers that were completed.
@@ -134,14 +134,14 @@ impl Core {
     /// # Errors
     /// If the peer closes the connection or violates the protocol. The caller must then call [`Self::end`].
     pub(super) fn receive(&mut self, now: Instant, mut bytes: &[u8]) -> Result<usize, Error> {
-        self.received = Some(now);
+        self.last_received_at = Some(now);
         if bulk::IS_BUILT && self.round_trip == RoundTrip::Wanted {
             self.round_trip = RoundTrip::Asked(now);
-            self.has_ping = true;
+            self.must_send_ping = true;
         }
         let mut frames = 0;
         while !bytes.is_empty() {
-            match &mut self.input {
+            match &mut self.read_state {
                 ReadState::Header(header, filled) => {
                     let (taken, rest) = bytes.split_at(bytes.len().min(HEADER_BYTES - *filled));
                     header[*filled..*filled + taken.len()].copy_from_slice(taken);
@@ -149,19 +149,19 @@ impl Core {
                     bytes = rest;
                     if *filled == HEADER_BYTES {
                         let header = Header::decode(*header)?;
-                        self.input = EMPTY;
+                        self.read_state = BETWEEN_FRAMES;
                         self.on_header(now, header)?;
                         frames += 1;
                     }
                 }
-                ReadState::Data { stream, left, is_last } => {
-                    let (taken, rest) = bytes.split_at(bytes.len().min(*left as usize));
+                ReadState::Data { stream, remaining_bytes, has_fin } => {
+                    let (taken, rest) = bytes.split_at(bytes.len().min(*remaining_bytes as usize));
                     bytes = rest;
-                    *left -= taken.len() as u32;
+                    *remaining_bytes -= taken.len() as u32;
                     let id = *stream;
-                    let is_end = *is_last && *left == 0;
-                    if *left == 0 {
-                        self.input = EMPTY;
+                    let is_end = *has_fin && *remaining_bytes == 0;
+                    if *remaining_bytes == 0 {
+                        self.read_state = BETWEEN_FRAMES;
                     }
                     if let Some(stream) = self.streams.get_mut(&id) {
                         stream.receive(taken);
@@ -180,7 +180,7 @@ impl Core {
         match header.kind {
             Kind::Data | Kind::WindowUpdate => self.on_stream(now, header),
             Kind::Ping if header.flags & ACK == 0 => {
-                self.pong = Some(header.length);
+                self.unanswered_ping = Some(header.length);
                 Ok(())
             }
             Kind::Ping => {
@@ -206,7 +206,7 @@ impl Core {
         if flags & RST != 0 {
             self.on_rst(id);
         }
-        let is_last = flags & FIN != 0;
+        let has_fin = flags & FIN != 0;
         if kind == Kind::Data && length > 0 {
             if let Some(stream) = self.streams.get_mut(&id) {
                 stream.begin_data(length).map_err(|promised| Error::Window {
@@ -214,12 +214,14 @@ impl Core {
                     length,
                     promised,
                 })?;
-            } else if !self.refused.contains(&id) && self.refused.len() < limits::YAMUX_STREAMS {
+            } else if !self.streams_to_reset.contains(&id)
+                && self.streams_to_reset.len() < limits::YAMUX_STREAMS
+            {
                 // The stream is closed here. It is reset, or the peer would wait for a window update for
                 // ever.
-                self.refused.push(id);
+                self.streams_to_reset.push(id);
             }
-            self.input = ReadState::Data { stream: id, left: length, is_last };
+            self.read_state = ReadState::Data { stream: id, remaining_bytes: length, has_fin };
             return Ok(());
         }
         if let Some(stream) = self.streams.get_mut(&id)
@@ -228,7 +230,7 @@ impl Core {
             stream.grow_send_window(length);
             wake(&mut stream.writer);
         }
-        if is_last {
+        if has_fin {
             self.on_fin(id);
         }
         Ok(())
@@ -236,8 +238,8 @@ impl Core {
 
     fn on_syn(&mut self, now: Instant, id: u32) -> Result<(), Error> {
         // The client opens the streams with odd IDs, and the server those with even ones.
-        let is_theirs = id != 0 && id.is_multiple_of(2) == self.is_client;
-        if !is_theirs || self.streams.contains_key(&id) {
+        let is_peers_id = id != 0 && id.is_multiple_of(2) == self.is_client;
+        if !is_peers_id || self.streams.contains_key(&id) {
             return Err(Error::Stream(id));
         }
         self.stream_rate = Some(STREAM_PACE.take(self.stream_rate, now).ok_or(Error::Pace)?);
@@ -245,9 +247,9 @@ impl Core {
             self.streams.insert(id, StreamState::inbound());
             self.arrivals.push_back(id);
             wake(&mut self.acceptor);
-        } else if self.refused.len() < limits::YAMUX_STREAMS {
+        } else if self.streams_to_reset.len() < limits::YAMUX_STREAMS {
             logs::debug!("refused a stream: its connection has {} already", limits::YAMUX_STREAMS);
-            self.refused.push(id);
+            self.streams_to_reset.push(id);
         } else {
             // The peer keeps opening streams without reading the resets.
             return Err(Error::Pace);
@@ -274,9 +276,9 @@ impl Core {
         wake(&mut stream.reader);
         wake(&mut stream.writer);
         // A stream that this node has not accepted yet is simply forgotten.
-        let is_new = self.arrivals.contains(&id);
+        let is_unaccepted = self.arrivals.contains(&id);
         self.arrivals.retain(|arrival| *arrival != id);
-        if is_new || stream.is_done() {
+        if is_unaccepted || stream.is_done() {
             self.remove(id);
         }
     }
@@ -292,25 +294,20 @@ impl Core {
     }
 
     fn next_frame(&mut self) -> Option<Vec<u8>> {
-        if let Some(value) = self.pong.take() {
+        if let Some(value) = self.unanswered_ping.take() {
             return Some(Header::of_connection(Kind::Ping, ACK, value).encode().into());
         }
-        if bulk::IS_BUILT && std::mem::take(&mut self.has_ping) {
+        if bulk::IS_BUILT && std::mem::take(&mut self.must_send_ping) {
             return Some(Header::of_connection(Kind::Ping, SYN, 0).encode().into());
         }
-        if let Some(stream) = self.refused.pop() {
+        if let Some(stream) = self.streams_to_reset.pop() {
             return Some(Header { kind: Kind::Data, flags: RST, stream, length: 0 }.encode().into());
         }
-        let waiting = self.streams.iter().filter(|(_, stream)| stream.has_frame(self.is_crowded));
-        // Round robin by ID, starting after the stream of the same kind that sent last. Bulk streams go last.
-        let next = waiting.map(|(id, stream)| (*id, bulk::IS_BUILT && stream.demand.is_some())).min_by_key(
-            |&(id, is_bulk)| {
-                (is_bulk, id.wrapping_sub(self.last_sender[usize::from(is_bulk)]).wrapping_sub(1))
-            },
-        );
-        let Some((id, is_bulk)) = next else {
-            let is_last = std::mem::take(&mut self.must_send_go_away);
-            return is_last.then(|| Header::of_connection(Kind::GoAway, 0, NORMAL).encode().into());
+        let Some((id, is_bulk)) = self.next_sender() else {
+            if std::mem::take(&mut self.must_send_go_away) {
+                return Some(Header::of_connection(Kind::GoAway, 0, NORMAL).encode().into());
+            }
+            return None;
         };
         let stream = self.streams.get_mut(&id)?;
         self.last_sender[usize::from(is_bulk)] = id;
@@ -323,11 +320,26 @@ impl Core {
         Some(frame)
     }
 
+    /// Returns the ID of the stream whose turn it is to send, and whether that stream is bulk.
+    ///
+    /// Bulk streams send only if no ordinary stream has a frame. Streams of one kind take turns in the order
+    /// of their IDs: if 1, 3 and 5 have frames and 3 has sent last, the order is 5, 1, 3.
+    fn next_sender(&self) -> Option<(u32, bool)> {
+        let waiting = self.streams.iter().filter(|(_, stream)| stream.has_frame(self.is_crowded));
+        let candidates = waiting.map(|(id, stream)| (*id, bulk::IS_BUILT && stream.demand.is_some()));
+        candidates.min_by_key(|&(id, is_bulk)| {
+            let last_id = self.last_sender[usize::from(is_bulk)];
+            // The subtraction wraps, which puts `last_id` and the lower IDs behind the higher ones.
+            let distance = id.wrapping_sub(last_id).wrapping_sub(1);
+            (is_bulk, distance)
+        })
+    }
+
     /// Closes the connection after all written data is sent. Streams can still read what was received.
     pub(super) fn close(&mut self) {
         if !self.is_closed {
             self.must_send_go_away = true;
-            self.finish();
+            self.mark_closed();
         }
     }
 
@@ -336,16 +348,16 @@ impl Core {
         for stream in self.streams.values_mut() {
             stream.end_sending();
         }
-        self.pong = None;
-        self.has_ping = false;
+        self.unanswered_ping = None;
+        self.must_send_ping = false;
         self.must_send_go_away = false;
-        self.refused.clear();
-        self.finish();
+        self.streams_to_reset.clear();
+        self.mark_closed();
     }
 
     /// Marks the connection as closed, forgets the streams that no caller holds and that have nothing to
     /// send, and wakes the waiting readers, writers and openers.
-    fn finish(&mut self) {
+    fn mark_closed(&mut self) {
         self.is_closed = true;
         for id in std::mem::take(&mut self.arrivals) {
             self.streams.remove(&id);
@@ -405,18 +417,19 @@ impl Core {
             return Poll::Ready(Ok(0));
         }
         // What the other streams' windows have grown by is not available to this stream.
-        let others = self.streams.iter().filter(|(other, _)| bulk::IS_BUILT && **other != id);
-        let room = self.bulk_room.saturating_sub(others.map(|(_, other)| other.excess_window()).sum());
+        let other_streams = self.streams.iter().filter(|(other, _)| bulk::IS_BUILT && **other != id);
+        let max_window =
+            self.bulk_room.saturating_sub(other_streams.map(|(_, other)| other.excess_window()).sum());
         let Some(stream) = self.streams.get_mut(&id) else { return Poll::Ready(Ok(0)) };
         let count = stream.read(buf);
         if count > 0 {
             if bulk::IS_BUILT
                 && let Some(demand) = &mut stream.demand
                 && let RoundTrip::Known(round_trip) = self.round_trip
-                && let Some(now) = self.received
+                && let Some(now) = self.last_received_at
             {
                 demand.on_read(count, round_trip, now);
-                stream.bulk_window = demand.window().min(room) as u32;
+                stream.bulk_window = demand.window().min(max_window) as u32;
             }
             if stream.window_update(self.is_crowded) > 0 {
                 wake(&mut self.driver);
@@ -468,9 +481,11 @@ impl Core {
     /// Resets the stream that holds the most data, and discards that data. Returns `false` if no stream holds
     /// any.
     pub(super) fn end_largest_stream(&mut self) -> bool {
-        let largest = self.streams.iter_mut().max_by_key(|(_, stream)| stream.unread());
-        let Some((id, stream)) = largest.filter(|(_, stream)| stream.unread() > 0) else { return false };
-        logs::debug!("stream {id} has {} unread bytes, and is reset", stream.unread());
+        let largest = self.streams.iter_mut().max_by_key(|(_, stream)| stream.buffered_bytes());
+        let Some((id, stream)) = largest.filter(|(_, stream)| stream.buffered_bytes() > 0) else {
+            return false;
+        };
+        logs::debug!("stream {id} has {} unread bytes, and is reset", stream.buffered_bytes());
         stream.discard();
         wake(&mut stream.reader);
         wake(&mut stream.writer);

@@ -10,7 +10,7 @@ use crate::transport::limits;
 pub(super) struct Pieces {
     pieces: VecDeque<Vec<u8>>,
     /// The number of bytes of the first piece that are read already.
-    read: usize,
+    read_offset: usize,
     /// The number of unread bytes.
     len: usize,
     /// The total capacity of the pieces. It is cached, because each read and write of any stream asks for it.
@@ -28,8 +28,8 @@ impl Pieces {
     }
 
     pub(super) fn push(&mut self, bytes: &[u8]) {
-        let room = self.pieces.back().map_or(0, |last| last.capacity() - last.len());
-        let (first, rest) = bytes.split_at(bytes.len().min(room));
+        let free_bytes = self.pieces.back().map_or(0, |last| last.capacity() - last.len());
+        let (first, rest) = bytes.split_at(bytes.len().min(free_bytes));
         if let Some(last) = self.pieces.back_mut() {
             last.extend_from_slice(first);
         }
@@ -50,14 +50,14 @@ impl Pieces {
         while filled < buf.len()
             && let Some(piece) = self.pieces.front()
         {
-            let unread = &piece[self.read..];
+            let unread = &piece[self.read_offset..];
             let count = unread.len().min(buf.len() - filled);
             buf[filled..filled + count].copy_from_slice(&unread[..count]);
             filled += count;
-            self.read += count;
-            if self.read == piece.len() {
+            self.read_offset += count;
+            if self.read_offset == piece.len() {
                 self.memory -= piece.capacity();
-                self.read = 0;
+                self.read_offset = 0;
                 self.pieces.pop_front();
             }
         }

@@ -81,13 +81,13 @@ impl StreamState {
         StreamState { opening_flag: ACK, ..StreamState::outbound() }
     }
 
-    /// Returns the bytes of memory that this stream takes from the budget. Despite the name, that includes
-    /// the unsent data as well as the unread.
-    pub(super) fn unread(&self) -> usize {
+    /// Returns the bytes of memory that this stream takes from the budget: its unread and its unsent data.
+    pub(super) fn buffered_bytes(&self) -> usize {
         // The check for an empty queue is for speed: every operation on a stream calls this for all streams,
         // and most have nothing to send.
-        self.unread.memory()
-            + if self.unsent.is_empty() { 0 } else { self.unsent.iter().map(Vec::capacity).sum() }
+        let unsent_bytes: usize =
+            if self.unsent.is_empty() { 0 } else { self.unsent.iter().map(Vec::capacity).sum() };
+        self.unread.memory() + unsent_bytes
     }
 
     /// Returns how many bytes beyond the usual window the peer can make this stream hold.
@@ -126,22 +126,22 @@ impl StreamState {
     /// Queues as much of `bytes` as the peer's window and the queue allow, and returns the number of bytes.
     /// With 0, the writer has to wait. `is_crowded` means that the budget is scarce.
     pub(super) fn write(&mut self, bytes: &[u8], is_crowded: bool) -> usize {
-        let frames = if is_crowded { 1 } else { limits::YAMUX_FRAMES };
+        let max_frames = if is_crowded { 1 } else { limits::YAMUX_FRAMES };
         let accepted = bytes.len().min(self.send_window as usize);
         let mut rest = &bytes[..accepted];
         while !rest.is_empty() {
-            let room = self.unsent.back().map_or(0, |frame| FRAME_BYTES - frame.len());
-            if room == 0 {
-                if self.unsent.len() >= frames {
+            let free_bytes = self.unsent.back().map_or(0, |frame| FRAME_BYTES - frame.len());
+            if free_bytes == 0 {
+                if self.unsent.len() >= max_frames {
                     break;
                 }
                 let mut frame = Vec::with_capacity(FRAME_BYTES.min(HEADER_BYTES + rest.len()));
                 frame.extend([0; HEADER_BYTES]);
                 self.unsent.push_back(frame);
             } else if let Some(frame) = self.unsent.back_mut() {
-                let (taken, others) = rest.split_at(rest.len().min(room));
+                let (taken, remaining) = rest.split_at(rest.len().min(free_bytes));
                 frame.extend_from_slice(taken);
-                rest = others;
+                rest = remaining;
             }
         }
         let count = accepted - rest.len();
@@ -189,8 +189,9 @@ impl StreamState {
             return 0;
         }
         let window = if is_crowded { limits::YAMUX_WINDOW_CROWDED } else { YAMUX_WINDOW };
-        let held = self.receive_window.saturating_add(self.unread.len() as u32);
-        let window_update = window.max(self.bulk_window).saturating_sub(held);
+        // What the peer may still send, and what it has sent but is unread, both use up the window.
+        let committed_bytes = self.receive_window.saturating_add(self.unread.len() as u32);
+        let window_update = window.max(self.bulk_window).saturating_sub(committed_bytes);
         if window_update < window / 2 { 0 } else { window_update }
     }
 
