@@ -130,6 +130,8 @@ impl Query {
         const RESPONSE: u8 = 0x80;
         const TRUNCATED: u8 = 0x02;
         const CODE: u8 = 0x0f;
+        const NO_ERROR: u8 = 0;
+        const NXDOMAIN: u8 = 3;
 
         // A reply repeats the query's ID and its question, which an attacker has to guess. Servers may change
         // the case of the name, so case is ignored. That is safe for the whole question, since its length,
@@ -138,21 +140,26 @@ impl Query {
         let question = &self.bytes[HEADER..];
         let code = head[FLAGS + 1] & CODE;
         // The first count in the header is the number of questions.
-        let fits = match head[COUNTS..COUNTS + 2] {
-            [0, 1] => rest.get(..question.len()).is_some_and(|theirs| theirs.eq_ignore_ascii_case(question)),
+        let has_our_question = match head[COUNTS..COUNTS + 2] {
+            [0, 1] => {
+                rest.get(..question.len()).is_some_and(|repeated| repeated.eq_ignore_ascii_case(question))
+            }
             // A server that does not understand a query need not repeat it.
             [0, 0] => is_not_understood(code),
             _ => false,
         };
-        if !fits || head[..FLAGS] != self.bytes[..FLAGS] || head[FLAGS] & RESPONSE_AND_OPCODE != RESPONSE {
+        // The ID is all that precedes the flags.
+        let has_our_id = head[..FLAGS] == self.bytes[..FLAGS];
+        let is_response = head[FLAGS] & RESPONSE_AND_OPCODE == RESPONSE;
+        if !(has_our_question && has_our_id && is_response) {
             return ParsedResponse::Stray;
         }
         if head[FLAGS] & TRUNCATED != 0 {
             return ParsedResponse::Truncated;
         }
         match code {
-            0 => self.records(reply).map_or(ParsedResponse::Malformed, ParsedResponse::Records),
-            3 => ParsedResponse::NoSuchName,
+            NO_ERROR => self.records(reply).map_or(ParsedResponse::Malformed, ParsedResponse::Records),
+            NXDOMAIN => ParsedResponse::NoSuchName,
             code => ParsedResponse::Failed(code),
         }
     }

@@ -35,7 +35,7 @@ use crate::{
 /// does not apply if `options timeout:N` is set.
 ///
 /// A single server then has 8 s. musl gives it 5 s, and glibc 10 s.
-const DNS_LATE: u32 = 2;
+const LATE_ANSWER_FACTOR: u32 = 2;
 
 /// The IP family of the requested addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +46,7 @@ pub(super) enum Family {
 }
 
 impl Family {
-    fn has(self, ip: &IpAddr) -> bool {
+    fn includes(self, ip: &IpAddr) -> bool {
         match self {
             Family::Any => true,
             Family::V4 => ip.is_ipv4(),
@@ -76,11 +76,12 @@ impl Resolver {
             return keep_family(known, family, name);
         }
         let settings = self.settings(name).await?;
-        if settings.addresses.iter().any(|ip| family.has(ip)) {
+        if settings.addresses.iter().any(|ip| family.includes(ip)) {
             return keep_family(settings.addresses, family, name);
         }
         let kind = if family == Family::V6 { RecordType::Aaaa } else { RecordType::A };
-        let records = self.search(&settings.resolv_conf, name, kind, family == Family::Any).await?;
+        let also_asks_aaaa = family == Family::Any;
+        let records = self.search(&settings.resolv_conf, name, kind, also_asks_aaaa).await?;
         let mut v6 = Vec::new();
         let mut v4 = Vec::new();
         for record in records {
@@ -102,7 +103,8 @@ impl Resolver {
             return Err(LookupError::NoRecords { name: name.to_owned(), kind: RecordType::Txt.name() });
         }
         let settings = self.settings(name).await?;
-        let records = self.search(&settings.resolv_conf, name, RecordType::Txt, false).await?;
+        let also_asks_aaaa = false;
+        let records = self.search(&settings.resolv_conf, name, RecordType::Txt, also_asks_aaaa).await?;
         let texts = records.into_iter().filter_map(|record| match record {
             Record::Text(text) => Some(text),
             Record::Ip(_) => None,
@@ -130,75 +132,89 @@ impl Resolver {
     }
 
     /// Tries `name` with and without the search domains, and returns the records of the first full name that
-    /// has any. With `with_v6`, AAAA records are queried in parallel to those of `kind`.
-    async fn search(&self, conf: &ResolvConf, name: &str, kind: RecordType, with_v6: bool) -> Lookup<Record> {
-        let until = Instant::now() + limits::DNS_LOOKUP_TIMEOUT;
+    /// has any. With `also_asks_aaaa`, AAAA records are queried in parallel to those of `kind`.
+    async fn search(
+        &self,
+        conf: &ResolvConf,
+        name: &str,
+        kind: RecordType,
+        also_asks_aaaa: bool,
+    ) -> Lookup<Record> {
+        let lookup_deadline = Instant::now() + limits::DNS_LOOKUP_TIMEOUT;
         let mut failure = LookupError::NoSuchName { name: name.to_owned() };
-        for full in conf.names(name) {
-            let ask = |kind| self.ask_servers(conf, &full, kind, until);
-            let found = if with_v6 { race(ask(RecordType::Aaaa), ask(kind)).await } else { ask(kind).await };
+        for full_name in conf.names(name) {
+            let ask = |kind| self.ask_servers(conf, &full_name, kind, lookup_deadline);
+            let found = if also_asks_aaaa {
+                merge_families(ask(RecordType::Aaaa), ask(kind)).await
+            } else {
+                ask(kind).await
+            };
             // If no name has records, report the first error other than `NoSuchName`, if there is one.
-            match (found, &failure) {
-                (Ok(records), _) => return Ok(records),
-                (Err(LookupError::NoSuchName { .. }), _) => {}
-                (Err(error), LookupError::NoSuchName { .. }) => failure = error,
-                (Err(_), _) => {}
+            match found {
+                Ok(records) => return Ok(records),
+                Err(LookupError::NoSuchName { .. }) => {}
+                Err(error) if matches!(failure, LookupError::NoSuchName { .. }) => failure = error,
+                Err(_) => {}
             }
         }
         Err(failure)
     }
 
-    /// Asks each server in turn, for several rounds, until one answers or the time `until` is reached. A
-    /// *turn* is one query to one server. A late answer to an earlier turn's query counts too.
+    /// Asks each server in turn, for several rounds, until one answers or `lookup_deadline` is
+    /// reached. A *turn* is one query to one server. A late answer to an earlier turn's query counts too.
     async fn ask_servers(
         &self,
         conf: &ResolvConf,
         name: &str,
         kind: RecordType,
-        until: Instant,
+        lookup_deadline: Instant,
     ) -> Lookup<Record> {
         let owned = || name.to_owned();
         let query =
             Query::new(random_id(), name, kind).ok_or_else(|| LookupError::BadName { name: owned() })?;
-        let limit = conf.timeout.unwrap_or(self.config.try_timeout);
-        let count = conf.servers.len();
-        let late = if conf.timeout.is_some() { Duration::ZERO } else { limit * DNS_LATE };
-        let left = |end: Instant| end.min(until).saturating_duration_since(Instant::now());
+        let turn_timeout = conf.timeout.unwrap_or(self.config.try_timeout);
+        let late_timeout =
+            if conf.timeout.is_some() { Duration::ZERO } else { turn_timeout * LATE_ANSWER_FACTOR };
+        let time_until =
+            |deadline: Instant| deadline.min(lookup_deadline).saturating_duration_since(Instant::now());
         let mut failure = LookupError::TimedOut { name: owned() };
+        // The queries that still wait for a reply, by the index of their server.
         let mut exchanges: [Option<Exchange>; limits::DNS_SERVERS] = Default::default();
-        let turns = conf.tries as usize * count;
-        // The extra turn at the end sends nothing, and only waits for late answers.
-        for turn in (0..=turns).take_while(|_| Instant::now() < until) {
-            let asked = turn % count;
-            let end = Instant::now() + if turn < turns { limit } else { late };
+        let server_count = conf.servers.len();
+        let query_turns = conf.tries as usize * server_count;
+        for turn in (0..=query_turns).take_while(|_| Instant::now() < lookup_deadline) {
+            // The final turn sends nothing, and only waits for late answers.
+            let is_final_turn = turn == query_turns;
+            let turn_server = turn % server_count;
+            let turn_deadline = Instant::now() + if is_final_turn { late_timeout } else { turn_timeout };
             // Every second round is without EDNS, which some servers and firewalls drop.
-            let has_edns = (turn / count).is_multiple_of(2);
-            let server = &conf.servers[asked];
-            let port = self.config.port;
-            let mut send_error = if turn < turns {
-                Exchange::send(&mut exchanges[asked], server, port, &query, has_edns).err()
-            } else {
-                None
-            };
+            let has_edns = (turn / server_count).is_multiple_of(2);
+            let mut send_error = None;
+            if !is_final_turn {
+                let server = &conf.servers[turn_server];
+                let slot = &mut exchanges[turn_server];
+                send_error = Exchange::send(slot, server, self.config.port, &query, has_edns).err();
+            }
             // Handle replies until the server of this turn has failed or timed out. A failure of another
             // server is recorded, but does not end the turn.
             while send_error.is_some() || exchanges.iter().any(Option::is_some) {
-                let received = match send_error.take() {
-                    Some(error) => Some((asked, Err(error))),
-                    None => {
-                        timeout(left(end), poll_fn(|cx| Exchange::poll_any(&mut exchanges, &query, cx))).await
-                    }
+                let received = if let Some(error) = send_error.take() {
+                    Some((turn_server, Err(error)))
+                } else {
+                    let any_reply = |cx: &mut Context<'_>| Exchange::poll_any(&mut exchanges, &query, cx);
+                    timeout(time_until(turn_deadline), poll_fn(any_reply)).await
                 };
-                // `reply` is `None` after a timeout. A truncated answer is fetched again over TCP.
-                let (from, reply) = match received {
-                    None if turn == turns => break,
-                    None => (asked, None),
-                    Some((from, reply)) => match (exchanges[from].take(), reply) {
-                        (Some(Exchange { server, .. }), Ok(ParsedResponse::Truncated)) => (
-                            from,
-                            timeout(left(Instant::now() + limit + late), ask_by_tcp(server, &query)).await,
-                        ),
-                        (_, reply) => (from, Some(reply)),
+                // `received` and `reply` are `None` after a timeout.
+                let (server_index, reply) = match received {
+                    None if is_final_turn => break,
+                    None => (turn_server, None),
+                    // A reply ends its exchange. A truncated answer is fetched again over TCP.
+                    Some((index, reply)) => match (exchanges[index].take(), reply) {
+                        (Some(Exchange { server, .. }), Ok(ParsedResponse::Truncated)) => {
+                            let tcp_timeout = time_until(Instant::now() + turn_timeout + late_timeout);
+                            (index, timeout(tcp_timeout, ask_by_tcp(server, &query)).await)
+                        }
+                        (_, reply) => (index, Some(reply)),
                     },
                 };
                 let cause = match reply {
@@ -214,10 +230,10 @@ impl Resolver {
                     Some(Err(error)) => ServerError::Io(error),
                     None => ServerError::TimedOut,
                 };
-                let server = &conf.servers[from];
+                let server = &conf.servers[server_index];
                 logs::debug!("looking up {name}: name server {server} {cause}");
                 failure = LookupError::NoAnswer { name: owned(), server: server.ip.to_string(), cause };
-                if from == asked && turn < turns {
+                if server_index == turn_server && !is_final_turn {
                     break;
                 }
             }
@@ -234,7 +250,7 @@ struct Exchange {
     /// False once the server has refused EDNS.
     may_know_edns: bool,
     /// The number of received datagrams that did not match the query.
-    strays: usize,
+    stray_count: usize,
 }
 
 impl Exchange {
@@ -256,7 +272,7 @@ impl Exchange {
                     server,
                     socket: Polled::new(connect_udp(server)?)?,
                     may_know_edns: true,
-                    strays: 0,
+                    stray_count: 0,
                 })
             }
         };
@@ -267,11 +283,11 @@ impl Exchange {
 
     /// Polls for the next reply of any server, and returns it with the server's index.
     fn poll_any(
-        all: &mut [Option<Self>],
+        exchanges: &mut [Option<Self>],
         query: &Query,
         cx: &mut Context<'_>,
     ) -> Poll<(usize, io::Result<ParsedResponse>)> {
-        for (index, exchange) in all.iter_mut().enumerate() {
+        for (index, exchange) in exchanges.iter_mut().enumerate() {
             if let Some(exchange) = exchange
                 && let Poll::Ready(reply) = exchange.poll(query, cx)
             {
@@ -284,10 +300,10 @@ impl Exchange {
     fn poll(&mut self, query: &Query, cx: &mut Context<'_>) -> Poll<io::Result<ParsedResponse>> {
         // The extra byte reveals a datagram that exceeds the limit.
         let mut buf = [0; limits::DNS_UDP_BYTES + 1];
-        while self.strays < limits::DNS_STRAYS {
+        while self.stray_count < limits::DNS_STRAYS {
             let length = ready!(self.socket.poll_read(cx, |socket| socket.recv(&mut buf)))?;
             match query.read(&buf[..length]) {
-                ParsedResponse::Stray => self.strays += 1,
+                ParsedResponse::Stray => self.stray_count += 1,
                 ParsedResponse::Failed(code) if is_not_understood(code) && self.may_know_edns => {
                     self.may_know_edns = false;
                     self.socket.get_ref().send(query.as_bytes())?;
@@ -340,40 +356,42 @@ fn has_top_level_domain(name: &str, domain: &str) -> bool {
 
 /// Keeps the addresses of `family`, and fails if none is left.
 fn keep_family(mut ips: Vec<IpAddr>, family: Family, name: &str) -> Lookup<IpAddr> {
-    ips.retain(|ip| family.has(ip));
-    match (ips.is_empty(), family) {
-        (false, _) => Ok(ips),
-        (true, Family::V6) => {
-            Err(LookupError::NoRecords { name: name.to_owned(), kind: RecordType::Aaaa.name() })
-        }
-        (true, _) => Err(LookupError::NoRecords { name: name.to_owned(), kind: RecordType::A.name() }),
+    ips.retain(|ip| family.includes(ip));
+    if !ips.is_empty() {
+        return Ok(ips);
     }
+    let kind = if family == Family::V6 { RecordType::Aaaa } else { RecordType::A };
+    Err(LookupError::NoRecords { name: name.to_owned(), kind: kind.name() })
 }
 
 /// Runs the lookups for both families, and merges their records. Once one lookup has found an address with a
 /// route, the other gets only a little more time.
-async fn race<F: Future<Output = Lookup<Record>>>(v6: F, v4: F) -> Lookup<Record> {
+async fn merge_families<F: Future<Output = Lookup<Record>>>(v6: F, v4: F) -> Lookup<Record> {
     let v6 = pin!(v6);
     let v4 = pin!(v4);
-    // `first` is the result that came first, `is_v6` is whether it is that of IPv6, and `wait` is the time
-    // that the other lookup then gets.
-    let (first, other, is_v6, wait) = match select(v6, v4).await {
+    // `extra_time` is how long the other lookup may take after the first result.
+    let (first_result, other_lookup, is_v6_first, extra_time) = match select(v6, v4).await {
         // A route for IPv6 often leads nowhere, so IPv4 is worth a longer wait.
-        Either::Left((first, other)) => (first, other, true, limits::DNS_TRY_TIMEOUT),
-        Either::Right((first, other)) => (first, other, false, limits::DNS_OTHER_FAMILY),
+        Either::Left((first_result, other_lookup)) => {
+            (first_result, other_lookup, true, limits::DNS_TRY_TIMEOUT)
+        }
+        Either::Right((first_result, other_lookup)) => {
+            (first_result, other_lookup, false, limits::DNS_OTHER_FAMILY)
+        }
     };
     // Connecting a UDP socket sends nothing, and fails if there is no route. The port is arbitrary.
     let has_route =
         |record: &Record| matches!(record, Record::Ip(ip) if connect_udp((*ip, 1).into()).is_ok());
-    let wait = if first.iter().flatten().any(has_route) { wait } else { limits::DNS_LOOKUP_TIMEOUT };
-    match (first, timeout(wait, other).await) {
-        (Ok(mut records), Some(Ok(mut more))) => {
-            records.append(&mut more);
+    let extra_time =
+        if first_result.iter().flatten().any(has_route) { extra_time } else { limits::DNS_LOOKUP_TIMEOUT };
+    match (first_result, timeout(extra_time, other_lookup).await) {
+        (Ok(mut records), Some(Ok(mut other_records))) => {
+            records.append(&mut other_records);
             Ok(records)
         }
         // Most names that fail do so for both families, and users expect the IPv4 error.
-        (Err(_), Some(other)) if is_v6 || other.is_ok() => other,
-        (first, _) => first,
+        (Err(_), Some(other_result)) if is_v6_first || other_result.is_ok() => other_result,
+        (first_result, _) => first_result,
     }
 }
 

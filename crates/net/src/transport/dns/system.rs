@@ -48,7 +48,7 @@ impl Settings {
 pub(super) fn files(prefix: &Path) -> [PathBuf; 2] {
     let is_termux = prefix.is_absolute() && prefix.join("etc/resolv.conf").exists();
     ["etc/resolv.conf", "etc/hosts"].map(|name| match prefix.join(name) {
-        own if is_termux && own.exists() => own,
+        termux_file if is_termux && termux_file.exists() => termux_file,
         _ => Path::new("/").join(name),
     })
 }
@@ -119,8 +119,8 @@ impl ResolvConf {
         // Completing a name that ends with a dot gives an invalid one.
         let completed = self.search.iter().map(|domain| [name, domain].join("."));
         let mut names: Vec<_> = completed.filter(|full| is_name(full)).collect();
-        let is_full = name.bytes().filter(|byte| *byte == b'.').count() as u32 >= self.ndots;
-        names.insert(if is_full { 0 } else { names.len() }, name.to_owned());
+        let is_tried_first = name.bytes().filter(|byte| *byte == b'.').count() as u32 >= self.ndots;
+        names.insert(if is_tried_first { 0 } else { names.len() }, name.to_owned());
         names
     }
 
@@ -160,11 +160,12 @@ pub(super) fn hosts(lines: impl BufRead, name: &str) -> io::Result<Vec<IpAddr>> 
         };
         let mut words = line.split_whitespace();
         let address = words.next();
-        if words.any(|alias| alias.eq_ignore_ascii_case(name))
-            && let Some(ip) = address.and_then(|address| address.parse::<IpAddr>().ok())
-            && addresses.iter().filter(|other| other.is_ipv4() == ip.is_ipv4()).count()
-                < limits::DNS_ADDRESSES
-        {
+        if !words.any(|alias| alias.eq_ignore_ascii_case(name)) {
+            continue;
+        }
+        let Some(ip) = address.and_then(|address| address.parse::<IpAddr>().ok()) else { continue };
+        let count_in_family = addresses.iter().filter(|other| other.is_ipv4() == ip.is_ipv4()).count();
+        if count_in_family < limits::DNS_ADDRESSES {
             addresses.push(ip);
         }
     }
