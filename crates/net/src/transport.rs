@@ -202,7 +202,8 @@ pub struct Built {
     pub budget: Arc<Budget>,
 }
 
-/// The other users of the QUIC sockets: STUN, UDP hole punching and WebTransport.
+/// The handles for the protocols that use the QUIC sockets on the side: STUN, UDP hole punching and
+/// WebTransport.
 #[doc(hidden)]
 pub struct Side {
     stun: Datagrams,
@@ -238,7 +239,8 @@ impl Side {
 /// this build can do that.
 #[doc(hidden)]
 pub fn build(key: &Keypair, transports: TransportSet) -> Result<Built, BuildError> {
-    build_for(key, transports, false, &Outbound::default())
+    let is_metered = false;
+    build_for(key, transports, is_metered, &Outbound::default())
 }
 
 /// Like [`build`], but the sockets use a node's routing table and proxy from `outbound`. On a metered link,
@@ -252,8 +254,9 @@ pub fn build_for(
 ) -> Result<Built, BuildError> {
     let local = key.public().to_peer_id();
     let (relayed, circuits) = circuit::new(local);
-    let unread = UNREAD_BYTES.min(memory::budget() / memory::limits::UNREAD_PART);
-    let (mut stack, driver, side) = stack(key, transports, Some(relayed), unread, is_metered, outbound)?;
+    let max_unread_bytes = UNREAD_BYTES.min(memory::budget() / memory::limits::UNREAD_PART);
+    let (mut stack, driver, side) =
+        stack(key, transports, Some(relayed), max_unread_bytes, is_metered, outbound)?;
     let traffic = stack.traffic.insert(traffic::Traffic::default()).clone();
     let handshakes = stack.handshakes.clone();
     let budget = Arc::clone(&stack.budget);
@@ -284,21 +287,23 @@ pub fn beside_node(
     transports: TransportSet,
     outbound: &Outbound,
 ) -> Result<(Authenticated, BoxFuture<'static, ()>), BuildError> {
-    stack(key, transports, None, UNREAD_BYTES_BESIDE, false, outbound)
-        .map(|(stack, driver, _)| (stack.boxed(), driver))
+    let relayed = None;
+    let is_metered = false;
+    let (stack, driver, _) = stack(key, transports, relayed, UNREAD_BYTES_BESIDE, is_metered, outbound)?;
+    Ok((stack.boxed(), driver))
 }
 
-/// Combines QUIC, circuits and TCP, in that order. `unread` is the number of received bytes that their
-/// connections may hold together until they are read.
+/// Combines QUIC, circuits and TCP, in that order. `max_unread_bytes` is the number of received bytes that
+/// their connections may hold together until they are read.
 fn stack(
     key: &Keypair,
     transports: TransportSet,
     relayed: Option<circuit::Transport>,
-    unread: usize,
+    max_unread_bytes: usize,
     is_metered: bool,
     outbound: &Outbound,
 ) -> Result<(Stack, BoxFuture<'static, ()>, Option<Side>), BuildError> {
-    let mut stack = Stack::new(noise::Config::new(key)?, Budget::new(unread), outbound.clone());
+    let mut stack = Stack::new(noise::Config::new(key)?, Budget::new(max_unread_bytes), outbound.clone());
     stack.handshakes.set_metered(is_metered);
     let (driver, side) = with_quic::add(&mut stack, key, transports)?;
     if let Some(relayed) = relayed {

@@ -28,6 +28,21 @@ use crate::{features, scope};
 /// Whether this build chooses the egress itself. Builds without STUN leave all routing to the kernel.
 pub const IS_BUILT: bool = features::STUN;
 
+/// The level and type of the control message that sets the size of segments: `SOL_UDP`, `UDP_SEGMENT`
+/// (udp(7)).
+const UDP_SEGMENT: [u32; 2] = [17, 103];
+
+/// The level and type of the control message that selects the interface and the source address: `IPPROTO_IP`,
+/// `IP_PKTINFO` (ip(7)).
+const IP_PKTINFO: [u32; 2] = [0, 8];
+
+/// The level and type of the control message that sets the TTL: `IPPROTO_IP`, `IP_TTL` (ip(7)).
+const IP_TTL: [u32; 2] = [0, 2];
+
+/// The level and type of the control message that sets the hop limit: `IPPROTO_IPV6`, `IPV6_HOPLIMIT`
+/// (ipv6(7)).
+const IPV6_HOPLIMIT: [u32; 2] = [41, 52];
+
 /// An uplink: an interface with a default route, and this machine's address on that interface.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Exit {
@@ -67,6 +82,7 @@ impl Table {
             return Egress::Kernel;
         }
         let Some(ip) = source else { return self.default };
+        // A packet with a source address has to leave by the uplink that has this address.
         self.exits.iter().find(|exit| exit.ip == ip).map_or(Egress::Kernel, |exit| Egress::Uplink(*exit))
     }
 
@@ -81,8 +97,14 @@ impl Table {
 /// acknowledged.
 #[derive(Default)]
 struct Silence {
-    /// When the first and the latest of the unanswered packets were sent.
-    sent: Option<(Instant, Instant)>,
+    unanswered: Option<Unanswered>,
+}
+
+/// A series of packets that were sent without any packet coming back.
+#[derive(Clone, Copy)]
+struct Unanswered {
+    first_sent_at: Instant,
+    last_sent_at: Instant,
 }
 
 impl Silence {
@@ -90,10 +112,12 @@ impl Silence {
     /// follows within `UPLINK_REPEAT`, the last one is taken to have needed no answer, as an acknowledgement
     /// does not, and the silence is measured anew.
     fn on_sent(&mut self, now: Instant) -> bool {
-        let repeated = self.sent.filter(|(_, latest)| now - *latest < limits::UPLINK_REPEAT);
-        let first = repeated.map_or(now, |(first, _)| first);
-        self.sent = Some((first, now));
-        now - first >= limits::UPLINK_SILENCE
+        let first_sent_at = match self.unanswered {
+            Some(series) if now - series.last_sent_at < limits::UPLINK_REPEAT => series.first_sent_at,
+            _ => now,
+        };
+        self.unanswered = Some(Unanswered { first_sent_at, last_sent_at: now });
+        now - first_sent_at >= limits::UPLINK_SILENCE
     }
 }
 
@@ -141,7 +165,7 @@ impl UplinkTable {
 
     /// Locks the state, or returns `None` if all routing is left to the kernel.
     fn lock_if_used(&self) -> Option<MutexGuard<'_, EgressState>> {
-        (IS_BUILT && self.0.is_used.load(Relaxed)).then(|| self.0.state.lock())
+        if IS_BUILT && self.0.is_used.load(Relaxed) { Some(self.0.state.lock()) } else { None }
     }
 
     pub(crate) fn set(&self, table: Table) {
@@ -152,22 +176,21 @@ impl UplinkTable {
     /// Returns the egress of a packet for `to`. For a response, `source` is the local address at which the
     /// request arrived.
     pub(crate) fn lookup(&self, to: IpAddr, source: Option<IpAddr>) -> Egress {
-        self.lock_if_used().map_or(Egress::Kernel, |shared| shared.table.lookup(to, source))
+        self.lock_if_used().map_or(Egress::Kernel, |state| state.table.lookup(to, source))
     }
 
     /// Returns [`Table::exits`] if they differ from `known`.
     pub(super) fn exits_if_changed(&self, known: &[Exit]) -> Option<Vec<Exit>> {
-        let shared = self.lock_if_used();
-        let exits = shared.as_ref().map_or(&[][..], |shared| &shared.table.exits);
+        let state = self.lock_if_used();
+        let exits = state.as_ref().map_or(&[][..], |state| &state.table.exits);
         (exits != known).then(|| exits.to_vec())
     }
 
     /// Returns the public IPv4 address that is embedded in `from`, if `from` is an address of the NAT64 in
     /// use.
     pub(super) fn nat64_peer(&self, from: SocketAddr) -> Option<SocketAddr> {
-        let (Egress::Nat64(prefix), IpAddr::V6(ip)) = (self.lock_if_used()?.table.default, from.ip()) else {
-            return None;
-        };
+        let Egress::Nat64(prefix) = self.lock_if_used()?.table.default else { return None };
+        let IpAddr::V6(ip) = from.ip() else { return None };
         let ip = prefix.extract(ip)?.into();
         scope::is_public(ip).then_some(SocketAddr::new(ip, from.port()))
     }
@@ -175,23 +198,23 @@ impl UplinkTable {
     /// Records a sent packet. Wakes the task of [`Self::take_suspicion`] if nothing has come back for too
     /// long.
     pub(super) fn on_sent(&self, to: IpAddr) {
-        if let Some(mut shared) = self.lock_if_used()
-            && shared.table.is_internet(to)
-            && shared.silence.on_sent(Instant::now())
+        if let Some(mut state) = self.lock_if_used()
+            && state.table.is_internet(to)
+            && state.silence.on_sent(Instant::now())
         {
-            shared.is_suspect = true;
-            wake(&mut shared.waker);
+            state.is_suspect = true;
+            wake(&mut state.waker);
         }
     }
 
-    /// Records a packet that arrived at this machine's address `at`.
-    pub(super) fn on_received(&self, from: IpAddr, at: Option<IpAddr>) {
-        if let Some(mut shared) = self.lock_if_used()
-            && shared.table.is_internet(from)
-            && at == shared.table.active
+    /// Records a packet that arrived at this machine's address `local_ip`.
+    pub(super) fn on_received(&self, from: IpAddr, local_ip: Option<IpAddr>) {
+        if let Some(mut state) = self.lock_if_used()
+            && state.table.is_internet(from)
+            && local_ip == state.table.active
         {
-            shared.silence.sent = None;
-            shared.has_received = true;
+            state.silence.unanswered = None;
+            state.has_received = true;
         }
     }
 
@@ -202,28 +225,27 @@ impl UplinkTable {
 
     /// Whether the default egress has gone silent since the last call. The task is woken when it does.
     pub(crate) fn take_suspicion(&self, cx: &Context<'_>) -> bool {
-        self.lock_if_used().is_some_and(|mut shared| {
-            shared.waker = Some(cx.waker().clone());
-            std::mem::take(&mut shared.is_suspect)
+        self.lock_if_used().is_some_and(|mut state| {
+            state.waker = Some(cx.waker().clone());
+            std::mem::take(&mut state.is_suspect)
         })
     }
 }
 
 impl Exit {
-    /// Sends `bytes` by this uplink, as datagrams of `size` bytes each. quinn-udp can set the source address,
-    /// but not the interface.
+    /// Sends `bytes` by this uplink, as datagrams of `segment_bytes` bytes each. quinn-udp can set the source
+    /// address, but not the interface.
     pub(super) fn send(
         self,
         socket: &UdpSocket,
         bytes: &[u8],
-        size: usize,
+        segment_bytes: usize,
         to: SocketAddr,
     ) -> io::Result<()> {
         let mut control = self.control();
-        let is_segmented = bytes.len() > size;
+        let is_segmented = bytes.len() > segment_bytes;
         if is_segmented {
-            // `SOL_UDP`, `UDP_SEGMENT` (udp(7)).
-            add_control(&mut control, [17, 103], &(size as u16).to_ne_bytes());
+            add_control(&mut control, UDP_SEGMENT, &(segment_bytes as u16).to_ne_bytes());
         }
         let addr = to.into();
         let buffers = [IoSlice::new(bytes)];
@@ -233,7 +255,9 @@ impl Exit {
             Err(error)
                 if is_segmented && matches!(Errno::from_io_error(&error), Some(Errno::IO | Errno::INVAL)) =>
             {
-                bytes.chunks(size).try_for_each(|one| self.send(socket, one, size, to))
+                bytes
+                    .chunks(segment_bytes)
+                    .try_for_each(|datagram| self.send(socket, datagram, segment_bytes, to))
             }
             sent => sent.map(drop),
         }
@@ -242,10 +266,10 @@ impl Exit {
     /// Returns the control message that selects this uplink.
     fn control(self) -> Vec<u8> {
         let mut control = Vec::new();
-        // `IPPROTO_IP`, `IP_PKTINFO` (ip(7)).
+        // `struct in_pktinfo`: the interface, the source address, and a destination that sending ignores.
         add_control(
             &mut control,
-            [0, 8],
+            IP_PKTINFO,
             [self.interface.get().to_ne_bytes(), self.ip.octets(), [0; 4]].as_flattened(),
         );
         control
@@ -261,8 +285,8 @@ pub(crate) fn send_opener(
     hops: u8,
 ) -> io::Result<()> {
     let mut control = exit.map(Exit::control).unwrap_or_default();
-    // `IPPROTO_IP`, `IP_TTL` (ip(7)); `IPPROTO_IPV6`, `IPV6_HOPLIMIT` (ipv6(7)).
-    add_control(&mut control, if to.is_ipv4() { [0, 2] } else { [41, 52] }, &u32::from(hops).to_ne_bytes());
+    let level_and_type = if to.is_ipv4() { IP_TTL } else { IPV6_HOPLIMIT };
+    add_control(&mut control, level_and_type, &u32::from(hops).to_ne_bytes());
     let addr = to.into();
     let buffers = [IoSlice::new(&[0])];
     let message = MsgHdr::new().with_addr(&addr).with_buffers(&buffers).with_control(&control);
@@ -327,7 +351,7 @@ mod tests {
 
     #[test]
     fn repetitions_are_suspect_and_a_keep_alive_after_an_acknowledgement_is_not() {
-        let (mut silence, start) = (Silence { sent: None }, Instant::now());
+        let (mut silence, start) = (Silence { unanswered: None }, Instant::now());
         let verdicts =
             [0, 13_000, 13_300, 14_500].map(|ms| silence.on_sent(start + Duration::from_millis(ms)));
         assert_eq!(verdicts, [false, false, false, true]);

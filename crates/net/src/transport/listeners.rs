@@ -59,7 +59,7 @@ pub(crate) struct Listeners<L: Listen> {
     /// Events to return before anything is polled. The number of the machine's addresses bounds the length.
     pub(super) events: VecDeque<Event<L>>,
     /// The listener to poll first, so that a busy one does not starve the others.
-    first: usize,
+    first_to_poll: usize,
     /// The task that found nothing to do. It is woken when a listener is added or removed.
     waker: Option<Waker>,
 }
@@ -70,7 +70,7 @@ impl<L: Listen> Default for Listeners<L> {
             listening: Vec::new(),
             interfaces: Interfaces::default(),
             events: VecDeque::new(),
-            first: 0,
+            first_to_poll: 0,
             waker: None,
         }
     }
@@ -103,7 +103,7 @@ impl<L: Listen> Listeners<L> {
 
     /// Removes a listener and returns it. Its addresses expire, and [`TransportEvent::ListenerClosed`] comes last.
     pub(crate) fn remove(&mut self, id: ListenerId) -> Option<L> {
-        let index = self.listening.iter().position(|ours| ours.id == id)?;
+        let index = self.listening.iter().position(|entry| entry.id == id)?;
         let mut old = self.listening.remove(index);
         self.events.extend(old.expire_all());
         self.events.push_back(TransportEvent::ListenerClosed { listener_id: id, reason: Ok(()) });
@@ -115,7 +115,7 @@ impl<L: Listen> Listeners<L> {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &L> {
-        self.listening.iter().map(|ours| &ours.listener)
+        self.listening.iter().map(|entry| &entry.listener)
     }
 
     /// Returns a listener from whose port a connection to `remote` can be made.
@@ -123,12 +123,12 @@ impl<L: Listen> Listeners<L> {
         self.iter().find(|listener| can_reach(listener.bound().ip(), remote))
     }
 
-    /// Polls for the next event. While the interfaces are watched, `changed` is called for each new or lost
-    /// address.
+    /// Polls for the next event. While the interfaces are watched, `on_address_changed` is called for each
+    /// new or lost address.
     pub(crate) fn poll(
         &mut self,
         cx: &mut Context<'_>,
-        mut changed: impl FnMut(&Self, IpAddr),
+        mut on_address_changed: impl FnMut(&Self, IpAddr),
     ) -> Poll<Event<L>> {
         loop {
             if let Some(event) = self.events.pop_front() {
@@ -136,7 +136,7 @@ impl<L: Listen> Listeners<L> {
             }
             let Poll::Ready(change) = self.interfaces.poll(cx) else { break };
             if let Some(ip) = self.on_change(change) {
-                changed(self, ip);
+                on_address_changed(self, ip);
             }
         }
         let polled = self.poll_listening(cx);
@@ -152,27 +152,27 @@ impl<L: Listen> Listeners<L> {
     /// `Removed` comes for any address that an interface loses, and concerns the listeners bound to it.
     /// `Lost` means that the watcher of the interfaces has failed.
     pub(super) fn on_change(&mut self, change: AddressChange) -> Option<IpAddr> {
-        let wildcards = self.listening.iter_mut().filter(|ours| ours.is_wildcard());
+        let wildcards = self.listening.iter_mut().filter(|entry| entry.is_wildcard());
         match change {
             AddressChange::Up(ip) => {
-                self.events.extend(wildcards.filter_map(|ours| ours.announce(ip)));
+                self.events.extend(wildcards.filter_map(|entry| entry.announce(ip)));
                 Some(ip)
             }
             AddressChange::Down(ip) => {
-                self.events.extend(wildcards.filter_map(|ours| ours.expire(ip)));
+                self.events.extend(wildcards.filter_map(|entry| entry.expire(ip)));
                 Some(ip)
             }
             AddressChange::Removed(lost) => {
-                let here = self.listening.iter_mut().filter(|ours| ours.is_at(lost));
-                self.events.extend(here.filter_map(|ours| ours.expire(lost.ip)));
+                let bound_there = self.listening.iter_mut().filter(|entry| entry.is_bound_to(lost));
+                self.events.extend(bound_there.filter_map(|entry| entry.expire(lost.ip)));
                 None
             }
             AddressChange::Lost(error) => {
-                for ours in wildcards {
+                for entry in wildcards {
                     // Without a watcher, we would not notice when one of the addresses is gone.
-                    self.events.extend(ours.expire_all());
+                    self.events.extend(entry.expire_all());
                     self.events.push_back(TransportEvent::ListenerError {
-                        listener_id: ours.id,
+                        listener_id: entry.id,
                         error: L::watch_error(io::Error::new(error.kind(), error.to_string())),
                     });
                 }
@@ -183,9 +183,9 @@ impl<L: Listen> Listeners<L> {
 
     fn poll_listening(&mut self, cx: &mut Context<'_>) -> Poll<Event<L>> {
         let count = self.listening.len();
-        for index in (0..count).map(|step| (self.first + step) % count) {
+        for index in (0..count).map(|step| (self.first_to_poll + step) % count) {
             if let Poll::Ready(event) = self.listening[index].poll(cx) {
-                self.first = index + 1;
+                self.first_to_poll = index + 1;
                 return Poll::Ready(event);
             }
         }
@@ -220,25 +220,32 @@ impl<L: Listen> Listening<L> {
 
     /// Whether this listener is bound to exactly this address. If it is bound with an IPv6 zone (a scope ID
     /// other than 0), the interface must match too.
-    fn is_at(&self, lost: Assignment) -> bool {
+    fn is_bound_to(&self, assignment: Assignment) -> bool {
         let bound = self.listener.bound();
-        let is_here = !matches!(bound, SocketAddr::V6(v6) if ![0, lost.index].contains(&v6.scope_id()));
-        bound.ip() == lost.ip && is_here
+        let is_same_interface = match bound {
+            SocketAddr::V6(v6) => v6.scope_id() == 0 || v6.scope_id() == assignment.index,
+            SocketAddr::V4(_) => true,
+        };
+        bound.ip() == assignment.ip && is_same_interface
     }
 
     /// Announces an address, if it belongs to this listener and is new.
     fn announce(&mut self, ip: IpAddr) -> Option<Event<L>> {
         let bound = self.listener.bound().ip();
-        let ours = ip.is_ipv4() == bound.is_ipv4() && (bound.is_unspecified() || ip == bound);
-        (ours && self.announced.insert(ip))
-            .then(|| TransportEvent::NewAddress { listener_id: self.id, listen_addr: self.at(ip) })
+        let is_same_family = ip.is_ipv4() == bound.is_ipv4();
+        let is_covered = is_same_family && (bound.is_unspecified() || ip == bound);
+        if !is_covered || !self.announced.insert(ip) {
+            return None;
+        }
+        Some(TransportEvent::NewAddress { listener_id: self.id, listen_addr: self.multiaddr_with(ip) })
     }
 
     /// Withdraws an announcement.
     fn expire(&mut self, ip: IpAddr) -> Option<Event<L>> {
-        self.announced
-            .remove(&ip)
-            .then(|| TransportEvent::AddressExpired { listener_id: self.id, listen_addr: self.at(ip) })
+        if !self.announced.remove(&ip) {
+            return None;
+        }
+        Some(TransportEvent::AddressExpired { listener_id: self.id, listen_addr: self.multiaddr_with(ip) })
     }
 
     /// Withdraws all announcements.
@@ -248,7 +255,7 @@ impl<L: Listen> Listening<L> {
     }
 
     /// Returns the bound address with its IP replaced by `ip`. Port and zone are kept.
-    fn at(&self, ip: IpAddr) -> Multiaddr {
+    fn multiaddr_with(&self, ip: IpAddr) -> Multiaddr {
         let mut addr = self.listener.bound();
         addr.set_ip(ip);
         L::multiaddr(addr)

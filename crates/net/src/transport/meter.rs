@@ -31,12 +31,20 @@ pub(super) enum Direction {
 }
 
 /// Counts `bytes` of payload exchanged with `peer`, plus the headers of their packets. Each packet is assumed
-/// to carry up to `each` bytes, behind an IP header and a transport header of `header` bytes.
-pub(super) fn count(direction: Direction, peer: IpAddr, header: usize, bytes: usize, each: usize) {
+/// to carry up to `packet_payload` bytes, behind an IP header and a transport header of `transport_header`
+/// bytes.
+pub(super) fn count(
+    direction: Direction,
+    peer: IpAddr,
+    transport_header: usize,
+    bytes: usize,
+    packet_payload: usize,
+) {
     if scope::is_public(peer) {
         // An IPv4 header has 20 bytes, and an IPv6 header 40.
-        let headers = header + if peer.is_ipv4() { 20 } else { 40 };
-        TOTALS[direction as usize].fetch_add(bytes + headers * bytes.div_ceil(each.max(1)), Relaxed);
+        let headers = transport_header + if peer.is_ipv4() { 20 } else { 40 };
+        let packets = bytes.div_ceil(packet_payload.max(1));
+        TOTALS[direction as usize].fetch_add(bytes + headers * packets, Relaxed);
     }
 }
 

@@ -32,9 +32,9 @@ pub struct Prefix {
 impl Prefix {
     /// Extracts the prefix from an IPv6 address that a DNS64 returned for [`WELL_KNOWN_NAME`].
     pub(crate) fn of_well_known(ip: Ipv6Addr) -> Option<Self> {
-        let fits =
+        let embeds_well_known_address =
             |prefix: &Self| matches!(prefix.extract(ip).map(|ip| ip.octets()), Some([192, 0, 0, 170 | 171]));
-        LENGTHS.iter().filter_map(|len| Self::new(&ip.octets(), *len)).find(fits)
+        LENGTHS.iter().filter_map(|len| Self::new(&ip.octets(), *len)).find(embeds_well_known_address)
     }
 
     /// Parses the PREF64 option of a router advertisement (RFC 8781). Returns the prefix and its lifetime.
@@ -67,14 +67,16 @@ impl Prefix {
     fn new(from: &[u8], len: u8) -> Option<Self> {
         let mut bytes = [0; 16];
         bytes.get_mut(..len.into())?.copy_from_slice(from.get(..len.into())?);
-        (!matches!(bytes, [0, 0, ..] | [0xfe | 0xff, ..])).then_some(Prefix { bytes, len })
+        let is_unusable = matches!(bytes, [0, 0, ..] | [0xfe | 0xff, ..]);
+        if is_unusable { None } else { Some(Prefix { bytes, len }) }
     }
 
     /// Returns the index in the IPv6 address of the `n`th byte of an IPv4 address. Byte 8 is reserved and
     /// skipped (RFC 6052, section 2.2).
     fn position(self, n: usize) -> usize {
         let position = usize::from(self.len) + n;
-        position + usize::from(self.len <= 8 && position >= 8)
+        let has_passed_reserved_byte = self.len <= 8 && position >= 8;
+        if has_passed_reserved_byte { position + 1 } else { position }
     }
 }
 

@@ -55,13 +55,14 @@ impl Proxy {
     /// Reads the proxy from `https_proxy` and the other usual environment variables. Only the warren program
     /// calls this; a node that is embedded in another program uses no proxy.
     pub fn from_environment() -> Self {
-        let first = |names: &[&str]| {
+        let first_set_variable = |names: &[&str]| {
             names.iter().find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
         };
         if IS_BUILT
-            && let Some(url) = first(&["https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY", "http_proxy"])
+            && let Some(url) =
+                first_set_variable(&["https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY", "http_proxy"])
         {
-            let exempt = first(&["no_proxy", "NO_PROXY"]).unwrap_or_default();
+            let exempt = first_set_variable(&["no_proxy", "NO_PROXY"]).unwrap_or_default();
             return Proxy(Some(Arc::new(Setting { url, exempt })));
         }
         Proxy(None)
@@ -76,6 +77,7 @@ impl Proxy {
         }
         let host = scope::ip_of(tcp).map_or(Protocol::Sni(host.into()), Protocol::from);
         let addr = Multiaddr::empty().with(host).with(Protocol::Tcp(port)).with(Protocol::Http);
+        // Append what follows the host and the port, such as the peer's ID.
         Some(tcp.iter().skip(2).fold(addr, Multiaddr::with))
     }
 
@@ -161,7 +163,12 @@ pub fn parse(url: &str) -> Result<(ServerName, String), String> {
         if is_end_of_password || host.is_empty() || !scheme.eq_ignore_ascii_case("http") {
             return None;
         }
-        Some(ServerName { host, port: port.map_or(Ok(80), |port| port.parse()).ok()? })
+        let port = match port {
+            Some(port) => port.parse().ok()?,
+            // This is the default port of HTTP.
+            None => 80,
+        };
+        Some(ServerName { host, port })
     });
     let Some(proxy) = proxy else {
         // The password may follow the port, so nothing after the host is quoted.
@@ -185,20 +192,29 @@ pub fn parse(url: &str) -> Result<(ServerName, String), String> {
 /// with a port covers only that port.
 pub fn is_proxied(host: &str, port: u16, exempt: &str) -> bool {
     let ip = host.parse::<IpAddr>().ok();
-    let dotted = format!(".{host}").to_ascii_lowercase();
+    // With a leading dot on both sides, `example.org` covers itself and `www.example.org`, but not
+    // `myexample.org`.
+    let dot_and_host = format!(".{host}").to_ascii_lowercase();
     let covers = |entry: &str| match ip {
         _ if entry == "*" => true,
         Some(ip) => entry.parse::<Prefix>().is_ok_and(|network| network.contains(ip)),
-        None => dotted.ends_with(&format!(".{}", entry.trim_start_matches(['*', '.'])).to_ascii_lowercase()),
+        None => {
+            dot_and_host.ends_with(&format!(".{}", entry.trim_start_matches(['*', '.'])).to_ascii_lowercase())
+        }
     };
-    let own_port = format!(":{port}");
-    let covers_port =
-        |entry: &str| covers(entry.strip_suffix(&own_port).unwrap_or(entry).trim_matches(['[', ']']));
+    let port_suffix = format!(":{port}");
+    // An entry with another port keeps its suffix, and so matches no host.
+    let covers_with_port =
+        |entry: &str| covers(entry.strip_suffix(&port_suffix).unwrap_or(entry).trim_matches(['[', ']']));
     // The name may come from another peer's invitation to a room, so it must not be able to inject anything
     // into the request.
-    host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte) || ip.is_some())
-        && ip.is_none_or(scope::is_public)
-        && !exempt.split([',', ' ', '\t', '\n']).any(|entry| !entry.is_empty() && covers_port(entry))
+    let is_name_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
+    let is_eligible = match ip {
+        Some(ip) => scope::is_public(ip),
+        None => host.bytes().all(is_name_byte),
+    };
+    let mut entries = exempt.split([',', ' ', '\t', '\n']).filter(|entry| !entry.is_empty());
+    is_eligible && !entries.any(covers_with_port)
 }
 
 #[cfg(test)]

@@ -57,11 +57,11 @@ pub(super) enum PendingConnection {
 
 impl PendingConnection {
     /// Wraps the output of a transport that produces byte streams.
-    pub(super) fn stream<S>(made: BoxFuture<'static, io::Result<S>>) -> Self
+    pub(super) fn stream<S>(connecting: BoxFuture<'static, io::Result<S>>) -> Self
     where
         S: AsyncRead + AsyncWrite + Send + 'static,
     {
-        PendingConnection::Stream(made.map_ok(Unsecured::new).boxed())
+        PendingConnection::Stream(connecting.map_ok(Unsecured::new).boxed())
     }
 }
 
@@ -78,18 +78,18 @@ impl Stack {
         }
     }
 
-    /// Appends a transport. `making` converts its dials and inbound upgrades to a [`PendingConnection`].
-    pub(super) fn add<T>(&mut self, transport: T, making: fn(OutputFuture<T>) -> PendingConnection)
+    /// Appends a transport. `to_pending` converts its dials and inbound upgrades to a [`PendingConnection`].
+    pub(super) fn add<T>(&mut self, transport: T, to_pending: fn(OutputFuture<T>) -> PendingConnection)
     where
         T: Transport<Error: Send + Sync, Dial: Send, ListenerUpgrade: Send> + Send + Unpin + 'static,
     {
-        self.transports.push(Box::new(Adapter { transport, making }));
+        self.transports.push(Box::new(Adapter { transport, to_pending }));
     }
 
     /// Adds what a connection still lacks: Noise, yamux and a handshake timeout for a byte stream, and
     /// traffic counting. `addr` is where the packets come from, which for a circuit is the relay.
-    fn finish(&self, making: PendingConnection, addr: &Multiaddr, is_dialer: bool) -> Connecting {
-        let connecting = match making {
+    fn complete_upgrade(&self, pending: PendingConnection, addr: &Multiaddr, is_dialer: bool) -> Connecting {
+        let connecting = match pending {
             PendingConnection::Stream(stream) => {
                 let ip = addr.iter().find_map(|part| match part {
                     Protocol::Ip4(ip) => Some(ip.into()),
@@ -100,11 +100,12 @@ impl Stack {
                 let origin = ip.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
                 let yamux = yamux::Config { origin, budget: Arc::clone(&self.budget) };
                 let upgrade = upgrade(stream, Arc::clone(&self.noise), yamux, is_dialer);
-                let late = || Err(io::Error::other("Timeout has been reached"));
-                timeout_or(limits::HANDSHAKE_TIMEOUT, upgrade, late).boxed()
+                let timeout_error = || Err(io::Error::other("Timeout has been reached"));
+                timeout_or(limits::HANDSHAKE_TIMEOUT, upgrade, timeout_error).boxed()
             }
             PendingConnection::Connection(connecting) => connecting,
         };
+        // Only a build with the feature `web` counts the traffic of each peer.
         if !features::WEB {
             return connecting;
         }
@@ -140,13 +141,14 @@ impl Transport for Stack {
             && let Some(target) = self.outbound.proxy.target(&addr)
         {
             let stream = self.outbound.proxy.clone().connect(target, self.outbound.uplinks.clone());
-            return Ok(self.finish(PendingConnection::Stream(stream.boxed()), &addr, true));
+            let is_dialer = true;
+            return Ok(self.complete_upgrade(PendingConnection::Stream(stream.boxed()), &addr, is_dialer));
         }
         for transport in &mut self.transports {
             match transport.dial(addr.clone(), opts) {
                 Err(TransportError::MultiaddrNotSupported(_)) => {}
                 // In a hole punch both ends dial, and one of them plays the listener.
-                making => return Ok(self.finish(making?, &addr, opts.role.is_dialer())),
+                dialled => return Ok(self.complete_upgrade(dialled?, &addr, opts.role.is_dialer())),
             }
         }
         Err(TransportError::MultiaddrNotSupported(addr))
@@ -155,8 +157,8 @@ impl Transport for Stack {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<TransportEvent<Connecting, io::Error>> {
         let mut polled = self.transports.iter_mut().map(|transport| transport.poll(cx));
         let Some(Poll::Ready(event)) = polled.find(Poll::is_ready) else { return Poll::Pending };
-        // `finish` needs the address from which the packets come. For a circuit, the relay's address is in
-        // `local_addr`.
+        // `complete_upgrade` needs the address from which the packets come. For a circuit, the relay's
+        // address is in `local_addr`.
         let from = match &event {
             TransportEvent::Incoming { local_addr, .. } if scope::is_circuit(local_addr) => {
                 local_addr.clone()
@@ -164,7 +166,10 @@ impl Transport for Stack {
             TransportEvent::Incoming { send_back_addr, .. } => send_back_addr.clone(),
             _ => Multiaddr::empty(),
         };
-        Poll::Ready(event.map_upgrade(|making| self.handshakes.abortable(self.finish(making, &from, false))))
+        let is_dialer = false;
+        Poll::Ready(event.map_upgrade(|pending| {
+            self.handshakes.abortable(self.complete_upgrade(pending, &from, is_dialer))
+        }))
     }
 }
 
@@ -186,7 +191,7 @@ trait ErasedTransport: Send {
 /// Implements [`ErasedTransport`] for a [`Transport`].
 struct Adapter<T: Transport> {
     transport: T,
-    making: fn(OutputFuture<T>) -> PendingConnection,
+    to_pending: fn(OutputFuture<T>) -> PendingConnection,
 }
 
 impl<T> ErasedTransport for Adapter<T>
@@ -207,11 +212,11 @@ where
         opts: DialOpts,
     ) -> Result<PendingConnection, TransportError<io::Error>> {
         let dial = self.transport.dial(addr, opts).map_err(|error| error.map(io::Error::other))?;
-        Ok((self.making)(dial.map_err(io::Error::other).boxed()))
+        Ok((self.to_pending)(dial.map_err(io::Error::other).boxed()))
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<TransportEvent<PendingConnection, io::Error>> {
         let event = ready!(Pin::new(&mut self.transport).poll(cx)).map_err(io::Error::other);
-        Poll::Ready(event.map_upgrade(|upgrade| (self.making)(upgrade.map_err(io::Error::other).boxed())))
+        Poll::Ready(event.map_upgrade(|upgrade| (self.to_pending)(upgrade.map_err(io::Error::other).boxed())))
     }
 }

@@ -106,13 +106,13 @@ impl Transport {
 
     fn listen(&mut self, id: ListenerId, addr: SocketAddr) -> io::Result<()> {
         // The port may be shared only if another listener of this transport has it, in the same IP family.
-        let shared = self.listeners.iter().any(|ours| {
-            ours.bound.port() == addr.port() && ours.bound.is_ipv4() == addr.is_ipv4() && addr.port() != 0
-        });
+        let has_same_port =
+            |other: &Listener| other.bound.port() == addr.port() && other.bound.is_ipv4() == addr.is_ipv4();
+        let is_port_shared = addr.port() != 0 && self.listeners.iter().any(has_same_port);
         let listener = Listener::bind(
             addr,
             self.config.backlog,
-            shared,
+            is_port_shared,
             self.handshakes.clone(),
             &self.uplinks,
             &self.given_up,

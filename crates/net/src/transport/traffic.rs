@@ -20,9 +20,21 @@ use warren_base::mutex::Mutex;
 /// The bytes received and the bytes sent.
 pub type Bytes = [u64; 2];
 
-/// The counters of one peer: first for direct connections, then for relayed ones. Relayed bytes are also
-/// counted on the connection to the relay.
-type Meter = Arc<Mutex<[Bytes; 2]>>;
+/// The index of the received bytes in [`Bytes`].
+const RECEIVED: usize = 0;
+
+/// The index of the sent bytes in [`Bytes`].
+const SENT: usize = 1;
+
+/// The counters of one peer, which its connections and streams share.
+type Meter = Arc<Mutex<PeerBytes>>;
+
+#[derive(Default)]
+struct PeerBytes {
+    direct: Bytes,
+    /// The bytes on relayed connections. They are also counted as direct bytes of the relay.
+    relayed: Bytes,
+}
 
 /// A shared handle to the counters of all peers. Only builds with the feature `web` count anything.
 #[derive(Clone, Default)]
@@ -32,7 +44,7 @@ pub struct Traffic(Arc<Mutex<Meters>>);
 struct Meters {
     peers: Vec<(PeerId, Meter)>,
     /// The direct bytes of the peers whose counters were removed.
-    gone: Bytes,
+    removed_bytes: Bytes,
 }
 
 /// A connection or one of its streams, whose bytes are added to a [`Meter`].
@@ -51,10 +63,10 @@ impl Traffic {
     /// Returns the bytes exchanged with the peer `wanted` since it connected. With `None`, returns the total
     /// since the start, in which relayed bytes count only once.
     pub fn of(&self, wanted: Option<&PeerId>) -> Bytes {
-        let Meters { peers, gone } = &*self.0.lock();
-        let mut sum = if wanted.is_some() { [0; 2] } else { *gone };
+        let Meters { peers, removed_bytes } = &*self.0.lock();
+        let mut sum = if wanted.is_some() { [0; 2] } else { *removed_bytes };
         for (_, meter) in peers.iter().filter(|(peer, _)| wanted.is_none_or(|wanted| wanted == peer)) {
-            let [direct, relayed] = &*meter.lock();
+            let PeerBytes { direct, relayed } = &*meter.lock();
             add(&mut sum, direct);
             if wanted.is_some() {
                 add(&mut sum, relayed);
@@ -66,9 +78,9 @@ impl Traffic {
     /// Returns the counters of `peer`, and creates them if needed. Also removes the counters that no
     /// connection or stream uses any more.
     fn meter(&self, peer: PeerId) -> Meter {
-        let Meters { peers, gone } = &mut *self.0.lock();
+        let Meters { peers, removed_bytes } = &mut *self.0.lock();
         for (_, meter) in peers.extract_if(.., |(_, meter)| Arc::strong_count(meter) == 1) {
-            add(gone, &meter.lock()[0]);
+            add(removed_bytes, &meter.lock().direct);
         }
         if let Some((_, meter)) = peers.iter().find(|(other, _)| *other == peer) {
             return meter.clone();
@@ -84,10 +96,12 @@ impl<T> Counted<T> {
         Counted { inner, meter: self.meter.clone(), is_relayed: self.is_relayed }
     }
 
-    /// Counts the bytes of a read (`direction` 0) or a write (1), and passes the result on.
+    /// Counts the bytes of a read or a write, and passes the result on.
     fn record(&self, direction: usize, result: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
         if let Poll::Ready(Ok(count)) = result {
-            self.meter.lock()[usize::from(self.is_relayed)][direction] += count as u64;
+            let mut meter = self.meter.lock();
+            let bytes = if self.is_relayed { &mut meter.relayed } else { &mut meter.direct };
+            bytes[direction] += count as u64;
         }
         result
     }
@@ -117,14 +131,14 @@ impl StreamMuxer for Counted<StreamMuxerBox> {
 impl AsyncRead for Counted<SubstreamBox> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
         let result = Pin::new(&mut self.inner).poll_read(cx, buf);
-        self.record(0, result)
+        self.record(RECEIVED, result)
     }
 }
 
 impl AsyncWrite for Counted<SubstreamBox> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         let result = Pin::new(&mut self.inner).poll_write(cx, buf);
-        self.record(1, result)
+        self.record(SENT, result)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -45,9 +45,9 @@ pub(super) fn add(
         punch: quic.datagrams(quic::DatagramKind::Punch),
         webtransport: if features::WEBTRANSPORT { Some(quic.add_webtransport(key)?) } else { None },
     };
-    stack.add(quic, |made| {
+    stack.add(quic, |connecting| {
         PendingConnection::Connection(
-            made.map_ok(|(peer, connection)| (peer, StreamMuxerBox::new(connection))).boxed(),
+            connecting.map_ok(|(peer, connection)| (peer, StreamMuxerBox::new(connection))).boxed(),
         )
     });
     Ok((Box::pin(driver), Some(side)))
@@ -63,5 +63,7 @@ pub(super) fn prefer<T>(transport: T) -> QuicPreference<T> {
 pub(crate) fn refused_peer<'a>(error: &'a (dyn std::error::Error + 'static)) -> Option<&'a str> {
     let quinn_proto::ConnectionError::TransportError(error) = error.downcast_ref()? else { return None };
     // quinn keeps only the text of `CertificateError::Peer`, so the ID is cut out of "the peer is ID, ...".
-    Some(error.reason.split_once("the peer is ")?.1.split_once(',')?.0)
+    let (_, rest) = error.reason.split_once("the peer is ")?;
+    let (peer, _) = rest.split_once(',')?;
+    Some(peer)
 }

@@ -172,7 +172,7 @@ impl Addresses {
                         self.set(entry, Lifecycle::Unusable);
                     }
                 }
-                RTM_NEWLINK | RTM_DELLINK => self.link(kind, payload),
+                RTM_NEWLINK | RTM_DELLINK => self.on_link_message(kind, payload),
                 _ => {}
             }
         }
@@ -218,9 +218,10 @@ impl Addresses {
 
     /// Handles a message about a link, whose payload is a `struct ifinfomsg`. Links are not dumped at the
     /// start: callers assume that all are connected.
-    fn link(&mut self, kind: u16, payload: &[u8]) {
+    fn on_link_message(&mut self, kind: u16, payload: &[u8]) {
         let (Some(index), Some(flags)) = (u32_at(payload, 4), u32_at(payload, 8)) else { return };
-        if kind == RTM_DELLINK || flags & IFF_UP_AND_RUNNING != IFF_UP_AND_RUNNING {
+        let is_running = kind != RTM_DELLINK && flags & IFF_UP_AND_RUNNING == IFF_UP_AND_RUNNING;
+        if !is_running {
             self.running.retain(|running| *running != index);
         } else if !self.running.contains(&index) {
             self.running.push(index);
@@ -244,8 +245,10 @@ fn assignment(payload: &[u8]) -> Option<(Assignment, Lifecycle)> {
     let own = attribute(attributes, IFA_LOCAL).or(remote)?;
     let ip = ip_from_bytes(own)?;
     let is_point_to_point = remote.is_some_and(|remote| remote != own);
-    let prefix = if is_point_to_point { 8 * own.len() as u8 } else { header[1] };
-    Some((Assignment { ip, index: u32_at(header, 4)?, prefix }, lifecycle(ip, header[2])))
+    // The header has the family, the prefix length, the flags and the scope, and then the interface index.
+    let [_, prefix_len, flags, ..] = *header;
+    let prefix = if is_point_to_point { 8 * own.len() as u8 } else { prefix_len };
+    Some((Assignment { ip, index: u32_at(header, 4)?, prefix }, lifecycle(ip, flags)))
 }
 
 /// Derives the state of an address from its flags. An IPv4 address is always preferred, since its lifetime

@@ -90,16 +90,17 @@ pub(super) fn default_route(family: u8, payload: &[u8]) -> Option<Route> {
     let (header, attributes) = payload.split_first_chunk::<12>()?;
     // The fields are the family, the prefix lengths of destination and source, TOS, table, protocol, scope
     // and type. The flags follow at byte 8. A cloned route is only an entry of the kernel's cache.
-    let [of, to_len, from_len, _, table, _, _, kind, ..] = *header;
-    let is_default =
-        of == family && to_len == 0 && from_len == 0 && table == RT_TABLE_MAIN && kind == RTN_UNICAST;
-    if !is_default || u32_at(header, 8)? & RTM_F_CLONED != 0 {
+    let [route_family, destination_len, source_len, _, table, _, _, kind, ..] = *header;
+    let covers_all_addresses = route_family == family && destination_len == 0 && source_len == 0;
+    let is_main_unicast = table == RT_TABLE_MAIN && kind == RTN_UNICAST;
+    let is_cloned = u32_at(header, 8)? & RTM_F_CLONED != 0;
+    if !covers_all_addresses || !is_main_unicast || is_cloned {
         return None;
     }
-    let number = |kind| u32_at(attribute(attributes, kind)?, 0);
-    let direct = number(RTA_OIF).and_then(|interface| next_hop(attributes, interface));
-    let gateway = direct.or_else(|| first_hop(attribute(attributes, RTA_MULTIPATH)?));
-    Some(Route { metric: number(RTA_PRIORITY).unwrap_or(0), gateway })
+    let u32_attribute = |kind| u32_at(attribute(attributes, kind)?, 0);
+    let single_hop = u32_attribute(RTA_OIF).and_then(|interface| next_hop(attributes, interface));
+    let gateway = single_hop.or_else(|| first_hop(attribute(attributes, RTA_MULTIPATH)?));
+    Some(Route { metric: u32_attribute(RTA_PRIORITY).unwrap_or(0), gateway })
 }
 
 /// Parses the first hop of a multipath route: a `struct rtnexthop` and its attributes.

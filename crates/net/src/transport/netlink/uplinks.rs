@@ -62,9 +62,12 @@ impl Routes {
         let (header, attributes) = payload.split_first_chunk::<12>()?;
         if default_route(AF_INET, payload).is_some() {
             let interface = u32_at(attribute(attributes, RTA_OIF)?, 0)?;
-            self.defaults.push((interface, u32_at(header, 8)? & RTNH_F_LINKDOWN == 0));
+            let has_carrier = u32_at(header, 8)? & RTNH_F_LINKDOWN == 0;
+            self.defaults.push((interface, has_carrier));
         } else if self.routed.len() <= limits::UPLINK_ROUTES {
-            self.routed.push(Prefix::of(ip_from_bytes(attribute(attributes, RTA_DST)?)?, header[1]));
+            // One entry beyond the limit is kept, by which `routes` sees that there are too many.
+            let destination = ip_from_bytes(attribute(attributes, RTA_DST)?)?;
+            self.routed.push(Prefix::of(destination, header[1]));
         }
         Some(())
     }

@@ -19,7 +19,7 @@ use crate::connect_udp;
 pub(super) fn addresses() -> Option<Vec<(Assignment, u8)>> {
     let [v4, v6] = ["/proc/net/route", "/proc/net/if_inet6"].map(system_text);
     let networks = v4.lines().filter_map(Route::v4);
-    let mut found: Vec<_> = networks.filter_map(|route| Some((route.own_address()?, 0))).collect();
+    let mut found: Vec<_> = networks.filter_map(|route| Some((route.local_address()?, 0))).collect();
     found.extend(v6.lines().filter_map(v6_address));
     // The loopback route is not in the main table, which is all that `/proc/net/route` lists.
     let loopback = (Ipv4Addr::LOCALHOST.into(), 8);
@@ -45,7 +45,10 @@ pub(super) fn gateways() -> Option<[Option<Gateway>; 2]> {
     }
     // Without IPv6 there is no such file.
     let v6 = system_text("/proc/net/ipv6_route");
-    Some([best(v4.lines().filter_map(Route::v4)), best(v6.lines().filter_map(Route::v6))])
+    Some([
+        default_gateway(v4.lines().filter_map(Route::v4)),
+        default_gateway(v6.lines().filter_map(Route::v6)),
+    ])
 }
 
 /// Addresses that represent the Internet in route lookups. They are reserved for documentation, and nothing
@@ -83,7 +86,7 @@ impl<'a> Route<'a> {
             interface,
             to: ip(to)?.into(),
             prefix: ip(mask)?.to_bits().leading_ones() as u8,
-            gateway: gateway_if(flags, ip(gateway)?.into())?,
+            gateway: gateway_by_flags(flags, ip(gateway)?.into())?,
             metric: metric.parse().ok()?,
         })
     }
@@ -101,29 +104,29 @@ impl<'a> Route<'a> {
             interface,
             to: v6_from_hex(to)?,
             prefix: u8::from_str_radix(len, 16).ok()?,
-            gateway: gateway_if(flags, v6_from_hex(gateway)?)?,
+            gateway: gateway_by_flags(flags, v6_from_hex(gateway)?)?,
             metric: u32::from_str_radix(metric, 16).ok()?,
         })
     }
 
     /// Returns this machine's address in the route's network, if this is an IPv4 route without a gateway and
     /// not a default route.
-    fn own_address(&self) -> Option<Assignment> {
+    fn local_address(&self) -> Option<Assignment> {
         let IpAddr::V4(network) = self.to else { return None };
         if self.gateway.is_some() || self.prefix == 0 {
             return None;
         }
         // The kernel selects our address as the source for any host in the network. Ask about the first host,
         // or about the only address of a /32.
-        let other = Ipv4Addr::from_bits(network.to_bits() | u32::from(self.prefix < 32));
-        let ip = source((other, 1).into()).ok()?;
+        let first_host = Ipv4Addr::from_bits(network.to_bits() | u32::from(self.prefix < 32));
+        let ip = source((first_host, 1).into()).ok()?;
         Some(Assignment { ip, index: index(self.interface), prefix: self.prefix })
     }
 }
 
 /// Interprets the flags of a route. Returns `None` if the route rejects packets or the flags are malformed,
 /// and `Some(None)` if the route has no gateway.
-fn gateway_if(flags: &str, gateway: IpAddr) -> Option<Option<IpAddr>> {
+fn gateway_by_flags(flags: &str, gateway: IpAddr) -> Option<Option<IpAddr>> {
     let flags = u32::from_str_radix(flags, 16).ok()?;
     if flags & RTF_REJECT != 0 {
         return None;
@@ -132,7 +135,7 @@ fn gateway_if(flags: &str, gateway: IpAddr) -> Option<Option<IpAddr>> {
 }
 
 /// Returns the gateway of the default route with the lowest metric.
-fn best<'a>(routes: impl Iterator<Item = Route<'a>>) -> Option<Gateway> {
+fn default_gateway<'a>(routes: impl Iterator<Item = Route<'a>>) -> Option<Gateway> {
     let route = routes.filter(|route| route.prefix == 0).min_by_key(|route| route.metric)?;
     Some(Gateway { ip: route.gateway?, interface: index(route.interface) })
 }
@@ -178,13 +181,13 @@ mod tests {
         let near = line(any, [192, 0, 2, 1], 3, 100, any);
         let part = line([10, 0, 0, 0], [192, 0, 2, 3], 3, 0, [255, 0, 0, 0]);
         let table = ["Iface\tDestination\tGateway", &far, &near, &part];
-        let found = best(table.iter().filter_map(|line| Route::v4(line)));
+        let found = default_gateway(table.iter().filter_map(|line| Route::v4(line)));
         assert_eq!(found.map(|gateway| gateway.ip), Some([192, 0, 2, 1].into()));
 
         let any = format!("{:032} 00 {:032} 00", 0, 0);
         let refused = format!("{any} {:032} 00000001 00000001 00000000 00200200 lo", 0);
         let router = format!("{any} fe80{:027}1 00000400 00000001 00000000 00450003 lo", 0);
-        let found = best([refused, router].iter().filter_map(|line| Route::v6(line)));
+        let found = default_gateway([refused, router].iter().filter_map(|line| Route::v6(line)));
         assert_eq!(found.map(|gateway| gateway.ip), "fe80::1".parse().ok());
     }
 

@@ -27,9 +27,9 @@ pub(super) struct Growth {
     /// The first byte of a length whose second byte has not arrived yet.
     length_high_byte: Option<u8>,
     /// The length of the current message.
-    length: usize,
+    message_length: usize,
     /// The number of bytes of the current message that have not arrived yet.
-    missing: usize,
+    missing_bytes: usize,
     /// Whether a large message has arrived completely. The buffer has then grown, and nothing is delayed any
     /// more.
     has_grown: bool,
@@ -59,14 +59,14 @@ impl Growth {
             && let [first, ..] = *bytes
         {
             // Consume as much of the current message as has arrived, or else one byte of the next length.
-            let count = self.missing.clamp(1, bytes.len());
+            let count = self.missing_bytes.clamp(1, bytes.len());
             bytes = &bytes[count..];
-            if self.missing > 0 {
-                self.missing -= count;
-                self.has_grown = self.missing == 0 && self.is_growing();
+            if self.missing_bytes > 0 {
+                self.missing_bytes -= count;
+                self.has_grown = self.missing_bytes == 0 && self.is_growing();
             } else if let Some(high) = self.length_high_byte.take() {
-                self.length = u16::from_be_bytes([high, first]).into();
-                self.missing = self.length;
+                self.message_length = u16::from_be_bytes([high, first]).into();
+                self.missing_bytes = self.message_length;
             } else {
                 self.length_high_byte = Some(first);
             }
@@ -75,7 +75,7 @@ impl Growth {
 
     /// Whether the first large message is being received.
     fn is_growing(&self) -> bool {
-        !self.has_grown && self.length > NOISE_LARGE_BYTES
+        !self.has_grown && self.message_length > NOISE_LARGE_BYTES
     }
 }
 

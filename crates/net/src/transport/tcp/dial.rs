@@ -23,12 +23,12 @@ pub(super) async fn dial(
     given_up: DeadConnections,
 ) -> Result<Stream, Error> {
     let connected = async { connect(&target, local_port, &uplinks).await.map(Some) };
-    let late = async {
+    let time_out = async {
         Delay::new(timeout).await;
         Ok(None)
     };
     let addr = || target.to_string();
-    match smol::future::or(connected, late).await {
+    match smol::future::or(connected, time_out).await {
         Ok(Some(stream)) if is_self_connected(&stream) => Err(Error::DialSelf { addr: addr() }),
         Ok(Some(stream)) => Ok(stream.reset_if_in(given_up)),
         Ok(None) => Err(Error::DialTimeout { addr: addr(), after: timeout }),

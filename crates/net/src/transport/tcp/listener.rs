@@ -54,16 +54,16 @@ pub(super) struct Listener {
 }
 
 impl Listener {
-    /// Opens a listener. `shared` means that another listener of this transport has the port already.
+    /// Opens a listener. `is_port_shared` means that another listener of this transport has the port already.
     pub(super) fn bind(
         addr: SocketAddr,
         backlog: i32,
-        shared: bool,
+        is_port_shared: bool,
         handshakes: Handshakes,
         table: &UplinkTable,
         given_up: &DeadConnections,
     ) -> io::Result<Self> {
-        let socket = Polled::unchanged(socket::listen(addr, backlog, shared)?)?;
+        let socket = Polled::unchanged(socket::listen(addr, backlog, is_port_shared)?)?;
         let bound = socket.get_ref().local_addr()?;
         let next_pause = RETRY.first;
         Ok(Listener {
@@ -85,11 +85,12 @@ impl Listener {
         self.uplink_listeners.clear();
         for exit in &uplinks {
             let addr = (exit.ip, self.bound.port()).into();
-            // `true` is `shared`: the wildcard listener has this port already.
+            // The wildcard listener has this port already.
+            let is_port_shared = true;
             let bound = Self::bind(
                 addr,
                 limits::TCP_LISTEN_BACKLOG,
-                true,
+                is_port_shared,
                 self.handshakes.clone(),
                 &self.table,
                 &self.given_up,

@@ -25,16 +25,17 @@ const TCP_UNSENT_BYTES: u32 = 2 * limits::YAMUX_FRAME_BYTES as u32;
 
 /// Opens a non-blocking listening socket.
 ///
-/// `shared` means that another listener of this transport has the port already. Otherwise the port must be
-/// free: with `SO_REUSEPORT` from the start, a second process of the same user would get the port without an
-/// error, and the kernel would distribute the inbound connections between the two. The option is set
-/// afterwards, when the port is known to be ours, because dialling from this port needs it on both sockets.
-pub(super) fn listen(addr: SocketAddr, backlog: i32, shared: bool) -> io::Result<TcpListener> {
+/// `is_port_shared` means that another listener of this transport has the port already. Otherwise the port
+/// must be free: with `SO_REUSEPORT` from the start, a second process of the same user would get the port
+/// without an error, and the kernel would distribute the inbound connections between the two. The option is
+/// set afterwards, when the port is known to be ours, because dialling from this port needs it on both
+/// sockets.
+pub(super) fn listen(addr: SocketAddr, backlog: i32, is_port_shared: bool) -> io::Result<TcpListener> {
     let socket = new(addr)?;
     // Lingering connections of an earlier listener must not block a port that was requested by number. Without a
     // number, the kernel has to choose an unused port rather than one that could be shared.
     socket.set_reuse_address(addr.port() != 0)?;
-    socket.set_reuse_port(shared)?;
+    socket.set_reuse_port(is_port_shared)?;
     socket.bind(&addr.into())?;
     socket.listen(backlog)?;
     // From here on, the options are needed for dialling, and for accepted connections, which inherit them and

@@ -25,7 +25,7 @@ const FINAL: u8 = 0x80;
 /// The MASK bit, in the second byte of a header.
 const MASKED: u8 = 0x80;
 /// The longest payload whose length fits into the second byte, which is also the limit for control frames.
-const SHORT: usize = 125;
+const MAX_SHORT_PAYLOAD: usize = 125;
 
 /// The status code (section 7.4.1) and the text of a close frame.
 type CloseReason = (u16, &'static str);
@@ -44,8 +44,8 @@ pub(super) struct Framed {
     /// A client masks its frames, a server does not.
     is_client: bool,
     /// The header that is being received, followed by the payload if it is a control frame. The longest case
-    /// is a control frame, with 2 bytes of header, 4 of mask and `SHORT` of payload.
-    header: [u8; 6 + SHORT],
+    /// is a control frame, with 2 bytes of header, 4 of mask and `MAX_SHORT_PAYLOAD` of payload.
+    header: [u8; 6 + MAX_SHORT_PAYLOAD],
     /// The number of bytes in `header` so far.
     filled: usize,
     /// Bytes of the current data frame that are still to come.
@@ -84,16 +84,21 @@ impl Framed {
         // The reserved bits stay in the opcode and make it invalid, since no extension is negotiated.
         let opcode = first & !FINAL;
         let is_final = first & FINAL != 0;
-        let short = usize::from(second & !MASKED);
+        let short_length = usize::from(second & !MASKED);
+        // A server receives only masked frames, and a client only unmasked ones.
+        let is_masked = second & MASKED != 0;
+        if is_masked == self.is_client {
+            return Err(MALFORMED);
+        }
+        // The payload of a control frame is collected in `header`. That of a data frame is not.
         let control_bytes = match opcode {
-            _ if (second & MASKED != 0) == self.is_client => return Err(MALFORMED),
             TEXT => return Err(NOT_BINARY),
             CONTINUATION | BINARY if self.is_fragmented == (opcode == CONTINUATION) => 0,
-            CLOSE | PING | PONG if is_final && short <= SHORT => short,
+            CLOSE | PING | PONG if is_final && short_length <= MAX_SHORT_PAYLOAD => short_length,
             _ => return Err(MALFORMED),
         };
         // The lengths 126 and 127 mean that the real length follows, in 2 or 8 bytes.
-        let mask_at = match short {
+        let mask_at = match short_length {
             126 => 4,
             127 => 10,
             _ => 2,
@@ -114,11 +119,16 @@ impl Framed {
             // A peer that does not read gets no further pongs.
             PING if self.unsent.len() < limits::WEBSOCKET_WRITE_BYTES => {
                 apply_mask(self.mask, &mut header[payload_at..end]);
-                self.queue(PONG, &header[payload_at..end]);
+                self.queue_frame(PONG, &header[payload_at..end]);
             }
             PING | PONG => {}
+            // This is a data frame, whose payload `poll_read` passes on.
             _ => {
-                let length = if short <= SHORT { short as u64 } else { big_endian(&header[2..mask_at]) };
+                let length = if short_length <= MAX_SHORT_PAYLOAD {
+                    short_length as u64
+                } else {
+                    big_endian(&header[2..mask_at])
+                };
                 if length > self.max_frame_bytes.into() {
                     return Err(TOO_LONG);
                 }
@@ -130,15 +140,16 @@ impl Framed {
     }
 
     /// Appends a frame to `unsent`, unless a close frame was queued before.
-    fn queue(&mut self, opcode: u8, payload: &[u8]) {
+    fn queue_frame(&mut self, opcode: u8, payload: &[u8]) {
         if self.is_close_sent {
             return;
         }
         let out = &mut self.unsent;
-        let flag = if self.is_client { MASKED } else { 0 };
+        let mask_bit = if self.is_client { MASKED } else { 0 };
         out.reserve(payload.len() + 8);
-        out.extend_from_slice(&[FINAL | opcode, flag | payload.len().min(SHORT + 1) as u8]);
-        if payload.len() > SHORT {
+        // The value 126 announces a length of two bytes, which suffices for every frame that is sent.
+        out.extend_from_slice(&[FINAL | opcode, mask_bit | payload.len().min(MAX_SHORT_PAYLOAD + 1) as u8]);
+        if payload.len() > MAX_SHORT_PAYLOAD {
             out.extend_from_slice(&(payload.len() as u16).to_be_bytes());
         }
         let mut mask = 0;
@@ -153,7 +164,7 @@ impl Framed {
     }
 
     fn close(&mut self, (code, why): CloseReason) {
-        self.queue(CLOSE, &[&code.to_be_bytes(), why.as_bytes()].concat());
+        self.queue_frame(CLOSE, &[&code.to_be_bytes(), why.as_bytes()].concat());
         self.is_close_sent = true;
     }
 
@@ -177,8 +188,8 @@ impl AsyncRead for Framed {
                 return Poll::Ready(Ok(0));
             }
             if this.remaining > 0 {
-                let most = buf.len().min(this.remaining);
-                let count = ready!(Pin::new(&mut this.io).poll_read(cx, &mut buf[..most]))?;
+                let max_count = buf.len().min(this.remaining);
+                let count = ready!(Pin::new(&mut this.io).poll_read(cx, &mut buf[..max_count]))?;
                 this.mask = apply_mask(this.mask, &mut buf[..count]);
                 this.remaining -= count;
                 return Poll::Ready(Ok(count));
@@ -208,7 +219,7 @@ impl AsyncWrite for Framed {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
         let count = buf.len().min(limits::WEBSOCKET_WRITE_BYTES);
-        self.queue(BINARY, &buf[..count]);
+        self.queue_frame(BINARY, &buf[..count]);
         Poll::Ready(Ok(count))
     }
 

@@ -102,23 +102,23 @@ pub(super) fn answer(
         }
         _ => return refuse(400, "this is not a GET request of HTTP"),
     }
-    let text = |name| field(request.headers, name).unwrap_or_default();
-    let key = text("sec-websocket-key");
+    let field_text = |name| field(request.headers, name).unwrap_or_default();
+    let key = field_text("sec-websocket-key");
+    let asks_for_websocket = field_text("upgrade").eq_ignore_ascii_case("websocket");
+    let is_version_supported = field_text("sec-websocket-version") == "13";
     // A key is 16 bytes in base64, which makes 24 characters.
-    if !text("upgrade").eq_ignore_ascii_case("websocket")
-        || text("sec-websocket-version") != "13"
-        || key.len() != 24
-    {
+    let has_key = key.len() == 24;
+    if !(asks_for_websocket && is_version_supported && has_key) {
         return refuse(426, service.hint);
     }
     let mut proof = proof(key);
-    let mut offered = text("sec-websocket-protocol").split(',').map(str::trim);
+    let mut offered = field_text("sec-websocket-protocol").split(',').map(str::trim);
     if let Some(protocol) = offered.find(|name| service.protocols.contains(name)) {
         proof = proof + "\r\nSec-WebSocket-Protocol: " + protocol;
     }
-    let is_named = |origin| allowed.is_none_or(|allowed| allowed.iter().any(|named| named == origin));
+    let is_allowed = |origin| allowed.is_none_or(|allowed| allowed.iter().any(|other| other == origin));
     match field(request.headers, "origin") {
-        Some(origin) if !is_trusted_origin(origin, text("host")) && !is_named(origin) => {
+        Some(origin) if !is_trusted_origin(origin, field_text("host")) && !is_allowed(origin) => {
             refuse(403, &format!("pages from {:?} may not connect; see --allow-origin", shorten(origin)))
         }
         origin => Ok(Accepted { proof, is_browser: origin.is_some() }),
@@ -141,9 +141,13 @@ fn is_trusted_origin(origin: &str, host: &str) -> bool {
     }
 }
 
+/// Returns the host of `HOST:PORT` or `[IPV6]:PORT`, without brackets. The port may be absent.
 fn without_port(authority: &str) -> &str {
-    let (rest, end) = authority.strip_prefix('[').map_or((authority, ':'), |rest| (rest, ']'));
-    rest.split_once(end).map_or(rest, |(name, _)| name)
+    let (rest, terminator) = match authority.strip_prefix('[') {
+        Some(rest) => (rest, ']'),
+        None => (authority, ':'),
+    };
+    rest.split_once(terminator).map_or(rest, |(name, _)| name)
 }
 
 /// Returns the value of the first header field with this name. A value that is not UTF-8 is returned as
