@@ -48,54 +48,54 @@ pub(crate) fn split(args: &[String]) -> Vec<String> {
         Some(name) if name == "ssh" && crate::base::features::CONTROL.is_built => split_ssh_args(args),
         _ => (args.to_vec(), Vec::new()),
     };
-    let mut split = Vec::with_capacity(args.len());
+    let mut words = Vec::with_capacity(args.len());
     for (at, arg) in args.iter().enumerate() {
         if at == 0 && arg == "peer" {
-            split.push("run".into());
+            words.push("run".into());
             continue;
         }
         // Everything after `--` is a text or is meant for another program, so it stays unchanged.
         if arg == "--" {
-            split.extend_from_slice(&args[at..]);
+            words.extend_from_slice(&args[at..]);
             break;
         }
         match (arg.split_once('='), arg.strip_prefix('-')) {
-            (Some((name, value)), _) if name.starts_with("--") => split.extend([name.into(), value.into()]),
-            (None, Some(vs)) if vs.len() > 1 && vs.bytes().all(|b| b == b'v') => {
-                split.extend(std::iter::repeat_n("-v".into(), vs.len()));
+            (Some((name, value)), _) if name.starts_with("--") => words.extend([name.into(), value.into()]),
+            (None, Some(letters)) if letters.len() > 1 && letters.bytes().all(|letter| letter == b'v') => {
+                words.extend(std::iter::repeat_n("-v".into(), letters.len()));
             }
-            _ => split.push(arg.clone()),
+            _ => words.push(arg.clone()),
         }
     }
-    [split, for_ssh].concat()
+    [words, for_ssh].concat()
 }
 
 /// Splits the arguments of `warren ssh` into warren's own and those for OpenSSH, which get a leading `--`.
 ///
 /// warren's own options are long options, and come before the peer.
 fn split_ssh_args(args: &[String]) -> (Vec<String>, Vec<String>) {
-    let mut ours = args[..1].to_vec();
-    let mut theirs = vec!["--".to_owned()];
+    let mut for_warren = args[..1].to_vec();
+    let mut for_ssh = vec!["--".to_owned()];
     let mut rest = &args[1..];
     while let Some(word) = rest.first() {
         // `count` is the number of words to move. warren's long options have a value, except the switches in
         // the first arm.
         let (list, count) = match word.as_str() {
-            "-h" | "--help" | "--help-all" | "--mainline" => (&mut ours, 1),
+            "-h" | "--help" | "--help-all" | "--mainline" => (&mut for_warren, 1),
             long if long.starts_with("--") && long.len() > 2 => {
-                (&mut ours, if long.contains('=') { 1 } else { 2 })
+                (&mut for_warren, if long.contains('=') { 1 } else { 2 })
             }
             _ => match ssh_option_words(word) {
                 // The peer and everything after it are for OpenSSH.
-                0 => (&mut theirs, rest.len()),
-                count => (&mut theirs, count),
+                0 => (&mut for_ssh, rest.len()),
+                count => (&mut for_ssh, count),
             },
         };
         let (taken, remaining) = rest.split_at(count.min(rest.len()));
         list.extend_from_slice(taken);
         rest = remaining;
     }
-    (ours, if theirs.len() > 1 { theirs } else { Vec::new() })
+    (for_warren, if for_ssh.len() > 1 { for_ssh } else { Vec::new() })
 }
 
 /// Returns how many words the OpenSSH option that begins with `word` occupies, or 0 if `word` is not an option.

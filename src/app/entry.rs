@@ -43,8 +43,11 @@ use crate::{
 
 /// Operations that need unsafe code, and are therefore supplied by the binary. See [`main`].
 struct Process {
+    /// Gives freed memory back to the system.
     trim: Option<fn()>,
+    /// Replaces this process by OpenSSH. It returns only if that fails.
     ssh: fn(&[String]) -> io::Error,
+    /// Starts a child process.
     spawn: Spawn,
 }
 

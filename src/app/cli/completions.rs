@@ -62,8 +62,8 @@ pub(crate) fn proposals(root: Grammar, words: &[String]) -> String {
     for command in (line.grammar.commands)() {
         lines += &format!("{}\t{}\n", command.name, brief(command.about));
     }
-    // `missing` is set for an option whose feature this build lacks.
-    for option in line.grammar.options().filter(|option| option.missing.is_none()) {
+    // `missing_feature` is set for an option whose feature this build lacks.
+    for option in line.grammar.options().filter(|option| option.missing_feature.is_none()) {
         lines += &format!("--{}\t{}\n", option.name(), brief(option.help));
     }
     lines + "--help\tshow the everyday options\n--help-all\tshow all options\n"

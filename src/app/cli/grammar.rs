@@ -32,7 +32,7 @@ pub(crate) struct Grammar {
     /// Whether the word `help` asks for the help. Otherwise it is an ordinary operand, such as a message.
     pub(crate) has_help_word: bool,
     /// The name of the feature that the subcommand needs, if this build lacks that feature.
-    pub(crate) missing: Option<&'static str>,
+    pub(crate) missing_feature: Option<&'static str>,
 }
 
 /// The heading under which the help lists a subcommand.
@@ -73,7 +73,7 @@ pub(crate) const fn subcommand(name: &'static str) -> Grammar {
         commands: Vec::new,
         mode: Mode::Run,
         has_help_word: false,
-        missing: None,
+        missing_feature: None,
     }
 }
 
@@ -88,13 +88,13 @@ impl Grammar {
 
     /// Makes the subcommand depend on a feature. A build without the feature rejects the subcommand.
     pub(crate) const fn needs(self, feature: Feature) -> Self {
-        if feature.is_built { self } else { Grammar { missing: Some(feature.noun), ..self } }
+        if feature.is_built { self } else { Grammar { missing_feature: Some(feature.noun), ..self } }
     }
 
     /// Sets the description, the arguments and the parser. They are dropped if this build lacks the
     /// subcommand, so [`Self::needs`] must be called first.
     pub(crate) const fn described(self, about: &'static str, specs: &'static [Spec], parser: Parser) -> Self {
-        match self.missing {
+        match self.missing_feature {
             None => Grammar { about: about.trim_ascii_start(), specs, parser, ..self },
             Some(_) => Grammar { about: "Not in this build.", ..self },
         }
@@ -162,23 +162,28 @@ pub(super) fn closest_match(word: &str, words: &[&str]) -> Option<String> {
     let name = word.trim_start_matches('-').replace('-', "_");
     let dashes = &word[..word.len() - word.trim_start_matches('-').len()];
     let distance = |other: &&&str| edit_distance(&name, other);
-    let best = words
-        .iter()
-        .min_by_key(distance)
-        .filter(|best| edit_distance(&name, best) <= name.len().div_ceil(2).min(3))?;
+    let best = words.iter().min_by_key(distance)?;
+    let max_edits = name.len().div_ceil(2).min(3);
+    if edit_distance(&name, best) > max_edits {
+        return None;
+    }
     Some(format!("{dashes}{}", best.replace('_', "-")))
 }
 
 /// Returns the Levenshtein distance: the number of bytes that must be inserted, removed or replaced.
 fn edit_distance(from: &str, to: &str) -> usize {
-    let mut row: Vec<usize> = (0..=to.len()).collect();
-    for (line, a) in from.bytes().enumerate() {
-        let mut diagonal = std::mem::replace(&mut row[0], line + 1);
-        for (at, b) in to.bytes().enumerate() {
-            let replaced = diagonal + usize::from(a != b);
-            diagonal = row[at + 1];
-            row[at + 1] = replaced.min(diagonal + 1).min(row[at] + 1);
+    // `distances[n]` is the distance between the bytes of `from` that were read so far and `to[..n]`.
+    let mut distances: Vec<usize> = (0..=to.len()).collect();
+    for (from_index, from_byte) in from.bytes().enumerate() {
+        // The distance between the two prefixes that end just before `from_byte` and `to_byte`.
+        let mut without_both = std::mem::replace(&mut distances[0], from_index + 1);
+        for (to_index, to_byte) in to.bytes().enumerate() {
+            let by_replacing = without_both + usize::from(from_byte != to_byte);
+            let by_removing = distances[to_index + 1] + 1;
+            let by_inserting = distances[to_index] + 1;
+            without_both = distances[to_index + 1];
+            distances[to_index + 1] = by_replacing.min(by_removing).min(by_inserting);
         }
     }
-    row[to.len()]
+    distances[to.len()]
 }

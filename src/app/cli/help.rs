@@ -5,7 +5,7 @@
 //! options, and points to `--help-all`.
 //!
 //! A grammar lists a command's options, operands (positional arguments) and subcommands, with one `Spec` for
-//! each argument. `Grammar::missing` is set if this build lacks the command.
+//! each argument. `Grammar::missing_feature` is set if this build lacks the command.
 
 use argh::{CommandInfoWithArgs, FlagInfo, FlagInfoKind, Optionality, PositionalInfo, SubCommandInfo};
 
@@ -106,12 +106,12 @@ fn page(name: &str, grammar: &Grammar, is_full_help: bool) -> String {
         text = text + before + operand.field + after;
     }
     text += if commands.is_empty() { "\n\n" } else { " <command> ...\n\n" };
-    wrap(&mut text, "", grammar.about, 0);
+    append_wrapped(&mut text, "", grammar.about, 0);
     let mut heading = "Arguments";
     for operand in grammar.operands() {
         // The parser also accepts a `room` operand in the form of an option.
         let term = if operand.field == "room" { "room, --room <name>" } else { operand.field };
-        row(&mut text, &mut heading, term, operand.help);
+        append_entry(&mut text, &mut heading, term, operand.help);
     }
     // Only the grammar of `warren` itself, without a subcommand, has no name.
     let is_program = grammar.name.is_empty();
@@ -134,8 +134,10 @@ fn page(name: &str, grammar: &Grammar, is_full_help: bool) -> String {
 fn list_everyday_commands(text: &mut String, commands: &[Grammar]) {
     *text += "\nCommands:\n";
     for (name, is_built, description) in EVERYDAY_COMMANDS {
-        if is_built && commands.iter().any(|command| command.name == name && command.missing.is_none()) {
-            wrap(text, &format!("  {name}"), description, COMMAND_INDENT);
+        if is_built
+            && commands.iter().any(|command| command.name == name && command.missing_feature.is_none())
+        {
+            append_wrapped(text, &format!("  {name}"), description, COMMAND_INDENT);
         }
     }
 }
@@ -149,19 +151,16 @@ fn list_options(text: &mut String, grammar: &Grammar, is_full_help: bool) {
         if is_full_help && !spec.heading.is_empty() {
             heading = spec.heading;
         }
-        if (lists_all_options || spec.is_everyday)
-            && !spec.is_hidden
-            && !spec.is_operand
-            && spec.is_in(grammar.mode)
-        {
+        let is_visible_option = !spec.is_hidden && !spec.is_operand && spec.is_in(grammar.mode);
+        if is_visible_option && (lists_all_options || spec.is_everyday) {
             let short = spec.short.map(|letter| format!("-{letter}, ")).unwrap_or_default();
             let value = spec.value.map(|name| format!(" <{name}>")).unwrap_or_default();
             let help = if is_full_help { spec.help } else { brief(spec.help) };
-            row(text, &mut heading, &format!("{short}--{}{value}", spec.name()), help);
+            append_entry(text, &mut heading, &format!("{short}--{}{value}", spec.name()), help);
         }
     }
     if !is_full_help {
-        row(text, &mut heading, "--help-all", "show the whole help, with all options and details");
+        append_entry(text, &mut heading, "--help-all", "show the whole help, with all options and details");
     }
 }
 
@@ -175,13 +174,13 @@ fn list_commands(text: &mut String, commands: &[Grammar], is_full_help: bool) {
         let mut names = Vec::new();
         for command in commands.iter().filter(|command| command.group == group) {
             if is_full_help {
-                row(text, &mut title, command.name, brief(command.about));
-            } else if command.missing.is_none() {
+                append_entry(text, &mut title, command.name, brief(command.about));
+            } else if command.missing_feature.is_none() {
                 names.push(command.name);
             }
         }
         if !names.is_empty() {
-            wrap(text, &format!("  {title}"), &names.join(", "), COMMAND_INDENT);
+            append_wrapped(text, &format!("  {title}"), &names.join(", "), COMMAND_INDENT);
         }
     }
 }
@@ -189,20 +188,21 @@ fn list_commands(text: &mut String, commands: &[Grammar], is_full_help: bool) {
 /// Returns the beginning of a description, up to the first parenthesis, semicolon, colon or full stop.
 pub(super) fn brief(about: &str) -> &str {
     let is_aside = |pair: &[u8]| matches!(pair, [b' ', b'('] | [b';' | b':' | b'.', b' ']);
-    about[..about.as_bytes().windows(2).position(is_aside).unwrap_or(about.len())].trim_end_matches('.')
+    let end = about.as_bytes().windows(2).position(is_aside).unwrap_or(about.len());
+    about[..end].trim_end_matches('.')
 }
 
-/// Appends a row of a list. If `heading` is not empty, it is written first and then emptied, so that it
-/// appears once, and only above a list that has rows.
-fn row(text: &mut String, heading: &mut &str, term: &str, description: &str) {
+/// Appends an entry of a list. If `heading` is not empty, it is written first and then emptied, so that it
+/// appears once, and only above a list that has entries.
+fn append_entry(text: &mut String, heading: &mut &str, term: &str, description: &str) {
     if !heading.is_empty() {
         *text += &format!("\n{}:\n", std::mem::take(heading));
     }
-    wrap(text, &format!("  {term}"), description, DESCRIPTION_COLUMN);
+    append_wrapped(text, &format!("  {term}"), description, DESCRIPTION_COLUMN);
 }
 
 /// Appends a term and its description, whose lines begin at column `indent`.
-fn wrap(text: &mut String, term: &str, description: &str, indent: usize) {
+fn append_wrapped(text: &mut String, term: &str, description: &str, indent: usize) {
     text.push_str(term);
     // A long term has a line of its own: treating that line as full makes the loop begin a new one.
     let mut column = if term.is_empty() || term.len() + 2 <= indent { term.len() } else { WIDTH };
@@ -211,6 +211,7 @@ fn wrap(text: &mut String, term: &str, description: &str, indent: usize) {
             text.push('\n');
             column = 0;
         }
+        // The first word of a line is padded to `indent`, and each later word gets one space.
         let spaces = indent.checked_sub(column).unwrap_or(1);
         for _ in 0..spaces {
             text.push(' ');

@@ -16,6 +16,15 @@ use super::{
 };
 use crate::base::text_input::{cut_comment, without_comment};
 
+/// The rows of a switch and of its opposite, such as `remember` and `no-remember`. Either may not exist.
+#[derive(Clone, Copy)]
+struct SwitchRows {
+    /// The row that the value `yes` sets.
+    on: Option<usize>,
+    /// The row that the value `no` sets.
+    off: Option<usize>,
+}
+
 /// Validates the options of one line. The error is a message for the user.
 pub(crate) type Check<'a> = &'a dyn Fn(NodeOptions) -> Result<(), String>;
 
@@ -39,9 +48,9 @@ impl<'a> Line<'a> {
         // For these options, a value that begins with `#` is text, as it was in 0.1. In place of a path or an
         // address it more likely means that the value is missing, which remains an error.
         let is_text = matches!(name.as_str(), "nick" | "publish" | "room") && rest.starts_with('#');
-        let quoted = quoted(written);
-        let value = quoted.or(before_comment(written)).or(is_text.then_some(rest));
-        Line { name, value, is_quoted: quoted.is_some() }
+        let inside_quotes = quoted(written);
+        let value = inside_quotes.or(before_comment(written)).or(is_text.then_some(rest));
+        Line { name, value, is_quoted: inside_quotes.is_some() }
     }
 
     /// Parses the line and appends its values to `all`, the values of the earlier lines.
@@ -53,16 +62,21 @@ impl<'a> Line<'a> {
             TABLE.iter().position(|spec| spec.is_in(mode) && spec.field == field)
         };
         let name = self.name.as_str();
-        let own = row(&self.name);
-        let rows = [own, row(&format!("no-{name}"))];
-        // The first element is the option's row if the option takes a value, and `None` for a switch.
-        match (own.filter(|at| TABLE[*at].value.is_some()), self.value) {
-            _ if name.is_empty() => Err("the name of an option is missing".into()),
-            _ if name.starts_with(['[', '-', '*', '{']) => {
-                Err(format!("'{name}' begins a section or a list; write lines as 'room den'"))
+        if name.is_empty() {
+            return Err("the name of an option is missing".into());
+        }
+        if name.starts_with(['[', '-', '*', '{']) {
+            return Err(format!("'{name}' begins a section or a list; write lines as 'room den'"));
+        }
+        let named_row = row(name);
+        let opposite_row = row(&format!("no-{name}"));
+        let row_with_value = named_row.filter(|at| TABLE[*at].value.is_some());
+        match (row_with_value, self.value) {
+            (Some(at), Some(value)) => self.add_value(mode, at, value, all, check),
+            (None, _) if named_row.is_some() || opposite_row.is_some() => {
+                self.add_switch(mode, SwitchRows { on: named_row, off: opposite_row }, all, check)?;
+                Ok(None)
             }
-            (Some(at), Some(value)) => self.add_value(mode, (at, value), all, check),
-            (None, _) if rows != [None; 2] => self.add_switch(mode, rows, all, check).map(|()| None),
             // The parser produces the error message for an unknown name or a missing value.
             _ => self.parse(mode, None).map(|_| None),
         }
@@ -72,46 +86,48 @@ impl<'a> Line<'a> {
     fn parse(&self, mode: Mode, value: Option<&str>) -> Result<Values, String> {
         let option = format!("--{}", self.name);
         let words = [&option, value.unwrap_or_default()];
-        match node_grammar(mode).parse(&words[..1 + usize::from(value.is_some())]) {
+        let word_count = if value.is_some() { 2 } else { 1 };
+        match node_grammar(mode).parse(&words[..word_count]) {
             Ok(given) => Ok(given.own),
             Err(Exit::Usage(message)) => Err(message),
             Err(Exit::Help(_)) => Err("'help' is not an option in a file".into()),
         }
     }
 
-    /// Adds a line that sets a switch. `rows` has the indices of the switch and of its `no-` opposite, at least
-    /// one of which exists.
+    /// Adds a line that sets a switch. Without a value, the line means `yes`.
     fn add_switch(
         &self,
         mode: Mode,
-        rows: [Option<usize>; 2],
+        rows: SwitchRows,
         all: &mut Values,
         check: Check<'_>,
     ) -> Result<(), String> {
         let word = self.value.filter(|value| !value.starts_with('#')).map_or("yes", without_trailers);
         let (row, times) = match word.to_ascii_lowercase().as_str() {
-            "yes" | "true" | "on" | "1" => (rows[0], 1),
-            "no" | "false" | "off" | "0" => (rows[1], 1),
-            "2" if self.name == "verbose" => (rows[0], 2),
-            "3" if self.name == "verbose" => (rows[0], 3),
+            "yes" | "true" | "on" | "1" => (rows.on, 1),
+            "no" | "false" | "off" | "0" => (rows.off, 1),
+            "2" if self.name == "verbose" => (rows.on, 2),
+            "3" if self.name == "verbose" => (rows.on, 3),
             _ => return Err(format!("'{}' is a switch, and '{word}' is neither yes nor no", self.name)),
         };
-        // A later line takes precedence, as a later argument does.
-        all.retain(|(at, _)| Some(*at) == row || !rows.contains(&Some(*at)));
-        let first = all.len();
+        // A later line takes precedence, as a later argument does, so the opposite setting is removed.
+        let is_this_switch = |at: usize| rows.on == Some(at) || rows.off == Some(at);
+        all.retain(|(at, _)| Some(*at) == row || !is_this_switch(*at));
+        let first_added = all.len();
         if let Some(at) = row {
             for _ in 0..times {
                 all.push((at, String::new()));
             }
         }
-        check(NodeOptions::given(mode, &all[first..].to_vec()))
+        check(NodeOptions::given(mode, &all[first_added..].to_vec()))
     }
 
     /// Adds a line that sets the option at index `at` of the table. The result is that of [`Self::add`].
     fn add_value(
         &self,
         mode: Mode,
-        (at, value): (usize, &'a str),
+        at: usize,
+        value: &'a str,
         all: &mut Values,
         check: Check<'_>,
     ) -> Result<Option<&str>, String> {
@@ -124,27 +140,26 @@ impl<'a> Line<'a> {
         if self.is_quoted || self.name == "publish" {
             return add(value).map(|()| None);
         }
-        let without_trailers = without_trailers(value);
-        let repeats = TABLE[at].times == Times::Many;
-        let list = if repeats {
-            without_trailers.strip_prefix('[').and_then(|list| list.strip_suffix(']'))
-        } else {
-            None
-        };
+        let trimmed = without_trailers(value);
+        let may_repeat = TABLE[at].times == Times::Many;
+        let inside_brackets =
+            if may_repeat { trimmed.strip_prefix('[').and_then(|list| list.strip_suffix(']')) } else { None };
         // `check` cannot validate these two options without the other lines, but neither may contain blanks.
         let has_forbidden_blank =
             matches!(self.name.as_str(), "mqtt" | "mqtt-room") && value.contains(char::is_whitespace);
         // A comma in an invitation (`warren:...`) does not make a list.
-        let is_list = list.is_some()
-            || repeats && without_trailers.contains(',') && !without_trailers.contains("warren:");
+        let has_list_comma = may_repeat && trimmed.contains(',') && !trimmed.contains("warren:");
+        let is_list = inside_brackets.is_some() || has_list_comma;
+        // First try the value as it is written.
         if !has_forbidden_blank && add(value).is_ok() {
             // In `operator room #ops`, the `#` after the word `room` begins a room's name, not a comment.
-            let is_ambiguous = is_list || without_trailers != value && !without_trailers.ends_with("room");
-            return Ok(is_ambiguous.then_some(value));
+            let may_have_trailer = trimmed != value && !trimmed.ends_with("room");
+            return Ok((is_list || may_have_trailer).then_some(value));
         }
-        for item in list.unwrap_or(without_trailers).split(|c| c == ',' && is_list).map(str::trim) {
+        // Then try it without its trailers, and item by item if it is a list.
+        for item in inside_brackets.unwrap_or(trimmed).split(|c| c == ',' && is_list).map(str::trim) {
             add(quoted(item).unwrap_or(item)).map_err(|why| {
-                if repeats && item.contains(' ') {
+                if may_repeat && item.contains(' ') {
                     why + "; for several values, repeat the line"
                 } else {
                     why

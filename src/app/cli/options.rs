@@ -69,7 +69,7 @@ impl NodeOptions {
     /// Fails for the first given option whose feature this build lacks. The value `off` needs no feature.
     pub(crate) fn check_built(&self) -> Result<(), NotBuilt> {
         for (spec, field) in TABLE.iter().zip(&self.fields()) {
-            let Some(noun) = spec.missing else { continue };
+            let Some(noun) = spec.missing_feature else { continue };
             if let Some(value) = field.values().first().filter(|value| *value != "off") {
                 return Err(NotBuilt::new(&spec.name(), value, noun));
             }

@@ -11,21 +11,22 @@ use crate::base::{
 /// folder exists, the path is returned unchanged.
 pub(crate) fn path(text: &str) -> String {
     let expanded_path = expanded(text);
-    let first = text.split('/').next().unwrap_or_default();
+    let top_folder = text.split('/').next().unwrap_or_default();
     // A file name such as `~notes.txt` does not refer to a home directory.
-    let is_home = first == "~" || first.starts_with('~') && first != text;
+    let means_home = top_folder == "~" || (top_folder.starts_with('~') && text.contains('/'));
     // The path is used as written if its `~` could not be expanded, or if a folder of that literal name
     // exists.
-    let is_used_literally = if expanded_path == text { is_home } else { os_text::decode(first).exists() };
-    if first.contains('\\') {
+    let is_used_literally =
+        if expanded_path == text { means_home } else { os_text::decode(top_folder).exists() };
+    if top_folder.contains('\\') {
         print_error(&format!("'{text}' is one name in the working directory; paths have / and ~ here"));
     }
     if !is_used_literally {
         return expanded_path;
     }
-    let other = if expanded_path == text { "the whole path" } else { &expanded_path };
+    let suggestion = if expanded_path == text { "the whole path" } else { &expanded_path };
     print_error(&format!(
-        "'{text}' means '{first}' in the working directory; for a home directory, write {other}"
+        "'{text}' means '{top_folder}' in the working directory; for a home directory, write {suggestion}"
     ));
     text.into()
 }

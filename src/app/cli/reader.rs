@@ -60,8 +60,8 @@ pub(super) struct CommandLine {
     pub(super) grammar: Grammar,
     /// The subcommands and arguments that were found so far.
     given: Given,
-    /// The number of operands that are complete.
-    operands: usize,
+    /// The number of operands that are complete, which is also the index of the one that is expected next.
+    complete_operands: usize,
 }
 
 impl CommandLine {
@@ -70,12 +70,12 @@ impl CommandLine {
         if !grammar.name.is_empty() {
             given.path.push(grammar.name);
         }
-        CommandLine { grammar, given, operands: 0 }
+        CommandLine { grammar, given, complete_operands: 0 }
     }
 
     /// Returns the operand that is expected next.
     pub(super) fn operand(&self) -> Option<&'static Spec> {
-        self.grammar.operands().get(self.operands)
+        self.grammar.operands().get(self.complete_operands)
     }
 
     /// Parses the words, and recurses for each nested subcommand.
@@ -102,10 +102,10 @@ impl CommandLine {
             let operand =
                 self.operand().filter(fits).ok_or_else(|| Stop::Invalid(self.unknown_argument(word)))?;
             // A value is recorded with the index of its `Spec`. The operands are the last entries of `specs`.
-            let row = self.grammar.specs.len() - self.grammar.operands().len() + self.operands;
+            let row = self.grammar.specs.len() - self.grammar.operands().len() + self.complete_operands;
             self.given.own.push((row, word.into()));
             if operand.times != Times::Many {
-                self.operands += 1;
+                self.complete_operands += 1;
             }
         }
         Ok(())
@@ -116,7 +116,7 @@ impl CommandLine {
         self.grammar = command;
         self.given.path.push(command.name);
         self.given.own.clear();
-        match command.missing {
+        match command.missing_feature {
             Some(noun) => Err(Stop::Invalid(format!("this warren was built without {noun}"))),
             None => Ok(()),
         }
@@ -143,6 +143,7 @@ impl CommandLine {
         if exit.status.is_ok() || why.starts_with("Trailing arguments") {
             return self.help(words);
         }
+        // The offending word follows that prefix. In the other errors, it is the first text in quotes.
         let word = why.strip_prefix("Unrecognized argument: ").or(why.split('\'').nth(1)).unwrap_or(why);
         let Some(option) = self.grammar.options().find(|option| option.matches(word)) else {
             return Stop::Invalid(self.unknown_argument(word));
@@ -150,11 +151,11 @@ impl CommandLine {
         if why.starts_with("No value") {
             return Stop::NoValue(option, why.trim_end_matches('.').into());
         }
-        let oversized = words.iter().filter(|word| word.len() > limits::OPTION_BYTES);
-        Stop::Invalid(
-            oversized
-                .fold(why.replace(DASH_PLACEHOLDER, "-"), |why, word| why.replace(word, &shortened(word))),
-        )
+        let mut message = why.replace(DASH_PLACEHOLDER, "-");
+        for word in words.iter().filter(|word| word.len() > limits::OPTION_BYTES) {
+            message = message.replace(word, &shortened(word));
+        }
+        Stop::Invalid(message)
     }
 
     /// Records one occurrence of the option `field`, after checking that this subcommand accepts it.
@@ -168,7 +169,7 @@ impl CommandLine {
             (_, Some(at)) => (&shared[at], at, &mut self.given.shared),
             // `--room NAME` may stand for a `room` operand, which is always the only operand of its command.
             _ if field == "room" && specs.last().is_some_and(|spec| spec.field == field) => {
-                self.operands = 1;
+                self.complete_operands = 1;
                 (&specs[specs.len() - 1], specs.len() - 1, &mut self.given.own)
             }
             _ => return Err(self.unknown_argument(&option)),
@@ -206,7 +207,7 @@ impl CommandLine {
         for (values, specs) in [(&mut given.own, grammar.specs), (&mut given.shared, grammar.shared)] {
             for (at, value) in values {
                 if let Some(spec) = specs.get(*at) {
-                    *value = spec.read(value);
+                    *value = spec.normalize(value);
                     if spec.field == "state_dir" {
                         given.state_dir = Some(value.clone());
                     }
@@ -251,8 +252,10 @@ impl CommandLine {
         if !features::CONTROL.is_built {
             return None;
         }
-        let takes = |command: &Grammar| command.options().any(|option| option.matches(word));
-        let command = self.grammar.command("run").into_iter().chain((self.grammar.commands)()).find(takes)?;
+        let has_option = |command: &Grammar| command.options().any(|option| option.matches(word));
+        // If several subcommands have the option, `run` is the likeliest to be meant.
+        let mut candidates = self.grammar.command("run").into_iter().chain((self.grammar.commands)());
+        let command = candidates.find(has_option)?;
         Some(format!("{} {word}", command.name))
     }
 }
@@ -264,17 +267,15 @@ fn unmasked(word: &str) -> &str {
 /// Rejects [bytes that are not UTF-8](os_text), except in paths, in rules about files, and in the arguments for
 /// another program.
 pub(crate) fn check_bytes(program: Grammar, given: Given) -> Result<Given, Exit> {
-    let grammar = given.path.iter().fold(program, |outer, name| {
-        (outer.commands)().into_iter().find(|inner| inner.name == *name).unwrap_or(outer)
-    });
+    // Descend to the grammar of the innermost subcommand.
+    let grammar = given.path.iter().fold(program, |outer, name| outer.command(name).unwrap_or(outer));
     for (values, specs) in [(&given.own, grammar.specs), (&given.shared, grammar.shared)] {
         for (at, value) in values.iter().filter(|(_, value)| value.contains(os_text::MARK)) {
             let is_allowed = specs.get(*at).is_some_and(|spec| {
-                matches!(spec.value.unwrap_or(spec.field), "path" | "dir" | "file")
-                    || matches!(
-                        (grammar.name, spec.field),
-                        (_, "allow_files" | "accept_files") | ("ssh", "peer") | ("serve", "command")
-                    )
+                let is_file_rule = matches!(spec.field, "allow_files" | "accept_files");
+                let is_for_other_program =
+                    matches!((grammar.name, spec.field), ("ssh", "peer") | ("serve", "command"));
+                spec.is_path() || is_file_rule || is_for_other_program
             });
             if !is_allowed {
                 return Err(Exit::Usage(format!("the argument '{value}' is not UTF-8; write it in UTF-8")));

@@ -55,11 +55,11 @@ pub(crate) struct Spec {
     /// Whether a change takes effect at a reload, or only at the next start.
     pub(super) needs: Needs,
     /// The name of the feature that the option needs, if this build lacks that feature.
-    pub(super) missing: Option<&'static str>,
+    pub(super) missing_feature: Option<&'static str>,
     /// The values that shell completion proposes, separated by spaces.
     pub(super) choices: &'static str,
     /// The field of the JSON command that receives the value. Empty if only the client uses the argument.
-    pub(crate) key: &'static str,
+    pub(crate) json_key: &'static str,
     pub(crate) times: Times,
     /// Whether the argument is positional, and so has no name on the command line.
     pub(crate) is_operand: bool,
@@ -81,9 +81,9 @@ pub(crate) const fn switch() -> Spec {
         is_everyday: false,
         only: None,
         needs: Needs::Start,
-        missing: None,
+        missing_feature: None,
         choices: "",
-        key: "",
+        json_key: "",
         times: Times::Many,
         is_operand: false,
         is_number: false,
@@ -130,14 +130,14 @@ impl Spec {
         Spec { choices, ..self }
     }
 
-    /// Passes the value as a string in the field `key` of the JSON command.
-    pub(crate) const fn json_field(self, key: &'static str) -> Self {
-        Spec { key, ..self }
+    /// Passes the value as a string in the field `json_key` of the JSON command.
+    pub(crate) const fn json_field(self, json_key: &'static str) -> Self {
+        Spec { json_key, ..self }
     }
 
-    /// Passes the value as a number in the field `key` of the JSON command.
-    pub(crate) const fn json_number_field(self, key: &'static str) -> Self {
-        Spec { key, is_number: true, ..self }
+    /// Passes the value as a number in the field `json_key` of the JSON command.
+    pub(crate) const fn json_number_field(self, json_key: &'static str) -> Self {
+        Spec { json_key, is_number: true, ..self }
     }
 
     /// Makes the slash command in a chat accept this option, too.
@@ -162,7 +162,7 @@ impl Spec {
     /// Makes the option depend on a feature. A build without the feature hides the option, and rejects any
     /// value but `off`.
     pub(super) const fn needs(self, feature: Feature) -> Self {
-        if feature.is_built { self } else { Spec { missing: Some(feature.noun), ..self.hidden() } }
+        if feature.is_built { self } else { Spec { missing_feature: Some(feature.noun), ..self.hidden() } }
     }
 
     /// Lists the option in the short `--help`, and not only in `--help-all`.
@@ -182,7 +182,7 @@ impl Spec {
         field: &'static str,
         help: &'static str,
     ) -> Self {
-        let help = if self.missing.is_some() { "" } else { help.trim_ascii_start() };
+        let help = if self.missing_feature.is_some() { "" } else { help.trim_ascii_start() };
         Spec { field: unraw(field), heading, help, ..self }
     }
 
@@ -196,10 +196,14 @@ impl Spec {
         self.field.replace('_', "-")
     }
 
+    /// Whether the value is a path. The placeholder in the help, or the name of an operand, tells that.
+    pub(super) fn is_path(&self) -> bool {
+        matches!(self.value.unwrap_or(self.field), "path" | "dir" | "file")
+    }
+
     /// Normalizes a value: expands `~` in a path, and gives one of the `choices` its canonical spelling.
-    pub(super) fn read(&self, value: &str) -> String {
-        // A value is a path if its placeholder in the help, or the name of its operand, says so.
-        if matches!(self.value.unwrap_or(self.field), "path" | "dir" | "file") {
+    pub(super) fn normalize(&self, value: &str) -> String {
+        if self.is_path() {
             return path(value);
         }
         let word = spelling::keyword(value);

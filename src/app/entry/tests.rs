@@ -82,7 +82,9 @@ fn each_option_that_a_table_has_is_accepted() {
 fn all_commands_share_one_grammar() {
     // These print a file or another program's output, and no answer.
     let without_answer = ["completions", "page", "serve", "ssh"];
-    for command in subcommands().iter().filter(|command| command.missing.is_none() && command.name != "ctl") {
+    for command in
+        subcommands().iter().filter(|command| command.missing_feature.is_none() && command.name != "ctl")
+    {
         let (name, info) = (command.name, command.info());
         let operands = " x".repeat(info.positionals.len());
         if name != "completions" {
@@ -98,7 +100,7 @@ fn all_commands_share_one_grammar() {
             given(&format!("{name} --room x{operands}"));
         }
     }
-    for command in commands::grammars().iter().filter(|command| command.missing.is_none()) {
+    for command in commands::grammars().iter().filter(|command| command.missing_feature.is_none()) {
         let line = command.name.to_owned() + &" x".repeat(command.info().positionals.len());
         assert_eq!(given(&line).own, given(&format!("ctl {line}")).own);
     }
@@ -180,7 +182,7 @@ fn each_short_help_fits_a_screen_and_the_help_names_all_commands() {
         assert!(short.lines().count() < 24 && short.lines().all(|line| line.len() <= 80), "{short}");
         assert_eq!(short.contains("--help-all"), short != whole, "{short}");
         let groups = short.split("\n\n").find(|part| part.starts_with("Commands:")).unwrap_or_default();
-        for command in (grammar.commands)().iter().filter(|command| command.missing.is_none()) {
+        for command in (grammar.commands)().iter().filter(|command| command.missing_feature.is_none()) {
             // The program's own short help has only the everyday commands.
             let is_named = if path.is_empty() {
                 whole.lines().any(|line| {
