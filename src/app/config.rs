@@ -70,44 +70,28 @@ impl Config {
         Self::read(given, false)
     }
 
-    /// Like [`Self::new`]. `is_users_file` is true if the configuration file is the user's default one, and
-    /// was not set explicitly with `--config`. The rooms of the command line then come before those of the
-    /// file.
-    pub(crate) fn read(given: NodeOptions, is_users_file: bool) -> Result<Self, ConfigError> {
+    /// Like [`Self::new`]. `is_default_file` is true if the configuration file is the user's default one, and
+    /// was not set explicitly with `--config`. The command line's rooms then come before those of the file.
+    pub(crate) fn read(given: NodeOptions, is_default_file: bool) -> Result<Self, ConfigError> {
         let (file, mut all) = file::ConfigFile::read(&given)?;
-        let rooms_of_file = all.room.len();
+        let config_file_room_count = all.room.len();
         all.merge(&given);
+        // `all` is stored for reloads as it is now. In `options`, the room file and the names are resolved.
         let mut options = all.clone();
         let room_file_rooms =
             options.room_file.take().as_deref().map(file::room_file).transpose()?.unwrap_or_default();
-        let given_rooms =
-            given.room.len() + if given.room_file.is_some() { room_file_rooms.len() } else { 0 };
+        let mut given_room_count = given.room.len();
+        if given.room_file.is_some() {
+            given_room_count += room_file_rooms.len();
+        }
         options.room.extend(room_file_rooms);
-        // `options.room` now has the rooms of the configuration file, of the command line, and of the room
-        // file, in this order. The `given_rooms` that the command line names move to the front. If it names
-        // only an empty room file, the node joins no room.
-        if is_users_file && (given_rooms > 0 || given.room_file.is_some()) {
-            match given_rooms {
-                0 => options.room.clear(),
-                _ => options.room[..rooms_of_file + given_rooms].rotate_left(rooms_of_file),
-            }
-            // The file's `publish` texts are meant for the file's first room, which is no longer the first.
-            if options.room.len() > given_rooms {
-                options.publish.clone_from(&given.publish);
-            }
+        if is_default_file && (given_room_count > 0 || given.room_file.is_some()) {
+            put_given_rooms_first(&mut options, &given, config_file_room_count, given_room_count);
         }
-        // An invitation with nothing after the room's name may have been cut short. But released versions
-        // print such an invitation for a node without an address, so it only gets a warning.
-        for room in
-            options.room.iter().filter(|room| Invitation::begins(room) && !room.contains(['?', '#', '%']))
-        {
-            print_error(&format!(
-                "'{room}' has no key, and means a room by its name alone; if it was cut short, copy all of it"
-            ));
-        }
+        warn_of_truncated_invitations(&options.room);
         warn_of_thousands(&all);
         // With an empty room file and no other room, `check` may add the default room. It is removed below.
-        let has_no_room = all.room_file.is_some() && options.room.is_empty();
+        let has_only_empty_room_file = all.room_file.is_some() && options.room.is_empty();
         let options = if features::PAIRING.is_built {
             names::resolve_with_stored_contacts(options).map_err(|e| file.locate_error(e, &given))?
         } else {
@@ -120,18 +104,18 @@ impl Config {
         {
             return Err(file.locate_error(ConfigError::Mqtt(why), &given));
         }
-        let is_in_default_room =
-            !config.rooms.is_empty() && (has_no_room || all.room.is_empty() && all.room_file.is_none());
+        let has_no_room_option = all.room.is_empty() && all.room_file.is_none();
+        let is_in_default_room = !config.rooms.is_empty() && (has_only_empty_room_file || has_no_room_option);
         let blank_config = match &given.config {
             Some(path) if file.is_blank() => Some(path.clone()),
             _ => None,
         };
         // `empty_file` is the file that should have listed the node's rooms, but is empty.
         let empty_file = if is_in_default_room { all.room_file.clone().or(blank_config) } else { None };
-        if has_no_room {
+        if has_only_empty_room_file {
             config.rooms.clear();
         }
-        config.source = ReadOptions { given, all, is_users_file }.into_source(empty_file);
+        config.source = ReadOptions { given, all, is_default_file }.into_source(empty_file);
         Ok(config)
     }
 
@@ -142,6 +126,40 @@ impl Config {
         self.forwards = Default::default();
         options.all.forward = Vec::new();
         self.source = options.into_source(self.source.empty_file.take());
+    }
+}
+
+/// Moves the rooms that the command line names to the front, since typed lines go to the first room.
+///
+/// `options.room` has the rooms of the configuration file, of the command line and of the room file, in this
+/// order. `given_room_count` includes those of the room file only if the command line names that file.
+fn put_given_rooms_first(
+    options: &mut NodeOptions,
+    given: &NodeOptions,
+    config_file_room_count: usize,
+    given_room_count: usize,
+) {
+    if given_room_count == 0 {
+        // The command line names only an empty room file, so the node joins no room.
+        options.room.clear();
+    } else {
+        options.room[..config_file_room_count + given_room_count].rotate_left(config_file_room_count);
+    }
+    // The file's `publish` texts are meant for the file's first room, which is no longer the first.
+    if options.room.len() > given_room_count {
+        options.publish.clone_from(&given.publish);
+    }
+}
+
+/// Warns of each invitation with nothing after the room's name, which may have been cut short. That is no
+/// error, since released versions print such an invitation for a node without an address.
+fn warn_of_truncated_invitations(rooms: &[String]) {
+    for room in rooms {
+        if Invitation::begins(room) && !room.contains(['?', '#', '%']) {
+            print_error(&format!(
+                "'{room}' has no key, and means a room by its name alone; if it was cut short, copy all of it"
+            ));
+        }
     }
 }
 
@@ -190,15 +208,15 @@ fn check_node(
     let default_rooms = if mqtt.is_some() { &[] } else { default_rooms };
     options.room.extend(options.room_file.as_deref().map(file::room_file).transpose()?.unwrap_or_default());
     let NamedRooms { rooms, invited, inviters, secrets } = named_rooms(&options.room, default_rooms)?;
-    // These are the default listening addresses, on all interfaces.
-    let everywhere = everywhere(relay_port.unwrap_or(0), udp_port, !options.no_ipv6, transports);
+    let default_listen = everywhere(relay_port.unwrap_or(0), udp_port, !options.no_ipv6, transports);
     let keep = keep::keep(options.keep.as_deref(), options.keep_bytes.as_deref())?;
-    let common = common(&options).check(transports, everywhere, invited, keep)?;
+    let common = common(&options).check(transports, default_listen, invited, keep)?;
     check_publish(&options.publish)?;
     let (allow, deny) = access::lists(&options.allow, &options.deny)?;
     let state_dir = path("state-dir", options.state_dir.take())?;
     let identity =
         identity_source(options.identity.take(), options.secret_key_seed.take(), state_dir.clone())?;
+    // The port numbers are not defaults, but the examples that an error message suggests.
     let metrics = if features::METRICS.is_built {
         service::address("metrics", options.metrics.take(), 9464)?
     } else {

@@ -50,13 +50,13 @@ impl ConfigFile {
             };
             // `Some` is a value that was accepted as written, but looks like a list or seems to have a
             // comment.
-            if let Some(value) = added.map_err(|why| file.at(number, why))? {
+            if let Some(value) = added.map_err(|why| file.error_at(number, why))? {
                 let why = format!(
                     "all of '{value}' is one value; if that is meant, put it in quotes. A comment begins with ' # ', and \
                      several values take a line each"
                 );
                 // Logging is not set up yet.
-                print_error(&file.at(number, why).to_string());
+                print_error(&file.error_at(number, why).to_string());
             }
         }
         Ok((file, NodeOptions::given(given.mode, &values)))
@@ -68,16 +68,19 @@ impl ConfigFile {
         let why = error.to_string();
         let is_in_message = |name: &str| {
             let mut words = why.split([' ', ',', ';', ':']);
-            words.any(|word| word.strip_prefix("--") == Some(name)) && !given.has(name)
+            words.any(|word| word.strip_prefix("--") == Some(name))
         };
         // A message that begins with an option and its value is about that option alone.
-        let subject = why
+        let sole_option = why
             .split_once(" '")
             .and_then(|(word, _)| word.strip_prefix("--"))
             .filter(|word| !word.contains(' '));
-        let is_blamed = |name: &str| subject.is_none_or(|subject| subject == name) && is_in_message(name);
+        let is_blamed = |name: &str| {
+            let is_about_other_option = sole_option.is_some_and(|option| option != name);
+            !is_about_other_option && is_in_message(name) && !given.has(name)
+        };
         match entries(&self.text).filter(|(_, line)| is_blamed(&Line::new(line).name)).last() {
-            Some((number, _)) => self.at(number, why),
+            Some((number, _)) => self.error_at(number, why),
             None => error,
         }
     }
@@ -89,7 +92,7 @@ impl ConfigFile {
     }
 
     /// Returns an error for a line of this file.
-    fn at(&self, line: usize, why: String) -> ConfigError {
+    fn error_at(&self, line: usize, why: String) -> ConfigError {
         ConfigError::Line { file: self.path.clone(), line, why }
     }
 }
@@ -115,30 +118,30 @@ pub(crate) fn room_file(path: &str) -> Result<Vec<String>, ConfigError> {
     let error = |why: String| ConfigError::RoomFile { file: path.into(), why };
     let text = text_input::read(&crate::base::files::os_text::decode(path), limits::CONFIG_FILE_BYTES)
         .map_err(error)?;
-    let mut lines = Vec::new();
+    let mut rooms = Vec::new();
     // The number of the first line after an invitation that spans several lines.
     let mut first_unread_line = 0;
     for (number, line) in entries(&text) {
-        let mut room = [without_comment(line).to_owned()];
+        let mut room = without_comment(line).to_owned();
         if features::PRIVATE.is_built {
             if number < first_unread_line {
                 continue;
             }
-            if let Some((whole, count)) = join_wrapped_invitation(&room[0], text.split('\n').skip(number)) {
-                room[0] = whole;
+            if let Some((whole, count)) = join_wrapped_invitation(&room, text.split('\n').skip(number)) {
+                room = whole;
                 first_unread_line = number + count + 1;
             }
         }
-        named_rooms(&room, &[]).map_err(|e| error(format!("line {number}: {e}")))?;
-        let is_option =
-            matches!(room[0].strip_prefix("room").and_then(|rest| rest.get(..1)), Some("=" | ":"));
-        if (is_option || room[0].contains(',')) && room[0].len() <= ROOM_NAME_BYTES {
-            let name = &room[0];
-            print_error(&format!("'{path}', line {number}: all of '{name}' is one room; give each a line"));
+        // This call only validates the room, so that an error has its line number.
+        named_rooms(std::slice::from_ref(&room), &[]).map_err(|e| error(format!("line {number}: {e}")))?;
+        // `room=den` and `den,attic` are taken as one name each, which is probably not what the user means.
+        let looks_like_option = room.starts_with("room=") || room.starts_with("room:");
+        if (looks_like_option || room.contains(',')) && room.len() <= ROOM_NAME_BYTES {
+            print_error(&format!("'{path}', line {number}: all of '{room}' is one room; give each a line"));
         }
-        lines.extend(room);
+        rooms.push(room);
     }
-    Ok(lines)
+    Ok(rooms)
 }
 
 /// Joins an invitation to a private room that was wrapped over several lines. It begins in `first`, and

@@ -28,31 +28,36 @@ use crate::{
 /// Resolves the names with the stored contacts of the identity that the options select. A name that no
 /// contact ever had is an error.
 pub(super) fn resolve_with_stored_contacts(mut options: NodeOptions) -> Result<NodeOptions, ConfigError> {
-    if replace(&mut options.clone(), &ContactList::default()).is_some() {
-        let dir = options.state_dir.clone().map(crate::base::files::os_text::decode);
-        let identity =
-            identity_source(options.identity.clone(), options.secret_key_seed.clone(), dir.clone())?;
-        let mut list = read(Kept::new(&identity, dir).as_ref());
-        // A *leaf* is a device that takes part in a room through one member, its *hub*, which becomes a
-        // contact at the leaf's first start. The configuration in a device's system image uses the hub's name
-        // before that. So the name is added as a former name: it is accepted, but grants no permission.
-        let hub = if features::LEAVES.is_built {
-            options.room.iter().find_map(|room| hub_of(&room.parse().ok()?))
-        } else {
-            None
-        };
-        list.former.extend(HUB.parse().ok().zip(hub));
-        if let Some(error) = replace(&mut options, &list) {
-            return Err(error);
-        }
+    if !has_names(&options) {
+        return Ok(options);
     }
-    Ok(options)
+    let dir = options.state_dir.clone().map(crate::base::files::os_text::decode);
+    let identity = identity_source(options.identity.clone(), options.secret_key_seed.clone(), dir.clone())?;
+    let mut list = read_contacts(Kept::new(&identity, dir).as_ref());
+    // A *leaf* is a device that takes part in a room through one member, its *hub*, which becomes a contact
+    // at the leaf's first start. The configuration in a device's system image uses the hub's name before
+    // that. So the name is added as a former name: it is accepted, but grants no permission.
+    let hub = if features::LEAVES.is_built {
+        options.room.iter().find_map(|room| hub_of(&room.parse().ok()?))
+    } else {
+        None
+    };
+    list.former.extend(HUB.parse().ok().zip(hub));
+    match replace_names(&mut options, &list) {
+        Some(error) => Err(error),
+        None => Ok(options),
+    }
+}
+
+/// Whether any value has a name in place of a peer ID. Without contacts, each name is an error.
+fn has_names(options: &NodeOptions) -> bool {
+    replace_names(&mut options.clone(), &ContactList::default()).is_some()
 }
 
 /// Removes the values that name a contact, so that one line of a configuration file can be validated alone.
 /// The names cannot be resolved yet, since another line may determine where the contacts are stored.
 pub(super) fn remove_names(mut options: NodeOptions) -> NodeOptions {
-    replace(&mut options, &ContactList::default());
+    replace_names(&mut options, &ContactList::default());
     options
 }
 
@@ -63,17 +68,17 @@ pub(crate) fn users_contacts(state_dir: Option<String>) -> ContactList {
         state_dir,
         ..NodeOptions::default()
     };
-    read(Config::new(options).ok().and_then(|config| config.kept).as_ref())
+    read_contacts(Config::new(options).ok().and_then(|config| config.kept).as_ref())
 }
 
 /// Resolves the names in `options` with `list`, and updates the settings in `config` that depend on them.
 /// Returns whether the options have any names.
 pub(super) fn set_contacts(mut options: NodeOptions, list: &ContactList, config: &mut Config) -> bool {
     // Without names, leave `config` alone: a program may have set its fields by other means than options.
-    if replace(&mut options.clone(), &ContactList::default()).is_none() {
+    if !has_names(&options) {
         return false;
     }
-    replace(&mut options, list);
+    replace_names(&mut options, list);
     // Everything but the names was validated before.
     config.tunnels =
         TunnelConfig::new(&options.allow_forward, &options.operator, &options.fleet).unwrap_or_default();
@@ -86,18 +91,17 @@ pub(super) fn set_contacts(mut options: NodeOptions, list: &ContactList, config:
 }
 
 /// Reads the stored contacts. The list is empty if the file is unreadable or from a later version.
-fn read(kept: Option<&Kept>) -> ContactList {
+fn read_contacts(kept: Option<&Kept>) -> ContactList {
     let bytes = kept.and_then(|kept| store::read(&kept.contacts(), limits::CONTACTS_FILE_BYTES).ok());
     ContactList::parse(&bytes.filter(|bytes| !store::is_later(bytes)).unwrap_or_default()).0
 }
 
-/// Replaces names by peer IDs, and returns an error for the first name that `list` does not know. With an
-/// empty list, an error therefore means that the options have a name.
+/// Replaces names by peer IDs, and returns an error for the first name that `contact_list` does not know.
 ///
 /// The former name of a contact still refers to that contact. A value with an unknown name, or with the name
 /// of a removed contact, is left out, so that contact loses its permissions. Only in `--deny` is the name of
 /// a removed contact still resolved, so that it stays denied.
-fn replace(options: &mut NodeOptions, list: &ContactList) -> Option<ConfigError> {
+fn replace_names(options: &mut NodeOptions, contact_list: &ContactList) -> Option<ConfigError> {
     let mut error = None;
     for (option, values) in [
         ("allow-forward", &mut options.allow_forward),
@@ -116,18 +120,21 @@ fn replace(options: &mut NodeOptions, list: &ContactList) -> Option<ConfigError>
                 "forward" => ForwardRule::parts(&value).map_or(&value[..0], |[_, peer, _]| peer),
                 _ => rule_parts(&value).1,
             };
-            let (before, rest) = value.split_at(word.as_ptr().addr() - value.as_ptr().addr());
+            // `word` is a slice of `value`, so the difference of their addresses is its offset.
+            let word_offset = word.as_ptr().addr() - value.as_ptr().addr();
+            let (before, rest) = value.split_at(word_offset);
             let after = &rest[word.len()..];
             let name = contacts::name(word).or_else(|_| contacts::name(&spelling::bare(word)));
             let name = match name {
                 Ok(name) if spelling::peer(word).is_none() => name,
+                // The word is a peer ID or no valid name, so the value stays as it is.
                 _ => {
                     values.push(value);
                     continue;
                 }
             };
-            let current_peer = list.called(&name).map(|contact| contact.peer);
-            let former_peer = list.peer_by_former_name(&name);
+            let current_peer = contact_list.called(&name).map(|contact| contact.peer);
+            let former_peer = contact_list.peer_by_former_name(&name);
             if current_peer.or(former_peer).is_none() && error.is_none() {
                 let error_prefix = if word == value.trim() { String::new() } else { format!("'{value}': ") };
                 let why = format!(
@@ -135,11 +142,14 @@ fn replace(options: &mut NodeOptions, list: &ContactList) -> Option<ConfigError>
                 );
                 error = Some(ConfigError::Grant { option, why });
             }
-            let peer =
-                current_peer.or(former_peer.filter(|peer| option == "deny" || list.get(peer).is_some()));
+            let is_still_resolved = |peer: &PeerId| option == "deny" || contact_list.get(peer).is_some();
+            let mut peer = current_peer.or(former_peer.filter(is_still_resolved));
             // Without any value, `--allow` would admit all peers, so an unresolved name becomes a random peer
             // ID.
-            if let Some(peer) = peer.or((option == "allow").then(PeerId::random)) {
+            if peer.is_none() && option == "allow" {
+                peer = Some(PeerId::random());
+            }
+            if let Some(peer) = peer {
                 values.push(format!("{before}{peer}{after}"));
             }
         }

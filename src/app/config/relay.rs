@@ -56,46 +56,60 @@ fn behind_proxy(value: &str) -> Result<Option<Multiaddr>, &'static str> {
         addr.pop();
     }
     // Remove `/wss` or `/tls/ws` from a copy, and check the TCP address that remains.
-    let mut below = addr.clone();
-    match below.pop() {
+    let mut tcp_addr = addr.clone();
+    match tcp_addr.pop() {
         Some(Protocol::Wss(_)) => {}
-        Some(Protocol::Ws(_)) if below.pop() == Some(Protocol::Tls) => {}
+        Some(Protocol::Ws(_)) if tcp_addr.pop() == Some(Protocol::Tls) => {}
         _ => return Ok(None),
     }
-    match below.iter().last() {
-        Some(Protocol::Tcp(_)) => addresses::external(&below).map(|()| Some(addr)),
+    match tcp_addr.iter().last() {
+        Some(Protocol::Tcp(_)) => addresses::external(&tcp_addr).map(|()| Some(addr)),
         _ => Err("/wss has to follow /tcp/PORT"),
     }
 }
 
-fn relay_limits(options: &cli::NodeOptions) -> Result<RelayLimits, ConfigError> {
-    // Parses one limit as a number from 1 to `most`, or returns `default` if the option is not set.
-    let parse_limit = |option: &'static str, value: &Option<String>, default: u64, most: u64| {
-        let Some(value) = value else { return Ok(default) };
-        // The option's name ends with its unit, but the value may be given in another unit, as in
-        // `--circuit-minutes 2h`. `amount` and `unit` are in bytes or seconds, but `spelling::time` takes the
-        // unit of a bare number in milliseconds.
-        let (amount, unit) = match option.rsplit('-').next() {
-            Some("mib") => (spelling::size(value, 1 << 20), 1 << 20),
-            Some("minutes") => (spelling::time(value, 60_000).map(|time| time.as_secs()), 60),
-            _ => (None, 1),
-        };
-        let whole = amount.filter(|amount| amount % unit == 0).map(|amount| amount / unit);
-        whole.filter(|whole| (1..=most).contains(whole)).map_or_else(|| number(option, value, 1, most), Ok)
+/// Parses one limit as a number from 1 to `most`, or returns `default` if the option is not set.
+///
+/// The option's name may end with its unit, but the value may be given in another unit that converts without
+/// a remainder, as in `--circuit-minutes 2h`.
+fn parse_limit(
+    option: &'static str,
+    value: &Option<String>,
+    default: u64,
+    most: u64,
+) -> Result<u64, ConfigError> {
+    let Some(value) = value else { return Ok(default) };
+    // `amount` and `unit` are in bytes or seconds, but `spelling::time` takes the unit of a bare number in
+    // milliseconds.
+    let (amount, unit) = match option.rsplit('-').next() {
+        Some("mib") => (spelling::size(value, 1 << 20), 1 << 20),
+        Some("minutes") => (spelling::time(value, 60_000).map(|time| time.as_secs()), 60),
+        _ => (None, 1),
     };
+    if let Some(amount) = amount
+        && amount % unit == 0
+        && (1..=most).contains(&(amount / unit))
+    {
+        return Ok(amount / unit);
+    }
+    // This parses a plain count, and produces the error for any other value.
+    number(option, value, 1, most)
+}
+
+fn relay_limits(options: &cli::NodeOptions) -> Result<RelayLimits, ConfigError> {
     let max_peers = ports::max_served_peers();
     // The defaults depend on the machine's memory budget, computed for a `--keep-bytes` of 0.
-    let usual = RelayLimits::within(Machine::this().budget(0), max_peers);
+    let defaults = RelayLimits::within(Machine::this().budget(0), max_peers);
     let reservations = parse_limit(
         "max-reservations",
         &options.max_reservations,
-        usual.reservations as u64,
+        defaults.reservations as u64,
         limits::RELAY_RESERVATIONS_MOST,
     )?;
     let circuits = parse_limit(
         "max-circuits",
         &options.max_circuits,
-        usual.circuits as u64,
+        defaults.circuits as u64,
         limits::RELAY_CIRCUITS_MOST,
     )?;
     let is_set_by_user = options.max_reservations.is_some() || options.max_circuits.is_some();

@@ -21,7 +21,7 @@ pub(crate) struct ReadOptions {
     /// The options of the file and of the command line, merged.
     pub(crate) all: NodeOptions,
     /// Whether the configuration file is the user's default one, and was not set explicitly with `--config`.
-    pub(super) is_users_file: bool,
+    pub(super) is_default_file: bool,
 }
 
 impl ReadOptions {
@@ -35,12 +35,12 @@ impl ReadOptions {
     /// Converts the options to the source of a [`Config`]. `empty_file` is the path of a file that should
     /// have listed the node's rooms but is empty, if there is such a file.
     pub(super) fn into_source(self, empty_file: Option<String>) -> ConfigSource {
-        let ReadOptions { given, all, is_users_file } = &self;
+        let ReadOptions { given, all, is_default_file } = &self;
         let has_mqtt_files =
             given.mqtt_users.is_some() || given.mqtt_acl.is_some() || given.mqtt_cert.is_some();
         ConfigSource {
             file: given.config.as_deref().map(os_text::decode),
-            is_reloadable: given.config.is_some() || given.mqtt.is_some() && has_mqtt_files,
+            is_reloadable: given.config.is_some() || (given.mqtt.is_some() && has_mqtt_files),
             has_explicit_rooms: !all.room.is_empty() || all.room_file.is_some(),
             forbids_public_rooms: all.no_public_rooms,
             empty_file,
@@ -55,7 +55,7 @@ impl ReadOptions {
             // The temporary node of a command has the same options as a service, so the options do not tell
             // them apart. Only the code that starts a node can set this.
             is_service: false,
-            leaves_state_to_user: *is_users_file && given.identity.is_none() && given.state_dir.is_none(),
+            leaves_state_to_user: *is_default_file && given.identity.is_none() && given.state_dir.is_none(),
             options: Some(Arc::new(self)),
         }
     }
@@ -69,7 +69,7 @@ impl Options for ReadOptions {
         {
             return Err(ConfigError::Unrepeatable(file));
         }
-        Config::read(self.given.clone(), self.is_users_file)
+        Config::read(self.given.clone(), self.is_default_file)
     }
 
     fn changes(&self, before: &ConfigSource, start: &ConfigSource) -> OptionChanges {
@@ -131,7 +131,7 @@ mod tests {
     fn without_a_file_there_is_nothing_to_read_again() {
         assert!(matches!(source(&[], None).read_again(), Err(ConfigError::NoFile)));
         let given = NodeOptions { config: Some("/dev/null".into()), ..NodeOptions::default() };
-        let source = ReadOptions { all: given.clone(), given, is_users_file: false }.into_source(None);
+        let source = ReadOptions { all: given.clone(), given, is_default_file: false }.into_source(None);
         assert!(matches!(source.read_again(), Err(ConfigError::Unrepeatable(_))));
     }
 }

@@ -78,10 +78,10 @@ impl NatConfig {
             Some(value) => number("udp-port", value, 1, u16::MAX.into())? as u16,
             None => 0,
         };
-        // The `true` for `everywhere` adds IPv6 to IPv4.
+        let has_ipv6 = true;
         Ok(Self {
             servers,
-            listen: everywhere(port, None, true, TransportSet::Quic),
+            listen: everywhere(port, None, has_ipv6, TransportSet::Quic),
             portmap: !options.no_portmap,
             json: options.json,
         })
