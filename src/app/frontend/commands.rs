@@ -58,7 +58,7 @@ pub(crate) struct Parsed {
 /// A command that a person gave, with the context for formatting its answer.
 pub(super) struct UserCommand {
     pub(super) command: Command,
-    pub(super) asked: AnswerContext,
+    pub(super) answer_context: AnswerContext,
 }
 
 /// The context for formatting an answer as text: the command's row, and the fields that were given.
@@ -78,15 +78,21 @@ pub(crate) fn parse_line(line: &str) -> Result<Parsed, BadLine> {
     let id = fields.id(line);
     // If the line has `cmd`, then `slash` is one of the program's own fields, and is ignored.
     if !fields.value.has("cmd") && fields.value.has("slash") {
-        let typed =
+        let parse_slash_command =
             |line: &str| chat::parse(line.strip_prefix('/').unwrap_or(line), fields.optional("room")?);
-        return match fields.text("slash").and_then(typed) {
-            Ok(UserCommand { command, asked }) => {
+        return match fields.text("slash").and_then(parse_slash_command) {
+            Ok(UserCommand { command, answer_context }) => {
                 // If the program has asked for it, `kept` makes the node's outbox keep a message until
                 // another member has it.
                 let command =
                     if features::OUTBOX.is_built && fields.mode().is_kept { command.kept() } else { command };
-                Ok(Parsed { command, name: asked.row.name, id, typed: Some(asked), warning: None })
+                Ok(Parsed {
+                    command,
+                    name: answer_context.row.name,
+                    id,
+                    typed: Some(answer_context),
+                    warning: None,
+                })
             }
             Err(bad) => Err(BadLine { id, ..bad }),
         };
@@ -140,13 +146,13 @@ pub(super) fn named(name: &str) -> Result<&'static Row, BadLine> {
 
 /// Looks up a row by the command's name in a shell.
 pub(crate) fn row_by_shell_name(name: &str) -> Option<&'static Row> {
-    TABLE.iter().find(|row| row.shell == name)
+    TABLE.iter().find(|row| row.shell_name == name)
 }
 
 /// Accepts the options of all commands of `warren ctl`. Each command's grammar then rejects those of the others.
 const PARSER: Parser = |words| {
-    let own = TABLE.iter().filter(|row| !row.shell.is_empty()).flat_map(|row| row.arguments);
-    let known: Vec<&Spec> = own.chain(Ctl::GRAMMAR.specs).collect();
+    let of_commands = TABLE.iter().filter(|row| !row.shell_name.is_empty()).flat_map(|row| row.arguments);
+    let known: Vec<&Spec> = of_commands.chain(Ctl::GRAMMAR.specs).collect();
     parse_options(&known, words)
 };
 
@@ -164,7 +170,7 @@ impl Row {
 
     /// Fails if this build lacks the feature that the command needs.
     pub(super) fn check_built(&self) -> Result<(), BadLine> {
-        match self.missing {
+        match self.missing_feature {
             Some(noun) => Err(BadLine::new("not_built", Refusal::NotBuilt(noun).to_string())),
             None => Ok(()),
         }
@@ -177,47 +183,48 @@ impl Row {
     }
 
     /// Converts a parsed command line to a JSON command whose `cmd` is `name`.
-    pub(super) fn call(&self, name: &str, values: &Values) -> Result<Object, BadLine> {
-        let mut call = Object::command(name);
-        // An argument's `field` is its name on the command line, and `key` is its JSON field, if it has one.
-        for argument in self.arguments.iter().filter(|argument| !argument.key.is_empty()) {
+    pub(super) fn command_json(&self, name: &str, values: &Values) -> Result<Object, BadLine> {
+        let mut command_json = Object::command(name);
+        // An argument's `field` is its name on the command line, and `json_key` is its JSON field, if it has
+        // one.
+        for argument in self.arguments.iter().filter(|argument| !argument.json_key.is_empty()) {
             let words = self.words(values, argument.field);
             if !words.is_empty() {
-                call = add(call, argument, &words.join(" "))?;
+                command_json = add_argument(command_json, argument, &words.join(" "))?;
             }
         }
-        Ok(call)
+        Ok(command_json)
     }
 }
 
 /// Adds the value of an argument to a JSON command.
-fn add(call: Object, argument: &Spec, word: &str) -> Result<Object, BadLine> {
+fn add_argument(command_json: Object, argument: &Spec, word: &str) -> Result<Object, BadLine> {
     if features::PRIVATE.is_built && argument.is_switch() {
-        return Ok(call.flag(argument.key, true));
+        return Ok(command_json.flag(argument.json_key, true));
     }
     if !argument.is_number {
-        return Ok(call.text(argument.key, word));
+        return Ok(command_json.text(argument.json_key, word));
     }
     let number: u32 = word.parse().map_err(|_| {
         let name = if argument.is_operand { String::new() } else { format!("--{} ", argument.field) };
         BadLine::new("bad_value", format!("{name}'{}' is not a whole number", quote(word)))
     })?;
-    Ok(call.number(argument.key, number))
+    Ok(command_json.number(argument.json_key, number))
 }
 
 impl UserCommand {
     /// Wraps a command that needed no slash command: a typed text, or a pasted invitation.
     pub(super) fn of(command: Command) -> Self {
         let row = if matches!(command, Command::Send { .. }) { &table::SEND } else { &table::JOIN };
-        UserCommand { command, asked: AnswerContext::bare(row) }
+        UserCommand { command, answer_context: AnswerContext::bare(row) }
     }
 }
 
 impl AnswerContext {
-    pub(super) fn new(row: &'static Row, call: &Object) -> Self {
+    pub(super) fn new(row: &'static Row, command_json: &Object) -> Self {
         AnswerContext {
             row,
-            fields: Fields::typed(json::read(&call.clone().line()).unwrap_or(JsonValue::Null)),
+            fields: Fields::typed(json::read(&command_json.clone().line()).unwrap_or(JsonValue::Null)),
         }
     }
 
@@ -238,14 +245,14 @@ impl AnswerContext {
 
     /// Validates the fields, and builds the command.
     pub(super) fn into_user_command(self) -> Result<UserCommand, BadLine> {
-        Ok(UserCommand { command: self.row.command(&self.fields)?, asked: self })
+        Ok(UserCommand { command: self.row.command(&self.fields)?, answer_context: self })
     }
 
     /// Formats the answer for a shell, without a final newline. If `is_terminal`, no script reads the text, so
     /// room names are marked as private or public.
     pub(super) fn in_shell(&self, answer: &JsonValue, is_terminal: bool) -> String {
         let is_private = is_terminal.then(|| answer.has("private"));
-        View { asked: &self.fields.value, answer, is_terminal, is_private }
+        View { command_fields: &self.fields.value, answer, is_terminal, is_private }
             .fill(self.row.answer_template, self.row.lines)
     }
 
@@ -261,7 +268,7 @@ impl AnswerContext {
         let answer = &json::read(&line).unwrap_or(JsonValue::Null);
         let room = if is_terminal { answer.text("room").parse::<Room>().ok() } else { None };
         let is_private = room.and_then(|room| node.room(Some(&room))).map(|(_, is_private)| is_private);
-        let view = View { asked: &self.fields.value, answer, is_terminal, is_private };
+        let view = View { command_fields: &self.fields.value, answer, is_terminal, is_private };
         let words = view.fill(template, self.row.lines);
         answer.texts("notes").iter().fold(words, |words, note| words + "\n* " + note)
     }

@@ -20,7 +20,7 @@ use crate::{
 pub(in crate::app::frontend) fn parse(line: &str, room: Option<&str>) -> Result<UserCommand, BadLine> {
     let bad = |why| BadLine::new("bad_command", why);
     let (word, mut rest) = first_word(line);
-    let row = TABLE.iter().find(|row| !word.is_empty() && row.chat.split(' ').any(|name| name == word));
+    let row = TABLE.iter().find(|row| !word.is_empty() && row.chat_names.split(' ').any(|name| name == word));
     let takes_text = |row: &Row| operands(row).any(|operand| operand.times == Times::Many);
     if line.contains('\n') && !row.is_some_and(takes_text) {
         return Err(bad(
@@ -34,12 +34,12 @@ pub(in crate::app::frontend) fn parse(line: &str, room: Option<&str>) -> Result<
         )));
     };
     row.check_built()?;
-    let mut call = Object::command(row.name);
+    let mut command_json = Object::command(row.name);
     let mut room = room;
     let mut operands = operands(row).peekable();
     let other_words;
     if features::PRIVATE.is_built {
-        (call, other_words) = take_options(row, call, rest)?;
+        (command_json, other_words) = take_options(row, command_json, rest)?;
         rest = &other_words;
     }
     rest = rest.trim();
@@ -49,45 +49,49 @@ pub(in crate::app::frontend) fn parse(line: &str, room: Option<&str>) -> Result<
         let given;
         (given, rest) = match operands.peek() {
             Some(next) if next.times == Times::Many => first_word(rest),
-            Some(_) => (first_word(rest).0, first_word(rest).1.trim_start()),
+            Some(_) => {
+                let (first, remainder) = first_word(rest);
+                (first, remainder.trim_start())
+            }
             None => (rest, ""),
         };
         match given {
-            "" if operand.times == Times::Optional || row.is_room_implied && room.is_some() => {}
+            "" if operand.times == Times::Optional => {}
+            "" if row.is_room_implied && room.is_some() => {}
             "" => return Err(bad(format!("/{word} needs a word more: {}", usage(row, true)))),
-            _ if operand.key == "room" => room = Some(given),
-            _ => call = super::add(call, operand, given)?,
+            _ if operand.json_key == "room" => room = Some(given),
+            _ => command_json = super::add_argument(command_json, operand, given)?,
         }
     }
     // `into_user_command` validates the JSON fields, and builds the command for the node.
-    AnswerContext::new(row, &call.maybe("room", room.as_ref())).into_user_command()
+    AnswerContext::new(row, &command_json.maybe("room", room.as_ref())).into_user_command()
 }
 
 /// Moves the options that a chat accepts, such as `--as NAME`, from `rest` into the JSON command. Returns that
 /// command and the remaining words.
-fn take_options(row: &Row, mut call: Object, rest: &str) -> Result<(Object, String), BadLine> {
+fn take_options(row: &Row, mut command_json: Object, rest: &str) -> Result<(Object, String), BadLine> {
     let options = || row.arguments.iter().filter(|spec| spec.is_in_chat);
     if options().next().is_none() {
-        return Ok((call, rest.into()));
+        return Ok((command_json, rest.into()));
     }
     let mut words = rest.split_whitespace();
     let mut other_words = Vec::new();
     while let Some(word) = words.next() {
         if let Some(option) = options().find(|option| word.strip_prefix("--") == Some(option.field)) {
             let value = if option.is_switch() { None } else { words.next() };
-            call = super::add(call, option, value.unwrap_or_default())?;
+            command_json = super::add_argument(command_json, option, value.unwrap_or_default())?;
         } else {
             other_words.push(word);
         }
     }
-    Ok((call, other_words.join(" ")))
+    Ok((command_json, other_words.join(" ")))
 }
 
 /// Lists the slash commands for tab completion. A name ends with a space if the command requires an operand.
 pub(in crate::app::frontend) fn names() -> Vec<String> {
     let name = |row: &Row| {
         let needs_more = operands(row).any(|operand| operand.times != Times::Optional);
-        format!("/{}{}", first_word(row.chat).0, if needs_more { " " } else { "" })
+        format!("/{}{}", first_word(row.chat_names).0, if needs_more { " " } else { "" })
     };
     offered().map(name).collect()
 }

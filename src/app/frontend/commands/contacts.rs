@@ -87,13 +87,13 @@ const RIGHTS_TEMPLATE: &str = "{@lines}|nobody has a right here; 'warren allow N
 fn contacts(fields: &Fields) -> Result<Command, BadLine> {
     let bad = |why| BadLine::new("bad_value", why);
     let has = |name| fields.value.has(name);
-    Ok(Command::Contact(match (fields.optional("action")?, has("peer"), has("name")) {
-        (None | Some("list"), false, false) => ContactCommand::List,
-        (Some("remove"), true, false) => ContactCommand::Remove(peer(fields)?),
-        (Some("rename"), true, true) => {
+    Ok(Command::Contact(match fields.optional("action")? {
+        None | Some("list") if !has("peer") && !has("name") => ContactCommand::List,
+        Some("remove") if has("peer") && !has("name") => ContactCommand::Remove(peer(fields)?),
+        Some("rename") if has("peer") && has("name") => {
             ContactCommand::Rename(peer(fields)?, contacts::name(fields.text("name")?).map_err(bad)?)
         }
-        (action, ..) => {
+        action => {
             let action = quote(action.unwrap_or_default());
             return Err(bad(format!("'{action}' is not like 'remove NAME' or 'rename NAME NEW'")));
         }
@@ -139,14 +139,18 @@ fn permission_lines(view: &View<'_>) -> Vec<String> {
             (name, _) => text::label(&holder.text("peerId"), name, false),
         };
         line += if holder.has("connected") { ", connected" } else { "" };
-        let mut separator = ": ";
-        for (list, words) in [("rights", "may use "), ("configured", "by the configuration ")] {
+        let mut has_rights = false;
+        for (list, introduction) in [("rights", "may use "), ("configured", "by the configuration ")] {
             let rights = holder.texts(list).join(", ");
             if !rights.is_empty() {
-                line = line + std::mem::replace(&mut separator, "; ") + words + &rights;
+                let separator = if has_rights { "; " } else { ": " };
+                line = line + separator + introduction + &rights;
+                has_rights = true;
             }
         }
-        line += if separator == ": " { ": no rights" } else { "" };
+        if !has_rights {
+            line += ": no rights";
+        }
         // `byName` has the permissions that depend on the peer's name in a roster. Those that are also in
         // `rights` apply now, and the others are paused.
         let (applied, paused): (Vec<_>, Vec<_>) =

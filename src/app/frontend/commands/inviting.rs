@@ -71,7 +71,8 @@ pub(super) fn invite_in_role(fields: &Fields) -> Result<Command, BadLine> {
     if let Command::Invite { terms, name, .. } = &mut command {
         terms.is_leaf = is_leaf;
         terms.is_ephemeral = is_ephemeral;
-        if is_ephemeral && (terms.is_once || name.as_ref().is_some_and(|name| name.device().is_some())) {
+        let names_one_device = name.as_ref().is_some_and(|name| name.device().is_some());
+        if is_ephemeral && (terms.is_once || names_one_device) {
             return Err(BadLine::new(
                 "bad_value",
                 "an ephemeral invitation is for many devices; leave out --once, and the slash of --as".into(),
@@ -87,7 +88,7 @@ pub(super) fn invite(fields: &Fields, role: Option<Role>) -> Result<Command, Bad
     if features::PRIVATE.is_built {
         // A program written for warren 0.4, which ignored `once`, may use that field for its own data. So
         // only a boolean counts.
-        let is_once = fields.flag_if_any("once") == Some(true);
+        let is_once = fields.is_true("once");
         chosen_terms = terms(is_once, fields.optional("validFor")?, role == Some(Role::Keeper))
             .map_err(|why| BadLine::new("bad_value", why))?;
     }

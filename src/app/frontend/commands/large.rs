@@ -45,7 +45,7 @@ pub(super) fn read(fields: &Fields) -> Result<Command, BadLine> {
     let bad = || BadLine::new("bad_value", "'reference' is not that of an event 'large'".into());
     Ok(Command::Part(Part::Read {
         pauses: fields.flag("pause")?,
-        may_fetch: fields.flag_if_any("stored") != Some(true),
+        may_fetch: !fields.is_true("stored"),
         large: Box::new(large.ok_or_else(bad)?),
         room,
         offset,

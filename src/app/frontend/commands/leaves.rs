@@ -60,13 +60,7 @@ pub(super) fn remove(fields: &Fields) -> Result<Command, BadLine> {
 
 /// Builds `approve`, which admits a waiting device (`board`) as a leaf.
 fn approve(fields: &Fields) -> Result<Command, BadLine> {
-    in_room(
-        fields,
-        RosterCommand::Approve {
-            board: fields.peer()?,
-            is_forced: fields.flag_if_any("force") == Some(true),
-        },
-    )
+    in_room(fields, RosterCommand::Approve { board: fields.peer()?, is_forced: fields.is_true("force") })
 }
 
 /// Builds `rollout`. Without the field `room`, the value has the form `ROOM/SUBJECT`.

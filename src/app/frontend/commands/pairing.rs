@@ -78,16 +78,16 @@ pub(super) fn typed(fields: &Fields) -> Result<Command, BadLine> {
             }
         }
     }
-    Ok(call(&args)?.1)
+    Ok(command_json(&args)?.1)
 }
 
 /// Converts the arguments of `warren pair` to JSON. Also returns the command that a node builds from that JSON.
-pub(in crate::app::frontend) fn call(args: &Pair) -> Result<(Object, Command), BadLine> {
+pub(in crate::app::frontend) fn command_json(args: &Pair) -> Result<(Object, Command), BadLine> {
     // 1000 is the unit of a bare number in milliseconds, so `--wait 30` means 30 seconds.
     let seconds = |word| spelling::time(word, 1000).and_then(|time| u32::try_from(time.as_secs()).ok());
     let wait = args.wait.as_deref().map(|word| seconds(word).ok_or_else(|| bad_wait(word))).transpose()?;
     let code = if args.code.is_empty() { None } else { Some(args.code.join(" ")) };
-    let call = Object::command("pair")
+    let command_json = Object::command("pair")
         .maybe("code", code.as_ref())
         .maybe("name", args.name.as_ref())
         .text("allow", &args.allow.join(","))
@@ -96,8 +96,8 @@ pub(in crate::app::frontend) fn call(args: &Pair) -> Result<(Object, Command), B
         .maybe_number("wait", wait.map(f64::from));
     // `named` finds the entry of `pair` in the table of commands, and `into_user_command` validates the JSON
     // by it.
-    let command = AnswerContext::new(named("pair")?, &call).into_user_command()?.command;
-    Ok((call, command))
+    let command = AnswerContext::new(named("pair")?, &command_json).into_user_command()?.command;
+    Ok((command_json, command))
 }
 
 /// Formats the answer for a chat.

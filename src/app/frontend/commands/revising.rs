@@ -110,12 +110,16 @@ fn quoted_original(view: &View<'_>) -> Vec<String> {
     if view.is_terminal && !text.is_empty() { vec![format!("'{}'", one_line(text))] } else { Vec::new() }
 }
 
-/// Builds the command that replies to, edits or deletes the message that `name` selects.
-fn revise_command(fields: &Fields, name: MessageSelector, deed: ReviseAction) -> Result<Command, BadLine> {
+/// Builds the command that replies to, edits or deletes the message that `selector` selects.
+fn revise_command(
+    fields: &Fields,
+    selector: MessageSelector,
+    action: ReviseAction,
+) -> Result<Command, BadLine> {
     Ok(fields.mode().apply(Command::Revise(Box::new(ReviseRequest {
         room: fields.room()?,
-        name,
-        action: deed,
+        name: selector,
+        action,
         found: None,
     }))))
 }

@@ -114,9 +114,15 @@ pub(in crate::app::frontend) fn code(answer: &JsonValue) -> String {
 
 /// Formats the approval, renaming or removal of a leaf.
 pub(super) fn change_of_leaves(view: &View<'_>) -> Vec<String> {
-    let lists =
-        ["approved", "renamed", "removed"].into_iter().filter(|list| !view.answer.list(list).is_empty());
-    lists.map(|list| format!("{list} the leaf {}", labels(view.answer.list(list), &|_| true))).collect()
+    let mut lines = Vec::new();
+    // Each is the name of a list of leaves in the answer, and also the verb of the line.
+    for change in ["approved", "renamed", "removed"] {
+        let leaves = view.answer.list(change);
+        if !leaves.is_empty() {
+            lines.push(format!("{change} the leaf {}", all_labels(leaves)));
+        }
+    }
+    lines
 }
 
 /// Formats the answer to `remove`. The result is empty if the row's template is to be used instead: scripts
@@ -127,18 +133,16 @@ pub(super) fn removal(view: &View<'_>) -> Vec<String> {
     if removed.iter().any(|device| device.text("role") == "leaf") {
         return change_of_leaves(view);
     }
-    let owners = labels(answer.list("owners"), &|_| true);
+    let owners = all_labels(answer.list("owners"));
     let has_rights = answer.has("hasRights");
-    if removed.is_empty()
-        || owners.is_empty() && !removed.iter().any(|device| device.has("name")) && !view.is_terminal
-    {
+    let has_details = !owners.is_empty() || removed.iter().any(|device| device.has("name"));
+    if removed.is_empty() || (!has_details && !view.is_terminal) {
         return Vec::new();
     }
     let room_suffix = if view.is_terminal { [" from ", answer.text("room")].concat() } else { String::new() };
-    let mut lines =
-        vec![format!("removed {}{room_suffix}; the room has a new key", labels(removed, &|_| true))];
+    let mut lines = vec![format!("removed {}{room_suffix}; the room has a new key", all_labels(removed))];
     for (words, list) in [
-        ("still members by the same invitation", labels(answer.list("companions"), &|_| true)),
+        ("still members by the same invitation", all_labels(answer.list("companions"))),
         ("the owners now", owners),
     ] {
         if !list.is_empty() {
@@ -152,6 +156,10 @@ pub(super) fn removal(view: &View<'_>) -> Vec<String> {
         );
     }
     lines
+}
+
+fn all_labels(devices: &[JsonValue]) -> String {
+    labels(devices, &|_| true)
 }
 
 /// Joins the labels of the devices that `is_selected` selects with commas.
@@ -222,51 +230,61 @@ fn members(view: &View<'_>) -> Vec<String> {
     if answer.has("trouble") {
         lines.push(text::one_line(answer.text("trouble")));
     }
-    if matches!(json::value::field(answer, "hasRecoveryCode"), Some(JsonValue::Boolean(false)))
-        && !answer.has("recoveryKey")
-    {
+    // Only an explicit `false` counts: without the field, it is unknown whether the room has a code.
+    let lacks_code = matches!(json::value::field(answer, "hasRecoveryCode"), Some(JsonValue::Boolean(false)));
+    if lacks_code && !answer.has("recoveryKey") {
         lines.push(format!("no recovery code yet; an owner makes one with 'warren recovery-code {room}'"));
     }
     lines
 }
 
 /// Formats a device or an invitation, such as `  ada/phone (…RzfL4S)  member  last seen 12-23 21:57`.
-pub(super) fn entry(one: &JsonValue) -> String {
-    let time =
-    // An entry without a peer ID is an invitation.
-        |field, words: &str| Some(words.to_owned() + local_time::date(one.number(field)? as u64).trim_end());
-    let (who, when) = match (one.has("peerId"), one.text("name")) {
-        (false, "") => ("for anybody".into(), time("expiresMs", "until ")),
-        (false, name) => (format!("for {}", text::name(name)), time("expiresMs", "until ")),
-        _ if one.has("waiting") => (label(one), Some(one.text("peerId").into())),
-        _ if one.has("local") => (label(one), Some("this node".into())),
-        _ if one.has("online") => (label(one), Some("online".into())),
+pub(super) fn entry(item: &JsonValue) -> String {
+    let date_with_prefix = |field, prefix: &str| {
+        Some(prefix.to_owned() + local_time::date(item.number(field)? as u64).trim_end())
+    };
+    let is_invitation = !item.has("peerId");
+    let who = match item.text("name") {
+        _ if !is_invitation => label(item),
+        "" => "for anybody".into(),
+        name => format!("for {}", text::name(name)),
+    };
+    let when: String = if is_invitation {
+        date_with_prefix("expiresMs", "until ").unwrap_or("until revoked".into())
+    } else if item.has("waiting") {
+        item.text("peerId").into()
+    } else if item.has("local") {
+        "this node".into()
+    } else if item.has("online") {
+        "online".into()
+    } else if item.text("role") == "leaf" && !item.has("backlog") {
         // A hub reports the field `backlog` for each of its present leaves, so a leaf without it has been
         // removed. The hub has also forgotten when it last saw that leaf.
-        _ if one.text("role") == "leaf" && !one.has("backlog") => (label(one), Some("removed".into())),
-        _ => (label(one), time("lastSeenMs", "last seen ").or(Some("not seen here".into()))),
+        "removed".into()
+    } else {
+        date_with_prefix("lastSeenMs", "last seen ").unwrap_or("not seen here".into())
     };
-    let when = when.unwrap_or("until revoked".into());
-    let old = if one.has("old") { ", before 0.4" } else { "" };
+    let old = if item.has("old") { ", before 0.4" } else { "" };
     let kind = ["once", "ephemeral"]
         .into_iter()
-        .find(|kind| one.has(kind))
+        .find(|kind| item.has(kind))
         .map(|kind| format!(", {kind}"))
         .unwrap_or_default();
     let id =
-        if one.has("invitationId") { format!(", ID {}", one.text("invitationId")) } else { String::new() };
-    let mut state = String::new();
-    if one.has("version") && !one.has("local") {
-        state = format!(", warren {}", text::name(one.text("version")));
+        if item.has("invitationId") { format!(", ID {}", item.text("invitationId")) } else { String::new() };
+    let mut details = String::new();
+    if item.has("version") && !item.has("local") {
+        details = format!(", warren {}", text::name(item.text("version")));
     }
-    if let Some(backlog) = one.number("backlog").filter(|lines| *lines > 0.0 || one.text("role") == "leaf") {
-        state += &format!(", backlog {backlog}");
-        state += if one.has("awaitsCommands") { ", commands wait" } else { "" };
+    if let Some(backlog) = item.number("backlog").filter(|lines| *lines > 0.0 || item.text("role") == "leaf")
+    {
+        details += &format!(", backlog {backlog}");
+        details += if item.has("awaitsCommands") { ", commands wait" } else { "" };
     }
-    if one.has("reason") {
-        state += &format!("; {}", text::one_line(one.text("reason")));
+    if item.has("reason") {
+        details += &format!("; {}", text::one_line(item.text("reason")));
     }
-    format!("  {who:<30} {:<7} {when}{old}{kind}{id}{state}", one.text("role"))
+    format!("  {who:<30} {:<7} {when}{old}{kind}{id}{details}", item.text("role"))
 }
 
 fn label(device: &JsonValue) -> String {

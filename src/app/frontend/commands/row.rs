@@ -34,14 +34,14 @@ pub(crate) struct Row {
     /// marked with [`Spec::in_chat`].
     pub(in crate::app::frontend) arguments: &'static [Spec],
     /// The command's name in a shell.
-    pub(in crate::app::frontend) shell: &'static str,
+    pub(in crate::app::frontend) shell_name: &'static str,
     /// The description in `--help`.
     about: &'static str,
     /// The heading under which `--help` lists the command.
     group: Group,
 
     /// The command's names in a chat, without the slash and separated by spaces. `/help` shows the first.
-    pub(super) chat: &'static str,
+    pub(super) chat_names: &'static str,
     /// The description in `/help`.
     pub(super) brief: &'static str,
     /// Whether a chat uses its current room if the operand is omitted.
@@ -53,7 +53,7 @@ pub(crate) struct Row {
     /// The template of the answer in a chat, if it differs from `answer_template`.
     pub(super) chat_answer_template: Option<&'static str>,
     /// The name of the feature that the command needs, if this build lacks that feature.
-    pub(in crate::app::frontend) missing: Option<&'static str>,
+    pub(in crate::app::frontend) missing_feature: Option<&'static str>,
 }
 
 /// Starts the row of a JSON command. [`Row::shell`] and [`Row::chat`] add it to the other frontends.
@@ -63,17 +63,17 @@ pub(super) const fn command(name: &'static str, build: Build) -> Row {
         is_variant: false,
         build,
         arguments: &[],
-        shell: "",
+        shell_name: "",
         about: "",
         group: Group::Node,
 
-        chat: "",
+        chat_names: "",
         brief: "",
         is_room_implied: false,
         lines: |_| Vec::new(),
         answer_template: "",
         chat_answer_template: None,
-        missing: None,
+        missing_feature: None,
     }
 }
 
@@ -112,14 +112,14 @@ impl Row {
         Row { is_room_implied: true, ..self }
     }
 
-    /// Adds the command to `warren` and `warren ctl` under the name `shell`. The help lists it in `group`.
-    pub(super) const fn shell(self, group: Group, shell: &'static str, about: &'static str) -> Self {
-        Row { group, shell, about: if CONTROL.is_built { about } else { "" }, ..self }
+    /// Adds the command to `warren` and `warren ctl` under `shell_name`. The help lists it in `group`.
+    pub(super) const fn shell(self, group: Group, shell_name: &'static str, about: &'static str) -> Self {
+        Row { group, shell_name, about: if CONTROL.is_built { about } else { "" }, ..self }
     }
 
     /// Adds the command to the terminal and the node's web page, as a slash command.
-    pub(super) const fn chat(self, chat: &'static str, brief: &'static str) -> Self {
-        Row { chat, brief, ..self }
+    pub(super) const fn chat(self, chat_names: &'static str, brief: &'static str) -> Self {
+        Row { chat_names, brief, ..self }
     }
 
     /// Sets the function that formats `{@lines}`, and resets the template to just these lines.
@@ -147,10 +147,10 @@ impl Row {
         if feature.is_built {
             return self;
         }
-        let Row { shell, about, group, chat, arguments, .. } = self;
-        // `WhoAmI` is a placeholder. It is never built, because `missing` is checked first.
+        let Row { shell_name, about, group, chat_names, arguments, .. } = self;
+        // `WhoAmI` is a placeholder. It is never built, because `missing_feature` is checked first.
         let bare = command(self.name, |_| Ok(Command::WhoAmI));
-        Row { shell, about, group, chat, arguments, missing: Some(feature.noun), ..bare }
+        Row { shell_name, about, group, chat_names, arguments, missing_feature: Some(feature.noun), ..bare }
     }
 
     /// Removes the command from a build without the feature, by returning a row without any name. Unlike with
@@ -161,8 +161,8 @@ impl Row {
 
     /// Returns the command's grammar, or `None` if shells lack the command.
     pub(super) fn grammar(&self, parser: Parser) -> Option<Grammar> {
-        let grammar = cli::subcommand(self.shell).in_group(self.group).needs(CONTROL);
+        let grammar = cli::subcommand(self.shell_name).in_group(self.group).needs(CONTROL);
         let grammar = grammar.described(self.about, self.arguments, parser);
-        (!self.shell.is_empty()).then_some(Grammar { shared: cli::Ctl::GRAMMAR.specs, ..grammar })
+        (!self.shell_name.is_empty()).then_some(Grammar { shared: cli::Ctl::GRAMMAR.specs, ..grammar })
     }
 }

@@ -149,8 +149,8 @@ pub(super) static TABLE: &[Row] = &[
         // A client may add fields of its own to a command. One that was written for warren 0.2 may use the
         // name `inviter` for such a field, so an invalid value is ignored.
         let inviter = if MAINLINE.is_built { f.parsed("inviter").ok() } else { None };
-        let sends_only = f.flag_if_any("sendOnly") == Some(true);
-        let is_private_only = f.flag_if_any("privateOnly") == Some(true);
+        let sends_only = f.is_true("sendOnly");
+        let is_private_only = f.is_true("privateOnly");
         let subject = if LEAVES.is_built { f.parsed("subject").ok() } else { None };
         Ok(Command::Visit { room: f.parsed("room")?, inviter, sends_only, is_private_only, subject })
     }),
@@ -194,7 +194,7 @@ pub(super) static TABLE: &[Row] = &[
     })
     .only_with(QR),
     command("listen", |f| {
-        let keep = f.flag_if_any("keep") == Some(true);
+        let keep = f.is_true("keep");
         Ok(Command::Listen { own: f.flag("own")?, live: f.flag_if_any("live"), keep })
     })
         .takes(&[
@@ -214,15 +214,15 @@ pub(super) static TABLE: &[Row] = &[
     super::search::EXPORT,
     // `follow` streams a room's messages, from now on or from an earlier point.
     command("follow", |f| {
-        let start = f.start()?.with_late_if(f.flag_if_any("late") == Some(true));
+        let start = f.start()?.with_late_if(f.is_true("late"));
         Ok(Command::Follow { wants_retained: f.flag("last")?, room: f.room()?, start, joins_batches: f.flag("joined")? })
     }),
     // `send_lines` sends several messages. `chained` sends nothing unless the client's previous batch was
     // sent completely, and `brief` asks for a count instead of the message IDs.
     command("send_lines", |f| {
         let mut mode = f.mode();
-        mode.is_chained = f.flag_if_any("chained") == Some(true);
-        mode.is_brief = f.flag_if_any("brief") == Some(true);
+        mode.is_chained = f.is_true("chained");
+        mode.is_brief = f.is_true("brief");
         Ok(mode.apply(Command::SendLines { room: f.room()?, lines: f.lines()? }))
     }),
     command("confirm_queued", |f| Ok(Command::ConfirmQueued(f.parsed("room")?))),
@@ -257,10 +257,10 @@ pub(super) static TABLE: &[Row] = &[
     roster::RECOVERY_CODE.only_with(PRIVATE),
     roster::RECOVER.only_with(PRIVATE),
     command("remove", |f| {
-        if LEAVES.is_built && f.flag_if_any("keepInvitation") == Some(true) {
+        if LEAVES.is_built && f.is_true("keepInvitation") {
             return leaves::remove(f);
         }
-        let is_forced = PRIVATE.is_built && f.flag_if_any("force") == Some(true);
+        let is_forced = PRIVATE.is_built && f.is_true("force");
         Ok(Command::Remove { room: f.room()?, peer: f.peer()?, is_forced })
     })
         .takes(const { if PRIVATE.is_built { &[ROOM_OPTION, roster::FORCE, leaves::KEEP_INVITATION, roster::MEMBER] } else { &[ROOM_OPTION, PEER] } })
@@ -455,5 +455,5 @@ pub(super) fn help(_: &View<'_>) -> Vec<String> {
 
 /// Returns the rows of the slash commands that this build has.
 pub(super) fn offered() -> impl Iterator<Item = &'static Row> {
-    TABLE.iter().filter(|row| !row.chat.is_empty() && row.missing.is_none())
+    TABLE.iter().filter(|row| !row.chat_names.is_empty() && row.missing_feature.is_none())
 }

@@ -10,8 +10,8 @@ fn typed(line: &str) -> Result<Command, String> {
 #[test]
 fn no_name_has_two_rows() {
     let json = TABLE.iter().filter(|row| !row.is_variant).map(|row| row.name).collect();
-    let shell = TABLE.iter().map(|row| row.shell).collect();
-    let chat = TABLE.iter().flat_map(|row| row.chat.split(' ')).collect();
+    let shell = TABLE.iter().map(|row| row.shell_name).collect();
+    let chat = TABLE.iter().flat_map(|row| row.chat_names.split(' ')).collect();
     for mut names in [json, shell, chat] as [Vec<&str>; 3] {
         names.retain(|name| !name.is_empty());
         assert!(names.len() > 20);
@@ -46,7 +46,7 @@ fn browsers_spell_their_commands_as_the_table_does() {
         .collect();
     assert!(names.len() > 5, "{names:?}");
     for name in names {
-        assert!(TABLE.iter().any(|row| row.chat == name), "/{name}");
+        assert!(TABLE.iter().any(|row| row.chat_names == name), "/{name}");
     }
 }
 
@@ -108,7 +108,12 @@ fn a_program_passes_a_typed_command_on() {
 #[test]
 fn the_help_has_each_command_that_tab_completes() {
     for is_terminal in [false, true] {
-        let view = View { asked: &JsonValue::Null, answer: &JsonValue::Null, is_terminal, is_private: None };
+        let view = View {
+            command_fields: &JsonValue::Null,
+            answer: &JsonValue::Null,
+            is_terminal,
+            is_private: None,
+        };
         let help = table::help(&view).join("\n");
         assert!(chat::names().iter().all(|name| help.contains(name.as_str())), "{help}");
         assert!(help.contains("/leave [ROOM] "), "{help}");
@@ -118,7 +123,7 @@ fn the_help_has_each_command_that_tab_completes() {
 proptest! {
     #[test]
     fn any_words_behind_a_command_are_taken_or_refused(at in 0..TABLE.len(), rest in "(?s).{0,40}") {
-        if let Err(why) = typed(&format!("{} {rest}", TABLE[at].chat)) {
+        if let Err(why) = typed(&format!("{} {rest}", TABLE[at].chat_names)) {
             prop_assert!(!why.contains("the field"), "{}", why);
         }
     }

@@ -1,6 +1,6 @@
 //! Formats the usage of a slash command, for `/help` and for error messages.
 //!
-//! A `Row` is the command's entry in the table of commands. Its field `chat` has the command's names,
+//! A `Row` is the command's entry in the table of commands. Its field `chat_names` has the command's names,
 //! separated by spaces, and its operands are its positional arguments.
 
 use super::Row;
@@ -12,9 +12,9 @@ pub(super) fn operands(row: &Row) -> impl Iterator<Item = &'static Spec> + use<>
 
 /// Returns the usage, such as `/msg PEER TEXT`. If `needs_room`, there is no current room to default to.
 pub(super) fn usage(row: &Row, needs_room: bool) -> String {
-    let mut usage = format!("/{}", first_word(row.chat).0);
+    let mut usage = format!("/{}", first_word(row.chat_names).0);
     for operand in operands(row) {
-        let is_optional = operand.times == Times::Optional || row.is_room_implied && !needs_room;
+        let is_optional = operand.times == Times::Optional || (row.is_room_implied && !needs_room);
         let (before, after) = if is_optional { (" [", "]") } else { (" ", "") };
         usage = usage + before + &operand.field.to_ascii_uppercase() + after;
     }
