@@ -270,19 +270,26 @@ pub(crate) fn print_invitation(args: Invite) -> Result<(), CtlError> {
             if args.leaf { "have leaves" } else { "honour --ephemeral, --once or --for" },
         )?;
     }
-    let given = [args.owner, args.keeper, args.revoke, is_private];
-    let role = match given {
-        [false, false, false, is_private] => is_private.then_some(Role::Member),
-        [true, false, false, _] => Some(Role::Owner),
-        [false, true, false, _] => Some(Role::Keeper),
-        [false, keepers, true, false] => {
-            return revoke_all(&mut client, room, keepers, args.json);
+    if args.revoke {
+        if args.owner || is_private {
+            return Err(CtlError::Invite);
         }
-        _ => return Err(CtlError::Invite),
+        return revoke_all(&mut client, room, args.keeper, args.json);
+    }
+    if args.owner && args.keeper {
+        return Err(CtlError::Invite);
+    }
+    // An invitation without a role is one to a public room.
+    let role = if args.owner {
+        Some(Role::Owner)
+    } else if args.keeper {
+        Some(Role::Keeper)
+    } else {
+        is_private.then_some(Role::Member)
     };
     if !args.leaf && !args.json {
         // If the invitation would work only in the local network, ask whether to turn on BitTorrent's DHT.
-        mainline::offer(&mut client, TO_INVITE, "localOnly")?;
+        mainline::offer(&mut client, TO_INVITE, mainline::Prompt::IfLocalOnly)?;
     }
     let answer = invitation(&mut client, room, role, args.r#as.as_ref(), terms);
     if args.json {
@@ -315,7 +322,8 @@ fn revoke_all(
         return print(words);
     }
     let me = client.ask(&Object::command("whoami"))?.value;
-    let room = room.as_ref().map(Room::as_str).or(me.texts("rooms").first().copied()).unwrap_or_default();
+    let first_room = me.texts("rooms").first().copied();
+    let room = room.as_ref().map(Room::as_str).or(first_room).unwrap_or_default();
     print(&format!("{room}: {words}"))
 }
 
@@ -334,7 +342,9 @@ fn show_invitation(answer: &JsonValue, is_for_people: bool) -> Result<(), CtlErr
         } else {
             line.into()
         })?;
-        display::terms(answer).iter().try_for_each(|note| print(note))?;
+        for note in display::terms(answer) {
+            print(&note)?;
+        }
     } else {
         print(line)?;
     }
@@ -361,8 +371,12 @@ fn show_code_if_new(
 /// Fails if `--as` is given and the node does not support it. An older node would ignore the option, and
 /// create an invitation for anybody.
 fn check_names(client: &mut ControlClient, name: Option<&String>) -> Result<(), CtlError> {
-    match name.map(|_| client.ask(&Object::command("members"))) {
-        Some(Err(CtlError::Refused(refusal))) if refusal.is("bad_command") => Err(CtlError::Failed(
+    if name.is_none() {
+        return Ok(());
+    }
+    // A node that knows the command `members` also supports names.
+    match client.ask(&Object::command("members")) {
+        Err(CtlError::Refused(refusal)) if refusal.is("bad_command") => Err(CtlError::Failed(
             "the node that runs cannot give names; --as needs warren 0.4 with private rooms".into(),
         )),
         _ => Ok(()),
@@ -370,7 +384,8 @@ fn check_names(client: &mut ControlClient, name: Option<&String>) -> Result<(), 
 }
 
 /// Fails if the node is older than 0.5, and would ignore the terms of an invitation. The probe is a command
-/// that such a node does not know, and that has no effect on a newer one.
+/// that such a node does not know, and that has no effect on a newer one. `what` completes the error message
+/// "the node that runs cannot ...".
 fn check_terms(client: &mut ControlClient, what: &str) -> Result<(), CtlError> {
     match client.ask(&Object::command("revoke_invitation").text("invitation", "")) {
         Err(CtlError::Refused(refusal)) if refusal.is("bad_command") => Err(CtlError::Failed(format!(
@@ -397,12 +412,13 @@ fn invitation(
 ) -> Result<ReceivedLine, CtlError> {
     check_names(client, name)?;
     let leaf_or_ephemeral = terms.is_leaf.then_some("leaf").or(terms.is_ephemeral.then_some("ephemeral"));
-    let call = Object::command("invite")
+    let command_json = Object::command("invite")
         .maybe("room", room.as_ref())
         .maybe("role", leaf_or_ephemeral.or(role.map(Role::word)).as_ref());
     let time = terms.lifetime.map(|lifetime| format!("{}s", lifetime.seconds()));
-    let answer = client
-        .ask(&call.maybe("as", name).flag_if("once", terms.is_once).maybe("validFor", time.as_ref()))?;
+    let answer = client.ask(
+        &command_json.maybe("as", name).flag_if("once", terms.is_once).maybe("validFor", time.as_ref()),
+    )?;
     let room = answer.value.text("room");
     let is_new = !answer.value.has("existing");
     match leaf_or_ephemeral {
@@ -436,6 +452,7 @@ fn owner(path: &Path) -> String {
         return "another user".into();
     };
     let users = files::system_text("/etc/passwd");
+    // A line has the form `NAME:PASSWORD:UID:...`.
     let is_owner = |line: &&str| line.split(':').nth(2).and_then(|id| id.parse().ok()) == Some(file.uid());
     let name = users.lines().find(is_owner).and_then(|line| line.split(':').next());
     name.map_or_else(|| format!("user {}", file.uid()), |name| format!("user '{name}'"))

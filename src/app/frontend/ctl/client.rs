@@ -63,16 +63,16 @@ pub(super) struct ControlClient {
     pub(super) sent_commands: u32,
     /// The path of the node's socket, for reconnecting during the first exchange (a command and its answer).
     /// It is `None` after that exchange, and for a node in this process.
-    path: Option<PathBuf>,
+    reconnect_path: Option<PathBuf>,
     /// Whether the node seems to be a system service, since its socket is where the packages for Debian and
     /// OpenWrt put it.
     is_service: bool,
     /// The room that this client has joined, in quotes. The node's warnings about it go to standard error.
-    room: Option<String>,
+    quoted_room: Option<String>,
     /// Time limit for an answer.
     pub(super) answer_timeout: Duration,
     /// The remote peer that answers, after [`Self::open`] has connected this client to it.
-    remote: Option<String>,
+    remote_peer: Option<String>,
     /// Maximum length of a received line.
     pub(super) line_bytes: usize,
     /// If set, these signals interrupt [`Self::wait`] instead of terminating the process.
@@ -129,10 +129,10 @@ impl ControlClient {
                 .as_ref()
                 .and_then(|path| path.to_str())
                 .is_some_and(|path| path.contains("/run/warren")),
-            path,
-            room: None,
+            reconnect_path: path,
+            quoted_room: None,
             answer_timeout: limits::CONTROL_TIMEOUT,
-            remote: None,
+            remote_peer: None,
             line_bytes: limits::CONTROL_LINE_BYTES,
             signals: None,
         }
@@ -147,7 +147,7 @@ impl ControlClient {
             Ok(UnixStream::from(OwnedFd::from(socket)))
         };
         match connect() {
-            Ok(stream) => Ok(ControlClient { path: Some(path), ..ControlClient::new(stream) }),
+            Ok(stream) => Ok(ControlClient { reconnect_path: Some(path), ..ControlClient::new(stream) }),
             Err(why) if why.kind() == io::ErrorKind::PermissionDenied => Err(CtlError::not_allowed(&path)),
             Err(why) => Err(CtlError::NoNode { path, why }),
         }
@@ -155,12 +155,12 @@ impl ControlClient {
 
     /// Enables warnings about a room that the client is about to enter, and warns if its name looks mistyped.
     pub(super) fn enable_room_warnings(&mut self, room: &Room) {
-        self.room = Some(format!("'{room}'"));
+        self.quoted_room = Some(format!("'{room}'"));
         // A node in this process logs this warning itself.
-        if self.path.is_some()
-            && let Some(doubt) = spelling::misspelling_warning("room", room.as_str())
+        if self.reconnect_path.is_some()
+            && let Some(warning) = spelling::misspelling_warning("room", room.as_str())
         {
-            print_error(&doubt);
+            print_error(&warning);
         }
     }
 
@@ -203,10 +203,10 @@ impl ControlClient {
         self.exchange(&lines, first)
     }
 
-    /// Waits for the answer to a further command of [`Self::ask_together`]. `after` is the number of commands
-    /// that were sent after that command, so 0 means the last one.
-    pub(super) fn answer_before(&mut self, after: u32) -> Result<ReceivedLine, CtlError> {
-        self.answer(self.sent_commands - after, Instant::now())
+    /// Waits for the answer to a further command of [`Self::ask_together`]. `later_commands` is the number of
+    /// commands that were sent after that command, so 0 means the last one.
+    pub(super) fn answer_before(&mut self, later_commands: u32) -> Result<ReceivedLine, CtlError> {
+        self.answer(self.sent_commands - later_commands, Instant::now())
     }
 
     /// Sends a command without waiting for its answer.
@@ -250,7 +250,7 @@ impl ControlClient {
             }
             Err(e) => Err(e),
             Ok(_) => {
-                self.remote = Some(name);
+                self.remote_peer = Some(name);
                 Ok(())
             }
         }
@@ -304,7 +304,7 @@ impl ControlClient {
     /// The first exchange is retried if the node has too many clients, since clients that upgrade come in
     /// bursts and soon free their slots.
     fn exchange(&mut self, line: &str, id: u32) -> Result<ReceivedLine, CtlError> {
-        let path = self.path.take();
+        let path = self.reconnect_path.take();
         let answer_timeout = self.answer_timeout;
         // `path` is set only in the first exchange. Upgrades (ID 0) are exempt from the limit, since their
         // answer may have to wait for a peer.
@@ -314,9 +314,9 @@ impl ControlClient {
         {
             self.answer_timeout = answer_timeout.min(*limit);
         }
-        let answer = self.exchange_at(path, line, id);
+        let answer = self.exchange_with_retries(path, line, id);
         self.answer_timeout = answer_timeout;
-        match (answer, &self.remote) {
+        match (answer, &self.remote_peer) {
             (Err(CtlError::Broken(e)), Some(peer)) if e.kind() == io::ErrorKind::TimedOut => {
                 Err(PeerSilent { peer: peer.clone(), time: answer_timeout }.into_error())
             }
@@ -327,7 +327,12 @@ impl ControlClient {
     /// Sends `line` and waits for its answer. If the node has too many clients, reconnects to `path` for up
     /// to `CONTROL_PAUSE` (1 s), with growing pauses of at most `CONTROL_LOCK` (50 ms). Only the values of
     /// these constants matter here: no lock is involved.
-    fn exchange_at(&mut self, path: Option<PathBuf>, line: &str, id: u32) -> Result<ReceivedLine, CtlError> {
+    fn exchange_with_retries(
+        &mut self,
+        path: Option<PathBuf>,
+        line: &str,
+        id: u32,
+    ) -> Result<ReceivedLine, CtlError> {
         let began = Instant::now();
         loop {
             match (self.exchange_once(line, id), &path) {
@@ -390,9 +395,10 @@ impl ControlClient {
         deadline: Option<Instant>,
     ) -> Result<Option<ReceivedLine>, CtlError> {
         // Check the deadline first, so that it also applies while messages arrive without a pause.
-        if deadline.is_some_and(|deadline| deadline <= Instant::now())
-            || self.stream.buffer().is_empty() && !self.wait(Awaited::Node, output, deadline)?
-        {
+        if deadline.is_some_and(|deadline| deadline <= Instant::now()) {
+            return Ok(None);
+        }
+        if self.stream.buffer().is_empty() && !self.wait(Awaited::Node, output, deadline)? {
             return Ok(None);
         }
         self.read(Instant::now())?.map(Some).ok_or(CtlError::Gone)
@@ -425,15 +431,16 @@ impl ControlClient {
             },
         ];
         loop {
-            let rest = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
+            let remaining = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
             // The remaining time always fits into a `Timespec`.
-            let rest = rest.and_then(|rest| Timespec::try_from(rest).ok());
-            match rustix::event::poll(&mut fds, rest.as_ref()) {
+            let remaining = remaining.and_then(|remaining| Timespec::try_from(remaining).ok());
+            match rustix::event::poll(&mut fds, remaining.as_ref()) {
                 Err(Errno::INTR) => {}
                 Err(e) => return Err(CtlError::Broken(e.into())),
                 Ok(ready) => {
                     let is_closed = fds[0].revents().contains(PollFlags::ERR);
-                    return Ok(ready > 0 && !is_closed && !fds[2].revents().contains(PollFlags::IN));
+                    let has_signal = fds[2].revents().contains(PollFlags::IN);
+                    return Ok(ready > 0 && !is_closed && !has_signal);
                 }
             }
         }
@@ -447,12 +454,12 @@ impl ControlClient {
         loop {
             if self.stream.buffer().is_empty() {
                 // Setting a timeout of zero fails, which means that the time is up.
-                let rest = self
-                    .stream
-                    .get_ref()
-                    .set_read_timeout(Some(answer_timeout.saturating_sub(began.elapsed())));
-                rest.map_err(|_| connection_error(io::ErrorKind::TimedOut.into(), answer_timeout))?;
+                let remaining = answer_timeout.saturating_sub(began.elapsed());
+                if self.stream.get_ref().set_read_timeout(Some(remaining)).is_err() {
+                    return Err(connection_error(io::ErrorKind::TimedOut.into(), answer_timeout));
+                }
             }
+            // Copy only from the buffer, so that the time limit and the length are checked after each read.
             let length = match self.stream.fill_buf().and_then(|mut bytes| bytes.read_until(b'\n', &mut line))
             {
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => continue,
@@ -473,7 +480,7 @@ impl ControlClient {
             {
                 let message = || value.text("message");
                 // The error `trouble` is a warning of the node (`Event::Problem`), not a refusal.
-                if let Some(room) = &self.room
+                if let Some(room) = &self.quoted_room
                     && value.text("error") == "trouble"
                     && message().contains(room.as_str())
                 {

@@ -65,9 +65,10 @@ impl CursorFile {
         let path = os_text::decode(path);
         // While this value lives, a disk that hangs is reported on standard error.
         let _watch = Watch::printing(&path, print_error);
-        let was_there = store::exists(&path);
+        let did_exist = store::exists(&path);
         let file = check_disk(&path).and_then(|()| open_locked(&path)).map_err(|e| failure(&path, &e))?;
-        if !was_there {
+        if !did_exist {
+            // If root has created the file in a user's directory, that user becomes its owner.
             owner::inherit(&path);
         }
         // Resolve symbolic links: the file is replaced from time to time, and a link to it must stay a link.
@@ -79,7 +80,7 @@ impl CursorFile {
             cursor_lines: String::new(),
         };
         let cursor = this.read().map_err(|e| failure(&this.path, &e))?;
-        if was_there && cursor.is_none() {
+        if did_exist && cursor.is_none() {
             print_error(&format!(
                 "--cursor '{}' is empty, so reading begins as with a new file",
                 this.path.display()
@@ -96,11 +97,11 @@ impl CursorFile {
 
     /// Records that the event at `position` has been printed or skipped.
     pub(super) fn advance(&mut self, position: &str) -> Result<(), CtlError> {
-        let end = self.cursor_lines.len();
+        let old_length = self.cursor_lines.len();
         self.cursor_lines += position;
         self.cursor_lines.push('\n');
         let written = if self.cursor_lines.len() < CURSOR_FILE_BYTES {
-            self.file.write_all(&self.cursor_lines.as_bytes()[end..])
+            self.file.write_all(&self.cursor_lines.as_bytes()[old_length..])
         } else {
             self.rewrite()
         };
@@ -169,11 +170,11 @@ fn check_disk(path: &Path) -> io::Result<()> {
     let mut note = MountNote::read(home_state_dir().map(|dir| dir.join("cursor-disks")));
     let dir = durable::dir_of(path);
     if !store::exists(path)
-        && let Some(point) = note.missing_disk(dir)?
+        && let Some(mount_point) = note.missing_disk(dir)?
     {
         return Err(io::Error::other(format!(
             "its disk is missing; mount that at '{}', or make an empty file of that name to begin anew",
-            point.display()
+            mount_point.display()
         )));
     }
     if note.is_damaged && !store::exists(path) {
@@ -188,15 +189,17 @@ fn check_disk(path: &Path) -> io::Result<()> {
 /// Opens or creates the file, and locks it. A file system without locks is not an error.
 fn open_locked(path: &Path) -> io::Result<File> {
     let file = File::options().read(true).append(true).create(true).mode(0o600).open(path)?;
-    // `is_locked` means that another process holds the lock.
-    let is_locked =
+    let is_locked_by_other =
         rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive) == Err(Errno::WOULDBLOCK);
-    match file.metadata()? {
-        // A file without links has just been replaced by the process that uses it.
-        found if is_locked || found.nlink() == 0 => Err(io::Error::other("another 'warren sub' uses it")),
-        found if found.is_file() => Ok(file),
-        _ => Err(io::Error::other("it is not a regular file")),
+    let metadata = file.metadata()?;
+    // A file without links has just been replaced by the process that uses it.
+    if is_locked_by_other || metadata.nlink() == 0 {
+        return Err(io::Error::other("another 'warren sub' uses it"));
     }
+    if !metadata.is_file() {
+        return Err(io::Error::other("it is not a regular file"));
+    }
+    Ok(file)
 }
 
 fn failure(path: &Path, why: &io::Error) -> CtlError {

@@ -65,14 +65,13 @@ struct Export {
 }
 
 pub(super) fn search(job: &Job<'_>) -> Result<(), CtlError> {
-    // `call` is the JSON command, and `user_command.asked` is the context for formatting its answer.
-    let (user_command, call) = job.build_command("search")?;
-    let answer = ask(&mut job.node.connect()?, &call);
+    let (user_command, command_json) = job.build_command("search")?;
+    let answer = ask(&mut job.node.connect()?, &command_json);
     if !job.is_json && answer.as_ref().is_ok_and(|answer| messages_oldest_first(&answer.value).is_empty()) {
         print_error("nothing was found");
         return Ok(());
     }
-    job.show(&user_command.asked, answer)
+    job.show(&user_command.answer_context, answer)
 }
 
 pub(super) fn export(job: &Job<'_>) -> Result<(), CtlError> {
@@ -83,17 +82,17 @@ pub(super) fn export(job: &Job<'_>) -> Result<(), CtlError> {
         return Err(CtlError::Usage(format!("'{given}' is not a new or empty folder; name another one")));
     }
     let mut client = job.node.connect()?;
-    let first = ask(&mut client, &page_request().maybe("room", room.as_ref()))?.value;
+    let first_page = ask(&mut client, &page_request().maybe("room", room.as_ref()))?.value;
     // `mesh` is the number of peers in the room's gossipsub mesh, which also counts keepers.
     let is_alone = client.ask(&Object::command("rooms"))?.value.list("rooms").iter().any(|room| {
-        room.text("room") == first.text("room")
+        room.text("room") == first_page.text("room")
             && room.list("members").is_empty()
             && room.number("mesh") == Some(0.0)
     });
     // Extend the timeout for answers, since the node may have to fetch an attachment from a peer.
     client.answer_timeout += BODY_PATIENCE_MOST;
     let mut export = Export { client, folder, is_alone, messages: 0, saved: 0, missing: 0 };
-    export.write(first)?;
+    export.write(first_page)?;
     let Export { messages, saved, missing, .. } = export;
     let summary = if job.is_json {
         Object::new()
@@ -184,7 +183,7 @@ impl Export {
         let read = read.text("reference", attachment.text("reference"));
         let mut offset = 0;
         let _waiting = waiting(&"an attachment");
-        while Some(offset as f64) < attachment.number("size") {
+        while attachment.number("size").is_some_and(|size| (offset as f64) < size) {
             let answer = self.client.ask(&read.clone().number("offset", offset))?.value;
             let part = base64::decode(answer.text("bytes")).filter(|part| !part.is_empty());
             let part = part.ok_or_else(|| CtlError::Broken(io::ErrorKind::UnexpectedEof.into()))?;
@@ -215,7 +214,8 @@ fn messages_oldest_first(page: &JsonValue) -> Vec<&JsonValue> {
     let mut all: Vec<&JsonValue> = page.list("messages").iter().collect();
     // The answer lists attachments apart, under `large`, each with its position among the messages.
     for large in page.list("large") {
-        all.insert((large.number("index").unwrap_or_default() as usize).min(all.len()), large);
+        let index = large.number("index").unwrap_or_default() as usize;
+        all.insert(index.min(all.len()), large);
     }
     all
 }

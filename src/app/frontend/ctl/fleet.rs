@@ -50,11 +50,13 @@ pub(crate) type StartUserNode = fn(bool) -> Result<UnixStream, String>;
 pub(super) struct Addressee {
     /// The path of the local node's socket, from `--control`.
     control: Option<String>,
+    /// The remote node of `--peer`.
     peer: Option<String>,
+    /// Whether `--all` was given.
     is_all: bool,
     /// The value of `--timeout`.
-    time: Option<Duration>,
-    start: StartUserNode,
+    answer_timeout: Option<Duration>,
+    start_node: StartUserNode,
 }
 
 /// The requirement that a command has of the local node. It decides whether a temporary node is enough.
@@ -85,8 +87,8 @@ impl Addressee {
             control: args.control.clone(),
             peer: args.peer.clone(),
             is_all: args.all,
-            time,
-            start,
+            answer_timeout: time,
+            start_node: start,
         })
     }
 
@@ -111,14 +113,15 @@ impl Addressee {
             return Err(CtlError::Usage("this command is for one node; use --peer instead of --all".into()));
         }
         let need = self.peer.as_deref().map_or(need, Need::Contact);
-        let is_enough = || match need {
+        let is_temporary_enough = || match need {
             Need::Running => false,
             Need::Files => true,
             Need::Contact(name) => name.parse().ok().and_then(|name| contacts::stored(&name)).is_some(),
         };
         let (mut client, is_temporary) = match connect(self.control.clone()) {
-            Err(e) if is_node_absent(&e, &self.control) && is_enough() => {
-                let stream = (self.start)(matches!(need, Need::Files)).map_err(CtlError::Start)?;
+            Err(e) if is_node_absent(&e, &self.control) && is_temporary_enough() => {
+                let stays_offline = matches!(need, Need::Files);
+                let stream = (self.start_node)(stays_offline).map_err(CtlError::Start)?;
                 (ControlClient::new(stream), true)
             }
             client => (client?, false),
@@ -126,21 +129,23 @@ impl Addressee {
         if features::FLEET.is_built
             && let Some(peer) = &self.peer
         {
-            client.open(peer.parse()?, Service::Control, self.time.unwrap_or(limits::TUNNEL_ANSWER))?;
+            let open_timeout = self.answer_timeout.unwrap_or(limits::TUNNEL_ANSWER);
+            client.open(peer.parse()?, Service::Control, open_timeout)?;
             // `--all` reads from many nodes at once, so each gets an eighth of the limit.
             client.line_bytes = limits::FLEET_LINE_BYTES / if self.is_all { 8 } else { 1 };
         }
-        client.answer_timeout = self.time.unwrap_or(limits::CONTROL_TIMEOUT);
+        client.answer_timeout = self.answer_timeout.unwrap_or(limits::CONTROL_TIMEOUT);
         Ok((client, is_temporary && self.peer.is_none()))
     }
 
     /// Asks all nodes of the fleet, prints their answers, and fails with the names of those that gave none.
-    /// `call` is `command` as the JSON object that is sent, and `asked` formats the answers as text.
+    /// `command_json` is `command` as the JSON object that is sent, and `answer_context` formats the answers
+    /// as text.
     pub(super) fn ask_all(
         &self,
         command: &Command,
-        call: &Object,
-        asked: &AnswerContext,
+        command_json: &Object,
+        answer_context: &AnswerContext,
         json: bool,
     ) -> Result<(), CtlError> {
         if matches!(command, Command::Quit) {
@@ -156,32 +161,36 @@ impl Addressee {
         let fleet = connect(self.control.clone())?.fleet(or_members)?;
         let nodes = fleet.list("nodes");
         let this = self.clone();
-        let call = call.clone();
-        let local = nodes.first().map(|node| node.text("peerId").to_owned());
-        let time = self.time.unwrap_or(limits::FLEET_TIMEOUT);
+        let command_json = command_json.clone();
+        let local_peer = nodes.first().map(|node| node.text("peerId").to_owned());
+        let time = self.answer_timeout.unwrap_or(limits::FLEET_TIMEOUT);
         let ask = move |peer: String| {
-            let peer = (Some(&peer) != local.as_ref()).then_some(peer);
             // The local node is asked without a tunnel. For the others, `is_all` only lowers the line limit.
-            Addressee { is_all: peer.is_some(), peer, time: Some(time + limits::FLEET_GRACE), ..this }
-                .connect()?
-                .ask(&call)
+            let is_remote = Some(&peer) != local_peer.as_ref();
+            let one_node = Addressee {
+                is_all: is_remote,
+                peer: is_remote.then_some(peer),
+                answer_timeout: Some(time + limits::FLEET_GRACE),
+                ..this
+            };
+            one_node.connect()?.ask(&command_json)
         };
-        ask_each(nodes, time, ask, &|node, name, answer| match (answer, json) {
-            (Ok(answer), false) => {
-                format!(
-                    "{name}\n    {}",
-                    text::printable(&asked.in_shell(&answer.value, super::is_terminal()))
-                )
+        ask_each(nodes, time, ask, &|node, name, answer| {
+            if json {
+                let peer = node.text("peerId");
+                return match answer {
+                    Ok(ReceivedLine { line, .. })
+                    | Err(CtlError::Refused(RefusedCommand { line: Some(line), .. })) => {
+                        json::fleet_answer(peer, line)
+                    }
+                    Err(e) => json::fleet_answer(peer, &json::error(None, None, "tunnel", &e.to_string())),
+                };
             }
-            (Err(e), false) => format!("{name}\n    {}", text::printable(&e.to_string())),
-            (
-                Ok(ReceivedLine { line, .. })
-                | Err(CtlError::Refused(RefusedCommand { line: Some(line), .. })),
-                true,
-            ) => json::fleet_answer(node.text("peerId"), line),
-            (Err(e), true) => {
-                json::fleet_answer(node.text("peerId"), &json::error(None, None, "tunnel", &e.to_string()))
-            }
+            let shown = match answer {
+                Ok(answer) => answer_context.in_shell(&answer.value, super::is_terminal()),
+                Err(e) => e.to_string(),
+            };
+            format!("{name}\n    {}", text::printable(&shown))
         })
     }
 }
@@ -198,21 +207,21 @@ pub(super) fn ask_each<T: Send + 'static>(
     start_reactor().map_err(no_thread)?;
     let _waiting = waiting(&"the other nodes of the fleet");
     let mut unasked = nodes.iter();
-    let mut asked = VecDeque::new();
+    let mut in_flight = VecDeque::new();
     let mut failed = Vec::new();
     loop {
-        for node in unasked.by_ref().take(FLEET_AT_ONCE - asked.len()) {
+        for node in unasked.by_ref().take(FLEET_AT_ONCE - in_flight.len()) {
             let ask = ask.clone();
             let peer = node.text("peerId").to_owned();
-            asked.push_back((
+            in_flight.push_back((
                 node,
                 Instant::now() + time,
                 on_thread::begin(move || ask(peer)).map_err(no_thread)?,
             ));
         }
-        let Some((node, deadline, answer)) = asked.pop_front() else { break };
-        let rest = deadline.saturating_duration_since(Instant::now());
-        let answer = smol::future::block_on(timeout(rest, answer)).and_then(Result::ok);
+        let Some((node, deadline, answer)) = in_flight.pop_front() else { break };
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        let answer = smol::future::block_on(timeout(remaining, answer)).and_then(Result::ok);
         let answer = answer
             .unwrap_or_else(|| Err(CtlError::Failed("no answer in time; --timeout waits longer".into())));
         let name = display::peer(node).trim_end().to_owned();

@@ -65,8 +65,8 @@ pub(crate) fn forward_port(args: Forward, start: Start<'_>) -> Result<(), CtlErr
     let (name, port) = target.split_once(':').ok_or_else(usage)?;
     let peer: PeerName = name.parse()?;
     let ([mut listen, port], is_localhost) = Port::ends(local, port).map_err(CtlError::Usage)?;
-    let find = |start| node(args.control.clone(), &args.bootstrap, start);
-    let (mut client, is_temporary) = find(start)?;
+    let connect_to_node = |start| node(args.control.clone(), &args.bootstrap, start);
+    let (mut client, is_temporary) = connect_to_node(start)?;
     if args.stdio {
         return join_stdio(client, &Upgrade::Open(peer, Service::Port(port)));
     }
@@ -78,7 +78,7 @@ pub(crate) fn forward_port(args: Forward, start: Start<'_>) -> Result<(), CtlErr
         // A node of 0.2 binds the port itself.
         Err(CtlError::Refused(refusal)) if refusal.is("tunnel") && !sockets.is_empty() && !is_temporary => {
             sockets.clear();
-            client = find(start)?.0;
+            client = connect_to_node(start)?.0;
             client.upgrade(&upgrade)
         }
         answer => answer,
@@ -97,7 +97,7 @@ pub(crate) fn forward_port(args: Forward, start: Start<'_>) -> Result<(), CtlErr
             Err(_) => {
                 // Start no temporary node, which would lock the key of the node that is restarting.
                 let mut attempt = || {
-                    let mut client = find(&|_| Err(String::new()))?.0;
+                    let mut client = connect_to_node(&|_| Err(String::new()))?.0;
                     client.upgrade_with(&upgrade, &sockets).map(|_| client)
                 };
                 client = reconnect(&mut attempt, &|| false).ok_or(CtlError::Gone)?;
@@ -134,33 +134,36 @@ pub(super) fn reconnect(
 /// no local port that other users could connect to.
 pub(crate) fn ssh_arguments(args: Ssh) -> Result<Vec<String>, CtlError> {
     let mut words = args.peer;
-    let mut at = 0;
+    let mut destination_index = 0;
     // Skip the options of ssh and their values. The next word is the destination.
-    while let Some(count @ 1..) = words.get(at).map(|word| ssh_option_words(word)) {
-        at += count;
+    while let Some(count @ 1..) = words.get(destination_index).map(|word| ssh_option_words(word)) {
+        destination_index += count;
     }
-    let Some(destination) = words.get_mut(at) else {
+    let Some(destination) = words.get_mut(destination_index) else {
         // These two options only print the version or the supported algorithms, and need no destination.
         if words.first().is_some_and(|word| word == "-V" || word == "-Q") {
             return Ok([vec!["ssh".into()], words].concat());
         }
         return Err(CtlError::Usage("a peer is missing: warren ssh USER@PEER".into()));
     };
-    let scheme = if destination.starts_with("ssh://") { "ssh://".len() } else { 0 };
-    let (user, rest) = destination.split_at(destination.rfind('@').map_or(scheme, |at| at + 1));
-    let port_start = if scheme > 0 { rest.find(':') } else { None };
+    // The destination is `[USER@]PEER` or `ssh://[USER@]PEER[:PORT]`. Only `PEER` is replaced.
+    let scheme_length = if destination.starts_with("ssh://") { "ssh://".len() } else { 0 };
+    let name_start = destination.rfind('@').map_or(scheme_length, |at_sign| at_sign + 1);
+    let (scheme_and_user, rest) = destination.split_at(name_start);
+    let port_start = if scheme_length > 0 { rest.find(':') } else { None };
     let (name, port) = rest.split_at(port_start.unwrap_or(rest.len()));
     // A *contact* is a peer that this node has paired with, and knows by a name.
     let (peer, is_contact) = match name.parse()? {
         PeerName::Id(peer) => (peer.to_base58(), false),
         word => match connect(args.control.clone()) {
             Err(e) if is_node_absent(&e, &args.control) => {
-                let unknown = || {
+                let Some(peer) = contacts::stored(&word) else {
                     print_error(&format!(
                         "no contact is called '{name}', and a nickname needs a node, as a member's name does"
-                    ))
+                    ));
+                    return Err(e);
                 };
-                (contacts::stored(&word).ok_or(e).inspect_err(|_| unknown())?.to_base58(), true)
+                (peer.to_base58(), true)
             }
             client => {
                 let peer = client?.upgrade(&Upgrade::Resolve(word))?.value.text("peerId").to_owned();
@@ -178,9 +181,8 @@ pub(crate) fn ssh_arguments(args: Ssh) -> Result<Vec<String>, CtlError> {
     if args.mainline {
         proxy += " --mainline";
     }
-    let control = ("control", args.control.as_slice());
     for (option, values) in [
-        control,
+        ("control", args.control.as_slice()),
         ("state-dir", args.state_dir.as_slice()),
         ("bootstrap", &args.bootstrap),
         ("mainline-node", &args.mainline_node),
@@ -189,26 +191,26 @@ pub(crate) fn ssh_arguments(args: Ssh) -> Result<Vec<String>, CtlError> {
             proxy += &format!(" --{option} {}", quote(value));
         }
     }
-    *destination = [user, host, port].concat();
+    *destination = [scheme_and_user, host, port].concat();
     Ok([vec!["ssh".into(), proxy, format!("-oHostKeyAlias={peer}")], words].concat())
 }
 
 /// Connects to the running node, or else starts a temporary one with this user's identity, since permissions
-/// belong to a peer ID. `words` are bootstrap addresses. Also returns whether the node is temporary.
+/// belong to a peer ID. `bootstrap` has addresses to dial. Also returns whether the node is temporary.
 pub(super) fn node(
     control: Option<String>,
-    words: &[String],
+    bootstrap: &[String],
     start: Start<'_>,
 ) -> Result<(ControlClient, bool), CtlError> {
     let mut own = OwnNode { bootstrap: Vec::new(), identity: None, is_user: true };
-    for word in words {
+    for word in bootstrap {
         own.bootstrap.push(address(word.clone())?);
     }
     let (mut client, is_temporary) = open(control, own, start)?;
     // Temporary nodes can be shared between commands. Another command may have started this one, with other
     // bootstrap addresses.
     if is_temporary {
-        for word in words {
+        for word in bootstrap {
             // The node may be dialling this address already.
             let _ = client.ask(&Object::command("connect").text("addr", word));
         }

@@ -20,12 +20,12 @@ pub(super) struct InputLines {
     /// Buffers the input, and finds the lines in it.
     splitter: Splitter,
     /// The number of the last line that was found, counted from 1.
-    number: usize,
+    line_number: usize,
     /// Maximum size of a message, in bytes.
     max_bytes: usize,
     /// The line that was found but not yet returned, or a read error. The inner `Option` is the line's range
     /// in the splitter, or `None` if the line is too long.
-    ahead: Option<io::Result<Option<Range<usize>>>>,
+    pending_line: Option<io::Result<Option<Range<usize>>>>,
     /// The last line, with its escape sequences decoded.
     unescaped: Vec<u8>,
 }
@@ -45,18 +45,25 @@ impl InputLines {
         splitter.is_data = is_data;
         splitter.is_escaped = is_escaped;
         let input = standard().map_err(CtlError::Stdio)?;
-        Ok(InputLines { input, splitter, number: 0, max_bytes, ahead: None, unescaped: Vec::new() })
+        Ok(InputLines {
+            input,
+            splitter,
+            line_number: 0,
+            max_bytes,
+            pending_line: None,
+            unescaped: Vec::new(),
+        })
     }
 
     /// Waits for the next message, and returns its line number and bytes, or `None` at the end of the input.
     /// The bytes are UTF-8, except for escaped data.
     pub(super) fn next(&mut self) -> Option<Result<(usize, &[u8]), CtlError>> {
         self.look_ahead(None);
-        let range = match self.ahead.take()? {
+        let range = match self.pending_line.take()? {
             Ok(range) => range,
             Err(e) => return Some(Err(CtlError::Stdio(e))),
         };
-        let bad = |why| Some(Err(CtlError::Line { line: self.number, why }));
+        let bad = |why| Some(Err(CtlError::Line { line: self.line_number, why }));
         let mut line = range.map(|range| self.splitter.line(range));
         if self.splitter.is_escaped
             && let Some(escaped) = line
@@ -68,10 +75,11 @@ impl InputLines {
         }
         let may_be_binary = self.splitter.is_data && self.splitter.is_escaped;
         let is_literal = self.splitter.is_data || self.splitter.is_escaped;
+        // UTF-16 text can be valid UTF-8 with NUL bytes. That is rejected only in unescaped chat text.
         let is_text = |line| str::from_utf8(line).is_ok() && (is_literal || !is_utf16(line));
         match line.filter(|line| line.len() <= self.max_bytes) {
             None => bad(format!("it has more than {} bytes", self.max_bytes)),
-            Some(line) if may_be_binary || is_text(line) => Some(Ok((self.number, line))),
+            Some(line) if may_be_binary || is_text(line) => Some(Ok((self.line_number, line))),
             Some(_) if self.splitter.is_data => {
                 bad(format!("it is {NOT_TEXT}, or send it with --file or --escape"))
             }
@@ -89,12 +97,14 @@ impl InputLines {
     pub(super) fn count_rest(&mut self) -> (usize, bool) {
         let mut lines = 0;
         let give_up = Instant::now() + limits::PUBLISH_COUNT;
+        // The input counts as paused after 100 ms without data.
         let pause = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
         while Instant::now() < give_up {
             if let Some(line) = self.splitter.next() {
-                lines += usize::from(!line.is_ok_and(|range| range.is_empty()));
+                let is_empty = line.is_ok_and(|range| range.is_empty());
+                lines += usize::from(!is_empty);
             } else if !self.read(Some(&pause)).unwrap_or(false) {
-                return (lines + usize::from(self.ahead.is_some()), false);
+                return (lines + usize::from(self.pending_line.is_some()), false);
             }
         }
         (lines, true)
@@ -102,17 +112,19 @@ impl InputLines {
 
     /// Finds the next line, and returns whether there is one. `read_timeout` applies to each read.
     fn look_ahead(&mut self, read_timeout: Option<&Timespec>) -> bool {
-        while self.ahead.is_none() {
+        while self.pending_line.is_none() {
             if let Some(line) = self.splitter.next() {
-                self.number += 1;
+                self.line_number += 1;
                 // An empty line is counted, but skipped.
-                self.ahead = (!line.as_ref().is_ok_and(Range::is_empty)).then_some(Ok(line.ok()));
+                if !line.as_ref().is_ok_and(Range::is_empty) {
+                    self.pending_line = Some(Ok(line.ok()));
+                }
                 continue;
             }
             match self.read(read_timeout) {
                 Ok(true) => {}
                 Ok(false) => return false,
-                Err(e) => self.ahead = Some(Err(e)),
+                Err(e) => self.pending_line = Some(Err(e)),
             }
         }
         true

@@ -37,16 +37,17 @@ impl Job<'_> {
     /// Validates the arguments as those of the node's command `name`. Returns the parsed command and its
     /// JSON.
     pub(super) fn build_command(&self, name: &str) -> Result<(UserCommand, Object), CtlError> {
-        let call = self.row.call(name, self.values).map_err(usage)?;
+        let command_json = self.row.command_json(name, self.values).map_err(usage)?;
         let user_command =
-            commands::named(name).and_then(|row| AnswerContext::new(row, &call).into_user_command());
-        Ok((user_command.map_err(usage)?, call))
+            commands::named(name).and_then(|row| AnswerContext::new(row, &command_json).into_user_command());
+        Ok((user_command.map_err(usage)?, command_json))
     }
 
-    /// Prints the node's answer, as JSON or as text. `asked` has the command's template for the text.
+    /// Prints the node's answer, as JSON or as text. `answer_context` has the command's template for the
+    /// text.
     pub(super) fn show(
         &self,
-        asked: &AnswerContext,
+        answer_context: &AnswerContext,
         answer: Result<ReceivedLine, CtlError>,
     ) -> Result<(), CtlError> {
         // The node refuses a command that has a private room's secret recovery code in the wrong place. That
@@ -61,7 +62,10 @@ impl Job<'_> {
         }
         let answer = answer?.value;
         // Escape each line, since with --peer the text comes from another machine.
-        asked.in_shell(&answer, is_terminal()).split('\n').try_for_each(|line| print(&one_line(line)))?;
+        answer_context
+            .in_shell(&answer, is_terminal())
+            .split('\n')
+            .try_for_each(|line| print(&one_line(line)))?;
         print_notes(&answer);
         Ok(())
     }

@@ -29,8 +29,9 @@ use crate::{
 /// has the payload answers within milliseconds.
 const PART_GRACE: Duration = Duration::from_secs(2);
 
-/// Sends a large payload, and returns the node's answer to the last part. `is_queued` and `is_impatient` are
-/// the flags of `SendMode`.
+/// Sends a large payload, and returns the node's answer to the last part. With `is_queued`, the node accepts
+/// the payload even without a receiver. With `is_impatient`, it does not wait for a member that has just
+/// disconnected.
 pub(super) fn send(
     client: &mut ControlClient,
     room: &Room,
@@ -51,6 +52,7 @@ pub(super) fn send(
     // fetch it.
     client.answer_timeout = limits::CONTROL_TIMEOUT + BODY_PATIENCE_MOST;
     for part in data.bytes.chunks(PART_BYTES) {
+        // Stop if the node has refused the beginning or the previous part.
         answer?;
         answer = client.ask(&Object::command("append").text("bytes", &base64::encode(part)));
     }
@@ -64,7 +66,7 @@ pub(super) fn for_node(
     client: &mut ControlClient,
 ) -> Result<Object, CtlError> {
     use crate::{base::files::os_text, engine::api::ClientTask};
-    let (call, room, path) = match task {
+    let (command_json, room, path) = match task {
         ClientTask::Attach { room, path } => (Object::command("attach"), room, path),
         ClientTask::Save { room, name, dir } => (Object::command("save").text("name", name), room, dir),
         ClientTask::Download { .. } | ClientTask::Search(_) => {
@@ -72,9 +74,9 @@ pub(super) fn for_node(
         }
     };
     client.answer_timeout = limits::CONTROL_TIMEOUT + BODY_PATIENCE_MOST;
-    let whole =
+    let absolute_path =
         std::path::absolute(os_text::decode(path)).map_err(|e| CtlError::Failed(format!("'{path}': {e}")))?;
-    Ok(call.maybe("room", room.as_ref()).text("path", &os_text::encode(whole)))
+    Ok(command_json.maybe("room", room.as_ref()).text("path", &os_text::encode(absolute_path)))
 }
 
 /// Events that were already in the socket when the client began to fetch a payload. The node holds back later

@@ -13,13 +13,21 @@ use crate::{
     base::{features, standard_streams::write},
 };
 
+/// When [`offer`] may ask the user.
+#[derive(Clone, Copy)]
+pub(super) enum Prompt {
+    /// The user is not asked, and only the state of the DHT is returned.
+    Never,
+    /// The user is asked, unless the node has stored an answer.
+    IfUndecided,
+    /// Like `IfUndecided`, but only if the node reports that nothing but the local network can reach it.
+    IfLocalOnly,
+}
+
 /// Asks the question at a terminal, unless the user has answered before. Returns whether the DHT is on.
 ///
-/// `why` is a sentence that explains the need, and names "BitTorrent's DHT". The user is asked only if the
-/// node's reply to the command `mainline` has both the field `unasked` and `required_field`. So pass
-/// `unasked` for no further condition, or an empty name to never ask. Before an invitation, pass `localOnly`,
-/// which the node sets if only the local network can reach it.
-pub(super) fn offer(client: &mut ControlClient, why: &str, required_field: &str) -> Result<bool, CtlError> {
+/// `why` is a sentence that explains the need, and names "BitTorrent's DHT".
+pub(super) fn offer(client: &mut ControlClient, why: &str, when: Prompt) -> Result<bool, CtlError> {
     if !features::MAINLINE.is_built {
         return Ok(false);
     }
@@ -29,7 +37,12 @@ pub(super) fn offer(client: &mut ControlClient, why: &str, required_field: &str)
         Err(CtlError::Refused(_)) => return Ok(false),
         state => state?.value,
     };
-    if !(state.has("unasked") && state.has(required_field) && is_terminal() && io::stdin().is_terminal()) {
+    let should_ask = match when {
+        Prompt::Never => false,
+        Prompt::IfUndecided => state.has("unasked"),
+        Prompt::IfLocalOnly => state.has("unasked") && state.has("localOnly"),
+    };
+    if !should_ask || !is_terminal() || !io::stdin().is_terminal() {
         return Ok(state.text("state") == "on");
     }
     let mut prompt = format!("{why}\n  {QUESTION} ");

@@ -55,7 +55,7 @@ const ADMISSION_WAIT: Duration = Duration::from_secs(5);
 
 /// Runs the command `name` with the arguments `values`. `start` provides a temporary node if one is needed.
 ///
-/// An option such as `--undo` can change which JSON command is sent. Some commands are special:
+/// Some commands are special:
 ///
 /// - The JSON command for `disconnect` accepts only a peer ID, so a peer's name is resolved first.
 /// - `inbox` refuses `--all`, since listing an inbox marks its messages as read.
@@ -73,38 +73,25 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
     };
     let job = Job { row, values, node: Addressee::new(options, start)?, is_json: options.json };
     row.check_built().map_err(|bad| CtlError::Refused(RefusedCommand { why: bad.message, line: None }))?;
-    let json_command = match (name, job.has("peer")) {
-        ("overview", _) => return overview(&job),
-        ("send", _) => return send(&job),
-        ("listen", _) => return listen(&job),
-        ("search", _) if features::HISTORY.is_built => return export::search(&job),
-        ("export", _) if features::HISTORY.is_built => return export::export(&job),
-        ("msg", _) if features::MAIL.is_built => return mail::send(&job),
-        ("send-file", _) if features::TRANSFERS.is_built => return transfers::send(&job),
-        ("recover", _) if features::PRIVATE.is_built => return recovery::recover(&job),
-        ("recovery-code", _) if features::PRIVATE.is_built => return recovery::make_code(&job),
-        ("mute", false) if job.has("undo") => return Err(CtlError::NobodyToUnmute),
-        ("mute", false) => "muted",
-        ("mute", true) if job.has("undo") => "unmute",
-        ("allow", false) if job.has("undo") => {
-            return Err(CtlError::Usage(
-                "--undo needs a peer; 'warren allow' lists those with permissions".into(),
-            ));
-        }
-        ("allow", true) if job.has("undo") => "disallow",
-        _ => match (job.has("accept"), job.has("cancel")) {
-            (true, true) => return Err(CtlError::AcceptAndCancel),
-            (true, false) => "accept_file",
-            (false, true) => "cancel_file",
-            (false, false) => row.name,
-        },
-    };
-    let (UserCommand { command, asked }, mut call) = job.build_command(json_command)?;
+    match name {
+        "overview" => return overview(&job),
+        "send" => return send(&job),
+        "listen" => return listen(&job),
+        "search" if features::HISTORY.is_built => return export::search(&job),
+        "export" if features::HISTORY.is_built => return export::export(&job),
+        "msg" if features::MAIL.is_built => return mail::send(&job),
+        "send-file" if features::TRANSFERS.is_built => return transfers::send(&job),
+        "recover" if features::PRIVATE.is_built => return recovery::recover(&job),
+        "recovery-code" if features::PRIVATE.is_built => return recovery::make_code(&job),
+        _ => {}
+    }
+    let json_name = json_command_name(name, &job)?;
+    let (UserCommand { command, answer_context }, mut command_json) = job.build_command(json_name)?;
     if let Command::History { .. } = command {
-        call = call.flag("exact", true);
+        command_json = command_json.flag("exact", true);
     }
     if job.node.is_all() && name != "inbox" {
-        return job.node.ask_all(&command, &call, &asked, job.is_json);
+        return job.node.ask_all(&command, &command_json, &answer_context, job.is_json);
     }
     let need = if matches!(name, "allow" | "contacts") { Need::Files } else { Need::Running };
     let (mut client, is_temporary) =
@@ -114,33 +101,55 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
     {
         confirm_leaving(room, &mut client)?;
     }
-    let call = prepare(name, &command, call, &mut client)?;
+    let command_json = prepare(name, &command, command_json, &mut client)?;
     let wait = waiting(&"the node's answer");
-    let answer = client.ask(&call);
+    let answer = client.ask(&command_json);
     drop(wait);
-    if is_temporary && json_command == "allow" && job.has("right") && answer.is_ok() {
+    if is_temporary && json_name == "allow" && job.has("right") && answer.is_ok() {
         print_error(
             "no node runs here now; the permission is stored for the next one, as 'warren run --no-stdin &'",
         );
     }
-    let answer = match command {
-        Command::Join(_) => answer.and_then(|join_answer| check_open(&mut client, join_answer, false)),
-        Command::Accept(_) => answer.and_then(|join_answer| check_open(&mut client, join_answer, true)),
-        _ => answer,
+    // `Join` enters a room by its name, and `Accept` by an invitation.
+    let is_invited = matches!(command, Command::Accept(_));
+    let is_join = is_invited || matches!(command, Command::Join(_));
+    let answer = match answer {
+        Ok(join_answer) if is_join => check_open(&mut client, join_answer, is_invited),
+        answer => answer,
     };
-    if matches!(command, Command::Join(_) | Command::Accept(_))
+    if is_join
         && job.node.is_local()
         && let Ok(join_answer) = &answer
         && !join_answer.value.has("private")
     {
         client.warn_of_restart(join_answer.value.text("room"));
     }
-    job.show(&asked, answer)?;
+    job.show(&answer_context, answer)?;
     // An invitation has a *mark* if its inviter can be found in BitTorrent's mainline DHT.
     if matches!(&command, Command::Accept(invitation) if invitation.has_mark()) && job.node.is_local() {
         offer_mainline(&mut client, job.is_json)?;
     }
     Ok(())
+}
+
+/// Returns the name of the JSON command for the shell command `name`. Some options select another command
+/// than that of the row: `mute --undo PEER` is `unmute`, and `files --accept N` is `accept_file`.
+fn json_command_name(name: &str, job: &Job<'_>) -> Result<&'static str, CtlError> {
+    let has_peer = job.has("peer");
+    let is_undo = job.has("undo");
+    match name {
+        "mute" if is_undo && has_peer => Ok("unmute"),
+        "mute" if is_undo => Err(CtlError::NobodyToUnmute),
+        "mute" if !has_peer => Ok("muted"),
+        "allow" if is_undo && has_peer => Ok("disallow"),
+        "allow" if is_undo => {
+            Err(CtlError::Usage("--undo needs a peer; 'warren allow' lists those with permissions".into()))
+        }
+        _ if job.has("accept") && job.has("cancel") => Err(CtlError::AcceptAndCancel),
+        _ if job.has("accept") => Ok("accept_file"),
+        _ if job.has("cancel") => Ok("cancel_file"),
+        _ => Ok(job.row.name),
+    }
 }
 
 /// Resolves a name to a peer ID at the node that gets the command.
@@ -170,7 +179,7 @@ fn report_not_running(job: &Job<'_>, error: &CtlError) {
 fn prepare(
     name: &str,
     command: &Command,
-    mut call: Object,
+    mut command_json: Object,
     client: &mut ControlClient,
 ) -> Result<Object, CtlError> {
     match command {
@@ -179,12 +188,16 @@ fn prepare(
         Command::Roster(..) if name == "revoke" => super::check_terms(client, "revoke a single invitation")?,
         // Send the invitation in canonical form: a node of 0.2 cannot parse one that a mail program has
         // wrapped.
-        Command::Accept(invitation) => call = Object::command("join").show("room", invitation),
-        Command::History { .. } if features::HAS_LARGE => call = call.flag("attachments", true),
-        Command::ClientTask(task) if features::HAS_LARGE => call = super::large::for_node(task, client)?,
+        Command::Accept(invitation) => command_json = Object::command("join").show("room", invitation),
+        Command::History { .. } if features::HAS_LARGE => {
+            command_json = command_json.flag("attachments", true)
+        }
+        Command::ClientTask(task) if features::HAS_LARGE => {
+            command_json = super::large::for_node(task, client)?
+        }
         _ => {}
     }
-    Ok(call)
+    Ok(command_json)
 }
 
 /// Asks for confirmation at a terminal if leaving would delete messages of which the node has the only copy.
@@ -198,13 +211,11 @@ fn confirm_leaving(room: &Room, client: &mut ControlClient) -> Result<(), CtlErr
     // already. `default_count` is the count for an item without the field `queued`.
     for (command, list, default_count) in [("status", "histories", 0), ("outbox", "lines", 1)] {
         let Ok(listed) = client.ask(&Object::command(command)) else { continue };
-        let items = listed
-            .value
-            .list(list)
-            .iter()
-            .filter(|item| item.text("room") == room.as_str() && !item.has("messageId"));
-        count +=
-            items.map(|item| item.number("queued").map_or(default_count, |lines| lines as u64)).sum::<u64>();
+        for item in listed.value.list(list) {
+            if item.text("room") == room.as_str() && !item.has("messageId") {
+                count += item.number("queued").map_or(default_count, |lines| lines as u64);
+            }
+        }
     }
     if count == 0 {
         return Ok(());
@@ -221,9 +232,8 @@ fn confirm_leaving(room: &Room, client: &mut ControlClient) -> Result<(), CtlErr
 
 /// Offers to turn on the DHT that an invitation needs. With `--json`, no question is asked.
 fn offer_mainline(client: &mut ControlClient, is_json: bool) -> Result<(), CtlError> {
-    // The last argument is a field that the node's reply must have for the user to be asked. No reply has the
-    // field "", and `unasked` adds no condition, since `offer` requires that field anyway.
-    if !mainline::offer(client, TO_JOIN, if is_json { "" } else { "unasked" })? {
+    let prompt = if is_json { mainline::Prompt::Never } else { mainline::Prompt::IfUndecided };
+    if !mainline::offer(client, TO_JOIN, prompt)? {
         print_error(
             "from another network, the invitation needs BitTorrent's DHT, which is off here; \
              --mainline or 'warren mainline on' turns it on",
@@ -265,8 +275,8 @@ fn overview(job: &Job<'_>) -> Result<(), CtlError> {
         if !job.is_json && name != "status" {
             print("")?;
         }
-        let (user_command, call) = job.build_command(name)?;
-        job.show(&user_command.asked, client.ask(&call))?;
+        let (user_command, command_json) = job.build_command(name)?;
+        job.show(&user_command.answer_context, client.ask(&command_json))?;
     }
     Ok(())
 }
@@ -307,7 +317,7 @@ fn listen(job: &Job<'_>) -> Result<(), CtlError> {
         rooms.push(Room::read(room)?);
     }
     let json = job.is_json;
-    let has_own = job.has("own");
+    let shows_own_messages = job.has("own");
     let has_names = job.has("names");
     let mut client = job.node.connect()?;
     client.ask(&Object::command("listen"))?;
@@ -326,18 +336,20 @@ fn listen(job: &Job<'_>) -> Result<(), CtlError> {
         let is_wanted = rooms.is_empty() || rooms.iter().any(|room| room.as_str() == value.text("room"));
         match value.text("event") {
             // `said` is a message that another client of this node has sent.
-            "said" if !has_own => {}
+            "said" if !shows_own_messages => {}
             // Skip messages recovered from the history, which `warren history` lists.
             "message" if value.has("history") => {}
-            "message" | "said" if is_wanted => match (json, has_names || is_terminal) {
-                (true, _) => print(&line)?,
-                (false, true) => print(&display::message(&value, is_terminal))?,
-                (false, false) => {
+            "message" | "said" if is_wanted => {
+                if json {
+                    print(&line)?;
+                } else if has_names || is_terminal {
+                    print(&display::message(&value, is_terminal))?;
+                } else {
                     let mut text = Vec::new();
                     super::escape::flatten(value.text("text"), &mut text);
                     print(&String::from_utf8_lossy(&text))?;
                 }
-            },
+            }
             // A `gap` reports messages that are missing and could not be fetched.
             "gap" if is_wanted && json => print(&line)?,
             "gap" if is_wanted => print_error(&display::gap(&value)),

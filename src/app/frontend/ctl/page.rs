@@ -70,9 +70,10 @@ fn is_reachable_from_outside(
         .is_none_or(|(quic, _)| listening.iter().any(|listener| listener.starts_with(quic)));
     // An address that ends with another peer ID is that of a relay.
     let is_relay = !text.ends_with(peer);
-    scope::ip_of(&addr).is_none_or(|ip| {
-        scope::is_public(ip) && (is_confirmed_reachable || is_relay || ip.is_ipv4() && is_own_or_mapped)
-    })
+    // An address with a host name is assumed to be reachable.
+    let Some(ip) = scope::ip_of(&addr) else { return true };
+    let is_open_ipv4 = ip.is_ipv4() && is_own_or_mapped;
+    scope::is_public(ip) && (is_confirmed_reachable || is_relay || is_open_ipv4)
 }
 
 #[cfg(test)]

@@ -38,7 +38,7 @@ use crate::{
 /// Pairs the running local node. Returns `false` if the arguments are valid but no node is running.
 pub(crate) fn pair_running_node(args: &Pair) -> Result<bool, CtlError> {
     // This call only validates the arguments.
-    call(args)?;
+    command_json(args)?;
     limit_first_answer(seconds("wait", args.wait.as_deref())?);
     // No node can be running with a missing state directory. This command's node will create it.
     if args.state_dir.as_ref().is_some_and(|dir| !os_text::decode(dir).exists()) {
@@ -64,12 +64,17 @@ pub(crate) fn pair_own_node(stream: UnixStream, args: &Pair) -> Result<bool, Ctl
 }
 
 /// Validates the arguments, and returns the `pair` command.
-fn call(args: &Pair) -> Result<Object, CtlError> {
-    commands::pairing::call(args).map(|(call, _)| call).map_err(|bad| CtlError::Usage(bad.message))
+fn command_json(args: &Pair) -> Result<Object, CtlError> {
+    commands::pairing::command_json(args)
+        .map(|(command_json, _)| command_json)
+        .map_err(|bad| CtlError::Usage(bad.message))
 }
 
-/// Runs a pairing. Returns whether the node is this process's own (`is_own`) and should keep running.
-fn pair(mut client: ControlClient, args: &Pair, is_own: bool) -> Result<bool, CtlError> {
+/// Runs a pairing. Returns whether the node runs in this process (`is_in_process`) and should keep running.
+///
+/// The node's answer has the number of the pairing, which the event with the outcome repeats. It also has the
+/// flag `founded` if the node has created the room for this pairing.
+fn pair(mut client: ControlClient, args: &Pair, is_in_process: bool) -> Result<bool, CtlError> {
     let has_mainline = choose_mainline(&mut client, args)?;
     // An older node would silently ignore `--as`, and could not close the invitation afterwards.
     super::check_names(&mut client, args.r#as.as_ref())?;
@@ -78,7 +83,7 @@ fn pair(mut client: ControlClient, args: &Pair, is_own: bool) -> Result<bool, Ct
     {
         print_error(&format!("{older}, or run 'warren invite --revoke ROOM' afterwards"));
     }
-    let ReceivedLine { line, value: opened } = client.ask(&call(args)?)?;
+    let ReceivedLine { line, value: opened } = client.ask(&command_json(args)?)?;
     let new_room =
         if opened.has("founded") && io::stderr().is_terminal() { args.room.as_ref() } else { None };
     if let Some(room) = new_room {
@@ -139,7 +144,7 @@ fn pair(mut client: ControlClient, args: &Pair, is_own: bool) -> Result<bool, Ct
         return Err(CtlError::Failed(message.replace('\n', "; ")));
     }
     let has_chat = outcome.has("room") && super::is_terminal();
-    let keeps_running = is_own && (has_chat || !args.allow.is_empty() || args.room.is_some());
+    let keeps_running = is_in_process && (has_chat || !args.allow.is_empty() || args.room.is_some());
     if args.json {
         return Ok(keeps_running);
     }
@@ -194,7 +199,11 @@ fn options_of_older_node(
     on_event: &mut dyn FnMut(ReceivedLine),
 ) -> Result<Vec<String>, CtlError> {
     let status = client.ask_observing(Object::command("status"), on_event)?.value;
-    Ok(relay_option(&status).or_else(|| has_mainline.then(|| "--mainline".into())).into_iter().collect())
+    Ok(match relay_option(&status) {
+        Some(option) => vec![option],
+        None if has_mainline => vec!["--mainline".into()],
+        None => Vec::new(),
+    })
 }
 
 /// Returns the `--bootstrap` option for a configured host through which other networks can reach this node.
@@ -220,9 +229,8 @@ fn choose_mainline(client: &mut ControlClient, args: &Pair) -> Result<bool, CtlE
     if args.mainline {
         client.ask(&command.text("state", "on"))?;
     }
-    // The user is asked only if the node's answer has `required_field`. An empty name means never to ask, and
-    // `unasked` is present until the user has made a choice.
+    // With a relay, the other machine can find this one without the DHT.
     let skips_offer = args.json || relay_option(&client.ask(&Object::command("status"))?.value).is_some();
-    let required_field = if skips_offer { "" } else { "unasked" };
-    mainline::offer(client, TO_PAIR, required_field)
+    let prompt = if skips_offer { mainline::Prompt::Never } else { mainline::Prompt::IfUndecided };
+    mainline::offer(client, TO_PAIR, prompt)
 }

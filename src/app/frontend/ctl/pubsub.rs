@@ -60,6 +60,9 @@ const MAX_COMMANDS_IN_FLIGHT: usize = crate::app::frontend::limits::CONTROL_ANSW
 /// pace, and more commands would only keep other clients waiting.
 const FAST_ANSWER: Duration = Duration::from_millis(250);
 
+/// Maximum size of one byte of text in JSON, where a control character becomes an escape such as `\u0001`.
+const JSON_ESCAPE_BYTES: usize = 6;
+
 /// Sends the given text, or each line of standard input.
 ///
 /// # Errors
@@ -76,11 +79,11 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
     if args.escape && (args.file.is_some() || !words.is_empty()) {
         return Err(CtlError::Usage("--escape is for the lines of standard input; leave it out".into()));
     }
-    let file = args.file.map(|path| read(path, words.first(), subject.is_some())).transpose()?;
+    let file = args.file.map(|path| read_message_file(path, words.first(), subject.is_some())).transpose()?;
     let own = OwnNode { is_user: false, bootstrap: peers(args.bootstrap, addrs)?, identity: args.identity };
     let wait = seconds("wait", args.wait.as_deref())?.unwrap_or(PUBLISH_WAIT);
     limit_first_answer(Some(wait));
-    // `--queue` needs a lasting node, so starting a temporary one is made to fail. The message follows below.
+    // `--queue` needs a node that stays, so starting a temporary one is made to fail. The message is below.
     let start: Start<'_> = if args.queue { &|_| Err(String::new()) } else { start };
     let (mut client, is_temporary) = match room_guard::open(&room, room_kind, args.control, own, start) {
         Err(CtlError::Start(_)) if args.queue => {
@@ -91,12 +94,12 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
         opened => opened?,
     };
     client.enable_room_warnings(&room);
-    let visit = client.ask(&visit.flag("sendOnly", true).maybe("subject", subject.as_ref()))?.value;
-    if visit.has("warning") {
-        print_error(&one_line(visit.text("warning")));
+    let entered = client.ask(&visit.flag("sendOnly", true).maybe("subject", subject.as_ref()))?.value;
+    if entered.has("warning") {
+        print_error(&one_line(entered.text("warning")));
     }
     if args.queue {
-        check_queue(&visit)?;
+        check_queue(&entered)?;
     }
     let is_retained = args.retain;
     let mut publisher = Publisher {
@@ -111,14 +114,14 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
         is_legacy_node: false,
         room_wait_timed_out: false,
         is_queued: args.queue,
-        can_chain: visit.has("queue") || visit.has("noQueue"),
-        should_explain_wait: visit.has("noLeaf") && !visit.has("warning"),
-        in_flight: VecDeque::new(),
-        window: 1,
+        can_chain: entered.has("queue") || entered.has("noQueue"),
+        should_explain_wait: entered.has("noLeaf") && !entered.has("warning"),
+        batch_sizes_in_flight: VecDeque::new(),
+        max_in_flight: 1,
     };
     let result = match file {
         Some(bytes) => publisher.send(bytes),
-        None if words.is_empty() => publisher.send_lines(args.keep_going, args.escape),
+        None if words.is_empty() => publisher.send_standard_input(args.keep_going, args.escape),
         None => publisher.send(words.join(" ").into()),
     };
     let result = match result {
@@ -151,7 +154,8 @@ pub(super) fn end(mut client: ControlClient) {
     let _ = client.ask(&Object::command("quit"));
 }
 
-/// Checks in the answer to `visit` that the node can queue messages. An older node would ignore `--queue`.
+/// Checks in the answer to `visit` that the node can queue messages. Its field `queue` says where the node
+/// queues them, and `noQueue` why it cannot. An older node sends neither, and would ignore `--queue`.
 fn check_queue(visit: &JsonValue) -> Result<(), CtlError> {
     match (visit.text("queue"), visit.text("noQueue")) {
         ("", "") => return Err(not_queued("the node is too old for --queue; restart it with this warren")),
@@ -162,6 +166,18 @@ fn check_queue(visit: &JsonValue) -> Result<(), CtlError> {
         _ => {}
     }
     Ok(())
+}
+
+/// Turns a refusal into an error that names the line of standard input. Other errors stay as they are.
+fn with_line_number(error: CtlError, line: usize) -> CtlError {
+    match error {
+        CtlError::Refused(refusal) if refusal.is("not_stored") => CtlError::Failed(format!(
+            "line {line} of standard input: {}; members may have it and some later lines",
+            refusal.why
+        )),
+        CtlError::Refused(refusal) => CtlError::Line { line, why: refusal.why },
+        error => error,
+    }
 }
 
 fn not_queued(why: &str) -> CtlError {
@@ -196,9 +212,9 @@ struct Publisher {
     /// take part in the room only through it), but none of them receives the subject.
     should_explain_wait: bool,
     /// The number of lines in each command that has no answer yet.
-    in_flight: VecDeque<usize>,
+    batch_sizes_in_flight: VecDeque<usize>,
     /// The current maximum number of unanswered commands.
-    window: usize,
+    max_in_flight: usize,
 }
 
 /// The lines that have been read but not yet acknowledged, with their line numbers.
@@ -206,38 +222,26 @@ type ReadyLines = VecDeque<Result<(usize, Vec<u8>), CtlError>>;
 
 impl Publisher {
     /// Sends each line of standard input. With `keeps_going`, a refused line is reported and skipped.
-    fn send_lines(&mut self, keeps_going: bool, is_escaped: bool) -> Result<(), CtlError> {
+    fn send_standard_input(&mut self, keeps_going: bool, is_escaped: bool) -> Result<(), CtlError> {
         let mut lines = InputLines::new(self.subject.is_some(), is_escaped)?;
         let mut ready = ReadyLines::new();
         let mut failed = 0;
         loop {
-            let mut bytes: usize = ready.iter().flatten().map(|(_, line)| line.len()).sum();
-            // Wait for one line. Then add those that need no waiting, up to what `window` commands can carry.
-            while (ready.is_empty()
-                || ready.len() < self.window * BATCH_LINES
-                    && bytes < self.window * LINES_READ_BYTES
-                    && lines.is_ready())
-                && let Some(next) = lines.next()
-            {
-                bytes += next.as_ref().map_or(0, |(_, line)| line.len());
-                ready.push_back(next.map(|(number, line)| (number, line.into())));
-            }
-            let refused = match self.send_together(&mut ready) {
+            self.read_ahead(&mut lines, &mut ready);
+            let batch_refusal = match self.send_pipelined(&mut ready) {
                 Ok(true) => continue,
                 Ok(false) => None,
                 Err(e @ CtlError::Refused(_)) => Some(e),
                 Err(e) => return Err(e),
             };
+            // The first line was refused as part of a batch, or has to be sent alone.
             let Some(next) = ready.pop_front() else { break };
-            let sent = next.and_then(|(line, bytes)| {
-                refused.map_or_else(|| self.send(bytes), Err).map_err(|e| match e {
-                    CtlError::Refused(refusal) if refusal.is("not_stored") => CtlError::Failed(format!(
-                        "line {line} of standard input: {}; members may have it and some later lines",
-                        refusal.why
-                    )),
-                    CtlError::Refused(refusal) => CtlError::Line { line, why: refusal.why },
-                    e => e,
-                })
+            let sent = next.and_then(|(line_number, bytes)| {
+                let result = match batch_refusal {
+                    Some(refusal) => Err(refusal),
+                    None => self.send(bytes),
+                };
+                result.map_err(|e| with_line_number(e, line_number))
             });
             match sent {
                 Ok(()) => {}
@@ -255,45 +259,63 @@ impl Publisher {
         if failed > 0 { Err(CtlError::Unsent { failed, sent: self.sent }) } else { Ok(()) }
     }
 
+    /// Waits for one line if `ready` is empty. Then adds the lines that need no waiting, up to what the
+    /// commands in flight can carry.
+    fn read_ahead(&self, lines: &mut InputLines, ready: &mut ReadyLines) {
+        let max_lines = self.max_in_flight * BATCH_LINES;
+        let max_bytes = self.max_in_flight * LINES_READ_BYTES;
+        let mut bytes: usize = ready.iter().flatten().map(|(_, line)| line.len()).sum();
+        while ready.is_empty() || (ready.len() < max_lines && bytes < max_bytes && lines.is_ready()) {
+            let Some(next) = lines.next() else { break };
+            bytes += next.as_ref().map_or(0, |(_, line)| line.len());
+            ready.push_back(next.map(|(number, line)| (number, line.into())));
+        }
+    }
+
     /// Sends one `send_lines` command with as many of the unsent lines as fit. Returns whether it sent one.
+    ///
+    /// The node packs the lines into *envelopes*, each of which is one signed message on the network. This
+    /// function predicts that packing, so that a batch ends with a full envelope if it can.
     fn send_batch(&mut self, ready: &ReadyLines) -> Result<bool, CtlError> {
         let subject = self.subject.as_ref().map_or("", Subject::as_str);
         let mut texts = Vec::new();
+        // The size of the envelope that is being filled.
         let mut envelope_bytes = 0;
+        // An upper bound for the size of the whole batch in JSON.
         let mut json_bytes = 0;
-        // The number of lines that fill whole envelopes. An envelope is one signed message on the network.
+        // The number of lines that fill whole envelopes.
         let mut full_envelope_lines = 0;
-        let lines_in_flight = self.in_flight.iter().sum();
+        let lines_in_flight = self.batch_sizes_in_flight.iter().sum();
         for (_, line) in
             ready.iter().skip(lines_in_flight).take(BATCH_LINES).map_while(|line| line.as_ref().ok())
         {
             let size = series::Value { subject, bytes: line, ..Default::default() }.size();
             // A plain line has no control character, quote, backslash or DEL, and needs no escaping in JSON.
-            // Any other may grow to six times its size, as in `\u0001`.
             let is_plain = scan::plain_length(line, *b"\"\\\x7f", false) == line.len();
             if series::BATCH.len() + envelope_bytes + size >= limits::TEXT_BYTES {
                 full_envelope_lines = texts.len();
                 envelope_bytes = 0;
             }
             envelope_bytes += size;
-            json_bytes += if is_plain { size } else { 6 * size };
-            match str::from_utf8(line) {
-                Ok(text)
-                    if envelope_bytes <= limits::TEXT_BYTES
-                        && json_bytes <= 6 * limits::TEXT_BYTES
-                        && (is_plain || !text.contains('\n')) =>
-                {
-                    texts.push(text)
-                }
-                _ => break,
+            json_bytes += if is_plain { size } else { JSON_ESCAPE_BYTES * size };
+            let Ok(text) = str::from_utf8(line) else { break };
+            let fits =
+                envelope_bytes <= limits::TEXT_BYTES && json_bytes <= JSON_ESCAPE_BYTES * limits::TEXT_BYTES;
+            // Newlines separate the messages of a batch, so a message that contains one is sent alone.
+            let has_newline = !is_plain && text.contains('\n');
+            if !fits || has_newline {
+                break;
             }
+            texts.push(text);
         }
         // Hold back the lines of a partly filled envelope, which the next lines of the input may fill.
         if full_envelope_lines > 0 {
             texts.truncate(full_envelope_lines);
         }
+        // While the node is busy with earlier commands, a small batch waits for more lines.
         let can_grow = lines_in_flight > 0 && full_envelope_lines == 0 && texts.len() < BATCH_LINES;
-        if texts.len() < 2 || can_grow || self.is_retained || self.is_legacy_node {
+        let forbids_batches = self.is_retained || self.is_legacy_node;
+        if texts.len() < 2 || can_grow || forbids_batches {
             return Ok(false);
         }
         let command =
@@ -304,18 +326,18 @@ impl Publisher {
         // `brief`: the answer has only the count of the sent lines (`sent`), and not their `messageIds`.
         let command = command.flag_if("brief", self.can_chain && !self.is_json);
         self.client.send_without_waiting(command.text("text", &texts.join("\n")).number("id", 0))?;
-        self.in_flight.push_back(texts.len());
+        self.batch_sizes_in_flight.push_back(texts.len());
         Ok(true)
     }
 
     /// Sends batches, waits for one answer, and removes the acknowledged lines from `ready`.
     ///
     /// Returns `false` if the first line has to be sent alone. A refusal applies to the first remaining line.
-    fn send_together(&mut self, ready: &mut ReadyLines) -> Result<bool, CtlError> {
-        while self.in_flight.len() < self.window && self.send_batch(ready)? {}
-        let Some(count) = self.in_flight.pop_front() else { return Ok(false) };
+    fn send_pipelined(&mut self, ready: &mut ReadyLines) -> Result<bool, CtlError> {
+        while self.batch_sizes_in_flight.len() < self.max_in_flight && self.send_batch(ready)? {}
+        let Some(batch_size) = self.batch_sizes_in_flight.pop_front() else { return Ok(false) };
         let began = Instant::now();
-        let expected = self.sent + count;
+        let sent_if_complete = self.sent + batch_size;
         // Batches all have the ID 0. The counter supplies the IDs for the answers that `--json` prints.
         self.client.sent_commands += 1;
         let (answer, refusal) = match self.client.next_answer() {
@@ -325,9 +347,10 @@ impl Publisher {
             }
             Err(e) => return Err(e),
         };
-        // With --json, print the answer that the node would have given to each single line.
+        // The answer has either the count or the IDs of the accepted lines. With --json, print the answer
+        // that the node would have given to each single line.
         let mut printed = String::new();
-        let mut sent = answer.number("sent").unwrap_or_default() as usize;
+        let mut accepted = answer.number("sent").unwrap_or_default() as usize;
         for id in answer.text("messageIds").split_terminator(' ') {
             if self.is_json {
                 let ok = Object::event("ok")
@@ -338,16 +361,16 @@ impl Publisher {
                     &(ok.text("messageId", id).flag_if("private", answer.has("private")).line() + "\n");
                 self.client.sent_commands += 1;
             }
-            sent += 1;
+            accepted += 1;
         }
-        ready.drain(..sent.min(count));
-        self.sent += sent;
-        let is_fast = self.sent == expected && began.elapsed() < FAST_ANSWER;
-        self.window = if self.can_chain && is_fast { MAX_COMMANDS_IN_FLIGHT } else { 1 };
+        ready.drain(..accepted.min(batch_size));
+        self.sent += accepted;
+        let is_fast = self.sent == sent_if_complete && began.elapsed() < FAST_ANSWER;
+        self.max_in_flight = if self.can_chain && is_fast { MAX_COMMANDS_IN_FLIGHT } else { 1 };
         write(printed).map_err(CtlError::Stdio)?;
         // Discard the answers to the commands chained to an incomplete one, since the node sends none of
         // their lines. It may have sent some if the cause is a disk failure, but that ends this program.
-        while self.sent < expected && self.in_flight.pop_front().is_some() {
+        while self.sent < sent_if_complete && self.batch_sizes_in_flight.pop_front().is_some() {
             match self.client.next_answer() {
                 Ok(_) | Err(CtlError::Refused(_)) => {}
                 Err(e) => return Err(e),
@@ -358,6 +381,7 @@ impl Publisher {
             return Ok(answer.has("messageIds") || answer.has("sent"));
         };
         self.is_legacy_node = code == "bad_command";
+        // In these cases the first line is tried alone: `send` needs no batches, and waits for a receiver.
         if self.is_legacy_node || code == "no_peers" || refusal.is_opening() {
             return Ok(false);
         }
@@ -372,7 +396,7 @@ impl Publisher {
     fn confirm(&mut self) -> Result<(), CtlError> {
         // Nothing needs a check if no message was sent, or only one was queued: only later messages could
         // have pushed it out of the queue.
-        if self.sent <= usize::from(self.is_queued) {
+        if self.sent == 0 || (self.is_queued && self.sent == 1) {
             return Ok(());
         }
         let _waiting = (!self.is_queued).then(|| waiting(&"the members to confirm that they have all"));
@@ -404,6 +428,7 @@ impl Publisher {
         let mut waiting_notice = None;
         loop {
             let began = Instant::now();
+            // The node itself may wait for up to `PUBLISH_PATIENCE`. Ask it not to if less time is left.
             let is_impatient = give_up < began + PUBLISH_PATIENCE;
             let answer = match content.data() {
                 Some(data) if content.size() > limits::TEXT_BYTES => {
@@ -424,7 +449,8 @@ impl Publisher {
                     "leaves get only subjects under all/ and to/NAME/, so this message needs another member or a 'warren sub'",
                 );
             }
-            if (is_alone || is_opening && !self.room_wait_timed_out) && Instant::now() < give_up {
+            let is_worth_retrying = is_alone || (is_opening && !self.room_wait_timed_out);
+            if is_worth_retrying && Instant::now() < give_up {
                 let room = &self.room;
                 let seconds = self.wait.as_secs();
                 waiting_notice.get_or_insert_with(|| {
@@ -462,9 +488,9 @@ pub(super) struct Target {
     pub(super) addrs: Vec<Multiaddr>,
 }
 
-/// Parses the target from the room of `--room` (`named`), or else from the first of `words`.
-pub(super) fn target(named: Option<String>, words: Vec<String>) -> Result<Target, CtlError> {
-    if let Some(room) = named {
+/// Parses the target from the room of `--room` (`room_option`), or else from the first of `words`.
+pub(super) fn target(room_option: Option<String>, words: Vec<String>) -> Result<Target, CtlError> {
+    if let Some(room) = room_option {
         // An invitation that a shell has cut at its `&` is short enough to pass for the name of a public
         // room.
         if let Some(private) = Invitation::private_room(&room) {
@@ -496,16 +522,16 @@ pub(super) fn visit(room: &Room, addrs: &mut Vec<Multiaddr>) -> Object {
 
 /// Reads the message of `--file` from a file, or from standard input for `-`. Unless `is_data`, it must be
 /// text. `text` is a message on the command line, which conflicts with the option.
-fn read(path: String, text: Option<&String>, is_data: bool) -> Result<Vec<u8>, CtlError> {
+fn read_message_file(path: String, text: Option<&String>, is_data: bool) -> Result<Vec<u8>, CtlError> {
     if let Some(text) = text {
         return Err(CtlError::TwoTexts(text.clone()));
     }
     let mut bytes = Vec::new();
-    let most = if is_data { LARGE_BYTES } else { limits::TEXT_BYTES };
+    let max_message_bytes = if is_data { LARGE_BYTES } else { limits::TEXT_BYTES };
     let file =
         if path == "-" { input::standard() } else { File::open(crate::base::files::os_text::decode(&path)) };
     // A text in UTF-16 has up to twice as many bytes, and a byte order mark.
-    let max_file_bytes = if is_data { most } else { 2 * most + 2 };
+    let max_file_bytes = if is_data { max_message_bytes } else { 2 * max_message_bytes + 2 };
     let result = file.and_then(|file| {
         // Reserve the maximum: growing by doubling would take 32 MB for 16 MB, and untouched pages cost no
         // memory.
@@ -517,13 +543,13 @@ fn read(path: String, text: Option<&String>, is_data: bool) -> Result<Vec<u8>, C
     }
     let why = match result {
         Err(e) => e.to_string(),
-        Ok(_) if bytes.len() > most => {
+        Ok(_) if bytes.len() > max_message_bytes => {
             let advice = if is_data {
                 "'warren send-file' has no limit"
             } else {
                 "a subject takes more, as in 'den/log'"
             };
-            format!("at most {most} bytes fit in a message; {advice}")
+            format!("at most {max_message_bytes} bytes fit in a message; {advice}")
         }
         Ok(_) if !is_data && std::str::from_utf8(&bytes).is_err() => {
             format!("it is no text: {}, or name a subject, as in 'den/photo'", text_input::NOT_TEXT)

@@ -53,11 +53,10 @@ pub(super) fn show_first_code(client: &mut ControlClient, room: &str) -> Result<
 
 /// Implements `warren recovery-code`.
 pub(super) fn make_code(job: &Job<'_>) -> Result<(), CtlError> {
-    // `call` is the JSON command, and `user_command.asked` is the context for formatting its answer.
-    let (user_command, call) = job.build_command(job.row.name)?;
-    let answer = job.node.connect()?.ask(&call);
+    let (user_command, command_json) = job.build_command(job.row.name)?;
+    let answer = job.node.connect()?.ask(&command_json);
     let stored = answer.as_ref().map_or(Ok(()), check_stored);
-    job.show(&user_command.asked, answer).and(stored)
+    job.show(&user_command.answer_context, answer).and(stored)
 }
 
 /// Implements `warren recover`: reads the code, shows a preview, and recovers the room after confirmation.
@@ -68,9 +67,10 @@ pub(super) fn recover(job: &Job<'_>) -> Result<(), CtlError> {
     let wait = seconds("wait", job.words("wait").pop())?.unwrap_or(RECOVERY_WAIT);
     super::client::limit_first_answer(Some(wait));
     let mut client = job.node.connect()?;
-    let asked = AnswerContext::bare(job.row);
-    let mut call = job.row.call(job.row.name, job.values).map_err(usage)?.show("code", &read_code()?);
-    let mut preview = call.clone().flag("preview", true);
+    let answer_context = AnswerContext::bare(job.row);
+    let mut command_json =
+        job.row.command_json(job.row.name, job.values).map_err(usage)?.show("code", &read_code()?);
+    let mut preview = command_json.clone().flag("preview", true);
     for option in ["remove", "keep"] {
         let mut names = String::new();
         for word in job.words(option) {
@@ -81,16 +81,16 @@ pub(super) fn recover(job: &Job<'_>) -> Result<(), CtlError> {
     }
     let plan = match ask_when_open(&mut client, &preview, &job.words("room").concat(), wait) {
         Ok(plan) => plan,
-        refused => return job.show(&asked, refused),
+        refused => return job.show(&answer_context, refused),
     };
     // Send the devices that the preview has found instead of their names. A name might pass to another device
     // between the preview and the user's confirmation.
     for option in ["remove", "keep"] {
-        call = call.text(option, &plan.value.texts(option).join(" "));
+        command_json = command_json.text(option, &plan.value.texts(option).join(" "));
     }
     let owners = roster::labels(plan.value.list("devices"), &|device| device.text("role") == "owner");
     let is_old_code = plan.value.has("oldCode");
-    job.show(&asked, Ok(plan))?;
+    job.show(&answer_context, Ok(plan))?;
     write_unredacted(&format!("the owners will be: {owners}\n"))?;
     if is_old_code {
         write_unredacted(
@@ -102,15 +102,19 @@ pub(super) fn recover(job: &Job<'_>) -> Result<(), CtlError> {
         }
     }
     // `mainline::answer` only parses a yes or no, and is borrowed from the prompt about the mainline DHT.
-    if !(job.has("yes")
-        || io::stdin().is_terminal()
-            && mainline::answer(&ask("Recover the room so? Type yes or no: ")?) == Some(true))
-    {
+    let is_confirmed = if job.has("yes") {
+        true
+    } else if io::stdin().is_terminal() {
+        mainline::answer(&prompt_user("Recover the room so? Type yes or no: ")?) == Some(true)
+    } else {
+        false
+    };
+    if !is_confirmed {
         return Err(CtlError::Failed("the room is not changed; answer yes, or give --yes".into()));
     }
-    let done = match client.ask(&call) {
+    let done = match client.ask(&command_json) {
         Ok(done) => done,
-        refused => return job.show(&asked, refused),
+        refused => return job.show(&answer_context, refused),
     };
     print(if job.is_json {
         &done.line
@@ -163,7 +167,7 @@ fn check_stored(answer: &ReceivedLine) -> Result<(), CtlError> {
 /// Reads the recovery code from standard input. A file may have other words around the code.
 fn read_code() -> Result<RecoveryCode, CtlError> {
     let text = if io::stdin().is_terminal() {
-        ask("The recovery code: ")?
+        prompt_user("The recovery code: ")?
     } else {
         let mut bytes = Vec::new();
         io::stdin().take(LINE_BYTES as u64).read_to_end(&mut bytes).map_err(CtlError::Stdio)?;
@@ -175,7 +179,7 @@ fn read_code() -> Result<RecoveryCode, CtlError> {
         .map_err(|e: RecoveryCodeError| CtlError::Usage(e.to_string()))
 }
 
-fn ask(prompt: &str) -> Result<String, CtlError> {
+fn prompt_user(prompt: &str) -> Result<String, CtlError> {
     let mut line = String::new();
     write_unredacted(prompt)?;
     io::stdin().read_line(&mut line).map_err(CtlError::Stdio)?;

@@ -70,6 +70,7 @@ pub type Spawn = fn(&[String], &str, [BorrowedFd<'_>; 2]) -> io::Result<Pid>;
 
 /// Sends one request, and prints the response.
 pub(crate) fn ask_peer(args: Ask, start: Start<'_>) -> Result<(), CtlError> {
+    // With `--all`, the only operand is the name of the service, although it was parsed as `peer`.
     let (peer, name): (Option<PeerName>, _) = match (args.all, &args.name) {
         (true, None) => (None, &args.peer),
         (false, Some(name)) => (Some(args.peer.parse()?), name),
@@ -156,7 +157,7 @@ fn exchange(
     let channel = client.into_stream()?;
     let socket = channel.get_ref().as_fd();
     // If the write fails, the response explains why the request was not accepted.
-    let _ = deadline.write(socket, &message(request));
+    let _ = deadline.write(socket, &encode_message(request));
     deadline
         .read_message(socket, channel.buffer().to_vec())
         .map_err(|e| CtlError::Failed(format!("{service_label}: {e}")))
@@ -204,8 +205,8 @@ impl Callers {
 
     /// Returns the grantees, except for leaves that were renamed, replaced or removed. A restarted node does
     /// not remember that it had revoked their permissions.
-    fn present(&self, args: &Serve) -> Result<Vec<Grantee>, CtlError> {
-        let mut present = Vec::new();
+    fn current_grantees(&self, args: &Serve) -> Result<Vec<Grantee>, CtlError> {
+        let mut current_grantees = Vec::new();
         for (grantee, leaf) in &self.grantees {
             if let Some(leaf) = leaf {
                 let holder = super::contacts::holder(args.control.clone(), &grantee.to_string())?;
@@ -216,9 +217,9 @@ impl Callers {
                     continue;
                 }
             }
-            present.push(grantee.clone());
+            current_grantees.push(grantee.clone());
         }
-        Ok(present)
+        Ok(current_grantees)
     }
 }
 
@@ -236,32 +237,35 @@ pub(crate) fn answer_requests(args: Serve, spawn: Spawn) -> Result<(), CtlError>
     let time = parse_timeout(args.timeout.clone(), limits::REQUEST_SECONDS)?;
     let mut offer = || {
         let mut client = connect(args.control.clone())?;
-        let upgrade = Upgrade::Serve(service.clone(), callers.present(&args)?);
+        let upgrade = Upgrade::Serve(service.clone(), callers.current_grantees(&args)?);
         client.serve(&upgrade, &callers.namings).map(|_| client)
     };
-    let mut next = Some(offer()?);
-    let system = |e: io::Error| CtlError::Failed(format!("cannot serve '{}': {e}", args.name));
-    let signals = Signals::stop(io::stdin().is_terminal()).map_err(system)?;
+    let mut next_client = Some(offer()?);
+    let setup_error = |e: io::Error| CtlError::Failed(format!("cannot serve '{}': {e}", args.name));
+    let signals = Signals::stop(io::stdin().is_terminal()).map_err(setup_error)?;
     print_progress(&format!("serving {}", args.name))?;
-    while let Some(client) = next {
+    while let Some(client) = next_client {
         let node = client.into_stream()?.into_inner();
         let server = Arc::new(Server { node, command: args.command.clone(), time, spawn });
         let mut workers = Vec::new();
         for _ in 0..jobs {
             let server = server.clone();
-            workers.push(on_thread::begin(move || server.work()).map_err(system)?);
+            workers.push(on_thread::begin(move || server.answer_in_turn()).map_err(setup_error)?);
         }
-        // Wait for a signal (`true`), or for the first worker to end because the node has gone (`false`).
-        let is_stopped = smol::future::block_on(smol::future::or(signals.next().map(|()| true), async {
-            (&mut workers[0]).await.is_ok_and(|_| false)
-        }));
+        // Wait for a signal, or for the first worker to end because the node has gone.
+        let node_has_gone = async {
+            drop((&mut workers[0]).await);
+            false
+        };
+        let is_stopped =
+            smol::future::block_on(smol::future::or(signals.next().map(|()| true), node_has_gone));
         // The socket may be closed already. Each worker notices the shutdown, and returns an error.
         let _ = server.node.shutdown(Shutdown::Both);
         for worker in workers {
             drop(smol::future::block_on(worker));
         }
         let has_signal = || signals.take();
-        next = if is_stopped { None } else { reconnect(&mut offer, &has_signal) };
+        next_client = if is_stopped { None } else { reconnect(&mut offer, &has_signal) };
     }
     Ok(())
 }
@@ -271,13 +275,14 @@ struct Server {
     /// The upgraded control connection, over which the node passes a socket for each request.
     node: UnixStream,
     command: Vec<String>,
+    /// The time limit for each step: reading the request, running the command, and writing the response.
     time: Duration,
     spawn: Spawn,
 }
 
 impl Server {
     /// Answers requests one at a time, until the connection to the node closes.
-    fn work(&self) -> io::Result<()> {
+    fn answer_in_turn(&self) -> io::Result<()> {
         loop {
             // One byte asks the node for one request.
             (&self.node).write_all(b"\n")?;
@@ -297,7 +302,7 @@ impl Server {
             || Deadline { at: Instant::now() + self.time, watched: Some([self.node.as_fd(), socket]) };
         let request = deadline().read_message(socket, Vec::new());
         let response = match request.and_then(|request| self.run(peer, &request, &deadline())) {
-            Ok(output) => message(&output),
+            Ok(output) => encode_message(&output),
             Err(e) => {
                 print_error(&format!("a request of {peer} has failed: {e}"));
                 format!("error {e}\n").into_bytes()
@@ -318,7 +323,7 @@ impl Server {
                 .map_err(|e| io::Error::other(format!("the command cannot start: {e}")))?;
         drop(writer);
         let mut output = Vec::new();
-        let why = match deadline.finish(child, reader.as_fd(), &mut output) {
+        let why = match deadline.wait_for_exit(child, reader.as_fd(), &mut output) {
             Ok(status) => match (status.exit_status(), status.terminating_signal()) {
                 (Some(0), _) => return Ok(output),
                 (Some(code), _) => format!("the command has ended with status {code}"),
@@ -347,7 +352,7 @@ struct Deadline<'a> {
 
 impl Deadline<'_> {
     /// Reads the output of a process, and waits for it to exit.
-    fn finish(
+    fn wait_for_exit(
         &self,
         child: Pid,
         pipe: BorrowedFd<'_>,
@@ -377,6 +382,7 @@ impl Deadline<'_> {
             let head = &bytes[..bytes.len().min(COMMAND_WORD_BYTES)];
             if let Some(end) = head.iter().position(|byte| *byte == b'\n') {
                 let line = String::from_utf8_lossy(&head[..end]);
+                // A line that is not a number is an error, normally one that the other end reports.
                 let why = line.strip_prefix("error ").unwrap_or("the first line is not a length");
                 let length =
                     line.parse().map_err(|_| io::Error::other(why.to_owned())).and_then(check_length)?;
@@ -412,6 +418,7 @@ impl Deadline<'_> {
     /// Waits until `file` is ready for `flags`. Fails at the deadline, or if a watched socket's peer closes.
     fn wait(&self, file: BorrowedFd<'_>, flags: PollFlags) -> io::Result<()> {
         while let Some(rest) = self.at.checked_duration_since(Instant::now()) {
+            // Without watched sockets, these two entries are placeholders, and are cut off below.
             let [node, caller] =
                 self.watched.unwrap_or([file; 2]).map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::RDHUP));
             let mut files = [PollFd::from_borrowed_fd(file, flags), node, caller];
@@ -429,7 +436,7 @@ impl Deadline<'_> {
 }
 
 /// Encodes a request or a response.
-fn message(body: &[u8]) -> Vec<u8> {
+fn encode_message(body: &[u8]) -> Vec<u8> {
     [format!("{}\n", body.len()).as_bytes(), body].concat()
 }
 

@@ -72,7 +72,7 @@ impl RoomKind {
 struct Findings<'a> {
     room: &'a Room,
     /// A file that lists the room as private.
-    private: Option<PathBuf>,
+    listed_as_private_in: Option<PathBuf>,
     /// Why a file that might list the room as private cannot be read.
     read_failure: Option<String>,
 }
@@ -88,7 +88,7 @@ pub(super) fn open(
     start: Start<'_>,
 ) -> Result<(ControlClient, bool), CtlError> {
     // Only a bare name can have been meant for a service that does not run.
-    let services =
+    let service_files =
         if room_kind == RoomKind::Either && own.identity.is_none() { &SERVICE_FILES[..] } else { &[] };
     let (mut client, is_temporary) = match room_kind {
         RoomKind::Public => own_node::open(control, own, start)?,
@@ -99,13 +99,13 @@ pub(super) fn open(
     } else if is_temporary {
         // A temporary node has to obey a configuration that forbids public rooms: that of this user, of the
         // user who invoked `sudo`, or of a service.
-        let users = settings::user_file();
-        let sudo_users = if services.is_empty() { None } else { other_node::sudo_users_dirs() };
-        let sudo_users = sudo_users.map(|dirs| os_text::encode(dirs.config_file()));
-        let mut files = users.iter().chain(&sudo_users).map(String::as_str).chain(services.iter().copied());
-        if let Some(file) =
-            files.find(|file| forbids_public_rooms(&to_config_format(&read(&os_text::decode(file)))))
-        {
+        let own_file = settings::user_file();
+        let sudo_dirs = if service_files.is_empty() { None } else { other_node::sudo_users_dirs() };
+        let sudo_file = sudo_dirs.map(|dirs| os_text::encode(dirs.config_file()));
+        let user_files = own_file.iter().chain(&sudo_file).map(String::as_str);
+        let mut files = user_files.chain(service_files.iter().copied());
+        let forbids = |file: &&str| forbids_public_rooms(&to_config_format(&read(&os_text::decode(file))));
+        if let Some(file) = files.find(forbids) {
             visit_private(&mut client, room).map_err(|e| {
                 CtlError::Failed(format!("this command uses no running node, and follows '{file}': {e}"))
             })?;
@@ -154,7 +154,7 @@ fn open_by_name(
     own: OwnNode,
     start: Start<'_>,
 ) -> Result<(ControlClient, bool), CtlError> {
-    let mut findings = Findings { room, private: None, read_failure: None };
+    let mut findings = Findings { room, listed_as_private_in: None, read_failure: None };
     // A socket that the user has set explicitly selects that node, so other nodes' files do not matter.
     let control = control.or_else(sockets::socket_from_environment);
     // An identity named `identity.key` is taken for the key of a state directory, whose private rooms are
@@ -177,8 +177,9 @@ fn open_by_name(
         opened => opened?.0,
     };
     let sent_commands = client.sent_commands;
-    // The answering node may not be the one that has the private room.
-    if findings.private.is_some() && is_private_at(&mut client, room)?.is_none() {
+    // The answering node may not be the one that has the private room. If the node is not in the room yet,
+    // enter it, and check which kind of room the node takes it for.
+    if findings.listed_as_private_in.is_some() && is_private_at(&mut client, room)?.is_none() {
         client.enable_room_warnings(room);
         client.ask(&Object::command("visit").show("room", room))?;
         if is_private_at(&mut client, room)? != Some(true) {
@@ -227,14 +228,14 @@ impl Findings<'_> {
             self.read_invitations(&dirs.config_file());
         }
         let has_note = |socket: &Path| store::exists(&NameNotes::beside(socket));
-        let read_failure = self.read_failure.clone();
+        let failure_before_services = self.read_failure.clone();
         for dir in SERVICE_STATE_DIRS {
             self.read_state(&Path::new(dir).join("private-rooms"));
         }
         if let Some(socket) = SERVICE_SOCKETS.map(Path::new).into_iter().find(|socket| has_note(socket)) {
             // The list of room names beside the service's socket stands in for a state directory that this
             // user cannot read.
-            self.read_failure = read_failure;
+            self.read_failure = failure_before_services;
             self.read_names(&NameNotes::beside(socket));
         }
         // A socket that this user may not open, and that has no such list, may hide a node with the room.
@@ -250,7 +251,7 @@ impl Findings<'_> {
     fn read_names(&mut self, path: &Path) -> bool {
         let found = noted_names::is_private(path, self.room).inspect_err(|e| self.on_error(path, e));
         if let Ok(Some(true)) = found {
-            self.private = Some(path.into());
+            self.listed_as_private_in = Some(path.into());
         }
         matches!(found, Ok(Some(_)))
     }
@@ -259,9 +260,9 @@ impl Findings<'_> {
     fn read_state(&mut self, keys: &Path) {
         let names = NameNotes::beside(keys);
         // The list may be incomplete if it is missing beside existing keys, or if the keys were damaged.
-        let is_unlisted =
-            store::exists(keys) && !store::exists(&names) || store::damaged_copy(keys).is_some();
-        if !self.read_names(&names) && is_unlisted {
+        let lacks_list = store::exists(keys) && !store::exists(&names);
+        let may_be_incomplete = lacks_list || store::damaged_copy(keys).is_some();
+        if !self.read_names(&names) && may_be_incomplete {
             self.on_error(keys, &io::Error::other("not all of its rooms are listed"));
         }
     }
@@ -288,7 +289,7 @@ impl Findings<'_> {
         if text_input::entries(&text)
             .any(|(_, line)| Invitation::private_room(line).as_ref() == Some(self.room))
         {
-            self.private = Some(path.into());
+            self.listed_as_private_in = Some(path.into());
         }
         text
     }
@@ -302,7 +303,7 @@ impl Findings<'_> {
 
     /// Returns the error to report if the room is or may be private.
     fn refusal(&self) -> Option<CtlError> {
-        let (verb, source) = match &self.private {
+        let (verb, source) = match &self.listed_as_private_in {
             Some(path) => ("is", format!("see '{}'", path.display())),
             None => ("may be", self.read_failure.clone()?),
         };

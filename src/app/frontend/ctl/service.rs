@@ -70,18 +70,16 @@ pub(super) struct Service {
 impl Service {
     /// Detects which kind of service this user can have on this machine.
     pub(super) fn find(spawn: Spawn) -> Self {
-        let has = |path| Path::new(path).exists();
+        let exists = |path| Path::new(path).exists();
         // Up to 0.5, `up` installed a user's service for root even if `install.sh` had set up the system
         // service. If root has such a node, it stays in use.
         let has_own_node = || UserDirs::of_process().is_some_and(|dirs| dirs.config_file().exists());
-        let kind = if has("/sbin/procd") && has(INIT_SCRIPT) {
+        let is_installed_for_system = || exists(PACKAGED_PROGRAM) || (exists(LOCAL_UNIT) && !has_own_node());
+        let kind = if exists("/sbin/procd") && exists(INIT_SCRIPT) {
             Kind::Procd
-        } else if !has("/run/systemd/system") {
+        } else if !exists("/run/systemd/system") {
             Kind::None
-        } else if geteuid().is_root()
-            && has(SYSTEM_FILE)
-            && (has(PACKAGED_PROGRAM) || has(LOCAL_UNIT) && !has_own_node())
-        {
+        } else if geteuid().is_root() && exists(SYSTEM_FILE) && is_installed_for_system() {
             Kind::System
         } else {
             Kind::User
@@ -162,12 +160,12 @@ impl Service {
         }
         self.linger();
         let no_home = || CtlError::Failed("there is no place for the service's unit; set $HOME".into());
-        let manager = Variables::of_manager(&self.query(&["show-environment"])?);
-        let manager = manager.or_home(&env::home_dir().ok_or_else(no_home)?);
-        let home = manager.path("HOME").ok_or_else(no_home)?;
+        let manager_variables = Variables::of_manager(&self.query(&["show-environment"])?);
+        let manager_variables = manager_variables.or_home(&env::home_dir().ok_or_else(no_home)?);
+        let home = manager_variables.path("HOME").ok_or_else(no_home)?;
         let dirs = Variables::of_process().or_home(home).dirs().ok_or_else(no_home)?;
         let unit_path = self.query(&["show", "--value", "--property=UnitPath"])?;
-        let unit = UserUnit::new(manager, &unit_path).ok_or_else(no_home)?;
+        let unit = UserUnit::new(manager_variables, &unit_path).ok_or_else(no_home)?;
         unit.check_move(&dirs)?;
         let program = files::own_program();
         // These two calls only generate the texts, so that a path that no unit can name is refused before
@@ -198,8 +196,8 @@ impl Service {
         let (Kind::System, Ok(variables)) = (self.kind, fs::read(process.join("environ"))) else {
             return Ok(false);
         };
-        let running = options_in(&String::from_utf8_lossy(&variables).replace('\0', "\n"));
-        Ok(running != options_in(&read(SYSTEM_VARIABLES.as_ref())))
+        let running_options = options_in(&String::from_utf8_lossy(&variables).replace('\0', "\n"));
+        Ok(running_options != options_in(&read(SYSTEM_VARIABLES.as_ref())))
     }
 
     /// Enables lingering, so that the user's systemd runs from boot, and waits until that systemd is up.

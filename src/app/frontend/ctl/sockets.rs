@@ -39,32 +39,32 @@ pub(super) fn socket_from_environment() -> Option<String> {
 }
 
 /// Connects to the socket that the user selected, or else to the first default socket at which a node
-/// listens. `word` is the value of `--control`.
-pub(super) fn connect(word: Option<String>) -> Result<ControlClient, CtlError> {
-    let mut error = None;
-    for path in existing_sockets(word)? {
+/// listens. `control` is the value of `--control`.
+pub(super) fn connect(control: Option<String>) -> Result<ControlClient, CtlError> {
+    let mut first_error = None;
+    for path in existing_sockets(control)? {
         match ControlClient::connect(path) {
             Ok(client) => return Ok(client),
             // A node that was killed leaves its socket behind.
-            Err(e) => error = error.or(Some(e)),
+            Err(e) => first_error = first_error.or(Some(e)),
         }
     }
-    Err(error.unwrap_or(CtlError::Nowhere))
+    Err(first_error.unwrap_or(CtlError::Nowhere))
 }
 
 /// Whether [`connect`] failed because no node is running, so that the command may do without one. This is
-/// never the case if the user set a socket explicitly (in `word`, the value of `--control`, or in
+/// never the case if the user set a socket explicitly (in `control`, the value of `--control`, or in
 /// `$WARREN_CONTROL`), since that selects one particular node.
-pub(super) fn is_node_absent(error: &CtlError, word: &Option<String>) -> bool {
-    let is_socket_explicit = word.is_some() || socket_from_environment().is_some();
+pub(super) fn is_node_absent(error: &CtlError, control: &Option<String>) -> bool {
+    let is_socket_explicit = control.is_some() || socket_from_environment().is_some();
     features::PAIRING.is_built
         && !is_socket_explicit
         && matches!(error, CtlError::Nowhere | CtlError::NoNode { .. })
 }
 
 /// Returns the sockets to try: the one that the user selected, or else all default sockets that exist.
-pub(super) fn existing_sockets(word: Option<String>) -> Result<Vec<PathBuf>, CtlError> {
-    if let Some(path) = word.or_else(socket_from_environment) {
+pub(super) fn existing_sockets(control: Option<String>) -> Result<Vec<PathBuf>, CtlError> {
+    if let Some(path) = control.or_else(socket_from_environment) {
         return Ok(vec![os_text::decode(path)]);
     }
     if let Some(dir) = STATE_DIR.get() {

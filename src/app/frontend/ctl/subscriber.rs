@@ -77,6 +77,7 @@ pub(crate) fn print_room(args: Subscribe, start_node: own_node::Start<'_>) -> Re
         args.since.map(|value| spelling::time(&value, 0).ok_or(CtlError::Since(value))).transpose()?;
     let (file, cursor) = args.cursor.map(|path| CursorFile::open(path, &room)).transpose()?.unzip();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    // A stored cursor takes precedence over `--since` and `--last`.
     let (start, starts_with_retained) = match (cursor.flatten(), since) {
         (Some(cursor), _) => (Start::Cursor(cursor), false),
         (None, Some(since)) => (Start::Since(now.saturating_sub(since).as_millis() as u64), args.last),
@@ -93,7 +94,7 @@ pub(crate) fn print_room(args: Subscribe, start_node: own_node::Start<'_>) -> Re
         file,
         count,
         deadline,
-        has_names: args.names || is_terminal && !args.escape,
+        has_names: args.names || (is_terminal && !args.escape),
         is_json: args.json && !args.raw,
         is_terminal,
         is_raw: args.raw,
@@ -137,14 +138,20 @@ struct Subscriber {
     is_raw: bool,
     /// Whether each message is escaped, so that `warren pub --escape` can restore it.
     is_escaped: bool,
+    /// The number of messages that were printed so far.
     printed: usize,
 }
 
 impl Subscriber {
-    /// Subscribes and prints messages. With `starts_with_retained`, it begins with the retained messages,
-    /// however old.
-    fn run(&mut self, visit: Object, start: Start, starts_with_retained: bool) -> Result<(), CtlError> {
-        let is_plain = matches!(start, Start::Now) && self.file.is_none();
+    /// Enters the room with the command `visit`, and subscribes to it. Returns whether the node has accepted
+    /// `follow`, which a node of 0.2 lacks.
+    fn subscribe(
+        &mut self,
+        visit: Object,
+        start: Start,
+        starts_with_retained: bool,
+    ) -> Result<bool, CtlError> {
+        let needs_follow = !matches!(start, Start::Now) || self.file.is_some();
         self.client.enable_room_warnings(&self.room);
         let in_room = |name| Object::command(name).show("room", &self.room);
         let mut commands = vec![visit];
@@ -159,26 +166,32 @@ impl Subscriber {
         commands.push(Object::command("listen").flag("live", false));
         self.client.ask_together(&commands)?;
         // This is the answer to `follow`, the last command but one.
-        let is_following = match (self.client.answer_before(1), &mut self.file) {
-            (Ok(answer), _) if wants_late && !answer.value.has("late") => {
-                return Err(CtlError::Failed("the node is too old for --late; restart it".into()));
-            }
-            (Ok(answer), Some(file)) => {
-                file.begin(answer.value.text("cursor"))?;
-                self.client.signals = Some(catch_signals().map_err(|e| CtlError::Failed(e.to_string()))?);
-                true
-            }
+        let answer = match self.client.answer_before(1) {
+            Ok(answer) => answer.value,
             // The node is version 0.2: the package was upgraded, but the old service is still running.
-            (Err(CtlError::Refused(refusal)), _) if refusal.is("bad_command") => {
-                if !is_plain {
-                    return Err(CtlError::Failed(
-                        "the node is too old for --since and --cursor; restart it".into(),
-                    ));
+            Err(CtlError::Refused(refusal)) if refusal.is("bad_command") => {
+                if needs_follow {
+                    let why = "the node is too old for --since and --cursor; restart it";
+                    return Err(CtlError::Failed(why.into()));
                 }
-                false
+                return Ok(false);
             }
-            (answer, _) => answer.map(|_| true)?,
+            Err(e) => return Err(e),
         };
+        if wants_late && !answer.has("late") {
+            return Err(CtlError::Failed("the node is too old for --late; restart it".into()));
+        }
+        if let Some(file) = &mut self.file {
+            file.begin(answer.text("cursor"))?;
+            self.client.signals = Some(catch_signals().map_err(|e| CtlError::Failed(e.to_string()))?);
+        }
+        Ok(true)
+    }
+
+    /// Subscribes and prints messages. With `starts_with_retained`, it begins with the retained messages,
+    /// however old.
+    fn run(&mut self, visit: Object, start: Start, starts_with_retained: bool) -> Result<(), CtlError> {
+        let is_following = self.subscribe(visit, start, starts_with_retained)?;
         // With `follow`, retained messages arrive as events. A node of 0.2 has few enough for one answer.
         let mut retained = JsonValue::Null;
         if starts_with_retained
@@ -192,9 +205,11 @@ impl Subscriber {
         let retained = retained.list("messages");
         let mut should_continue = true;
         for message in retained {
-            should_continue = should_continue
-                && self.wants_more()
-                && self.print(message, &message.stringify().unwrap_or_default())?;
+            should_continue =
+                self.wants_more() && self.print(message, &message.stringify().unwrap_or_default())?;
+            if !should_continue {
+                break;
+            }
         }
         // The deadline does not apply until all retained messages have arrived.
         let mut awaits_retained = starts_with_retained && is_following;
@@ -288,11 +303,11 @@ impl Subscriber {
         let binary = message.has("bytes").then(|| base64::decode(message.text("bytes")).unwrap_or_default());
         // Each line of a joined event is a message.
         let lines_in_event = message.number("lines").map_or(1, |lines| lines as usize);
-        let wanted = self.count.map_or(lines_in_event, |count| count - self.printed);
+        let wanted_count = self.count.map_or(lines_in_event, |count| count - self.printed);
         let mut bytes = Vec::new();
-        let mut count = 0;
-        for words in display::words(message).splitn(lines_in_event, '\n').take(wanted) {
-            let payload = binary.as_deref().unwrap_or(words.as_bytes());
+        let mut message_count = 0;
+        for text in display::message_text(message).splitn(lines_in_event, '\n').take(wanted_count) {
+            let payload = binary.as_deref().unwrap_or(text.as_bytes());
             bytes.extend_from_slice(heading.as_bytes());
             if self.is_raw {
                 bytes.extend_from_slice(payload);
@@ -301,22 +316,25 @@ impl Subscriber {
             } else if self.is_escaped {
                 escape::write(payload, &mut bytes);
             } else {
-                escape::flatten(words, &mut bytes);
+                escape::flatten(text, &mut bytes);
             }
             if !self.is_raw {
                 bytes.push(b'\n');
             }
-            count += 1;
+            message_count += 1;
         }
-        if self.is_terminal && !(self.is_raw || self.is_json || self.is_escaped) {
+        let is_plain_text = !self.is_raw && !self.is_json && !self.is_escaped;
+        if self.is_terminal && is_plain_text {
+            // Sanitize the line for the terminal, except for its final newline.
             bytes.pop();
             bytes = (one_line(&String::from_utf8_lossy(&bytes)) + "\n").into();
         }
-        self.write_messages(&bytes, count)
+        self.write_messages(&bytes, message_count)
     }
 
     /// Fetches and prints a large payload like any other data, or reports a gap if it is unavailable.
     fn print_large(&mut self, event: &JsonValue, line: &str) -> Result<bool, CtlError> {
+        // Reopens the event's JSON with another event name, so that fields can be added.
         let renamed = |name| Object::continued(line.replacen(r#""event":"large""#, name, 1));
         let why = match self.backlog.fetch(&mut self.client, event, self.deadline)? {
             Fetched::Whole(bytes) if self.is_raw => return self.write_messages(&bytes, 1),
@@ -359,10 +377,12 @@ impl Subscriber {
         for piece in bytes.chunks(OUTPUT_PIECE_BYTES) {
             let deadline = if is_partly_written { None } else { self.deadline };
             if !self.client.wait(Awaited::Output, stdout(), deadline)? {
+                if !is_partly_written {
+                    return Ok(false);
+                }
+                // Finish a line that has begun, if the output accepts it within the grace period.
                 let give_up = *give_up.get_or_insert(Instant::now() + OUTPUT_GRACE);
-                if !is_partly_written
-                    || !self.client.wait(Awaited::OutputDespiteSignals, stdout(), Some(give_up))?
-                {
+                if !self.client.wait(Awaited::OutputDespiteSignals, stdout(), Some(give_up))? {
                     return Ok(false);
                 }
             }
@@ -385,9 +405,9 @@ fn with_start(follow: Object, start: &Start) -> Object {
 
 /// Catches signals, so that the process is not killed between printing a message and recording its position.
 fn catch_signals() -> io::Result<Signals> {
-    // Leave SIGHUP ignored under `nohup`. It is the lowest bit of `SigIgn`, the mask of ignored signals. The
-    // argument of `Signals::stop` is whether to catch SIGHUP, too.
+    // Leave SIGHUP ignored under `nohup`. It is the lowest bit of `SigIgn`, the mask of ignored signals.
     let status = files::system_text("/proc/self/status");
     let ignored = files::system_field(&status, "SigIgn:").and_then(|mask| u64::from_str_radix(mask, 16).ok());
-    Signals::stop(ignored.unwrap_or(0) & 1 == 0)
+    let catches_hangup = ignored.unwrap_or(0) & 1 == 0;
+    Signals::stop(catches_hangup)
 }

@@ -67,7 +67,7 @@ const TRANSFER_SILENT_WAIT: Duration = Duration::from_secs(5);
 pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
     let peer = job.words("peer").concat();
     let paths = job.words("file");
-    if paths.is_empty() || paths.len() > 1 && job.has("name") {
+    if paths.is_empty() || (paths.len() > 1 && job.has("name")) {
         return Err(CtlError::Usage(
             "name a file or folder, or - for standard input; with --name, only one".into(),
         ));
@@ -83,52 +83,54 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
     peer.parse::<PeerName>()?;
     // `queue` has each path with whether the file is small enough for a bundle. It is taken from the end.
     let mut queue = Vec::new();
-    let mut small = Vec::new();
+    let mut small_paths = Vec::new();
     let mut failure = None;
     for path in paths.into_iter().rev() {
         match examine(path) {
             Ok((_, Some(0..=BUNDLED_FILE_BYTES))) if name_of(path).len() <= FILE_NAME_BYTES => {
-                small.push(path.into());
+                small_paths.push(path.into());
                 queue.push((path, true));
             }
             Ok(_) => queue.push((path, false)),
             Err(e) => record_failure(&mut failure, failed(path, &e)),
         }
     }
-    if !queue.is_empty() {
-        // With `--no-wait`, the node must outlive this command, so a temporary node will not do.
-        let need = if job.has("no_wait") { Need::Running } else { Need::Contact(&peer) };
-        let client = job.node.connect_for(need)?.0;
-        let mut sender = Sender {
-            job,
-            peer: &peer,
-            client,
-            open: Vec::new(),
-            failure,
-            last_offer_at: Instant::now(),
-            has_explained: false,
-        };
-        if small.len() > TRANSFERS_PER_PEER && sender.send_bundle(small)? {
-            queue.retain(|(_, is_small)| !is_small);
-        }
-        while let Some((path, is_small)) = queue.pop() {
-            match sender.offer(path) {
-                Err(CtlError::Refused(refused))
-                    if refused.why == obstacle::TOO_MANY && !sender.open.is_empty() =>
-                {
-                    queue.push((path, is_small));
-                    sender.poll()?;
-                }
-                Err(e @ (CtlError::Refused(_) | CtlError::File { .. } | CtlError::Failed(_))) => {
-                    record_failure(&mut sender.failure, e)
-                }
-                result => result?,
-            }
-        }
-        sender.wait()?;
-        failure = sender.failure;
+    if queue.is_empty() {
+        return failure.map_or(Ok(()), Err);
     }
-    failure.map_or(Ok(()), Err)
+    // With `--no-wait`, the node must outlive this command, so a temporary node will not do.
+    let need = if job.has("no_wait") { Need::Running } else { Need::Contact(&peer) };
+    let client = job.node.connect_for(need)?.0;
+    let mut sender = Sender {
+        job,
+        peer: &peer,
+        client,
+        unfinished: Vec::new(),
+        failure,
+        last_offer_at: Instant::now(),
+        has_explained_wait: false,
+    };
+    // Bundle the small files only if they are more than the node transfers to one peer at once.
+    if small_paths.len() > TRANSFERS_PER_PEER && sender.send_bundle(small_paths)? {
+        queue.retain(|(_, is_small)| !is_small);
+    }
+    while let Some((path, is_small)) = queue.pop() {
+        match sender.offer(path) {
+            // Retry the file, since one of this command's transfers will finish and make way for it.
+            Err(CtlError::Refused(refused))
+                if refused.why == obstacle::TOO_MANY && !sender.unfinished.is_empty() =>
+            {
+                queue.push((path, is_small));
+                sender.poll()?;
+            }
+            Err(e @ (CtlError::Refused(_) | CtlError::File { .. } | CtlError::Failed(_))) => {
+                record_failure(&mut sender.failure, e)
+            }
+            result => result?,
+        }
+    }
+    sender.wait()?;
+    sender.failure.map_or(Ok(()), Err)
 }
 
 /// The state of one invocation of `warren send-file`.
@@ -137,14 +139,14 @@ struct Sender<'a> {
     peer: &'a str,
     client: ControlClient,
     /// The numbers of the unfinished transfers, each with the path that the user gave.
-    open: Vec<(u64, String)>,
+    unfinished: Vec<(u64, String)>,
     /// The latest failure. Earlier ones have been printed.
     failure: Option<CtlError>,
     /// When a transfer last began.
     last_offer_at: Instant,
     /// Whether a long wait has been reported. That happens once, and only if standard error is not a
     /// terminal.
-    has_explained: bool,
+    has_explained_wait: bool,
 }
 
 impl Sender<'_> {
@@ -156,6 +158,7 @@ impl Sender<'_> {
             Err(CtlError::Refused(_) | CtlError::File { .. }) => return Ok(false),
             result => result?,
         }
+        // Set an earlier failure aside, to see whether the bundle itself fails.
         let earlier = self.failure.take();
         self.wait()?;
         match std::mem::replace(&mut self.failure, earlier) {
@@ -178,7 +181,9 @@ impl Sender<'_> {
         let is_folder = metadata.kind == Kind::Folder;
         // Paths of open descriptors mean something else to the node.
         let is_descriptor_path = given.starts_with("/dev/fd/") || given.starts_with("/proc/");
-        if (is_folder || size.is_some()) && !(is_descriptor_path || job.has("copy") || job.has("name")) {
+        let node_can_read = (is_folder || size.is_some()) && !is_descriptor_path;
+        let wants_copy = job.has("copy") || job.has("name");
+        if node_can_read && !wants_copy {
             let path = std::env::current_dir().unwrap_or_default().join(os_text::decode(given));
             let command = Object::command("send_file").text("path", &os_text::encode(path));
             let answer_timeout = self.client.answer_timeout;
@@ -237,7 +242,7 @@ impl Sender<'_> {
             Some(size) => command.number("size", size),
             None => command.flag("more", true),
         })?;
-        let number = number(&answer);
+        let number = transfer_number(&answer);
         let mut buffer = vec![0; limits::UPLOAD_BYTES];
         while remaining_bytes != Some(0) {
             let read_limit = remaining_bytes.unwrap_or(u64::MAX).min(buffer.len() as u64) as usize;
@@ -266,7 +271,7 @@ impl Sender<'_> {
 
     /// Records a transfer that the node has accepted. With `--no-wait`, also prints it.
     fn on_offered(&mut self, given: &str, answer: &ReceivedLine) -> Result<(), CtlError> {
-        self.open.push((number(answer), given.into()));
+        self.unfinished.push((transfer_number(answer), given.into()));
         self.last_offer_at = Instant::now();
         if !self.job.has("no_wait") {
             return Ok(());
@@ -280,7 +285,7 @@ impl Sender<'_> {
 
     /// Waits until all transfers have finished, unless `--no-wait` was given.
     fn wait(&mut self) -> Result<(), CtlError> {
-        while !self.open.is_empty() && !self.job.has("no_wait") {
+        while !self.unfinished.is_empty() && !self.job.has("no_wait") {
             self.poll()?;
         }
         Ok(())
@@ -290,12 +295,13 @@ impl Sender<'_> {
     fn poll(&mut self) -> Result<(), CtlError> {
         // Poll instead of following events, which a lagging client loses. The pause grows with the elapsed
         // time, so it adds little to a transfer.
-        std::thread::sleep((self.last_offer_at.elapsed() / 32).clamp(TRANSFER_REPORT / 50, TRANSFER_REPORT));
+        let pause = (self.last_offer_at.elapsed() / 32).clamp(TRANSFER_REPORT / 50, TRANSFER_REPORT);
+        std::thread::sleep(pause);
         let answer = self.client.ask(&Object::command("files"))?;
         let mut progress = None;
         let mut is_running = false;
         show_progress("");
-        for (number, given) in std::mem::take(&mut self.open) {
+        for (number, given) in std::mem::take(&mut self.unfinished) {
             let listed =
                 answer.value.list("files").iter().find(|transfer| count(transfer, "transfer") == number);
             let Some(transfer) = listed else {
@@ -327,7 +333,7 @@ impl Sender<'_> {
                         _ => transfer_state(transfer),
                     });
                     is_running |= state == "running";
-                    self.open.push((number, given));
+                    self.unfinished.push((number, given));
                 }
             }
         }
@@ -335,9 +341,9 @@ impl Sender<'_> {
         if let Some(text) = &progress
             && is_stuck
             && !rustix::termios::isatty(io::stderr().as_fd())
-            && !self.has_explained
+            && !self.has_explained_wait
         {
-            self.has_explained = true;
+            self.has_explained_wait = true;
             print_error(text);
         }
         show_progress(&progress.unwrap_or_default());
@@ -353,17 +359,20 @@ const STDIN: &str = "/dev/stdin";
 /// Returns the kind and modification time of the file at `path`, and its size if that is reliable. Files in
 /// `/proc` and `/sys` report arbitrary sizes, so the size is verified by reading at the end.
 fn examine(path: &str) -> io::Result<(FileMetadata, Option<u64>)> {
-    let about = match path {
+    let metadata = match path {
         "-" | STDIN => None,
-        _ => Some(fs::metadata(os_text::decode(path))?).filter(|about| !about.file_type().is_fifo()),
+        _ => Some(fs::metadata(os_text::decode(path))?).filter(|metadata| !metadata.file_type().is_fifo()),
     };
-    let Some(about) = about else { return Ok((FileMetadata::default(), None)) };
-    let size = about.len();
+    let Some(metadata) = metadata else { return Ok((FileMetadata::default(), None)) };
+    let size = metadata.len();
     // A read of two bytes at the last byte must return exactly one, or none for an empty file.
-    let has_size = !about.is_dir()
-        && files::open(&os_text::decode(path))?.read_at(&mut [0; 2], size.saturating_sub(1))? as u64
-            == size.min(1);
-    Ok((FileMetadata::of(&about), has_size.then_some(size)))
+    let has_size = if metadata.is_dir() {
+        false
+    } else {
+        let read_bytes = files::open(&os_text::decode(path))?.read_at(&mut [0; 2], size.saturating_sub(1))?;
+        read_bytes as u64 == size.min(1)
+    };
+    Ok((FileMetadata::of(&metadata), has_size.then_some(size)))
 }
 
 /// A file or a pipe to upload. A read fails with [`io::ErrorKind::WouldBlock`] well before the node would
@@ -381,7 +390,7 @@ impl Read for Input {
 }
 
 /// Returns the number of the transfer in an answer.
-fn number(answer: &ReceivedLine) -> u64 {
+fn transfer_number(answer: &ReceivedLine) -> u64 {
     answer.value.list("files").first().map_or(0, |transfer| count(transfer, "transfer"))
 }
 

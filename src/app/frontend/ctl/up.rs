@@ -89,8 +89,9 @@ pub(crate) fn up(mut args: Up, spawn: Spawn) -> Result<(), CtlError> {
         args.bootstrap.extend(relays(invitation));
     }
     let setup = Setup::new(args, spawn)?;
+    // Under procd, the options are in OpenWrt's UCI, which only the init script reads and writes.
     let config =
-        if setup.service.kind == Kind::Procd { None } else { Some(setup.with_file(setup.options())?) };
+        if setup.service.kind == Kind::Procd { None } else { Some(setup.config_with(setup.options())?) };
     let socket = match &config {
         Some(config) => setup.configure_and_start(config)?,
         None => setup.start_under_procd()?,
@@ -148,7 +149,7 @@ pub(crate) fn down(Down { state_dir, json }: Down, spawn: Spawn) -> Result<(), C
     // Refuse if `--state-dir` names other state files (`kept`) than those of the user's service.
     if let Some(dir) = &setup.args.state_dir
         && service.kind == Kind::User
-        && setup.with_file(NodeOptions::default())?.kept != setup.with_file(setup.options())?.kept
+        && setup.config_with(NodeOptions::default())?.kept != setup.config_with(setup.options())?.kept
     {
         return Err(CtlError::Failed(format!(
             "the service is another node; to stop this one: warren quit --state-dir '{dir}'"
@@ -158,7 +159,8 @@ pub(crate) fn down(Down { state_dir, json }: Down, spawn: Spawn) -> Result<(), C
         Kind::Procd => service.run(&[INIT_SCRIPT, "down"], io::stderr().as_fd())?,
         Kind::System | Kind::User => service.systemctl("disable").and_then(|()| service.systemctl("stop"))?,
         Kind::None => {
-            if let Ok(mut client) = ControlClient::connect(setup.socket(&setup.with_file(setup.options())?)?)
+            if let Ok(mut client) =
+                ControlClient::connect(setup.socket(&setup.config_with(setup.options())?)?)
             {
                 client.ask(&Object::command("quit"))?;
                 // The connection closes once the node has saved its state.
@@ -198,14 +200,14 @@ fn read_invitation(words: &[String]) -> Result<Option<Invitation>, CtlError> {
 fn relays(invitation: &Invitation) -> impl Iterator<Item = String> {
     let circuits = || invitation.addrs.iter().filter(|addr| scope::is_circuit(addr));
     let has_name = |addr: &Multiaddr| scope::next_hop(addr).is_none();
-    circuits()
-        .filter(move |addr| {
-            has_name(addr)
-                || !circuits().any(|other| has_name(other) && scope::relay_of(other) == scope::relay_of(addr))
-        })
-        .map(|addr| {
-            Multiaddr::from_iter(addr.iter().take_while(|part| *part != Protocol::P2pCircuit)).to_string()
-        })
+    let is_wanted = move |addr: &&Multiaddr| {
+        let is_same_relay = |other: &Multiaddr| scope::relay_of(other) == scope::relay_of(addr);
+        has_name(addr) || !circuits().any(|other| has_name(other) && is_same_relay(other))
+    };
+    // A relay's own address is the part before `/p2p-circuit`.
+    circuits().filter(is_wanted).map(|addr| {
+        Multiaddr::from_iter(addr.iter().take_while(|part| *part != Protocol::P2pCircuit)).to_string()
+    })
 }
 
 /// Fails if the node has a temporary identity, which its status lists among its current problems (`faults`).
@@ -231,15 +233,17 @@ impl Setup {
         }
         let setup = Setup { args, service };
         // The values may come from somebody else's invitation, and must not inject a line into the file.
-        if let Some((name, value)) =
-            setup.given().iter().find(|(_, value)| value.contains(|c: char| c.is_control() || c == '"'))
+        if let Some((name, value)) = setup
+            .option_pairs()
+            .iter()
+            .find(|(_, value)| value.contains(|c: char| c.is_control() || c == '"'))
         {
             return Err(CtlError::Usage(format!(
                 "{name} '{value}' cannot stand in a file; leave out quotes and line ends"
             )));
         }
         setup.service.enter_directory();
-        let given = read(setup.options())?;
+        let given = build_config(setup.options())?;
         setup.check_owner(given)?;
         Ok(setup)
     }
@@ -253,7 +257,7 @@ impl Setup {
             // hold on a machine with a service manager, so the options are ignored there.
             let options = if service.kind == Kind::None { self.options() } else { NodeOptions::default() };
             // Ignore an invalid file: `down` has to work despite it, and `up` reports it later.
-            service.check_owner(&self.with_file(options).unwrap_or(given))?;
+            service.check_owner(&self.config_with(options).unwrap_or(given))?;
         }
         if service.is_beside_system() {
             print_error("this concerns your own node; the machine's service is another one, and needs sudo");
@@ -274,7 +278,7 @@ impl Setup {
     }
 
     /// Returns the node options among the arguments, as pairs of name and value.
-    fn given(&self) -> Vec<(&str, &str)> {
+    fn option_pairs(&self) -> Vec<(&str, &str)> {
         let Up { nick, bootstrap, mainline_node, state_dir, .. } = &self.args;
         let lists = [
             ("nick", nick.as_slice()),
@@ -289,13 +293,13 @@ impl Setup {
     }
 
     /// Returns the configuration from the service's file, combined with `options`.
-    fn with_file(&self, mut options: NodeOptions) -> Result<Config, CtlError> {
+    fn config_with(&self, mut options: NodeOptions) -> Result<Config, CtlError> {
         let file = self.service.file()?;
         if self.service.kind == Kind::System {
             // The unit passes this option. The contacts that the file refers to are in that directory.
             options.state_dir = Some(SERVICE_STATE_DIRS[0].into());
         }
-        read(NodeOptions { config: file.exists().then(|| os_text::encode(file)), ..options })
+        build_config(NodeOptions { config: file.exists().then(|| os_text::encode(file)), ..options })
     }
 
     /// Returns the path of the control socket at which a node with this configuration listens.
@@ -327,7 +331,7 @@ impl Setup {
     /// Has OpenWrt's init script store the options and start the service. Returns the node's socket.
     fn start_under_procd(&self) -> Result<PathBuf, CtlError> {
         let mut words = vec![INIT_SCRIPT, "up"];
-        for (name, value) in self.given() {
+        for (name, value) in self.option_pairs() {
             words.extend([name, value]);
         }
         let output = io::stdout();
@@ -344,7 +348,8 @@ impl Setup {
         let installation = service.user_unit()?;
         // The file was read successfully above, unless it is missing.
         let before = fs::read(&file).unwrap_or_default();
-        let lines = self.missing_lines(&option_names(&before), &self.with_file(NodeOptions::default())?)?;
+        let lines =
+            self.lines_to_append(&option_names(&before), &self.config_with(NodeOptions::default())?)?;
         if lines.is_empty() {
             self.report_progress(&format!("{} stays as it is", file.display()))?;
         } else {
@@ -375,12 +380,19 @@ impl Setup {
         let service = &self.service;
         let has_manager = service.kind != Kind::None;
         let status = client.ask(&Object::command("status"))?.value;
-        let needs_restart = has_new_unit
-            || check_identity(&status).is_err()
-            || service.kind != Kind::System && changes::has_other_key(&status, config)
-            || has_manager
-                && (changes::has_fault(&status, REPLACED_PROGRAM_FAULT) || service.is_outdated()?);
-        match if needs_restart { Reload::NeedsRestart } else { changes::reload(&mut client)? } {
+        let has_wrong_key = || {
+            check_identity(&status).is_err()
+                || (service.kind != Kind::System && changes::has_other_key(&status, config))
+        };
+        let needs_restart = if has_new_unit || has_wrong_key() {
+            true
+        } else if has_manager {
+            changes::has_fault(&status, REPLACED_PROGRAM_FAULT) || service.is_outdated()?
+        } else {
+            false
+        };
+        let outcome = if needs_restart { Reload::NeedsRestart } else { changes::reload(&mut client)? };
+        match outcome {
             Reload::Unchanged => {}
             Reload::Applied(options) => {
                 if service.kind == Kind::System {
@@ -427,9 +439,10 @@ impl Setup {
 
     /// Returns the lines to append to the configuration file. `names` are the options that the file has
     /// already, and `stored` is its configuration. The user's choices are never overridden.
-    fn missing_lines(&self, names: &[String], stored: &Config) -> Result<Vec<String>, CtlError> {
+    fn lines_to_append(&self, names: &[String], stored: &Config) -> Result<Vec<String>, CtlError> {
         let options = &ReadOptions::of(&stored.source).all;
         let mut lines = Vec::new();
+        // Whether the file has one of the options, or its `no-` form.
         let has = |any: &[&str]| names.iter().any(|name| any.contains(&name.trim_start_matches("no-")));
         if !has(&["remember"]) {
             lines.push("remember".into());
@@ -439,8 +452,8 @@ impl Setup {
         if !has(&["public-rooms", "room", "room-file", "mqtt", "plain"]) {
             lines.push("no-public-rooms".into());
         }
-        for (name, value) in self.given() {
-            let is_there = match name {
+        for (name, value) in self.option_pairs() {
+            let is_in_effect = match name {
                 // A `nick` line is added only to replace another nickname in the file. Without such a line
                 // the node remembers its name itself, and `warren nick` can change it.
                 "nick" => options.nick.as_ref().is_none_or(|nick| nick == value),
@@ -461,7 +474,7 @@ impl Setup {
             };
             let quote = if value.contains([' ', '#', ',', ';', '\'']) { "\"" } else { "" };
             let line = format!("{name} {quote}{value}{quote}");
-            if !is_there && !lines.contains(&line) {
+            if !is_in_effect && !lines.contains(&line) {
                 lines.push(line);
             }
         }
@@ -469,9 +482,9 @@ impl Setup {
     }
 
     /// Sets the nickname from `--nick`, or to the host name if the node has none.
-    fn name_node(&self, client: &mut ControlClient, me: &JsonValue) -> Result<(), CtlError> {
+    fn name_node(&self, client: &mut ControlClient, status: &JsonValue) -> Result<(), CtlError> {
         // The default nickname is the end of the peer ID.
-        let is_nameless = me.text("peerId").ends_with(me.text("nick"));
+        let is_nameless = status.text("peerId").ends_with(status.text("nick"));
         let host = files::host_name().map(|host| host[..host.floor_char_boundary(NICK_BYTES)].to_owned());
         if let Some(nick) = &self.args.nick {
             client.ask(&Object::command("nick").text("nick", nick))?;
@@ -508,12 +521,14 @@ impl Setup {
                     "no relay has given this node a place yet; 'warren status' says whether it needs one",
                 );
             }
-        } else if mainline::offer(
-            client,
-            TO_INVITE,
-            // An empty word means never to ask, and `unasked` to ask unless the user has answered before.
-            if is_invited || self.args.json { "" } else { "unasked" },
-        )? {
+            return Ok(());
+        }
+        let prompt = if is_invited || self.args.json {
+            mainline::Prompt::Never
+        } else {
+            mainline::Prompt::IfUndecided
+        };
+        if mainline::offer(client, TO_INVITE, prompt)? {
             self.report_progress("other homes meet it in BitTorrent's DHT")?;
         } else if !is_invited && status.list("external").is_empty() {
             self.report_progress("it is found in this network only; for other homes, repeat this with --mainline or --bootstrap RELAY")?;
@@ -557,7 +572,7 @@ impl Setup {
             return hub::await_link(client, &invitation.room);
         }
         let _waiting = waiting(&"a member of the room");
-        let is_open = &mut || {
+        let has_reached_member = &mut || {
             let roster = client.ask(&Object::command("members").show("room", &invitation.room));
             roster.is_ok_and(|roster| {
                 roster.value.list("devices").iter().any(|device| device.has("online") && !device.has("local"))
@@ -567,7 +582,7 @@ impl Setup {
             // A *keeper* stores the room's messages but cannot read them. It does not wait for a member.
             return Ok(());
         }
-        if !poll_until(limits::UP_MEETING, is_open) {
+        if !poll_until(limits::UP_MEETING, has_reached_member) {
             let status = client.ask(&Object::command("status"))?.value;
             return Err(CtlError::Failed(format!(
                 "this node is set up, but has reached no member yet: {}",
@@ -634,7 +649,7 @@ fn await_listing(client: &mut ControlClient, room: &str) {
 }
 
 /// Builds a node's configuration from options, and reports invalid ones as a usage error.
-fn read(options: NodeOptions) -> Result<Config, CtlError> {
+fn build_config(options: NodeOptions) -> Result<Config, CtlError> {
     Config::new(options).map_err(|e| CtlError::Usage(e.to_string()))
 }
 

@@ -47,19 +47,19 @@ impl UserUnit {
     /// Fails if the service would lose its key or its configuration by moving to the directories `wanted`.
     /// That happens when a variable is set in only some of a user's shells.
     pub(super) fn check_move(&self, wanted: &UserDirs) -> Result<(), CtlError> {
-        let traces = ["warren.service", DROP_IN, "default.target.wants/warren.service"];
-        let is_set_up = traces.iter().any(|name| self.dir.join(name).exists());
-        let Some(present) = self.present().dirs() else { return Ok(()) };
+        let setup_files = ["warren.service", DROP_IN, "default.target.wants/warren.service"];
+        let is_set_up = setup_files.iter().any(|name| self.dir.join(name).exists());
+        let Some(current) = self.current_variables().dirs() else { return Ok(()) };
         for (used, new) in
-            [(present.config_file(), wanted.config_file()), (present.usual_key(), wanted.usual_key())]
+            [(current.config_file(), wanted.config_file()), (current.usual_key(), wanted.usual_key())]
         {
             if is_set_up && used.exists() && used.canonicalize().ok() != new.canonicalize().ok() {
                 return Err(CtlError::Failed(format!(
                     "your service uses '{used}', but this shell's variables lead to '{}'; to keep that node, type: \
                      XDG_CONFIG_HOME={} XDG_STATE_HOME={} warren up; to give it up, move '{used}' away",
                     new.display(),
-                    shell_word(&present.config),
-                    shell_word(&present.state),
+                    shell_word(&current.config),
+                    shell_word(&current.state),
                     used = used.display(),
                 )));
             }
@@ -76,12 +76,12 @@ impl UserUnit {
     ) -> Result<Option<(PathBuf, String)>, CtlError> {
         let path = self.dir.join(DROP_IN);
         let key = wanted.node_files().key;
-        // A session may have given the manager a variable that it will lack after a reboot.
-        let is_usual = *wanted == UserDirs::in_home(&wanted.home)
-            && key == wanted.usual_key()
-            && self.manager.dirs().as_ref() == Some(wanted)
+        let wants_defaults = *wanted == UserDirs::in_home(&wanted.home) && key == wanted.usual_key();
+        let manager_agrees = self.manager.dirs().as_ref() == Some(wanted)
             && self.manager.path("XDG_RUNTIME_DIR").is_none_or(|dir| dir == runtime_dir);
-        if is_usual && !path.exists() {
+        // The manager's agreement alone is not enough, since a session may have given the manager a variable
+        // that it will lack after a reboot.
+        if wants_defaults && manager_agrees && !path.exists() {
             return Ok(None);
         }
         let mut text = String::from(
@@ -108,9 +108,10 @@ impl UserUnit {
         let path = self.dir.join("warren.service");
         let wanted = render(program)?;
         if path.exists() {
-            let present = read(&path);
-            let text = with_commands_of(&present, &wanted);
-            return Ok((!text.lines().eq(present.lines())).then_some((path, text)));
+            let current = read(&path);
+            let text = with_commands_of(&current, &wanted);
+            let has_changed = !text.lines().eq(current.lines());
+            return Ok(has_changed.then_some((path, text)));
         }
         let mut shared = SHARED_UNIT_DIRS.iter().map(|dir| Path::new(dir).join("warren.service"));
         let is_installed = shared.find(|unit| unit.exists()).is_some_and(|unit| runs(&read(&unit), program));
@@ -121,11 +122,12 @@ impl UserUnit {
     pub(super) fn foreign_unit(&self, program: &str) -> Option<PathBuf> {
         let path = self.dir.join("warren.service");
         let text = read(&path);
-        (!text.is_empty() && !text.lines().any(is_our_start) && !runs(&text, program)).then_some(path)
+        let is_written_by_user = !text.is_empty() && !text.lines().any(is_our_start);
+        (is_written_by_user && !runs(&text, program)).then_some(path)
     }
 
     /// Returns the variables with which the service starts now.
-    fn present(&self) -> Variables {
+    fn current_variables(&self) -> Variables {
         self.manager.clone().with_drop_in(&read(&self.dir.join(DROP_IN)))
     }
 }
@@ -146,18 +148,18 @@ fn render(program: &str) -> Result<String, CtlError> {
     Ok(TEMPLATE.lines().map(rewrite).collect())
 }
 
-/// Returns the unit `present` with the commands of `wanted`, if it came from the template. Other lines stay.
-fn with_commands_of(present: &str, wanted: &str) -> String {
-    if !present.lines().any(is_our_start) {
-        return present.into();
+/// Returns the unit `current` with the commands of `wanted`, if it came from the template. Other lines stay.
+fn with_commands_of(current: &str, wanted: &str) -> String {
+    if !current.lines().any(is_our_start) {
+        return current.into();
     }
     let is_our_reload = |line: &str| {
         line.starts_with("ExecReload=") && (line.ends_with(" reload") || line.contains(" reload' "))
     };
     let mut text = String::new();
-    for line in present.lines() {
+    for line in current.lines() {
         let is_counterpart = |other: &&str| {
-            is_our_start(line) && is_our_start(other) || is_our_reload(line) && is_our_reload(other)
+            (is_our_start(line) && is_our_start(other)) || (is_our_reload(line) && is_our_reload(other))
         };
         text += wanted.lines().find(is_counterpart).unwrap_or(line);
         text.push('\n');

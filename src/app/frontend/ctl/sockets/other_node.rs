@@ -50,13 +50,13 @@ pub(crate) enum OtherNode {
 }
 
 impl OtherNode {
-    /// Like [`Self::beside`], but only if `key` does not exist yet.
-    fn beside_new(key: &Path) -> Option<Self> {
-        if key.exists() { None } else { Self::beside(key) }
+    /// Like [`Self::find`], but only if `key` does not exist yet.
+    fn find_if_key_is_new(key: &Path) -> Option<Self> {
+        if key.exists() { None } else { Self::find(key) }
     }
 
     /// Returns a node on this machine that has another key than `key`, and that the user probably means.
-    fn beside(key: &Path) -> Option<Self> {
+    fn find(key: &Path) -> Option<Self> {
         if !features::CONTROL.is_built {
             return None;
         }
@@ -77,8 +77,9 @@ impl OtherNode {
         let of_service = UserDirs::of_service(&UserDirs::of_process()?.home);
         // The service is pinned if `warren up` has given it other directories than the default ones.
         let is_pinned = of_service != UserDirs::in_home(&of_service.home);
-        let used = of_service.node_files().key;
-        (is_pinned && used != key && used.exists()).then_some(OtherNode::Moved(used))
+        let service_key = of_service.node_files().key;
+        let has_other_key = is_pinned && service_key != key && service_key.exists();
+        has_other_key.then_some(OtherNode::Moved(service_key))
     }
 
     /// Returns the system service of a package, if it has ever run and `key` is not its key.
@@ -87,12 +88,13 @@ impl OtherNode {
         let starts = ["sudo systemctl start warren", "service warren start"];
         let is_root = geteuid().is_root();
         for (dir, start) in SERVICE_STATE_DIRS.into_iter().zip(starts) {
-            let own = Path::new(dir).join("identity.key");
-            if own == key {
+            let service_key = Path::new(dir).join("identity.key");
+            if service_key == key {
                 return None;
             }
-            let has_run = match fs::metadata(&own) {
+            let has_run = match fs::metadata(&service_key) {
                 Ok(_) => true,
+                // Other users may not look into the state directory, so its existence has to suffice.
                 Err(e) => e.kind() == io::ErrorKind::PermissionDenied && fs::symlink_metadata(dir).is_ok(),
             };
             if has_run {
@@ -105,7 +107,7 @@ impl OtherNode {
 
 /// Fails if a node with this configuration would create a new identity beside the machine's node.
 pub(crate) fn check(config: &Config) -> Result<(), OtherNode> {
-    usual_key(config).and_then(OtherNode::beside_new).map_or(Ok(()), Err)
+    usual_key(config).and_then(OtherNode::find_if_key_is_new).map_or(Ok(()), Err)
 }
 
 /// Fails if this user's default key would be a new identity beside the machine's node. Unlike [`check`], it
@@ -115,7 +117,7 @@ pub(crate) fn check_user() -> Result<(), OtherNode> {
     let key = dirs.usual_key();
     // If the configuration file selects another key than the default one, the user has chosen it.
     let is_moved = features::HISTORY.is_built && dirs.node_files().key != key;
-    if is_moved { Ok(()) } else { OtherNode::beside_new(&key).map_or(Ok(()), Err) }
+    if is_moved { Ok(()) } else { OtherNode::find_if_key_is_new(&key).map_or(Ok(()), Err) }
 }
 
 /// Like [`check`], but only prints a warning. This is for a command whose purpose is to start a node.
@@ -132,7 +134,7 @@ pub(crate) fn check_persistent(config: &Config) -> Result<(), OtherNode> {
     if !geteuid().is_root() {
         return check(config);
     }
-    match OtherNode::beside(key) {
+    match OtherNode::find(key) {
         Some(other) if !key.exists() || !config.kept.as_ref().is_some_and(is_used) => return Err(other),
         Some(OtherNode::OfSudoUser) => print_error("this concerns root's node; for your own, leave out sudo"),
         Some(OtherNode::System { .. }) => {
@@ -185,6 +187,7 @@ impl SudoUser {
         let name = env::var("SUDO_USER").or_else(|_| env::var("DOAS_USER")).ok()?;
         let users = files::system_text("/etc/passwd");
         let entry = users.lines().find(|line| line.split(':').next() == Some(&name));
+        // An entry has the form `NAME:PASSWORD:UID:GID:COMMENT:HOME:SHELL`.
         let field = |at| entry?.split(':').nth(at);
         let id = field(2).map(String::from).or_else(|| env::var("SUDO_UID").ok())?;
         (id != "0").then(|| SudoUser { id, home: field(5).map(PathBuf::from) })

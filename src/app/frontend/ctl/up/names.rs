@@ -48,7 +48,7 @@ pub(super) fn is_listed(roster: &JsonValue) -> bool {
 fn in_roster(roster: &JsonValue, nick: &str) -> Option<String> {
     let room = roster.text("room");
     let devices = roster.list("devices");
-    let Some(own) = devices.iter().find(|device| device.has("local")) else {
+    let Some(own_entry) = devices.iter().find(|device| device.has("local")) else {
         return Some(format!(
             "no owner of '{room}' has listed this node yet; 'warren members' shows its name there once one has"
         ));
@@ -61,11 +61,15 @@ fn in_roster(roster: &JsonValue, nick: &str) -> Option<String> {
     let is_taken = devices.iter().any(|device| !device.has("local") && has_nick(device));
     let remedy = format!("another member goes by '{nick}', which an owner can remove or rename");
     // The remedy is shown if another member uses the nickname, unless this node's roster name has it too.
-    match (own.text("name"), is_taken && !(own.has("name") && has_nick(own))) {
-        ("", false) => None,
-        ("", true) => Some(format!("in '{room}', this node is {}; {remedy}", own.text("peerId"))),
-        (name, false) => Some(format!("this node is called {name} in '{room}'")),
-        (name, true) => Some(format!("this node is called {name} in '{room}'; {remedy}")),
+    let is_named_like_nick = own_entry.has("name") && has_nick(own_entry);
+    let needs_remedy = is_taken && !is_named_like_nick;
+    match own_entry.text("name") {
+        "" if needs_remedy => {
+            Some(format!("in '{room}', this node is {}; {remedy}", own_entry.text("peerId")))
+        }
+        "" => None,
+        name if needs_remedy => Some(format!("this node is called {name} in '{room}'; {remedy}")),
+        name => Some(format!("this node is called {name} in '{room}'")),
     }
 }
 
