@@ -90,9 +90,9 @@ struct Style<'a> {
     /// The node, which knows which rooms are private.
     node: &'a Handle,
     /// Whether the output is a terminal, whose current line is cleared before writing.
-    terminal: bool,
+    is_terminal: bool,
     /// Whether names are coloured.
-    colour: bool,
+    has_colour: bool,
     /// Whether the output is probably a log that others read. It then omits the texts of direct messages.
     is_log: bool,
     /// Whether events about addresses and connections are hidden.
@@ -105,13 +105,13 @@ impl Style<'_> {
     /// Formats the name of a room. A terminal also shows whether the room is private; scripts get the bare
     /// name.
     fn room(self, room: &Room) -> String {
-        let joined = if self.terminal { self.node.room(Some(room)) } else { None };
+        let joined = if self.is_terminal { self.node.room(Some(room)) } else { None };
         text::room_name(room.as_str(), joined.map(|(_, is_private)| is_private))
     }
 
     /// Formats the answer to a command. The result is empty if there is nothing to show.
-    fn answer(self, asked: &AnswerContext, answer: Answer) -> String {
-        let text = asked.in_chat(answer, self.node, self.terminal);
+    fn answer(self, answer_context: &AnswerContext, answer: Answer) -> String {
+        let text = answer_context.in_chat(answer, self.node, self.is_terminal);
         if text.is_empty() { text } else { format!("* {text}") }
     }
 
@@ -128,7 +128,7 @@ impl Style<'_> {
 
     /// Returns a text as a line of output. At a terminal, it first clears the current line.
     fn line(self, text: &str) -> String {
-        let start = if self.terminal { "\r\x1b[K" } else { "" };
+        let start = if self.is_terminal { "\r\x1b[K" } else { "" };
         format!("{start}{text}\n")
     }
 }
@@ -144,27 +144,30 @@ pub(crate) async fn serve(
     is_quiet: bool,
 ) -> io::Result<()> {
     events.want_chat();
-    let terminal = output.is_terminal();
-    let colour = terminal && wants_colour();
-    let is_log = input.is_none() && !terminal;
-    let is_quiet = is_quiet && terminal;
-    let style =
-        Style { node: &handle, terminal, colour, is_log, is_quiet, is_dialling: &AtomicBool::new(false) };
-    let (replies, updates) = async_channel::bounded(limits::COMMANDS);
+    let is_terminal = output.is_terminal();
+    let has_colour = is_terminal && wants_colour();
+    let is_log = input.is_none() && !is_terminal;
+    let is_quiet = is_quiet && is_terminal;
+    let style = Style {
+        node: &handle,
+        is_terminal,
+        has_colour,
+        is_log,
+        is_quiet,
+        is_dialling: &AtomicBool::new(false),
+    };
+    let (screen, updates) = async_channel::bounded(limits::COMMANDS);
     let Some(input) = input else { return write(style, events, updates, output).await };
     match Interactive::open(&input, output, style, history) {
         Ok(interactive) => {
             let (typed, lines) = async_channel::bounded(limits::COMMANDS);
             let edit = interactive.run(input, typed, events, updates);
-            let notice = report_no_members(style, replies.clone());
-            future::or(edit, future::or(read(style, Source::Editor(lines), replies, None), notice)).await
+            let notice = report_no_members(style, screen.clone());
+            future::or(edit, future::or(read(style, Source::Editor(lines), screen, None), notice)).await
         }
         Err(output) => {
-            future::or(
-                write(style, events, updates, output),
-                read(style, Source::Stdin(input), replies, None),
-            )
-            .await
+            future::or(write(style, events, updates, output), read(style, Source::Stdin(input), screen, None))
+                .await
         }
     }
 }
@@ -173,14 +176,16 @@ fn wants_colour() -> bool {
     std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
 }
 
-/// Reads and executes the input. At its end the node stops, unless the terminal is `attached` from another
-/// process.
+/// Reads and executes the input, and sends the results to the output side through `screen`. At the end of the
+/// input the node stops, unless the terminal is `attached` from another process.
+///
+/// `current` is the room that typed lines go to. `None` means the node's first room.
 ///
 /// Messages (`Command::Send`) are pipelined: the next line is read without waiting for the node's answer.
 async fn read(
     style: Style<'_>,
     source: Source,
-    replies: Sender<ScreenUpdate>,
+    screen: Sender<ScreenUpdate>,
     attached: Option<&AttachedTerminal>,
 ) -> io::Result<()> {
     // A closure, so that the compiler sees a constant `None` in builds in which no terminal can attach.
@@ -212,8 +217,8 @@ async fn read(
         {
             updates.push(ScreenUpdate::LinesHandled(count));
         }
-        for reply in updates.drain(..) {
-            if replies.send(reply).await.is_err() {
+        for update in updates.drain(..) {
+            if screen.send(update).await.is_err() {
                 return future::pending().await;
             }
         }
@@ -225,9 +230,9 @@ async fn read(
                 let Some((parsed, line)) = input.next(current.as_ref()).await? else { break };
                 let parsed =
                     refuse_if_misdirected(question.close(parsed, &line), &input, handle, current.as_ref());
-                if may_save_line(&parsed, handle.room(current.as_ref())) && style.terminal {
+                if may_save_line(&parsed, handle.room(current.as_ref())) && style.is_terminal {
                     // The terminal may have closed.
-                    let _ = replies.send(ScreenUpdate::SaveLine(line)).await;
+                    let _ = screen.send(ScreenUpdate::SaveLine(line)).await;
                 }
                 parsed
             }
@@ -255,23 +260,23 @@ async fn read(
             updates.push(ScreenUpdate::Room(current.clone()));
         }
     }
-    end(handle, attached().and(Some(&replies))).await
+    finish_input(handle, attached().and(Some(&screen))).await
 }
 
 /// Sends a command to the node, and returns the text to show for its answer or refusal.
 ///
-/// Updates `current`, the room that typed lines go to. On success, sets `occasion` to the reason, if any, for
-/// asking the user about the DHT.
+/// Updates `current`, the room that typed lines go to. On success, sets `occasion_to_ask` to the reason, if
+/// any, for asking the user about the DHT.
 async fn execute(
-    UserCommand { command, asked }: UserCommand,
+    UserCommand { command, answer_context }: UserCommand,
     style: Style<'_>,
     input: &mut Input,
     current: &mut Option<Room>,
-    occasion: &mut Option<Occasion>,
+    occasion_to_ask: &mut Option<Occasion>,
 ) -> String {
     style.note_dial(&command);
     let room_change = RoomChange::of(&command);
-    let on_success = Occasion::of(&command, &asked);
+    let on_success = Occasion::of(&command, &answer_context);
     match style.node.request(input.with_send_mode(command)).await {
         Ok(answer) => {
             // The command has chosen a room, so later lines are no longer meant for one that was not joined.
@@ -280,22 +285,22 @@ async fn execute(
             }
             let code = first_recovery_code(&room_change, &answer, style);
             let code = features::run_if(|| features::PRIVATE.is_built, code).await;
-            let mut text = apply_answer(&room_change, &asked, answer, style, current);
+            let mut text = apply_answer(&room_change, &answer_context, answer, style, current);
             if let Some(code) = code.flatten() {
                 text += &code;
             }
-            *occasion = on_success;
+            *occasion_to_ask = on_success;
             text
         }
         Err(refusal) => apply_refusal(&room_change, &refusal, current),
     }
 }
 
-/// Handles the end of the input: closes the `replies` of an attached terminal, or else stops the node. It
+/// Handles the end of the input: closes the `screen` of an attached terminal, or else stops the node. It
 /// never returns, so that the output side can finish.
-async fn end(handle: &Handle, replies: Option<&Sender<ScreenUpdate>>) -> io::Result<()> {
-    match replies {
-        Some(replies) => _ = replies.close(),
+async fn finish_input(handle: &Handle, screen: Option<&Sender<ScreenUpdate>>) -> io::Result<()> {
+    match screen {
+        Some(screen) => _ = screen.close(),
         // Nothing waits for the answer.
         None => _ = handle.enqueue(Command::Quit).await,
     }
@@ -331,7 +336,7 @@ impl RoomChange {
 /// answer.
 async fn first_recovery_code(room_change: &RoomChange, answer: &Answer, style: Style<'_>) -> Option<String> {
     let room = match (room_change, answer) {
-        _ if !style.terminal => return None,
+        _ if !style.is_terminal => return None,
         (RoomChange::InvitePrivate(Some(room)), Answer::Invitation { is_old: false, .. }) => room,
         // Do not show the code yet: the user might read it out instead of the pairing code.
         (_, Answer::Pairing { founded: Some(room), .. }) => {
@@ -339,8 +344,8 @@ async fn first_recovery_code(room_change: &RoomChange, answer: &Answer, style: S
         }
         _ => return None,
     };
-    let UserCommand { command, asked } = chat::parse("recovery-code", Some(room.as_str())).ok()?;
-    Some(format!("\n{}", style.answer(&asked, style.node.request(command).await.ok()?)))
+    let UserCommand { command, answer_context } = chat::parse("recovery-code", Some(room.as_str())).ok()?;
+    Some(format!("\n{}", style.answer(&answer_context, style.node.request(command).await.ok()?)))
 }
 
 /// Refuses a line that would go to a public room because the room that it is meant for could not be joined.
@@ -350,15 +355,15 @@ fn refuse_if_misdirected(
     handle: &Handle,
     current: Option<&Room>,
 ) -> ParsedLine {
-    // `handle.room` returns the room that the line would go to, and whether that room is private.
-    match parsed {
-        ParsedLine::UserCommand(UserCommand {
-            command: Command::Send { .. } | Command::Revise(_), ..
-        }) if input.is_join_pending && matches!(handle.room(current), Some((_, false))) => {
-            ParsedLine::Bad("not sent: the room for this line was not joined; /join ROOM chooses one".into())
-        }
-        parsed => parsed,
+    let ParsedLine::UserCommand(UserCommand { command, .. }) = &parsed else { return parsed };
+    let writes_to_room = matches!(command, Command::Send { .. } | Command::Revise(_));
+    let is_room_public = || handle.room(current).is_some_and(|(_, is_private)| !is_private);
+    if writes_to_room && input.is_join_pending && is_room_public() {
+        return ParsedLine::Bad(
+            "not sent: the room for this line was not joined; /join ROOM chooses one".into(),
+        );
     }
+    parsed
 }
 
 /// Waits for the answers to pipelined messages, and adds any refusals to `updates`.
@@ -379,33 +384,33 @@ async fn await_sent(
 /// that is typed in a private room. It also excludes invalid lines, which may be mistyped direct messages.
 /// `room` is the current room and whether it is private.
 fn may_save_line(parsed: &ParsedLine, room: Option<(Room, bool)>) -> bool {
-    if let ParsedLine::UserCommand(UserCommand { command: Command::Pair(_), .. }) = parsed {
-        return false;
-    }
-    !matches!(room, Some((_, true)))
-        && !matches!(
-            parsed,
-            ParsedLine::Bad(_)
-                | ParsedLine::UserCommand(UserCommand { command: Command::Mail(MailCommand::Send(..)), .. })
-        )
+    let is_in_private_room = room.is_some_and(|(_, is_private)| is_private);
+    let may_be_secret = match parsed {
+        ParsedLine::UserCommand(UserCommand { command, .. }) => {
+            matches!(command, Command::Pair(_) | Command::Mail(MailCommand::Send(..)))
+        }
+        ParsedLine::Bad(_) => true,
+        ParsedLine::Nothing => false,
+    };
+    !is_in_private_room && !may_be_secret
 }
 
 /// Tells the user if no other member has appeared some time after the start: first briefly, and later with
 /// advice.
-async fn report_no_members(style: Style<'_>, replies: Sender<ScreenUpdate>) -> io::Result<()> {
-    let late = Delay::new(limits::SOLITUDE);
+async fn report_no_members(style: Style<'_>, screen: Sender<ScreenUpdate>) -> io::Result<()> {
+    let advice_delay = Delay::new(limits::SOLITUDE);
     Delay::new(SILENT_WAIT).await;
     if style.is_quiet() && advice(style.node).await.is_some() {
         // Either send may fail, if the terminal has closed.
-        let _ = replies
+        let _ = screen
             .send(ScreenUpdate::Text(
                 "* waiting for others; /invite lets them in, /status says what works".into(),
             ))
             .await;
     }
-    late.await;
+    advice_delay.await;
     if let Some(advice) = advice(style.node).await {
-        let _ = replies.send(ScreenUpdate::Text(format!("* {advice}"))).await;
+        let _ = screen.send(ScreenUpdate::Text(format!("* {advice}"))).await;
     }
     future::pending().await
 }
@@ -419,17 +424,17 @@ async fn advice(handle: &Handle) -> Option<String> {
 /// Formats an answer, and updates `current` if the command has entered or left a room.
 fn apply_answer(
     room_change: &RoomChange,
-    asked: &AnswerContext,
+    answer_context: &AnswerContext,
     answer: Answer,
     style: Style<'_>,
     current: &mut Option<Room>,
 ) -> String {
-    if let (_, Answer::Joined { room, .. }) | (RoomChange::InvitePrivate(Some(room)), _) =
-        (room_change, &answer)
-    {
+    if let Answer::Joined { room, .. } = &answer {
+        *current = Some(room.clone());
+    } else if let RoomChange::InvitePrivate(Some(room)) = room_change {
         *current = Some(room.clone());
     }
-    let text = style.answer(asked, answer);
+    let text = style.answer(answer_context, answer);
     if style.is_quiet() && matches!(room_change, RoomChange::Accept(_)) {
         return text + "\n* waiting for a member; /status says what works";
     }
@@ -461,16 +466,16 @@ fn apply_refusal(room_change: &RoomChange, refusal: &Refusal, current: &mut Opti
     format!("! {refusal}")
 }
 
-/// Writes replies and events as plain lines, without the line editor.
+/// Writes the texts of the input side and the node's events as plain lines, without the line editor.
 async fn write(
     style: Style<'_>,
     events: EventReader,
-    replies: Receiver<ScreenUpdate>,
+    updates: Receiver<ScreenUpdate>,
     output: Output,
 ) -> io::Result<()> {
     events.want_batches();
-    while let Some(next) = next(&events, &replies, style).await {
-        let ScreenUpdate::Text(first) = next else { continue };
+    while let Some(update) = next_update(&events, &updates, style).await {
+        let ScreenUpdate::Text(first) = update else { continue };
         // Events that are ready are written together.
         let mut lines = String::new();
         let mut next = Some(first);
@@ -478,7 +483,7 @@ async fn write(
             if !text.is_empty() {
                 lines += &style.line(&super::qr::fitted(&text));
             }
-            let can_add_more = lines.len() < TEXT_BYTES && replies.is_empty();
+            let can_add_more = lines.len() < TEXT_BYTES && updates.is_empty();
             next = if can_add_more { events.try_recv().map(|item| format_item(&item, style)) } else { None };
         }
         output.write_all(lines.as_bytes()).await?;
@@ -486,20 +491,21 @@ async fn write(
     Ok(())
 }
 
-/// Returns the next reply, or the next event as text. Returns `None` when the node has stopped.
-async fn next(
+/// Returns the next update of the input side, or the next event as text. Returns `None` when the node has
+/// stopped.
+async fn next_update(
     events: &EventReader,
-    replies: &Receiver<ScreenUpdate>,
+    updates: &Receiver<ScreenUpdate>,
     style: Style<'_>,
 ) -> Option<ScreenUpdate> {
-    let reply = async {
-        match replies.recv().await {
-            Ok(reply) => Some(reply),
+    let update = async {
+        match updates.recv().await {
+            Ok(update) => Some(update),
             Err(_) => future::pending().await,
         }
     };
     let event = async { Some(ScreenUpdate::Text(format_item(&events.recv().await?, style))) };
-    future::or(reply, event).await
+    future::or(update, event).await
 }
 
 /// Formats an event. The result is empty if the event is not shown.

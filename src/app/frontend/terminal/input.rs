@@ -49,8 +49,8 @@ pub(super) struct Input {
     /// Recognises invitations, which may be spread over several lines.
     invitations: Collector,
     /// Lines that arrived together and contain no invitation, in reverse order.
-    waiting: Vec<String>,
-    /// The line that was read after those in `waiting`. `Some(None)` is the end of the input.
+    pasted_lines: Vec<String>,
+    /// The line that was read after those in `pasted_lines`. `Some(None)` is the end of the input.
     lookahead: Option<Option<Line>>,
     /// The number of lines received from the editor.
     editor_line_count: u32,
@@ -67,7 +67,7 @@ impl Input {
             is_typed,
             is_join_pending: false,
             invitations: Collector::default(),
-            waiting: Vec::new(),
+            pasted_lines: Vec::new(),
             lookahead: None,
             editor_line_count: 0,
         }
@@ -76,7 +76,7 @@ impl Input {
     /// Returns the number of lines received from the editor, or `None` while some of them are still buffered
     /// here.
     pub(super) fn handled_line_count(&self) -> Option<u32> {
-        (self.waiting.is_empty() && self.lookahead.is_none()).then_some(self.editor_line_count)
+        (self.pasted_lines.is_empty() && self.lookahead.is_none()).then_some(self.editor_line_count)
     }
 
     /// Lets a message from the line editor wait in the outbox, where the node keeps it until another member
@@ -98,7 +98,7 @@ impl Input {
     /// invitation or an unreadable line. `current` is the room that typed lines go to.
     pub(super) async fn next(&mut self, current: Option<&Room>) -> io::Result<Option<(ParsedLine, String)>> {
         loop {
-            if let Some(line) = self.waiting.pop() {
+            if let Some(line) = self.pasted_lines.pop() {
                 return Ok(Some((parse(&line, current, self.is_typed), line)));
             }
             let line = match self.lookahead.take() {
@@ -110,9 +110,10 @@ impl Input {
                 Some(Line::Text(line)) => {
                     let text = self.gather_paste(line).await?;
                     let parsed = invitation(&text, current, self.is_typed, &mut self.invitations);
-                    let is_join =
+                    let is_join_command =
                         matches!(text.split(char::is_whitespace).next(), Some("/join" | "/private"));
-                    if !self.is_typed && (is_join || parsed.is_some() && Invitation::begins(&text)) {
+                    let asks_to_join = is_join_command || (parsed.is_some() && Invitation::begins(&text));
+                    if !self.is_typed && asks_to_join {
                         self.is_join_pending = true;
                     }
                     parsed
@@ -123,8 +124,9 @@ impl Input {
                 ))),
                 Some(Line::NotText) => Some(ParsedLine::Bad(format!("a line is {NOT_TEXT}"))),
             };
+            // Without a result, the lines have no invitation, and the next rounds parse them one by one.
             if let Some(parsed) = parsed {
-                self.waiting.clear();
+                self.pasted_lines.clear();
                 return Ok(Some((parsed, String::new())));
             }
         }
@@ -136,17 +138,21 @@ impl Input {
     /// before the invitation in it is seen. Lines that were pasted after `/msg` form one direct message, and
     /// none of them goes to the room.
     async fn gather_paste(&mut self, mut text: String) -> io::Result<String> {
-        self.waiting.push(text.clone());
+        self.pasted_lines.push(text.clone());
         let is_direct = text.starts_with("/msg ");
-        let may_go_on = self.is_typed && (is_direct || !text.starts_with('/') || text.contains("warren:"));
+        // Any other slash command ends with its line, unless it has an invitation, which may be wrapped.
+        let may_span_lines = is_direct || !text.starts_with('/') || text.contains("warren:");
+        let may_go_on = self.is_typed && may_span_lines;
         let began = Instant::now();
         while may_go_on && text.len() < TEXT_BYTES && began.elapsed() < PASTE_TIME {
             match timeout(PASTE_PAUSE, self.line()).await.transpose()? {
                 Some(Some(Line::Text(line))) if !line.starts_with('/') => {
                     text.push('\n');
                     text += &line;
-                    self.waiting.push(line);
+                    self.pasted_lines.push(line);
                 }
+                // The paste ends at a pause (`None`), a slash command, an unreadable line or the end of
+                // input.
                 lookahead => {
                     self.lookahead = lookahead;
                     break;
@@ -154,10 +160,10 @@ impl Input {
             }
         }
         if is_direct {
-            self.waiting.clear();
-            self.waiting.push(text.clone());
+            self.pasted_lines.clear();
+            self.pasted_lines.push(text.clone());
         }
-        self.waiting.reverse();
+        self.pasted_lines.reverse();
         Ok(text)
     }
 

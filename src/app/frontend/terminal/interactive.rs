@@ -68,7 +68,7 @@ impl<'a> Interactive<'a> {
         style: Style<'a>,
         history: Option<PathBuf>,
     ) -> Result<Self, Output> {
-        if !style.terminal || !input.is_terminal() {
+        if !style.is_terminal || !input.is_terminal() {
             return Err(output);
         }
         let Ok(terminal) = Terminal::open() else { return Err(output) };
@@ -82,7 +82,7 @@ impl<'a> Interactive<'a> {
         mut input: Lines,
         typed: Sender<String>,
         events: EventReader,
-        replies: Receiver<ScreenUpdate>,
+        updates: Receiver<ScreenUpdate>,
     ) -> io::Result<()> {
         let mut typed = Some(typed);
         // The node treats a clone of the handle as another client, so a typing notification that is sent
@@ -90,23 +90,23 @@ impl<'a> Interactive<'a> {
         let handle = self.view.style.node.clone();
         // A complete line that `typed` has not accepted yet. Further keys wait until it has, however much was
         // pasted.
-        let mut line = None;
+        let mut pending_line = None;
         // Redirect the log, whose lines would otherwise be written into the line that is being typed.
         let (log, logged) = async_channel::bounded(limits::COMMANDS);
         let _redirected = logs::redirect(log);
         loop {
             let keys = async {
-                match (&typed, &line) {
-                    (Some(typed), Some(line)) => {
+                match (&typed, &pending_line) {
+                    (Some(typed), Some(pending_line)) => {
                         // This fails when the node has stopped.
-                        let _ = typed.send(String::clone(line)).await;
+                        let _ = typed.send(String::clone(pending_line)).await;
                         Ok(Input::LineAccepted)
                     }
                     (Some(_), None) => input.bytes().await.map(Input::Keys),
                     (None, _) => future::pending().await,
                 }
             };
-            let reply = async { Ok(replies.recv().await.map_or(Input::End, Input::ScreenUpdate)) };
+            let update = async { Ok(updates.recv().await.map_or(Input::End, Input::ScreenUpdate)) };
             let log = async {
                 match logged.recv().await {
                     Ok(line) => Ok(Input::Log(line)),
@@ -115,18 +115,18 @@ impl<'a> Interactive<'a> {
                 }
             };
             let event = async { Ok(events.recv().await.map_or(Input::End, Input::Event)) };
-            match future::or(future::or(keys, reply), future::or(log, event)).await? {
+            match future::or(future::or(keys, update), future::or(log, event)).await? {
                 Input::Keys(bytes) if bytes.is_empty() => typed = None,
                 Input::Keys(bytes) => {
                     self.screen.push(&bytes)?;
-                    line = self.press(&mut typed).await?;
+                    pending_line = self.handle_keys(&mut typed).await?;
                     mark_typing(&handle, self.screen.addressee().unwrap_or_default()).await;
                 }
-                Input::LineAccepted => line = self.press(&mut typed).await?,
+                Input::LineAccepted => pending_line = self.handle_keys(&mut typed).await?,
                 Input::Log(text) => self.draw(&text).await?,
                 Input::ScreenUpdate(ScreenUpdate::SaveLine(line)) => self.screen.history.append(&line),
-                Input::ScreenUpdate(reply) => {
-                    let text = self.view.on_reply(reply);
+                Input::ScreenUpdate(update) => {
+                    let text = self.view.on_update(update);
                     self.draw(&text).await?;
                 }
                 Input::Event(item) => {
@@ -143,9 +143,9 @@ impl<'a> Interactive<'a> {
     }
 
     /// Handles typed keys up to the end of a line, which it returns. At the end of the input, closes `typed`.
-    async fn press(&mut self, typed: &mut Option<Sender<String>>) -> io::Result<Option<String>> {
+    async fn handle_keys(&mut self, typed: &mut Option<Sender<String>>) -> io::Result<Option<String>> {
         self.screen.prompt = self.view.prompt();
-        match self.screen.press(&self.view.words.completions()).await? {
+        match self.screen.handle_keys(&self.view.words.completions()).await? {
             Some(Typed::Line(line)) => return Ok(Some(line)),
             Some(Typed::End) => *typed = None,
             None => {}

@@ -71,13 +71,14 @@ pub(in crate::app::frontend) fn parse(line: &str, current: Option<&Room>, is_typ
     // The node checks messages for recovery codes, too. But it would miss a mistyped code, or one that a
     // command takes for a name. So a typed line is refused if it has anything like a code (`is_in`), and a
     // program's line if it is a slash command with an exact code (`find`).
-    if features::PRIVATE.is_built
-        && if is_typed {
+    let has_recovery_code = || {
+        if is_typed {
             RecoveryCode::is_in(line)
         } else {
             line.starts_with('/') && RecoveryCode::find(line).is_some()
         }
-    {
+    };
+    if features::PRIVATE.is_built && has_recovery_code() {
         return ParsedLine::Bad(Refusal::RecoveryCode.to_string());
     }
     let send = |text: &str| {
@@ -86,12 +87,9 @@ pub(in crate::app::frontend) fn parse(line: &str, current: Option<&Room>, is_typ
             content: Content::Text(text.into()),
         }))
     };
-    if features::PAIRING.is_built
-        && is_typed
-        && !line.starts_with("/pair")
-        && !line.starts_with("/msg")
-        && crate::base::model::code::Code::is_in(line)
-    {
+    let allows_pairing_code = line.starts_with("/pair") || line.starts_with("/msg");
+    let would_leak_pairing_code = || !allows_pairing_code && crate::base::model::code::Code::is_in(line);
+    if features::PAIRING.is_built && is_typed && would_leak_pairing_code() {
         return ParsedLine::Bad(HAS_CODE.into());
     }
     if Invitation::begins(line) {

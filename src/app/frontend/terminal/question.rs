@@ -42,13 +42,13 @@ pub(super) enum Occasion {
 }
 
 impl Occasion {
-    /// Returns the occasion that a command gives, if any. `asked` has the command as it was typed.
-    pub(super) fn of(command: &Command, asked: &AnswerContext) -> Option<Self> {
+    /// Returns the occasion that a command gives, if any. `answer_context` has the command as it was typed.
+    pub(super) fn of(command: &Command, answer_context: &AnswerContext) -> Option<Self> {
         match command {
             _ if !Question::IS_BUILT => None,
-            Command::Invite { .. } => {
-                Some(Occasion::Invite(asked.copy_for_resend().into_user_command().ok().map(Box::new)))
-            }
+            Command::Invite { .. } => Some(Occasion::Invite(
+                answer_context.copy_for_resend().into_user_command().ok().map(Box::new),
+            )),
             // `has_mark`: the invitation says that the inviting node can be found in the DHT.
             Command::Accept(invitation) if invitation.has_mark() => Some(Occasion::Join),
             Command::Pair(Some(_)) => Some(Occasion::Pair),

@@ -72,8 +72,9 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
         Event::Data(message) => {
             let large = message.content.attachment()?;
             let author = message.author.as_ref().map(|peer| label(peer, message.nick.as_ref(), style));
-            let words = text::attachment(&large.name, large.size as u64, &message.handle());
-            text::message(&style.room(&message.room), author, true, &words)
+            let description = text::attachment(&large.name, large.size as u64, &message.handle());
+            let is_action = true;
+            text::message(&style.room(&message.room), author, is_action, &description)
         }
         Event::Said(message) => format_message(message, Some("you".into()), style),
         Event::Gap { room, peer, nick, count, .. } => {
@@ -83,7 +84,7 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
         Event::Mail(event) if features::MAIL.is_built => return mail(event, style),
         Event::Pairing(outcome) if features::PAIRING.is_built => format_pairing(outcome),
         Event::Mail(_) | Event::Pairing(_) | Event::Transfer { .. } => return None,
-        Event::Withdrawn(text) if features::HAS_EDITING && style.terminal => {
+        Event::Withdrawn(text) if features::HAS_EDITING && style.is_terminal => {
             format!("* the former text was: {}", printable(text))
         }
         Event::Problem(text) => format!("! {}", printable(text)),
@@ -115,7 +116,7 @@ fn format_message(message: &Message, author: Option<String>, style: Style<'_>) -
     message.unpack(&mut |line| lines.extend([&heading, &printable(line.content.text().0), "\n"]));
     lines.pop();
     if features::HAS_EDITING
-        && style.terminal
+        && style.is_terminal
         && let Some(links) = &message.links
     {
         let quote = links.quote.as_ref().and_then(|quote| {
@@ -131,16 +132,17 @@ fn format_message(message: &Message, author: Option<String>, style: Style<'_>) -
 fn format_history(messages: &[Message], style: Style<'_>) -> Option<String> {
     let mut shown = messages.to_vec();
     shown.retain(|message| message.content.is_conversation() && !is_redundant(message, messages));
-    let count = shown.len();
+    let total_count = shown.len();
+    // The number of messages that come after the one being examined.
     let mut later_count = shown.len();
     shown.retain(|message| {
         later_count -= 1;
         later_count < limits::HISTORY_JOINED || message.corrects().is_some()
     });
     let room = shown.first()?.room.clone();
-    let hidden = count - shown.len();
+    let hidden = total_count - shown.len();
     let mut text = style.answer(&AnswerContext::history(), Answer::History(room.clone(), shown));
-    if features::HAS_EDITING && style.terminal && hidden > 0 {
+    if features::HAS_EDITING && style.is_terminal && hidden > 0 {
         text += &format!(
             "\n* {hidden} or more earlier lines are not shown: /history --count {HISTORY_SHOWN_MOST} {room}"
         );
@@ -148,11 +150,10 @@ fn format_history(messages: &[Message], style: Style<'_>) -> Option<String> {
     Some(text)
 }
 
-/// Whether a message is a correction that adds nothing to the `lines` that are shown with it.
-fn is_redundant(message: &Message, lines: &[Message]) -> bool {
-    message
-        .corrects()
-        .is_some_and(|line| message.is_deleted() || lines.iter().any(|other| other.id == line.id))
+/// Whether a message is a correction that adds nothing to the messages that are shown with it.
+fn is_redundant(message: &Message, shown_with: &[Message]) -> bool {
+    let Some(original) = message.corrects() else { return false };
+    message.is_deleted() || shown_with.iter().any(|other| other.id == original.id)
 }
 
 /// Whether an event is a network detail, which `/status`, `/whoami` and `/peers` show on request. The first
@@ -203,7 +204,7 @@ fn mail(event: &MailEvent, style: Style<'_>) -> Option<String> {
             &message.text,
         )),
         MailEvent::Typing(peer, nick) => {
-            style.terminal.then(|| format!("* {} is typing", label(peer, nick.as_ref(), style)))
+            style.is_terminal.then(|| format!("* {} is typing", label(peer, nick.as_ref(), style)))
         }
         MailEvent::Unread(count) => Some(format!("* unread direct messages: {count}; /inbox lists them")),
     }
@@ -212,13 +213,13 @@ fn mail(event: &MailEvent, style: Style<'_>) -> Option<String> {
 /// Formats a nickname with the end of the peer ID, in a colour that depends on the peer.
 fn label(peer: &PeerId, nick: Option<&Nick>, style: Style<'_>) -> String {
     let text = text::label(peer, nick.map_or("", Nick::as_str), nick.is_some_and(Nick::is_taken));
-    if !style.colour {
+    if !style.has_colour {
         return text;
     }
-    let sum =
-        peer.to_bytes().iter().fold(0u32, |sum, byte| sum.wrapping_mul(31).wrapping_add(u32::from(*byte)));
+    let hash =
+        peer.to_bytes().iter().fold(0u32, |hash, byte| hash.wrapping_mul(31).wrapping_add(u32::from(*byte)));
     // The ANSI colours 31 to 36, red to cyan, are readable on black and on white.
-    format!("\x1b[{}m{text}\x1b[0m", 31 + sum % 6)
+    format!("\x1b[{}m{text}\x1b[0m", 31 + hash % 6)
 }
 
 #[cfg(test)]
@@ -252,8 +253,14 @@ mod tests {
         missed[0].links =
             Some(Box::new(Links { reply: None, quote: None, corrects, revision: 0, original: None }));
         let ((node, _inbox), is_dialling) = (Handle::new(EventBus::default()), &false.into());
-        let style =
-            Style { node: &node, terminal: true, colour: false, is_log: false, is_quiet: true, is_dialling };
+        let style = Style {
+            node: &node,
+            is_terminal: true,
+            has_colour: false,
+            is_log: false,
+            is_quiet: true,
+            is_dialling,
+        };
         let shown = format_history(&missed, style).expect("shown");
         assert_eq!(["<1>", "<10>", "<11>"].map(|text| shown.contains(text)), [true, false, true]);
         let (_, hint) = shown.split_once("* 9 or more earlier lines are not shown: /").expect("a hint");
@@ -281,8 +288,14 @@ mod tests {
         {
             bus.set_rooms(vec![(message.room.clone(), is_private)], None);
             let is_dialling = &false.into();
-            let style =
-                Style { node: &node, terminal, colour: false, is_log: false, is_quiet: false, is_dialling };
+            let style = Style {
+                node: &node,
+                is_terminal: terminal,
+                has_colour: false,
+                is_log: false,
+                is_quiet: false,
+                is_dialling,
+            };
             let shown = render(&Event::Message(message.clone()), style).expect("shown");
             assert_eq!(shown, format!("[{room}] ada ({}): hi", short(&peer)));
         }

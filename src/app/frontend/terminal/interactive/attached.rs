@@ -46,9 +46,9 @@ pub(crate) struct Attached {
     peer: PeerId,
     node: Connection,
     /// Typed lines that the node has not handled yet, the oldest first.
-    lines: VecDeque<String>,
+    unhandled_lines: VecDeque<String>,
     /// The node's latest update of the prompt and the completions.
-    state: JsonValue,
+    prompt_state: JsonValue,
     /// Whether the user has ended the input.
     is_ending: bool,
 }
@@ -64,12 +64,12 @@ struct Link {
     socket: UnixStream,
     input: Lines,
     output: Output,
-    /// How many of the lines in [`Attached::lines`] have been sent.
+    /// How many of the lines in [`Attached::unhandled_lines`] have been sent.
     sent_lines: usize,
     /// How many lines the node has handled on this connection.
-    done: usize,
+    handled_lines: usize,
     /// The parts of a long text that have arrived so far.
-    text: String,
+    partial_text: String,
 }
 
 /// An input of the main loop.
@@ -92,7 +92,14 @@ impl Attached {
         let hello = hello().array("join", rooms.iter().map(|room| string(room)));
         Ok(Link::open(&sockets, peer, &hello).await?.map(|link| {
             let node = Connection::Linked(Box::new(link));
-            Attached { sockets, peer, node, lines: VecDeque::new(), state: JsonValue::Null, is_ending: false }
+            Attached {
+                sockets,
+                peer,
+                node,
+                unhandled_lines: VecDeque::new(),
+                prompt_state: JsonValue::Null,
+                is_ending: false,
+            }
         }))
     }
 
@@ -107,8 +114,7 @@ impl Attached {
             Ok(())
         };
         let result = future::or(stop, self.chat(&mut screen)).await;
-        let unsent =
-            self.lines.range(if let Connection::Linked(link) = &self.node { link.sent_lines } else { 0 }..);
+        let unsent = self.unhandled_lines.range(self.sent_line_count()..);
         let is_complete = unsent.len() == 0;
         for line in unsent {
             screen.draw(&format!("! not sent: {}", printable(line))).await?;
@@ -121,11 +127,20 @@ impl Attached {
         }
     }
 
+    /// Returns how many of the unhandled lines have been sent on the current connection.
+    fn sent_line_count(&self) -> usize {
+        match &self.node {
+            Connection::Linked(link) => link.sent_lines,
+            Connection::Lost(_) => 0,
+        }
+    }
+
     async fn chat(&mut self, screen: &mut Screen) -> io::Result<()> {
         let mut keyboard = Lines::stdin()?;
+        // After the end of the input, keep going until the node confirms the end, or has stopped.
         while !self.is_ending || matches!(self.node, Connection::Linked(_)) {
             // Accept no input before the prompt shows which room it goes to.
-            let takes_keys = !self.is_ending && self.state.has("prompt");
+            let takes_keys = !self.is_ending && self.prompt_state.has("prompt");
             let keys = async {
                 if takes_keys { keyboard.bytes().await.map(Input::Keys) } else { future::pending().await }
             };
@@ -153,19 +168,19 @@ impl Attached {
     }
 
     async fn on_keys(&mut self, bytes: &[u8], screen: &mut Screen) -> io::Result<()> {
-        let [rooms, nicks] =
-            ["rooms", "nicks"].map(|name| self.state.texts(name).into_iter().map(String::from).collect());
+        let [rooms, nicks] = ["rooms", "nicks"]
+            .map(|name| self.prompt_state.texts(name).into_iter().map(String::from).collect());
         let words = Completions { rooms, nicks };
         self.is_ending = bytes.is_empty();
         screen.push(bytes)?;
         while !self.is_ending
-            && let Some(typed) = screen.press(&words).await?
+            && let Some(typed) = screen.handle_keys(&words).await?
         {
             match typed {
                 Typed::Line(line) if Object::new().text("line", &line).line().len() > limits::LINE_BYTES => {
                     screen.draw(&format!("! {}", Refusal::TooLong(line.len()))).await?;
                 }
-                Typed::Line(line) if !is_quit(&line) => self.lines.push_back(line),
+                Typed::Line(line) if !is_quit(&line) => self.unhandled_lines.push_back(line),
                 _ => self.is_ending = true,
             }
         }
@@ -180,22 +195,22 @@ impl Attached {
     /// `forget` the text of an edited or deleted message, to remove from the editor's history.
     async fn on_line(&mut self, line: JsonValue, screen: &mut Screen) -> io::Result<()> {
         let Connection::Linked(link) = &mut self.node else { return Ok(()) };
-        link.text += line.text("text");
+        link.partial_text += line.text("text");
         screen.history.append(line.text("keep"));
-        if let Some(done) = line.number("done") {
-            let count = (done as usize).saturating_sub(link.done).min(link.sent_lines);
-            self.lines.drain(..count);
+        if let Some(handled_lines) = line.number("done") {
+            let count = (handled_lines as usize).saturating_sub(link.handled_lines).min(link.sent_lines);
+            self.unhandled_lines.drain(..count);
             link.sent_lines -= count;
-            link.done += count;
+            link.handled_lines += count;
         } else if line.has("forget") {
             screen.forget(line.text("forget"));
         } else if line.has("prompt") {
             screen.status = line.text("status").into();
             screen.prompt = line.text("prompt").into();
-            self.state = line;
+            self.prompt_state = line;
             screen.draw("").await?;
         } else if line.has("text") && !line.has("more") {
-            screen.draw(&std::mem::take(&mut link.text)).await?;
+            screen.draw(&std::mem::take(&mut link.partial_text)).await?;
         }
         Ok(())
     }
@@ -203,13 +218,14 @@ impl Attached {
     /// Starts reconnecting after the node has stopped. Lines that the node may have received are not sent
     /// again.
     async fn on_lost(&mut self, screen: &mut Screen) -> io::Result<()> {
-        if !self.state.has("prompt") {
+        if !self.prompt_state.has("prompt") {
             return Err(io::Error::other("the node has just stopped; try again"));
         }
         let sockets = self.sockets.clone();
         let peer = self.peer;
-        let hello =
-            hello().text("room", self.state.text("room")).flag_if("private", self.state.has("private"));
+        let hello = hello()
+            .text("room", self.prompt_state.text("room"))
+            .flag_if("private", self.prompt_state.has("private"));
         let reconnecting = Box::pin(async move {
             loop {
                 Delay::new(ATTACH_RETRY).await;
@@ -221,9 +237,10 @@ impl Attached {
         screen.status = "[node stopped] ".into();
         // If sent lines are unconfirmed, drop the unsent ones behind them, too. A sent line may be a `/join`
         // that never ran, and the later lines would then go to the previous room.
-        if matches!(std::mem::replace(&mut self.node, Connection::Lost(reconnecting)), Connection::Linked(link) if link.sent_lines > 0)
-        {
-            for line in self.lines.drain(..) {
+        let has_unconfirmed_lines = self.sent_line_count() > 0;
+        self.node = Connection::Lost(reconnecting);
+        if has_unconfirmed_lines {
+            for line in self.unhandled_lines.drain(..) {
                 screen
                     .draw(&format!("! not confirmed, so look in /outbox and /history: {}", printable(&line)))
                     .await?;
@@ -236,12 +253,12 @@ impl Attached {
     /// deadlock, since the node may itself be waiting for this terminal to read.
     async fn send_lines(&mut self) {
         let Connection::Linked(link) = &mut self.node else { return };
-        while let Some(line) = self.lines.get(link.sent_lines) {
-            let bytes: usize = self.lines.range(..link.sent_lines).map(String::len).sum();
-            if link.sent_lines >= MAX_LINES_IN_FLIGHT
-                || bytes >= TEXT_BYTES
-                || !link.send(Object::new().text("line", line)).await
-            {
+        while let Some(line) = self.unhandled_lines.get(link.sent_lines) {
+            let bytes: usize = self.unhandled_lines.range(..link.sent_lines).map(String::len).sum();
+            if link.sent_lines >= MAX_LINES_IN_FLIGHT || bytes >= TEXT_BYTES {
+                return;
+            }
+            if !link.send(Object::new().text("line", line)).await {
                 return;
             }
             link.sent_lines += 1;
@@ -260,7 +277,8 @@ impl Link {
             socket.set_nonblocking(true)?;
             let input = Lines::new(socket.try_clone()?.into());
             let output = Output::non_blocking(socket.try_clone()?.into());
-            let mut link = Link { socket, input, output, sent_lines: 0, done: 0, text: String::new() };
+            let mut link =
+                Link { socket, input, output, sent_lines: 0, handled_lines: 0, partial_text: String::new() };
             let me = link.ask(Object::command("whoami").number("id", 0)).await;
             if me.is_some_and(|me| me.text("peerId") == peer.to_base58())
                 && let Some(answer) = link.ask(hello.clone()).await
@@ -285,7 +303,8 @@ impl Link {
             loop {
                 let line = self.receive().await?;
                 // The error `trouble` is an event about the node, and does not answer a command.
-                if line.has("id") || line.has("error") && line.text("error") != "trouble" {
+                let is_refusal = line.has("error") && line.text("error") != "trouble";
+                if line.has("id") || is_refusal {
                     return Some(line);
                 }
             }

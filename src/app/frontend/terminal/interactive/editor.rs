@@ -108,23 +108,25 @@ impl Editor {
 
     /// Returns the part of the text that fits into `columns`, split at the cursor.
     pub(super) fn window(&self, columns: usize) -> (String, String) {
+        // Leave a quarter of the columns, plus two, for the text after the cursor.
+        let max_width_before = columns.saturating_sub(columns / 4 + 2);
+        // Extend the window from the cursor to the left, and then fill the remaining columns to the right.
         let mut start = self.cursor;
-        let mut before = 0;
+        let mut width_before = 0;
         while start > 0 {
             let earlier = clusters::start(&self.text, start);
-            before += width(&self.text[earlier..start]);
-            // Leave a quarter of the columns, plus two, for the text after the cursor.
-            if before > columns - columns.min(columns / 4 + 2) {
+            width_before += width(&self.text[earlier..start]);
+            if width_before > max_width_before {
                 break;
             }
             start = earlier;
         }
         let mut end = self.cursor;
-        let mut after = before.min(columns);
+        let mut total_width = width_before.min(columns);
         while end < self.text.len() {
             let later = clusters::end(&self.text, end);
-            after += width(&self.text[end..later]);
-            if after >= columns {
+            total_width += width(&self.text[end..later]);
+            if total_width >= columns {
                 break;
             }
             end = later;
@@ -137,8 +139,9 @@ impl Editor {
         let mut text = std::mem::take(&mut self.text);
         // Double the leading slash of a multi-line paste, so that it is sent as text. `/msg` and `/join` stay
         // commands: a direct message must not go to the room.
-        let is_text = std::mem::take(&mut self.begins_pasted) && text.trim_end().contains('\n');
-        if is_text && text.starts_with('/') && !text.starts_with("/msg ") && !text.starts_with("/join ") {
+        let is_multiline_paste = std::mem::take(&mut self.begins_pasted) && text.trim_end().contains('\n');
+        let stays_command = text.starts_with("/msg ") || text.starts_with("/join ");
+        if is_multiline_paste && text.starts_with('/') && !stays_command {
             text.insert(0, '/');
         }
         self.cursor = 0;
@@ -159,15 +162,18 @@ impl Editor {
 
     fn word_start(&self) -> usize {
         let before = self.text[..self.cursor].trim_end();
-        before
-            .rfind(char::is_whitespace)
-            .map_or(0, |at| at + before[at..].chars().next().map_or(0, char::len_utf8))
+        match before.char_indices().rfind(|(_, c)| c.is_whitespace()) {
+            Some((at, space)) => at + space.len_utf8(),
+            None => 0,
+        }
     }
 
     fn word_end(&self) -> usize {
         let rest = &self.text[self.cursor..];
-        let word = rest.len() - rest.trim_start().len();
-        rest[word..].find(char::is_whitespace).map_or(self.text.len(), |at| self.cursor + word + at)
+        let leading_space = rest.len() - rest.trim_start().len();
+        rest[leading_space..]
+            .find(char::is_whitespace)
+            .map_or(self.text.len(), |at| self.cursor + leading_space + at)
     }
 
     /// Shows the previous line of the history if `is_earlier`, and otherwise the next one. After the latest
@@ -177,16 +183,16 @@ impl Editor {
         let next = if is_earlier { at.checked_sub(1) } else { Some(at + 1) };
         let Some(next) = next.filter(|next| *next <= self.history.len()) else { return };
         self.begins_pasted = false;
-        let typed = match self.recalled.take() {
-            Some((_, typed)) => typed,
+        let draft = match self.recalled.take() {
+            Some((_, draft)) => draft,
             None => std::mem::take(&mut self.text),
         };
         match self.history.get(next) {
             Some(line) => {
                 self.text.clone_from(line);
-                self.recalled = Some((next, typed));
+                self.recalled = Some((next, draft));
             }
-            None => self.text = typed,
+            None => self.text = draft,
         }
         self.cursor = self.text.len();
     }

@@ -44,8 +44,8 @@ pub(crate) fn history_file(former: PathBuf) -> PathBuf {
         fs::metadata(examined).is_ok_and(|metadata| !metadata.is_dir())
     });
     // After a downgrade both files exist, and neither may replace the other.
-    let is_taken_over = is_file == Some(true) && !path.exists();
-    if is_taken_over && files::durable::rename(&former, &path).is_err() && !path.exists() {
+    let should_rename = is_file == Some(true) && !path.exists();
+    if should_rename && files::durable::rename(&former, &path).is_err() && !path.exists() {
         former
     } else {
         path
@@ -82,7 +82,8 @@ pub(super) fn may_reveal(line: &str, text: &str) -> bool {
     let line = line.trim();
     let text = text.trim();
     let is_command = ["/me ", "/reply ", "/edit ", "//"].iter().any(|command| line.starts_with(command));
-    line == text || is_command && line.ends_with(text) || may_quote_own_message(line)
+    let has_sent_text = line == text || (is_command && line.ends_with(text));
+    has_sent_text || may_quote_own_message(line)
 }
 
 /// Whether a line is a command that may select one of the user's messages by a word from its text.
@@ -110,6 +111,7 @@ pub(super) struct LineHistory {
 impl LineHistory {
     /// Opens the history, and returns it with its latest lines, the oldest first.
     pub(super) fn load(path: Option<PathBuf>) -> (Self, Vec<String>) {
+        // `fetch` waits for a limited time. If the disk has not answered by then, the history starts empty.
         let lines =
             path.clone().and_then(|path| ERRANDS.fetch(move || Self::read(&path)).try_recv().ok()??);
         (LineHistory { path }, lines.unwrap_or_default())
@@ -142,12 +144,13 @@ impl LineHistory {
     /// invitation, and commands that may quote a withdrawn text.
     pub(super) fn append(&self, line: &str) {
         let line = line.trim_end_matches('\n');
-        if !line.trim().is_empty()
-            && !line.contains('\n')
-            && !may_quote_own_message(line)
-            && Invitation::hide_secrets(line) == line
-            && let Some(path) = self.path.clone()
-        {
+        if line.trim().is_empty() || line.contains('\n') {
+            return;
+        }
+        if may_quote_own_message(line) || Invitation::hide_secrets(line) != line {
+            return;
+        }
+        if let Some(path) = self.path.clone() {
             let line = line.to_owned();
             ERRANDS.run(Box::new(move || Self::write(&path, &line)));
         }

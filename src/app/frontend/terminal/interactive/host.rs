@@ -46,7 +46,7 @@ struct Host<'a> {
     view: View<'a>,
     output: Output,
     /// The latest `status` line that was sent, without `rooms` and `nicks` (the words for Tab completion).
-    state: String,
+    sent_state: String,
 }
 
 /// Serves a terminal until it disconnects or the node stops. `hello` is its first line.
@@ -60,10 +60,10 @@ pub(crate) async fn serve_attached(hello: String, stream: UnixStream, node: Hand
 async fn serve(hello: &JsonValue, stream: UnixStream, node: &Handle) -> io::Result<()> {
     let input = Lines::throttled(stream.try_clone()?.into());
     let output = Output::non_blocking(stream.into());
-    let colour = hello.has("colour");
+    let has_colour = hello.has("colour");
     let is_dialling = &AtomicBool::new(false);
-    let style = Style { node, terminal: true, colour, is_log: false, is_quiet: true, is_dialling };
-    let mut host = Host { view: View::new(style), output, state: String::new() };
+    let style = Style { node, is_terminal: true, has_colour, is_log: false, is_quiet: true, is_dialling };
+    let mut host = Host { view: View::new(style), output, sent_state: String::new() };
     let events = node.subscribe_limited(CONTROL_EVENT_BYTES);
     events.want_chat();
     events.want_history();
@@ -76,11 +76,11 @@ async fn serve(hello: &JsonValue, stream: UnixStream, node: &Handle) -> io::Resu
     host.send(json::answer_line("upgrade", Some("0"), &Ok(Answer::Done))).await?;
     host.greet().await?;
     let attached = AttachedTerminal { room: host.view.room.clone(), dir: hello.text("dir").into() };
-    let (replies, updates) = async_channel::bounded(limits::COMMANDS);
+    let (screen, updates) = async_channel::bounded(limits::COMMANDS);
     let (typed, lines) = async_channel::bounded(limits::COMMANDS);
-    let notice = report_no_members(style, replies.clone());
+    let notice = report_no_members(style, screen.clone());
     let execute_input =
-        future::or(receive(input, typed, node), read(style, Source::Editor(lines), replies, Some(&attached)));
+        future::or(receive(input, typed, node), read(style, Source::Editor(lines), screen, Some(&attached)));
     future::or(host.run(events, updates), future::or(execute_input, notice)).await
 }
 
@@ -89,6 +89,8 @@ async fn serve(hello: &JsonValue, stream: UnixStream, node: &Handle) -> io::Resu
 async fn join_requested_rooms(hello: &JsonValue, node: &Handle) -> Result<Option<Room>, String> {
     let mut names = hello.texts("join");
     let mut first = None;
+    // Only a terminal that reconnects sends `room`. It returns there, but never to a public room in place of
+    // a private one.
     if let Ok(room) = hello.text("room").parse::<Room>() {
         let has_key = node.has_private_room(room.clone()).await == Ok(true);
         if hello.has("private") && !has_key && !node.is_private(&room) {
@@ -141,7 +143,7 @@ impl Host<'_> {
         let node = self.view.style.node;
         let Ok(me) = node.who_am_i().await else { return Ok(()) };
         let Ok(rooms) = node.rooms().await else { return Ok(()) };
-        let own = Some(me.peer);
+        let own_peer = Some(me.peer);
         let mut events = vec![Event::Started(me)];
         let mut best = None;
         for info in rooms {
@@ -153,20 +155,20 @@ impl Host<'_> {
                 continue;
             };
             let last_written_ms =
-                messages.iter().rfind(|message| message.author == own).map(|message| message.time_ms);
-            if best.as_ref().is_none_or(|(rank, _)| *rank < (info.is_private, last_written_ms)) {
-                best = Some(((info.is_private, last_written_ms), room.clone()));
+                messages.iter().rfind(|message| message.author == own_peer).map(|message| message.time_ms);
+            let rank = (info.is_private, last_written_ms);
+            if best.as_ref().is_none_or(|(best_rank, _)| *best_rank < rank) {
+                best = Some((rank, room.clone()));
             }
             events.push(Event::History(messages));
             for (peer, nick) in info.members {
                 events.push(Event::MemberJoined { room: room.clone(), peer, nick });
             }
         }
-        self.view.room = self
-            .view
-            .room
-            .take()
-            .or(best.map(|(_, room)| room).filter(|room| !is_implicit_lobby(room, node)));
+        let preferred_room = best.map(|(_, room)| room).filter(|room| !is_implicit_lobby(room, node));
+        if self.view.room.is_none() {
+            self.view.room = preferred_room;
+        }
         if let Ok(lines) = node.outbox().await {
             for line in lines {
                 events.push(Event::Line(Box::new(line)));
@@ -190,27 +192,27 @@ impl Host<'_> {
         Ok(())
     }
 
-    async fn run(&mut self, events: EventReader, replies: Receiver<ScreenUpdate>) -> io::Result<()> {
+    async fn run(&mut self, events: EventReader, updates: Receiver<ScreenUpdate>) -> io::Result<()> {
         loop {
-            let reply = async { Next::Reply(replies.recv().await.ok()) };
-            let written = match future::or(reply, async { Next::Event(events.recv().await) }).await {
+            let update = async { Next::Update(updates.recv().await.ok()) };
+            let written = match future::or(update, async { Next::Event(events.recv().await) }).await {
                 Next::Event(None) => return Ok(()),
-                Next::Reply(None) => return self.send(Object::new().flag("end", true).line()).await,
-                Next::Reply(Some(ScreenUpdate::SaveLine(line))) => {
+                Next::Update(None) => return self.send(Object::new().flag("end", true).line()).await,
+                Next::Update(Some(ScreenUpdate::SaveLine(line))) => {
                     self.send(Object::new().text("keep", &line).line()).await
                 }
-                Next::Reply(Some(ScreenUpdate::LinesHandled(count))) => {
+                Next::Update(Some(ScreenUpdate::LinesHandled(count))) => {
                     self.send(Object::new().number("done", count).line()).await
                 }
-                Next::Reply(Some(reply)) => {
-                    let text = self.view.on_reply(reply);
+                Next::Update(Some(update)) => {
+                    let text = self.view.on_update(update);
                     self.show(&text).await
                 }
                 Next::Event(Some(item)) => self.on_item(item).await,
             };
-            // The terminal is gone. Wait until its last lines have been executed, which closes `replies`.
+            // The terminal is gone. Wait until its last lines have been executed, which closes `updates`.
             if written.is_err() {
-                while replies.recv().await.is_ok() {}
+                while updates.recv().await.is_ok() {}
                 return written;
             }
         }
@@ -225,11 +227,16 @@ impl Host<'_> {
         if let Item::Event(event) = &item
             && let Event::Mail(event) = &**event
             && let MailEvent::Direct(direct) = &**event
-            && let Ok(all) = self.view.style.node.inbox(Some(direct.peer), true).await
-            && all.iter().all(|other| (other.state == MailState::Unread) == (other.id == direct.id))
         {
-            // The node may have stopped.
-            let _ = self.view.style.node.inbox(Some(direct.peer), false).await;
+            let node = self.view.style.node;
+            // The second argument of `inbox` is `peek`: with `true`, the messages stay unread.
+            let is_only_unread = node.inbox(Some(direct.peer), true).await.is_ok_and(|all| {
+                all.iter().all(|other| (other.state == MailState::Unread) == (other.id == direct.id))
+            });
+            if is_only_unread {
+                // The node may have stopped.
+                let _ = node.inbox(Some(direct.peer), false).await;
+            }
         }
         let text = self.view.on_item(&item).unwrap_or_default();
         self.show(&text).await
@@ -240,15 +247,16 @@ impl Host<'_> {
         let has_new_words = self.view.words.take_change();
         let view = &self.view;
         let joined = view.style.node.room(view.room.as_ref());
-        let first =
+        let default_room =
             joined.as_ref().map(|(room, _)| room).filter(|room| !is_implicit_lobby(room, view.style.node));
         let mut state = Object::new()
             .text("status", &view.status())
             .text("prompt", &view.prompt())
-            .maybe("room", view.room.as_ref().or(first))
+            .maybe("room", view.room.as_ref().or(default_room))
             // `joined` is `None` if the node is not in the room. It then counts as private, since it may be.
             .flag_if("private", joined.is_none_or(|(_, is_private)| is_private));
-        if std::mem::replace(&mut self.state, state.clone().line()) != self.state || has_new_words {
+        let previous_state = std::mem::replace(&mut self.sent_state, state.clone().line());
+        if previous_state != self.sent_state || has_new_words {
             let words = view.words.completions();
             for (name, words) in [("rooms", words.rooms), ("nicks", words.nicks)] {
                 state = state.array(name, words.iter().map(|word| string(word)));
@@ -270,6 +278,6 @@ impl Host<'_> {
 
 /// The next item to send. `None` means that its channel has closed.
 enum Next {
-    Reply(Option<ScreenUpdate>),
+    Update(Option<ScreenUpdate>),
     Event(Option<Item>),
 }

@@ -71,13 +71,13 @@ impl KeyDecoder {
             let previous_first_byte = std::mem::replace(&mut self.previous_first_byte, first);
             // Without bracketed paste, a tab between a line break and more text is pasted indentation.
             let is_indentation = matches!(previous_first_byte, b'\r' | b'\n') && !self.bytes.is_empty();
+            let completes_crlf = previous_first_byte == b'\r' && first == b'\n';
             return Some(match key {
                 Some(Keystroke::Tab) if self.is_pasting || is_indentation => Keystroke::Pasted('\t'),
                 Some(key) if !self.is_pasting => key,
+                // Within a paste, only characters and line breaks count, and CR LF is one line break.
                 Some(Keystroke::Char(c)) => Keystroke::Pasted(c),
-                Some(Keystroke::Enter) if (previous_first_byte, first) != (b'\r', b'\n') => {
-                    Keystroke::Pasted('\n')
-                }
+                Some(Keystroke::Enter) if !completes_crlf => Keystroke::Pasted('\n'),
                 _ => continue,
             });
         }

@@ -41,7 +41,7 @@ impl Screen {
         Screen { terminal, output, editor, keys, history, status: String::new(), prompt: String::new() }
     }
 
-    /// Buffers input bytes for [`Self::press`].
+    /// Buffers input bytes for [`Self::handle_keys`].
     pub(super) fn push(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.keys.push(bytes);
         // Return to raw mode if the shell has reset the terminal.
@@ -50,7 +50,7 @@ impl Screen {
 
     /// Handles the buffered keys up to the end of a line or of the input. Returns `None` if more keys are
     /// needed.
-    pub(super) async fn press(&mut self, words: &Completions) -> io::Result<Option<Typed>> {
+    pub(super) async fn handle_keys(&mut self, words: &Completions) -> io::Result<Option<Typed>> {
         while let Some(key) = self.keys.next() {
             // Some terminals do not mark pasted text (bracketed paste), so text that is already buffered
             // behind an Enter counts as a paste. In a `/msg`, that Enter becomes a line break. Otherwise the

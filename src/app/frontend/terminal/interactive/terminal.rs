@@ -41,12 +41,12 @@ impl Terminal {
         let terminal = io::stdin().as_fd().try_clone_to_owned()?;
         let original_mode = termios::tcgetattr(&terminal)?;
         let terminal = Terminal { terminal, original_mode };
-        terminal.enter()?;
+        terminal.enter_raw_mode()?;
         Ok(terminal)
     }
 
     /// Switches to raw mode, and turns bracketed paste on.
-    fn enter(&self) -> io::Result<()> {
+    fn enter_raw_mode(&self) -> io::Result<()> {
         let mut modes = self.original_mode.clone();
         modes.local_modes -= LocalModes::ICANON | LocalModes::ECHO | LocalModes::IEXTEN;
         modes.input_modes -= InputModes::ICRNL | InputModes::IXON;
@@ -64,11 +64,11 @@ impl Terminal {
     /// this process.
     pub(super) fn restore_raw_mode(&self) -> io::Result<()> {
         let is_lost = |modes: Termios| modes.local_modes.contains(LocalModes::ICANON);
-        if termios::tcgetattr(&self.terminal).is_ok_and(is_lost) { self.enter() } else { Ok(()) }
+        if termios::tcgetattr(&self.terminal).is_ok_and(is_lost) { self.enter_raw_mode() } else { Ok(()) }
     }
 
-    /// Undoes `enter`.
-    fn leave(&self) {
+    /// Undoes `enter_raw_mode`.
+    fn leave_raw_mode(&self) {
         self.write(&format!("{CLEAR_LINE}{BRACKETED_PASTE_OFF}"));
         // Nothing can be done about a terminal that is gone.
         let _ = termios::tcsetattr(&self.terminal, OptionalActions::Drain, &self.original_mode);
@@ -76,9 +76,9 @@ impl Terminal {
 
     /// Stops this process as Ctrl-Z does, until the shell continues it.
     pub(super) fn suspend(&self) -> io::Result<()> {
-        self.leave();
+        self.leave_raw_mode();
         rustix::process::kill_process(rustix::process::getpid(), Signal::TSTP)?;
-        self.enter()
+        self.enter_raw_mode()
     }
 
     fn write(&self, text: &str) {
@@ -91,8 +91,9 @@ impl Terminal {
         // A serial console does not report its size.
         let columns = if columns == 0 { 80 } else { columns };
         // Characters from U+1100 on may be two columns wide.
-        let width: usize = prompt.chars().map(|c| 1 + usize::from(c >= '\u{1100}')).sum();
-        let (before, after) = editor.window(columns.saturating_sub(width).max(8));
+        let prompt_width: usize = prompt.chars().map(|c| if c >= '\u{1100}' { 2 } else { 1 }).sum();
+        // Even behind a very long prompt, a few columns of the line are shown.
+        let (before, after) = editor.window(columns.saturating_sub(prompt_width).max(8));
         let mut bytes = CLEAR_LINE.to_owned();
         if !text.is_empty() {
             // Writing to a string cannot fail.
@@ -105,6 +106,6 @@ impl Terminal {
 
 impl Drop for Terminal {
     fn drop(&mut self) {
-        self.leave();
+        self.leave_raw_mode();
     }
 }

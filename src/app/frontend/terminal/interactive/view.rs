@@ -1,7 +1,7 @@
-//! Decides what the interactive chat shows: the text for each event and reply, and the prompt. It keeps the
+//! Decides what the interactive chat shows: the text for each event and update, and the prompt. It keeps the
 //! state that these depend on, and leaves the drawing to `screen`.
 //!
-//! A *reply* is the result of a line that the user has typed. The *outbox* holds the user's messages until
+//! An *update* is the result of a line that the user has typed. The *outbox* holds the user's messages until
 //! another member has them, and `Event::Line` reports a change there. A *transfer* takes a file to or from
 //! one peer.
 
@@ -35,8 +35,14 @@ pub(super) struct View<'a> {
     is_asking: bool,
     /// The number of the transfer whose progress bar precedes the prompt, and that bar.
     progress: Option<(u64, String)>,
-    /// The IDs of the messages that wait in the outbox, each with whether the user was told why it waits.
-    waiting: Vec<(u64, bool)>,
+    /// The user's messages that wait in the outbox.
+    waiting: Vec<WaitingMessage>,
+}
+
+struct WaitingMessage {
+    outbox_id: u64,
+    /// Whether the user was shown why the message waits.
+    is_reported: bool,
 }
 
 impl<'a> View<'a> {
@@ -53,8 +59,8 @@ impl<'a> View<'a> {
     }
 
     /// Applies an update, and returns the text to show. If that is empty, only the prompt may have changed.
-    pub(super) fn on_reply(&mut self, reply: ScreenUpdate) -> String {
-        match reply {
+    pub(super) fn on_update(&mut self, update: ScreenUpdate) -> String {
+        match update {
             ScreenUpdate::Text(text) => return text,
             ScreenUpdate::Room(room) => self.room = room,
             ScreenUpdate::Asking(is_asking) => self.is_asking = is_asking,
@@ -80,7 +86,7 @@ impl<'a> View<'a> {
     pub(super) fn on_event(&mut self, event: &Event) -> Option<String> {
         let text = match event {
             _ if self.note_typing_and_check_repeat(event) => None,
-            Event::Line(line) => Some(self.on_line(line, event)),
+            Event::Line(line) => Some(self.on_outbox_change(line, event)),
             Event::Transfer { transfer, .. } if features::TRANSFERS.is_built => {
                 self.on_transfer(transfer);
                 if transfer.state == TransferState::Running {
@@ -127,15 +133,19 @@ impl<'a> View<'a> {
     /// Tracks a message in the outbox, and returns the text to show. The prompt counts all waiting messages.
     /// A single one is reported only when it first has a reason to wait, when it is delivered after such a
     /// report, and when it is dropped.
-    fn on_line(&mut self, line: &OutboxLine, event: &Event) -> String {
-        let known = self.waiting.iter().position(|(id, _)| *id == line.id);
-        let was_shown = known.is_some_and(|at| self.waiting.remove(at).1);
+    fn on_outbox_change(&mut self, line: &OutboxLine, event: &Event) -> String {
+        // Remove the message's entry. It is added again below if the message still waits.
+        let was_reported = match self.waiting.iter().position(|message| message.outbox_id == line.id) {
+            Some(at) => self.waiting.remove(at).is_reported,
+            None => false,
+        };
         let is_shown = match line.state {
             LineState::Waiting(reason) => {
-                self.waiting.push((line.id, was_shown || reason.is_some()));
-                !was_shown && reason.is_some()
+                let is_reported = was_reported || reason.is_some();
+                self.waiting.push(WaitingMessage { outbox_id: line.id, is_reported });
+                is_reported && !was_reported
             }
-            LineState::Delivered => was_shown,
+            LineState::Delivered => was_reported,
             LineState::Dropped => true,
         };
         let fields = if is_shown { json::read(&json::event_line(event)) } else { None };
