@@ -15,7 +15,8 @@ pub(crate) const SECRET: &str =
 /// Returns the description for people, with one property on each line.
 pub(crate) fn text(contents: &Contents, dir: Option<&Path>, replaced: &[PathBuf]) -> String {
     let minutes = contents.time_ms / 60_000;
-    let (year, month, day) = logs::date(minutes / 1440);
+    let days = minutes / (24 * 60);
+    let (year, month, day) = logs::date(days);
     let hour = minutes / 60 % 24;
     let minute = minutes % 60;
     let list = |names: Vec<String>| if names.is_empty() { "none".into() } else { names.join(", ") };
@@ -49,11 +50,11 @@ pub(crate) fn text(contents: &Contents, dir: Option<&Path>, replaced: &[PathBuf]
 pub(crate) fn json(contents: &Contents, dir: Option<&Path>, replaced: &[PathBuf]) -> String {
     let room = |(room, is_private)| Object::new().text("room", room).flag("private", is_private);
     // Programs learn from this list which keys a backup has.
-    let left = contents.left_rooms.iter().map(|name| room((name.as_str(), true)).flag("left", true));
+    let left_rooms = contents.left_rooms.iter().map(|name| room((name.as_str(), true)).flag("left", true));
     let object = Object::new()
         .maybe("peerId", contents.peer.as_ref())
         .number("timeMs", contents.time_ms)
-        .array("rooms", rooms(contents).map(room).chain(left).map(Object::line))
+        .array("rooms", rooms(contents).map(room).chain(left_rooms).map(Object::line))
         .array(
             "contacts",
             contents.contacts.iter().map(|name| Object::new().text("name", name.as_str()).line()),

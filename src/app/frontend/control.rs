@@ -56,10 +56,28 @@ use crate::{
 pub struct Control {
     listener: Async<UnixListener>,
     path: PathBuf,
-    /// Device and inode of the socket file, to detect that it was removed or that another node replaced it.
-    file: (u64, u64),
+    /// Identifies the socket file, to detect that it was removed or that another node replaced it.
+    file_id: FileId,
     /// Whether the socket is recreated if its file is removed.
     recreates_socket: bool,
+}
+
+/// The identity of a file, whatever its path.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct FileId {
+    device: u64,
+    inode: u64,
+}
+
+impl FileId {
+    fn of(metadata: &fs::Metadata) -> Self {
+        FileId { device: metadata.dev(), inode: metadata.ino() }
+    }
+
+    /// Whether `path` refers to this file.
+    fn is_at(self, path: &Path) -> bool {
+        fs::symlink_metadata(path).is_ok_and(|metadata| FileId::of(&metadata) == self)
+    }
 }
 
 /// An error from creating the control socket.
@@ -109,10 +127,10 @@ impl Control {
         // On Linux the file gets the mode of the socket, so it never exists with another mode.
         rustix::fs::fchmod(&socket, Mode::RUSR | Mode::WUSR).map_err(|e| error(e.into()))?;
         socket.bind(&SockAddr::unix(path).map_err(error)?).map_err(error)?;
-        let file = fs::symlink_metadata(path).map(|file| (file.dev(), file.ino())).map_err(error)?;
+        let file_id = FileId::of(&fs::symlink_metadata(path).map_err(error)?);
         socket.listen(limits::CONTROL_BACKLOG).map_err(error)?;
         let listener = Async::new(UnixListener::from(OwnedFd::from(socket))).map_err(error)?;
-        Ok(Self { listener, path: path.into(), file, recreates_socket: true })
+        Ok(Self { listener, path: path.into(), file_id, recreates_socket: true })
     }
 
     /// Disables recreating the socket. This is for a socket in a state directory: if that directory's disk
@@ -125,7 +143,7 @@ impl Control {
     /// Serves clients until the node has stopped and they have received the last events.
     pub async fn serve(mut self, handle: Handle) {
         let mut clients = Clients::default();
-        let mut renewal = Box::pin(renew(self.path.clone(), self.file, &handle.faults));
+        let mut renewal = Box::pin(renew(self.path.clone(), self.file_id, &handle.faults));
         loop {
             let accepted = async { ServerEvent::Accepted(self.listener.read_with(accept).await) };
             let renewed = async {
@@ -148,8 +166,9 @@ impl Control {
                 {
                     // Clients above the regular limit are served for a short time only.
                     let is_over_limit = clients.lines.len() >= limits::CONTROL_CLIENTS;
-                    let time = is_over_limit.then_some(limits::CONTROL_VISIT);
-                    clients.lines.push(Box::pin(serve_lines(stream, handle.clone(), time, Carrier::Socket)));
+                    let time_limit = is_over_limit.then_some(limits::CONTROL_VISIT);
+                    let client = serve_lines(stream, handle.clone(), time_limit, Carrier::Socket);
+                    clients.lines.push(Box::pin(client));
                 }
                 ServerEvent::Accepted(Ok(stream)) => refuse(&stream),
                 ServerEvent::Accepted(Err(e)) => {
@@ -158,7 +177,7 @@ impl Control {
                 }
                 ServerEvent::Renewed(control) => {
                     self = control;
-                    renewal.set(renew(self.path.clone(), self.file, &handle.faults));
+                    renewal.set(renew(self.path.clone(), self.file_id, &handle.faults));
                 }
                 ServerEvent::Ended => break,
             }
@@ -180,13 +199,15 @@ enum ServerEvent {
 
 /// Waits until the socket file is gone, as when a logout removes the runtime directory, and returns a new
 /// socket.
-async fn renew(path: PathBuf, file: (u64, u64), faults: &FaultList) -> Control {
+async fn renew(path: PathBuf, file_id: FileId, faults: &FaultList) -> Control {
     loop {
         Delay::new(limits::CONTROL_PATH_CHECK_INTERVAL).await;
-        let owned = path.clone();
-        let look = move || (!is_at(&owned, file)).then(|| Control::new(&owned)).transpose();
+        let thread_path = path.clone();
+        let recreate_if_gone = move || {
+            if file_id.is_at(&thread_path) { Ok(None) } else { Control::new(&thread_path).map(Some) }
+        };
         // Use a thread, since the socket may be on a disk that hangs. If no thread starts, try again later.
-        let Ok(result) = on_thread::run(look).await else { continue };
+        let Ok(result) = on_thread::run(recreate_if_gone).await else { continue };
         report_missing_socket(&path, result.as_ref().err(), faults);
         if let Ok(Some(control)) = result {
             logs::warn!("the control socket '{}' was removed, and is made again", path.display());
@@ -202,11 +223,6 @@ pub(crate) fn report_missing_socket(path: &Path, why: Option<&ControlError>, fau
     faults!(faults, Kind::Unavailable).set(&path.display(), message);
 }
 
-/// Whether `path` refers to the file with this device and inode.
-fn is_at(path: &Path, file: (u64, u64)) -> bool {
-    fs::symlink_metadata(path).is_ok_and(|there| (there.dev(), there.ino()) == file)
-}
-
 fn accept(listener: &UnixListener) -> io::Result<UnixStream> {
     let (stream, _) = listener.accept()?;
     // Refuse the client if too few file descriptors are left.
@@ -216,7 +232,7 @@ fn accept(listener: &UnixListener) -> io::Result<UnixStream> {
 
 impl Drop for Control {
     fn drop(&mut self) {
-        if is_at(&self.path, self.file) {
+        if self.file_id.is_at(&self.path) {
             // If this fails, the next node replaces the file.
             let _ = fs::remove_file(&self.path);
         }
@@ -238,7 +254,11 @@ fn remove_dead_socket(path: &Path) -> Result<(), ControlError> {
     match probe.connect(&SockAddr::unix(path).map_err(error)?) {
         Err(e) if e.kind() == io::ErrorKind::ConnectionRefused => fs::remove_file(path).map_err(error),
         Err(e) if e.kind() == io::ErrorKind::PermissionDenied => {
-            (if is_left_by_root(path) { fs::remove_file(path) } else { Err(e) }).map_err(error)
+            if is_left_by_root(path) {
+                fs::remove_file(path).map_err(error)
+            } else {
+                Err(error(e))
+            }
         }
         _ => Err(ControlError::InUse(path.into())),
     }
@@ -254,9 +274,8 @@ fn is_left_by_root(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     // A line ends with the path to which its socket was bound. A relative path cannot be checked, so it may
     // be this file.
-    let may_be_this_socket = |line: &str| {
-        line.find(" /").is_none_or(|at| is_at(line[at + 1..].as_ref(), (file.dev(), file.ino())))
-    };
+    let may_be_this_socket =
+        |line: &str| line.find(" /").is_none_or(|at| FileId::of(&file).is_at(line[at + 1..].as_ref()));
     file.uid() == 0 && !sockets.lines().filter(|line| line.ends_with(&*name)).any(may_be_this_socket)
 }
 
@@ -335,7 +354,7 @@ impl Upgraded {
     fn serve(self) -> future::Boxed<()> {
         match self.request {
             UpgradeRequest::Tunnel(upgrade, line) if features::HAS_TUNNELS => {
-                Box::pin(upgraded::serve((upgrade, line), self.stream.into(), self.handle))
+                Box::pin(upgraded::serve(upgrade, line, self.stream.into(), self.handle))
             }
             UpgradeRequest::Chat(hello) if features::HAS_ATTACHING => {
                 Box::pin(terminal::serve_attached(hello, self.stream, self.handle))
@@ -375,12 +394,12 @@ pub(super) async fn serve_operator(stream: UnixStream, handle: Handle) {
     serve_lines(stream, handle.for_operator(), None, Carrier::Remote).await;
 }
 
-/// Serves JSON lines until the client disconnects or upgrades, the node stops, or `time` has passed. Returns
-/// the client if it has asked for an upgrade.
+/// Serves JSON lines until the client disconnects or upgrades, the node stops, or `time_limit` has passed.
+/// Returns the client if it has asked for an upgrade.
 async fn serve_lines(
     stream: UnixStream,
     handle: Handle,
-    time: Option<Duration>,
+    time_limit: Option<Duration>,
     carrier: Carrier,
 ) -> Option<Upgraded> {
     let events = handle.subscribe_limited(CONTROL_EVENT_BYTES);
@@ -399,8 +418,8 @@ async fn serve_lines(
         )
         .await
     };
-    let result = match time {
-        Some(time) => timeout(time, run).await,
+    let result = match time_limit {
+        Some(time_limit) => timeout(time_limit, run).await,
         None => Some(run.await),
     };
     match result {

@@ -28,7 +28,7 @@ use crate::{
 /// The answer to a successful command, with the context that is needed to render it.
 pub(super) struct View<'a> {
     /// The fields of the command.
-    pub(super) asked: &'a JsonValue,
+    pub(super) command_fields: &'a JsonValue,
     pub(super) answer: &'a JsonValue,
     /// Whether a person reads the output, rather than a script.
     pub(super) is_terminal: bool,
@@ -66,8 +66,9 @@ impl View<'_> {
                 "@room" => text::room_name(answer.text("room"), self.is_private),
                 "@kind" if answer.has("private") => "private".into(),
                 "@kind" if self.is_terminal => "public".into(),
+                // The field is either an array or a string, so one of the two terms is empty.
                 field if answer.has(field) => answer.texts(field).join(", ") + answer.text(field),
-                field => self.asked.text(field).into(),
+                field => self.command_fields.text(field).into(),
             };
             if value.is_empty() {
                 return None;
@@ -90,16 +91,20 @@ pub(super) fn message(message: &JsonValue, is_terminal: bool) -> String {
 
 /// Returns the part of a formatted message that precedes its text.
 pub(super) fn heading(message: &JsonValue, is_terminal: bool) -> String {
-    let mut all = self::message(message, is_terminal);
-    all.truncate(all.len() - text::printable(words(message)).len());
-    all
+    let mut formatted = self::message(message, is_terminal);
+    formatted.truncate(formatted.len() - text::printable(message_text(message)).len());
+    formatted
 }
 
 /// Formats a `gap` event, which reports missing messages.
 pub(super) fn gap(gap: &JsonValue) -> String {
-    let author = gap
-        .has("peerId")
-        .then(|| if gap.has("device") { label_via(gap.text("device"), gap) } else { label(gap) });
+    let author = if !gap.has("peerId") {
+        None
+    } else if gap.has("device") {
+        Some(label_via(gap.text("device"), gap))
+    } else {
+        Some(label(gap))
+    };
     text::gap(gap.text("room"), author, gap.number("count").unwrap_or_default() as u32)
 }
 
@@ -117,7 +122,7 @@ fn message_in(message: &JsonValue, is_private: Option<bool>) -> String {
         &text::room_name(&room, is_private),
         author,
         message.text("kind") == "action",
-        words(message),
+        message_text(message),
     )
 }
 
@@ -138,7 +143,7 @@ fn label_via(name: &str, event: &JsonValue) -> String {
 }
 
 /// Returns the text of a message, or its base64 form if the payload is not text.
-pub(super) fn words(message: &JsonValue) -> &str {
+pub(super) fn message_text(message: &JsonValue) -> &str {
     if message.has("bytes") { message.text("bytes") } else { message.text("text") }
 }
 
@@ -262,7 +267,8 @@ pub(super) fn rooms(view: &View<'_>) -> Vec<String> {
             parts.push(online_leaves(room.list("leaves")));
         }
         parts.retain(|part| !part.is_empty());
-        name + ": " + &if parts.is_empty() { "nobody else yet".into() } else { parts.join("; ") }
+        let others: String = if parts.is_empty() { "nobody else yet".into() } else { parts.join("; ") };
+        name + ": " + &others
     })
 }
 
@@ -280,41 +286,49 @@ fn online_leaves(leaves: &[JsonValue]) -> String {
 
 /// Like [`rooms`], but only for the room that the command names, or else for the first room.
 pub(super) fn current_room(view: &View<'_>) -> Vec<String> {
-    let is_current =
-        |room: &JsonValue| !view.asked.has("room") || room.text("room") == view.asked.text("room");
-    let at = view.answer.list("rooms").iter().position(is_current);
-    at.map(|at| vec![rooms(view).swap_remove(at)]).unwrap_or_default()
+    let is_current = |room: &JsonValue| {
+        !view.command_fields.has("room") || room.text("room") == view.command_fields.text("room")
+    };
+    match view.answer.list("rooms").iter().position(is_current) {
+        Some(at) => vec![rooms(view).swap_remove(at)],
+        None => Vec::new(),
+    }
 }
 
 /// Lists the messages of a history, with each attachment inserted at its original position.
 pub(super) fn history(view: &View<'_>) -> Vec<String> {
-    let mut lines =
-        view.each("messages", &|one| date(one) + &message_in(one, view.is_private) + &links(one, view));
+    let mut lines = view
+        .each("messages", &|one| date(one) + &message_in(one, view.is_private) + &terminal_suffix(one, view));
     if !features::HAS_LARGE {
         return lines;
     }
     // Attachments come in a list of their own, since their contents are too large for a message.
     for one in view.answer.list("large") {
-        // The first six digits of the ID are the short form that the user sees.
-        let handle = one.text("messageId").get(..6).unwrap_or_default();
-        let words = text::attachment(one.text("name"), count(one, "size"), handle);
+        let description =
+            text::attachment(one.text("name"), count(one, "size"), short_id(one.text("messageId")));
         let room = text::room_name(one.text("room"), view.is_private);
-        let line = date(one) + &text::message(&room, Some(label(one)), true, &words);
+        let is_action = true;
+        let line = date(one) + &text::message(&room, Some(label(one)), is_action, &description);
         lines.insert((count(one, "index") as usize).min(lines.len()), line);
     }
     lines
 }
 
+/// Returns the first six digits of a message's ID, which are the form that the user sees and types.
+fn short_id(id: &str) -> &str {
+    id.get(..6).unwrap_or_default()
+}
+
 /// Returns the suffix of a message at a terminal: the short ID by which commands refer to it, and whether it
 /// was edited or is a reply. Scripts get no suffix.
-fn links(line: &JsonValue, view: &View<'_>) -> String {
+fn terminal_suffix(message: &JsonValue, view: &View<'_>) -> String {
     if !features::HAS_EDITING || !view.is_terminal {
         return String::new();
     }
-    let quote = json::value::field(line, "quote").map(|quote| (label(quote), quote.text("text")));
-    let handle =
-        line.text(if line.has("corrects") { "corrects" } else { "messageId" }).get(..6).unwrap_or_default();
-    format!("  ^{handle}{}", text::links(line.has("edited"), line.has("replyTo"), quote))
+    let quote = json::value::field(message, "quote").map(|quote| (label(quote), quote.text("text")));
+    // A message that edits or deletes another one (`corrects`) shows the ID of that other message.
+    let id = short_id(message.text(if message.has("corrects") { "corrects" } else { "messageId" }));
+    format!("  ^{id}{}", text::links(message.has("edited"), message.has("replyTo"), quote))
 }
 
 pub(super) fn inbox(view: &View<'_>) -> Vec<String> {
@@ -339,13 +353,13 @@ pub(super) fn nat(view: &View<'_>) -> Vec<String> {
             nat.text("reach"),
         )
     };
-    let mut all = if may_show(features::STUN) { view.each("nats", &line) } else { Vec::new() };
-    if all.is_empty() {
-        all.push("nat         unknown yet".into());
+    let mut lines = if may_show(features::STUN) { view.each("nats", &line) } else { Vec::new() };
+    if lines.is_empty() {
+        lines.push("nat         unknown yet".into());
     }
-    all.push(format!("dialled     {}", verdict(view.answer).sentence()));
-    all.push(format!("relays      {}", or_none(view.answer.texts("relays").join(" "))));
-    all
+    lines.push(format!("dialled     {}", verdict(view.answer).sentence()));
+    lines.push(format!("relays      {}", or_none(view.answer.texts("relays").join(" "))));
+    lines
 }
 
 pub(super) fn transfers(view: &View<'_>) -> Vec<String> {
@@ -366,8 +380,8 @@ pub(super) fn transfer_state(transfer: &JsonValue) -> String {
     // A `partial` transfer is that of a folder of which some files were omitted or renamed.
     text::one_line(&match (transfer.text("state"), transfer.text("cause")) {
         ("running", cause) => {
-            let share = count(transfer, "offset") * 100 / count(transfer, "size").max(1);
-            format!("running, {share} %{}{cause}", if cause.is_empty() { "" } else { "; " })
+            let percent = count(transfer, "offset") * 100 / count(transfer, "size").max(1);
+            format!("running, {percent} %{}{cause}", if cause.is_empty() { "" } else { "; " })
         }
         ("done", _) if transfer.text("direction") == "inbound" => {
             format!("saved as {}", transfer.text("path"))
@@ -497,9 +511,9 @@ mod tests {
 
     #[test]
     fn the_first_form_whose_gaps_are_filled_is_taken() {
-        let asked = &json::read(r#"{"room":"asked","nick":"{room}|"}"#).expect("an object");
+        let command_fields = &json::read(r#"{"room":"asked","nick":"{room}|"}"#).expect("an object");
         let answer = &json::read(r#"{"room":"den","all":["a","b"],"none":[]}"#).expect("an object");
-        let view = View { asked, answer, is_terminal: false, is_private: Some(true) };
+        let view = View { command_fields, answer, is_terminal: false, is_private: Some(true) };
         for (template, text) in [
             ("{room} {nick}", "den {room}|"),
             ("{none}|{@kind}|{absent}|{all} in {@room}", "a, b in den (private)"),
@@ -526,7 +540,7 @@ mod tests {
     fn unknown_properties_of_a_peer_have_a_sign() {
         let line = r#"{"peers":[{"peerId":"16Uiu2HAmABCDEF","path":"direct","addrs":["/ip4/192.0.2.1"]}]}"#;
         let answer = &json::read(line).expect("an object");
-        let view = View { asked: answer, answer, is_terminal: false, is_private: None };
+        let view = View { command_fields: answer, answer, is_terminal: false, is_private: None };
         assert_eq!(peers(&view), ["16Uiu2HAmABCDEF ?  -  direct  /ip4/192.0.2.1  "]);
     }
 

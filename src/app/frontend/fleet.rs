@@ -61,12 +61,13 @@ pub async fn serve(handle: Handle, executor: Arc<Executor<'static>>) {
 async fn may_download(handle: &Handle, peer: libp2p::PeerId) -> bool {
     use crate::engine::settings::{Grantee, contacts::Right};
 
-    let Ok(all) = handle.rights().await else { return false };
+    let Ok(holders) = handle.rights().await else { return false };
     let operator = Right::Operator.to_string();
-    let own = all.iter().find(|holder| holder.grantee == Grantee::Peer(peer));
+    let entry = holders.iter().find(|holder| holder.grantee == Grantee::Peer(peer));
     // Only a contact has a `name`. `rights` are the stored permissions, and `configured` are those from the
-    // command line and the configuration file. So an operator may download if it is a contact, if its
-    // permission is a stored one, or if `--operator` and the configuration name nobody.
-    own.is_some_and(|own| own.name.is_some() || own.rights.contains(&operator))
-        || !all.iter().any(|holder| holder.configured.contains(&operator))
+    // command line and the configuration file.
+    let is_contact = entry.is_some_and(|entry| entry.name.is_some());
+    let has_stored_permission = entry.is_some_and(|entry| entry.rights.contains(&operator));
+    let options_name_an_operator = holders.iter().any(|holder| holder.configured.contains(&operator));
+    is_contact || has_stored_permission || !options_name_an_operator
 }

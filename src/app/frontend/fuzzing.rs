@@ -1,4 +1,9 @@
-//! What `tests/fuzz` types at a terminal, and gives to the commands and the control socket.
+//! Fuzz targets for the text input of the frontends: chat lines, JSON lines, escaped messages and cursor
+//! files.
+//!
+//! The functions come in pairs, which `app/fuzzing.rs` lists. The first parses an input, asserts its
+//! invariants, and returns whether the input was accepted. The second, named in the plural, returns valid
+//! inputs as seeds.
 
 use tinyjson::JsonValue;
 
@@ -17,21 +22,22 @@ use crate::{
 pub(crate) const INVITATION: &str = "warren:family?p&a=BH8AAAEGEAWlAycAJQgCEiEDPF04j2LHo0dyT8dxwR8xB1opkJkNIiZTqYLp0wlzmII\
     #AWswMqZ6qz3oAv0bZCI0a8Yy6ldvvgmATk4lM2kIOMCFqSADMlwY5enfIoRrWUY_tBWFvxG_";
 
-/// Lines of a chat, typed and piped. A line that is refused gets a reason.
+/// Parses chat lines, once as typed and once as piped. Asserts that each refused line gets a reason.
 pub(crate) fn chat(input: &[u8]) -> bool {
-    let (room, mut is_taken) = (parsed("den"), false);
+    let room = parsed("den");
+    let mut has_command = false;
     for is_typed in [true, false] {
         let mut collector = Collector::default();
         for line in String::from_utf8_lossy(input).split('\r') {
             let invitation = parse::invitation(line, Some(&room), is_typed, &mut collector);
             match invitation.unwrap_or_else(|| parse::parse(line, Some(&room), is_typed)) {
-                ParsedLine::UserCommand(_) => is_taken = true,
+                ParsedLine::UserCommand(_) => has_command = true,
                 ParsedLine::Bad(why) => assert!(!why.is_empty()),
                 ParsedLine::Nothing => {}
             }
         }
     }
-    is_taken
+    has_command
 }
 
 pub(crate) fn chats() -> Vec<Vec<u8>> {
@@ -44,13 +50,14 @@ pub(crate) fn chats() -> Vec<Vec<u8>> {
     ])
 }
 
-/// A line on the control socket, in either direction. Our reader of flat objects agrees with tinyjson.
+/// Parses a line of the control socket as an answer, as an upgrade request and as a command. Asserts that the
+/// fast parser for flat objects agrees with tinyjson.
 pub(crate) fn json_line(input: &[u8]) -> bool {
     let text = String::from_utf8_lossy(input);
     if let Some(ours) = json::read(&text) {
         assert_eq!(text.parse::<JsonValue>().ok(), Some(ours));
     }
-    // Events and the lines of an export are written this way.
+    // Any text must survive the encoding as a JSON string, which events and exports use.
     let written = json::read(&format!("{{\"text\":{}}}", json::value::string(&text)));
     assert_eq!(written.as_ref().map(|object| object.text("text")), Some(&*text));
     let is_upgrade =
@@ -69,9 +76,11 @@ pub(crate) fn json_lines() -> Vec<Vec<u8>> {
     ])
 }
 
-/// Any bytes become one line, from which `--escape` restores them.
+/// Asserts that `--escape` turns any bytes into one line and restores them. Then decodes the input as such a
+/// line.
 pub(crate) fn escaped(input: &[u8]) -> bool {
-    let (mut line, mut bytes) = (Vec::new(), Vec::new());
+    let mut line = Vec::new();
+    let mut bytes = Vec::new();
     escape::write(input, &mut line);
     assert!(escape::read(&line, &mut bytes).is_some() && bytes == input);
     escape::flatten(&String::from_utf8_lossy(input), &mut line);
@@ -83,6 +92,7 @@ pub(crate) fn escapes() -> Vec<Vec<u8>> {
     texts(&[r"grüße\n\t\\\xff", r"\c"])
 }
 
+/// Opens the input as the file of `warren sub --cursor`.
 pub(crate) fn cursor_file(input: &[u8]) -> bool {
     with_file("cursor", input, |dir| {
         CursorFile::open(os_text::encode(dir.join("cursor")), &parsed("den")).is_ok()

@@ -82,9 +82,9 @@ impl HttpServer {
                 Ok((stream, from)) => {
                     let handler = handler.clone();
                     let is_responding = Arc::new(AtomicBool::new(false));
-                    let flag = is_responding.clone();
+                    let is_responding_in_task = is_responding.clone();
                     let task = task::spawn(&executor, async move {
-                        if let Err(e) = serve(stream, handler, &flag).await {
+                        if let Err(e) = serve(stream, handler, &is_responding_in_task).await {
                             logs::debug!("HTTP with {from}: {e}");
                         }
                     });
@@ -141,9 +141,9 @@ async fn serve(mut stream: tcp::Stream, handler: Handler, is_responding: &Atomic
         let request = match next_request(&mut stream, &mut buffer).await? {
             Some(Ok(request)) => request,
             Some(Err(refusal)) => {
-                // The two flags say that this is no answer to HEAD, and that the connection is not kept
-                // alive.
-                let written = write(&mut stream, refusal.bytes(false, false));
+                let is_head = false;
+                let keeps_alive = false;
+                let written = write(&mut stream, refusal.bytes(is_head, keeps_alive));
                 with_timeout(limits::HTTP_ANSWER_TIME, written, "the client does not read the response")
                     .await?;
                 return shut_down(stream).await;
@@ -225,7 +225,7 @@ async fn write(stream: &mut tcp::Stream, bytes: Vec<u8>) -> io::Result<()> {
 /// bytes would reset the connection, and the client might lose the response.
 async fn shut_down(mut stream: tcp::Stream) -> io::Result<()> {
     stream.get_ref().shutdown(Shutdown::Write)?;
-    let rest = async {
+    let discard_until_closed = async {
         let mut bytes = [0; 1024];
         let mut length = 0;
         // A client that sends more than this may lose the response.
@@ -237,7 +237,8 @@ async fn shut_down(mut stream: tcp::Stream) -> io::Result<()> {
         }
         Ok(())
     };
-    with_timeout(limits::HTTP_HEAD_TIME, rest, "the client does not close the connection").await
+    with_timeout(limits::HTTP_HEAD_TIME, discard_until_closed, "the client does not close the connection")
+        .await
 }
 
 /// Returns the result of `operation`, or a `TimedOut` error with the text `message` once `time` has passed.

@@ -376,12 +376,9 @@ fn peers(ok: Object, all: &[PeerInfo], bytes: &[[u64; 2]]) -> Object {
 
 /// Adds the list of rooms. `roles` and `links` have the details of each room, in the order of `all`.
 fn rooms(ok: Object, all: &[RoomInfo], roles: &[Option<Role>], links: &[RoomLinks]) -> Object {
-    ok.array(
-        "rooms",
-        all.iter()
-            .enumerate()
-            .map(|(at, info)| room_info(info, roles.get(at).copied().flatten(), links.get(at))),
-    )
+    let encode =
+        |(at, info): (usize, &RoomInfo)| room_info(info, roles.get(at).copied().flatten(), links.get(at));
+    ok.array("rooms", all.iter().enumerate().map(encode))
 }
 
 fn following(object: Object, cursor: &Cursor) -> Object {
@@ -391,6 +388,7 @@ fn following(object: Object, cursor: &Cursor) -> Object {
 fn invitation(object: Object, invitation: &Invitation, is_local: bool) -> Object {
     let object = object.show("room", &invitation.room).show("invitation", invitation);
     let object = object.flag_if("localOnly", features::MAINLINE.is_built && is_local);
+    // An expiry of 0 means that the invitation does not expire.
     if let Some(seconds @ 1..) = invitation.secret.as_ref().map(|secret| secret.expires()) {
         return object.number("expiresMs", u64::from(seconds) * 1000);
     }
@@ -400,7 +398,9 @@ fn invitation(object: Object, invitation: &Invitation, is_local: bool) -> Object
 /// Adds the numbers of bytes received and sent, which `bytes` has in that order, in builds with the web page.
 fn traffic(object: Object, bytes: Option<&[u64; 2]>) -> Object {
     match bytes {
-        Some([from, to]) if features::WEB.is_built => object.number("bytesIn", *from).number("bytesOut", *to),
+        Some([received, sent]) if features::WEB.is_built => {
+            object.number("bytesIn", *received).number("bytesOut", *sent)
+        }
         _ => object,
     }
 }

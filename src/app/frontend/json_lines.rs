@@ -54,19 +54,36 @@ enum QueuedAnswer {
 #[derive(Default)]
 struct ClientState {
     /// How many `follow` commands were read.
-    follows: AtomicUsize,
+    follows_read: AtomicUsize,
     /// Whether events are paused while the client reads a large payload. The pause ends with an answer, which
     /// wakes the writer.
     is_paused: AtomicBool,
     /// Whether the latest `follow` asked to get each *batch* joined into one event. A batch is several lines
     /// of text or data that were sent as one message.
-    is_joined: AtomicBool,
+    joins_batches: AtomicBool,
 }
 
 impl ClientState {
     fn is_paused(&self) -> bool {
         features::HAS_LARGE && self.is_paused.load(Ordering::Relaxed)
     }
+}
+
+/// A line of input after parsing.
+struct InputLine {
+    parsed: Result<Parsed, BadLine>,
+    /// Whether the line is a command that sends a short message.
+    is_short_send: bool,
+}
+
+/// An event that the writer has received, but not written yet.
+///
+/// An event with a position must follow the answers to all `follow` commands that were read before it,
+/// because one of those answers has the cursor from which the event continues.
+struct HeldEvent {
+    item: Item,
+    /// How many `follow` commands must be answered first. This is 0 for an event without a position.
+    awaited_follows: usize,
 }
 
 /// How a parsed line is handled.
@@ -123,7 +140,7 @@ pub enum Carrier {
 
 impl Carrier {
     /// The number of answers that may be queued for the writer before the reading of commands pauses.
-    fn answers(self) -> usize {
+    fn max_queued_answers(self) -> usize {
         match self {
             Carrier::Stdio => limits::COMMANDS,
             Carrier::Socket | Carrier::Remote => limits::CONTROL_ANSWERS,
@@ -155,11 +172,11 @@ pub async fn run(
     let state = ClientState::default();
     let read = async {
         match input {
-            Some(input) => read(handle, input, (answers, space), &state, carrier).await,
+            Some(input) => read(handle, input, answers, space, &state, carrier).await,
             None => future::pending().await,
         }
     };
-    let write = write(handle, events, (queued, taken), &state, output, carrier);
+    let write = write(handle, events, queued, taken, &state, output, carrier);
     // `read` never completes successfully: after the last line it asks the node to end, or drops `answers`, and either
     // ends `write`.
     future::or(write, read).await
@@ -169,19 +186,20 @@ pub async fn run(
 async fn read(
     handle: &Handle,
     mut input: impl LineSource,
-    (answers, space): (Sender<QueuedAnswer>, Receiver<()>),
+    answers: Sender<QueuedAnswer>,
+    space: Receiver<()>,
     state: &ClientState,
     carrier: Carrier,
 ) -> io::Result<()> {
     let mut parts = Parts::default();
     while let Some(line) = parts.next_line(&mut input).await? {
         let Some(line) = parse(line) else { continue };
-        if let Ok(parsed) = &line.0
+        if let Ok(parsed) = &line.parsed
             && let Command::Send { .. } | Command::SendLines { .. } = parsed.command.without_mode()
         {
             input.on_message();
         }
-        if !submit(handle, line, &mut parts, (&answers, &space), state, carrier).await {
+        if !submit(handle, line, &mut parts, &answers, &space, state, carrier).await {
             break;
         }
     }
@@ -193,9 +211,8 @@ async fn read(
     future::pending().await
 }
 
-/// Parses a line. The flag in the result is whether the line is a command that sends a short message. Returns
-/// `None` for a blank line.
-fn parse(line: Line) -> Option<(Result<Parsed, BadLine>, bool)> {
+/// Parses a line. Returns `None` for a blank line.
+fn parse(line: Line) -> Option<InputLine> {
     let is_short = matches!(&line, Line::Text(line) if line.len() <= SEND_BYTES);
     let parsed = match line {
         Line::Text(line) if line.trim().is_empty() => return None,
@@ -207,32 +224,33 @@ fn parse(line: Line) -> Option<(Result<Parsed, BadLine>, bool)> {
     };
     let is_short_send = is_short
         && parsed.as_ref().is_ok_and(|parsed| matches!(parsed.command.without_mode(), Command::Send { .. }));
-    Some((parsed, is_short_send))
+    Some(InputLine { parsed, is_short_send })
 }
 
 /// Passes a command to the node, and queues its answer. Returns `false` if the writer has stopped.
 async fn submit<'a>(
     handle: &Handle,
-    (parsed, is_short_send): (Result<Parsed, BadLine>, bool),
+    InputLine { parsed, is_short_send }: InputLine,
     parts: &mut Parts<'a>,
-    (answers, space): (&Sender<QueuedAnswer>, &Receiver<()>),
+    answers: &Sender<QueuedAnswer>,
+    space: &Receiver<()>,
     state: &'a ClientState,
     carrier: Carrier,
 ) -> bool {
     // Short messages and their answers take little memory, so more of them may wait. The node can then sign
     // and send several of them together.
-    while !is_short_send && answers.len() > carrier.answers() {
+    while !is_short_send && answers.len() > carrier.max_queued_answers() {
         if space.recv().await.is_err() {
             break;
         }
     }
     if let Ok(Parsed { command: Command::Follow { joins_batches, .. }, .. }) = &parsed {
-        state.follows.fetch_add(1, Ordering::Relaxed);
-        state.is_joined.store(*joins_batches, Ordering::Relaxed);
+        state.follows_read.fetch_add(1, Ordering::Relaxed);
+        state.joins_batches.store(*joins_batches, Ordering::Relaxed);
     }
     // `parts` handles searches and the transfer of large payloads itself, and returns any other command.
     let step = match parsed {
-        Ok(parsed) => parts.take(parsed, handle, answers, &state.is_paused),
+        Ok(parsed) => parts.intercept(parsed, handle, answers, &state.is_paused),
         Err(bad) => Step::Answer(json::error(bad.name, bad.id.as_deref(), bad.code, &bad.message)),
     };
     let answer = match step {
@@ -259,16 +277,15 @@ async fn submit<'a>(
 async fn write(
     handle: &Handle,
     events: EventReader,
-    (incoming, taken): (Receiver<QueuedAnswer>, Sender<()>),
+    incoming: Receiver<QueuedAnswer>,
+    taken: Sender<()>,
     state: &ClientState,
     output: impl Sink,
     carrier: Carrier,
 ) -> io::Result<()> {
-    let mut answers = QueuedAnswers { handle, incoming, taken, first: None, follows: 0 };
+    let mut answers = QueuedAnswers { handle, incoming, taken, first: None, follows_answered: 0 };
     let mut lines = String::new();
-    // An event with a position is held here until the given number of `follow` commands are answered, because
-    // one of those answers has the cursor from which the event continues.
-    let mut held_event: Option<(Item, usize)> = None;
+    let mut held_event: Option<HeldEvent> = None;
     loop {
         let event = async {
             // While events are paused, only the end of the node or an answer ends this wait.
@@ -291,13 +308,14 @@ async fn write(
             match next {
                 Next::Event(item) => {
                     let is_followed = matches!(&item, Item::Event(event) if matches!(**event, Event::At(..)));
-                    held_event =
-                        Some((item, if is_followed { state.follows.load(Ordering::Relaxed) } else { 0 }));
+                    let awaited_follows =
+                        if is_followed { state.follows_read.load(Ordering::Relaxed) } else { 0 };
+                    held_event = Some(HeldEvent { item, awaited_follows });
                 }
                 Next::Answer(line) => push_line(&mut lines, &line),
             }
-            if let Some((item, _)) = held_event.take_if(|(_, follows)| *follows <= answers.follows) {
-                push(&mut lines, &item, handle, state.is_joined.load(Ordering::Relaxed));
+            if let Some(held) = held_event.take_if(|held| held.awaited_follows <= answers.follows_answered) {
+                push_event(&mut lines, &held.item, handle, state.joins_batches.load(Ordering::Relaxed));
             }
             if lines.len() >= FLUSH_BYTES {
                 break;
@@ -336,7 +354,7 @@ struct QueuedAnswers<'a> {
     /// The next answer, if it has been taken from `incoming`.
     first: Option<QueuedAnswer>,
     /// How many `follow` commands are answered.
-    follows: usize,
+    follows_answered: usize,
 }
 
 impl QueuedAnswers<'_> {
@@ -349,7 +367,7 @@ impl QueuedAnswers<'_> {
             Some(QueuedAnswer::Awaited { answer, .. }) => answer.recv().await.ok(),
             _ => None,
         };
-        self.take(result)
+        self.encode_first(result)
     }
 
     /// Returns the next line if it is ready.
@@ -364,17 +382,17 @@ impl QueuedAnswers<'_> {
             },
             QueuedAnswer::Ready(_) => None,
         };
-        self.take(result)
+        self.encode_first(result)
     }
 
     /// Removes the first answer and encodes it. `result` is the node's answer, or `None` if the node has
     /// stopped.
-    fn take(&mut self, result: Option<Result<Answer, Refusal>>) -> Option<String> {
+    fn encode_first(&mut self, result: Option<Result<Answer, Refusal>>) -> Option<String> {
         // If the channel is full, a wake-up is pending already.
         let _ = self.taken.try_send(());
         Some(match self.first.take()? {
             QueuedAnswer::Awaited { name, id, typed, warning, .. } => {
-                self.follows += usize::from(name == "follow");
+                self.follows_answered += usize::from(name == "follow");
                 let result = result.unwrap_or(Err(Refusal::Ended));
                 // `privacy` adds the fields that depend on the node's state, such as which rooms are private.
                 let line =
@@ -383,8 +401,8 @@ impl QueuedAnswers<'_> {
                     (_, Some(warning), Ok(_)) => {
                         json::Object::continued(line).text("warning", &warning).line()
                     }
-                    (Some(asked), _, Ok(answer)) => json::Object::continued(line)
-                        .text("shown", &asked.in_chat(answer, self.handle, false))
+                    (Some(answer_context), _, Ok(answer)) => json::Object::continued(line)
+                        .text("shown", &answer_context.in_chat(answer, self.handle, false))
                         .line(),
                     _ => line,
                 }
@@ -400,10 +418,10 @@ fn push_line(lines: &mut String, line: &str) {
 }
 
 /// Appends the JSON for an event, or for the number of dropped events.
-fn push(lines: &mut String, item: &Item, handle: &Handle, is_joined: bool) {
+fn push_event(lines: &mut String, item: &Item, handle: &Handle, joins_batches: bool) {
     let line = match item {
         Item::Event(event) => {
-            let joined = if is_joined { json::encode_with_joined_batches(event) } else { None };
+            let joined = if joins_batches { json::encode_with_joined_batches(event) } else { None };
             privacy::of_event(joined.unwrap_or_else(|| json::event_line(event)), event, handle)
         }
         Item::Missed(missed) => json::lagged(*missed),

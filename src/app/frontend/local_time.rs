@@ -14,6 +14,9 @@ pub type Offset = fn(i64) -> i64;
 /// Number of days within which month and day identify a date without the year.
 const YEARLESS_DAYS: i64 = 364;
 
+/// The length of a day. Unix time ignores leap seconds.
+const DAY_SECONDS: i64 = 86_400;
+
 static OFFSET: OnceLock<Offset> = OnceLock::new();
 
 /// Sets the source of the time zone. Without this call, times are in UTC.
@@ -41,14 +44,17 @@ pub(super) fn date(time_ms: u64) -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs() as i64);
     let then = local((time_ms / 1000) as i64);
     let now = local(now);
-    match then.div_euclid(86_400) {
-        day if day == now.div_euclid(86_400) => clock(then),
-        day if (features::HISTORY.is_built || features::PRIVATE.is_built)
-            && (now.div_euclid(86_400) - day).abs() > YEARLESS_DAYS =>
-        {
-            format!("{}-{} {}", year(day), month_and_day(day), clock(then))
-        }
-        day => format!("{} {}", month_and_day(day), clock(then)),
+    let day = then.div_euclid(DAY_SECONDS);
+    let today = now.div_euclid(DAY_SECONDS);
+    if day == today {
+        return clock(then);
+    }
+    // Other builds leave the year out, to stay small.
+    let may_show_year = features::HISTORY.is_built || features::PRIVATE.is_built;
+    if may_show_year && (today - day).abs() > YEARLESS_DAYS {
+        format!("{}-{} {}", year(day), month_and_day(day), clock(then))
+    } else {
+        format!("{} {}", month_and_day(day), clock(then))
     }
 }
 
@@ -58,8 +64,8 @@ fn month_and_day(day: i64) -> String {
     // An era is 400 years, or 146,097 days. Eras and years begin on 1 March here, so that a leap day comes
     // last, and `month` is 0 for March. 719,468 is the number of days from 0000-03-01 to 1970-01-01.
     let day_of_era = (day + 719_468).rem_euclid(146_097);
-    let year = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year + year / 4 - year / 100);
+    let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
+    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
     let month = (5 * day_of_year + 2) / 153;
     format!(
         "{:02}-{:02}",
@@ -76,7 +82,7 @@ fn year(day: i64) -> i64 {
 }
 
 fn clock(seconds: i64) -> String {
-    let minutes = seconds.rem_euclid(86_400) / 60;
+    let minutes = seconds.rem_euclid(DAY_SECONDS) / 60;
     format!("{:02}:{:02} ", minutes / 60, minutes % 60)
 }
 

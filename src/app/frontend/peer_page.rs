@@ -44,9 +44,9 @@ impl PeerPage {
     /// Loads the page from `$WARREN_PAGE`, or else from [`BUILT_IN`], or else from the first of
     /// [`SEARCH_PATHS`] that exists.
     pub(super) fn load() -> Result<Self, String> {
-        let named = env::var_os("WARREN_PAGE").filter(|path| !path.is_empty()).map(PathBuf::from);
+        let explicit_path = env::var_os("WARREN_PAGE").filter(|path| !path.is_empty()).map(PathBuf::from);
         // The built-in page takes precedence, since an installed file may be from an older version.
-        if named.is_none()
+        if explicit_path.is_none()
             && let Some(html) = BUILT_IN
         {
             return Self::new(html.into())
@@ -55,8 +55,9 @@ impl PeerPage {
         // Without /proc the program's path is unknown, so assume that it is installed from a package.
         let program = env::current_exe().unwrap_or_else(|_| "/usr/bin/warren".into());
         let mut places = SEARCH_PATHS.iter().map(|place| program.with_file_name(place));
-        let path =
-            named.or_else(|| places.find(|path| path.exists())).unwrap_or_else(|| SEARCH_PATHS[1].into());
+        let path = explicit_path
+            .or_else(|| places.find(|path| path.exists()))
+            .unwrap_or_else(|| SEARCH_PATHS[1].into());
         Self::read(&path).map_err(|e| {
             format!(
                 "cannot read the client for browsers at '{}': {e}; install peer.html there, name it by $WARREN_PAGE, \
@@ -103,9 +104,14 @@ pub(super) fn link(invitation: &Invitation, node: &Handle) -> Option<String> {
     // The node serves the page only if it can be loaded.
     PeerPage::load().ok()?;
     // Prefer a host name: a browser stores its key per origin, and a name outlasts an IP address.
-    let by_ip =
-        || Some(format!("http://{}", external_addrs(*addr).first().filter(|addr| !addr.ip().is_loopback())?));
-    Some(format!("{}/peer#{invitation}", origin.clone().or_else(by_ip)?))
+    let origin = match origin {
+        Some(origin) => origin.clone(),
+        None => {
+            let addrs = external_addrs(*addr);
+            format!("http://{}", addrs.first().filter(|addr| !addr.ip().is_loopback())?)
+        }
+    };
+    Some(format!("{origin}/peer#{invitation}"))
 }
 
 /// Returns the addresses at which other machines can open a page that listens at `addr`. For an unspecified

@@ -53,21 +53,21 @@ pub(super) fn fitted(text: &str) -> Cow<'_, str> {
 }
 
 fn fitted_to(text: &str, (columns, lines): (usize, usize)) -> Cow<'_, str> {
-    let (Some(start), Some(last)) = (text.find(LINE_START), text.rfind(LINE_START)) else {
+    let (Some(first_line_at), Some(last_line_at)) = (text.find(LINE_START), text.rfind(LINE_START)) else {
         return text.into();
     };
-    let Some((modules, after)) = text[last + LINE_START.len()..].split_once(LINE_END) else {
+    let Some((modules, after)) = text[last_line_at + LINE_START.len()..].split_once(LINE_END) else {
         return text.into();
     };
     let width = modules.chars().count();
-    // The cursor takes a line, too.
+    // A code is square, and each line shows two of its rows. The cursor takes a line, too.
     let height = width.div_ceil(2) + 1;
     if width <= columns && height <= lines {
         return text.into();
     }
     format!(
         "{}(no QR code: it needs a terminal of {width} columns and {height} lines){after}",
-        &text[..start]
+        &text[..first_line_at]
     )
     .into()
 }

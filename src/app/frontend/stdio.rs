@@ -63,7 +63,7 @@ pub struct Output {
     max_write_bytes: usize,
     /// A queue with a thread, which does the writing in the background if standard output is a regular file,
     /// whose disk may hang.
-    errands: Option<Arc<Errands>>,
+    background_writer: Option<Arc<Errands>>,
 }
 
 /// A file with or without support for polling.
@@ -169,14 +169,14 @@ impl Output {
         let kind = FileType::from_raw_mode(stat.st_mode);
         // Reopen the file as non-blocking, since readiness is not enough: a terminal may have room for only
         // one byte, and the log may fill a pipe after it was polled.
-        if kind == FileType::Fifo
-            || rustix::termios::isatty(&fd) && rustix::fs::major(stat.st_rdev as _) != TERMINAL_ALIAS_MAJOR
-        {
+        let is_reopenable_terminal =
+            || rustix::termios::isatty(&fd) && rustix::fs::major(stat.st_rdev as _) != TERMINAL_ALIAS_MAJOR;
+        if kind == FileType::Fifo || is_reopenable_terminal() {
             let flags = OFlags::WRONLY | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
             fd = rustix::fs::open(c"/proc/self/fd/1", flags, Mode::empty()).unwrap_or(fd);
         }
-        let errands = (kind == FileType::RegularFile).then(|| Errands::new(ERRAND_PATIENCE));
-        Ok(Self { errands, ..Self::new(fd) })
+        let background_writer = (kind == FileType::RegularFile).then(|| Errands::new(ERRAND_PATIENCE));
+        Ok(Self { background_writer, ..Self::new(fd) })
     }
 
     /// Writes to any open file.
@@ -185,7 +185,7 @@ impl Output {
         Self {
             max_write_bytes: if matches!(file, File::Direct(_)) { usize::MAX } else { WRITE_BYTES },
             file,
-            errands: None,
+            background_writer: None,
         }
     }
 
@@ -201,9 +201,12 @@ impl Output {
 
     /// Writes all bytes, and waits while the reader is slow.
     pub async fn write_all(&self, mut bytes: &[u8]) -> io::Result<()> {
-        if let Some(errands) = &self.errands {
+        if let Some(background_writer) = &self.background_writer {
             let bytes = bytes.to_vec();
-            return errands.fetch(move || standard_streams::write(bytes)).await.map_err(io::Error::other)?;
+            return background_writer
+                .fetch(move || standard_streams::write(bytes))
+                .await
+                .map_err(io::Error::other)?;
         }
         while !bytes.is_empty() {
             let chunk = &bytes[..bytes.len().min(self.max_write_bytes)];
@@ -260,6 +263,7 @@ impl File {
     /// share the file, and a blocking call would stop the whole node.
     async fn wait(&self, flags: PollFlags) -> io::Result<()> {
         let Self::Polled(file) = self else { return Ok(()) };
+        // `AGAIN` makes the reactor wait for the next event.
         let check = |_: &OwnedFd| self.is_ready(flags)?.then_some(()).ok_or(Errno::AGAIN.into());
         let is_read = flags.contains(PollFlags::IN);
         poll_fn(|cx| if is_read { file.poll_read(cx, check) } else { file.poll_write(cx, check) }).await

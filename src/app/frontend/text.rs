@@ -76,7 +76,9 @@ pub(super) fn direct(state: &str, peer: &str, text: &str) -> String {
 /// Formats the progress of a transfer, as in `[####......] 43 %`.
 pub(super) fn bar(offset: u64, size: u64) -> String {
     let percent = (offset.saturating_mul(100) / size.max(1)).min(100) as usize;
-    format!("[{}] {percent} %", &"##########.........."[10 - percent / 10..][..10])
+    // The bar is a window of ten characters, which slides towards the marks as the transfer proceeds.
+    let empty_cells = 10 - percent / 10;
+    format!("[{}] {percent} %", &"##########.........."[empty_cells..][..10])
 }
 
 /// Formats a nickname with the end of the peer ID. `is_taken` means that another member used the name first.

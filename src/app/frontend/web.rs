@@ -245,22 +245,23 @@ impl Site {
             ));
         }
         match request.path() {
+            // The rest of this function checks the handshake of the node's own page, or of a program.
             "/ws" => {}
             "/" if request.header("sec-websocket-key").is_some() => return self.admit_member(request),
             path => return self.file(path, host, is_program),
         }
         let mut protocols = elements(request, "sec-websocket-protocol");
-        let is_page =
+        let has_token_as_protocol =
             protocols.any(|word| word.strip_prefix("token.").is_some_and(|word| self.token.is(word)));
-        if !is_program && !is_page {
+        if !is_program && !has_token_as_protocol {
             return refuse(401, "the token is missing or wrong; open the URL in the node's log\n");
         }
         if slots.sender_count() > limits::WEB_CLIENTS {
             return refuse(503, "the page is open in too many browsers; close one\n");
         }
         let origin = request.header("origin").unwrap_or_default();
-        let is_own = host.is_some_and(|host| origin.eq_ignore_ascii_case(&format!("http://{host}")));
-        if !is_program && !is_own && !self.sites.has_origin(request) {
+        let has_own_origin = host.is_some_and(|host| origin.eq_ignore_ascii_case(&format!("http://{host}")));
+        if !is_program && !has_own_origin && !self.sites.has_origin(request) {
             return refuse(
                 403,
                 "only the node's own page can connect; its Origin is http:// and the Host, or is in --web-host\n",
@@ -389,11 +390,8 @@ fn accept(request: &Request) -> Result<Response, (u16, &'static str)> {
     let Some(key) = key.filter(|key| key.len() == 16) else {
         return Err((426, "this is a WebSocket endpoint\n"));
     };
-    if !has_word("upgrade", "websocket")
-        || !has_word("connection", "upgrade")
-        || !has_word("sec-websocket-version", "13")
-        || request.method() != "GET"
-    {
+    let asks_for_upgrade = has_word("upgrade", "websocket") && has_word("connection", "upgrade");
+    if !asks_for_upgrade || !has_word("sec-websocket-version", "13") || request.method() != "GET" {
         return Err((426, "this is a WebSocket endpoint, version 13\n"));
     }
     let response = Response::text(101, "")
@@ -417,6 +415,7 @@ fn elements<'a>(request: &'a Request, name: &str) -> impl Iterator<Item = &'a st
 fn authority(request: &Request, port: u16) -> Option<&str> {
     let host = request.header("host")?;
     let (name, named_port) = match host.rsplit_once(':') {
+        // In `[::1]`, the last colon is part of the address, and no port follows.
         Some((name, word)) if !word.ends_with(']') => (name, word.parse().ok()?),
         _ => (host, 80),
     };

@@ -30,14 +30,10 @@ use crate::{
 
 /// Serves a client until it is done or disconnects, or until a channel takes over its socket. `line` is the
 /// client's request in JSON, and `upgrade` is the result of parsing it.
-pub(super) async fn serve(
-    (upgrade, line): (Result<Upgrade, BadLine>, String),
-    socket: OwnedFd,
-    handle: Handle,
-) {
-    let has_sockets = Upgrade::offers_sockets(&line);
+pub(super) async fn serve(upgrade: Result<Upgrade, BadLine>, line: String, socket: OwnedFd, handle: Handle) {
+    let passes_sockets = Upgrade::offers_sockets(&line);
     let mut client =
-        UpgradedClient { socket: Arc::new(socket.into()), handle, has_sockets, peer_alias: None };
+        UpgradedClient { socket: Arc::new(socket.into()), handle, passes_sockets, peer_alias: None };
     let result = match upgrade.and_then(|upgrade| Ok((upgrade, Upgrade::namings(&line)?))) {
         Ok((upgrade, namings)) => client.run(upgrade, namings).await,
         Err(bad) => return client.write(json::error(Some("upgrade"), Some("0"), bad.code, &bad.message)),
@@ -51,10 +47,22 @@ struct UpgradedClient {
     socket: Arc<Socket>,
     handle: Handle,
     /// Whether the client passes its own sockets. See [`Upgrade::offers_sockets`].
-    has_sockets: bool,
-    /// The peer's ID, and the name that the client used for it. Error messages show the name instead of the
-    /// ID.
-    peer_alias: Option<[String; 2]>,
+    passes_sockets: bool,
+    peer_alias: Option<PeerAlias>,
+}
+
+/// The name that the client has used for a peer. Error messages show it instead of the peer's ID.
+struct PeerAlias {
+    id: String,
+    name: String,
+}
+
+/// An event in the loop that passes calls to a client.
+enum CallEvent {
+    /// A peer calls the service.
+    Incoming(Call),
+    /// The client asks for one more call.
+    Requested,
 }
 
 impl UpgradedClient {
@@ -62,7 +70,7 @@ impl UpgradedClient {
     /// permitted callers have in private rooms, and on which their permissions depend.
     async fn run(&mut self, upgrade: Upgrade, namings: Vec<Naming>) -> Result<(), Refusal> {
         let command = match upgrade {
-            Upgrade::Open(peer, service) if self.has_sockets && features::FORWARD.is_built => {
+            Upgrade::Open(peer, service) if self.passes_sockets && features::FORWARD.is_built => {
                 let peer = self.resolve(peer).await?;
                 return self.open(peer, service).await;
             }
@@ -100,17 +108,16 @@ impl UpgradedClient {
         let mut client = self.watch()?;
         let mut sockets = Vec::new();
         self.greet(&peer, None);
-        read(&mut client, &mut sockets).await;
+        read_byte(&mut client, &mut sockets).await;
         let socket = Arc::new(sockets.pop().ok_or_else(no_socket)?);
         let open = OpenChannel { peer, service, socket, greeting: String::new() };
         let answers = self.handle.enqueue(Command::Tunnel(TunnelCommand::Open(open))).await?;
         let mut answer = Err(Refusal::Ended);
         // Ends when the node closes `answers` or the client writes or disconnects.
-        while let Some(next) = future::or(async { answers.recv().await.ok() }, async {
-            read(&mut client, &mut sockets).await.and(None)
-        })
-        .await
-        {
+        loop {
+            let answered = async { answers.recv().await.ok() };
+            let client_is_done = async { read_byte(&mut client, &mut sockets).await.and(None) };
+            let Some(next) = future::or(answered, client_is_done).await else { break };
             answer = Ok(next?);
             self.answer(&answer);
         }
@@ -123,17 +130,18 @@ impl UpgradedClient {
     async fn forward(&self, peer: PeerId, service: Service, listen: Port) -> Result<(), Refusal> {
         let mut listen = Port { is_udp: service.is_udp(), ..listen };
         // `false`: a port at 127.0.0.1 is not also bound at ::1.
-        let mut sockets = if self.has_sockets { Vec::new() } else { ports::bind(&mut listen, false)? };
+        let mut sockets = if self.passes_sockets { Vec::new() } else { ports::bind(&mut listen, false)? };
         let mut client = self.watch()?;
         self.greet(&peer, Some(&listen));
-        if self.has_sockets {
-            read(&mut client, &mut sockets).await;
+        if self.passes_sockets {
+            read_byte(&mut client, &mut sockets).await;
             sockets.first().ok_or_else(no_socket)?;
         }
         let mut listeners = Listener::all(sockets, peer, &service)?;
         loop {
-            let next = async { Some(poll_fn(|cx| Listener::poll_all(&mut listeners, cx)).await) };
-            match future::or(async { read(&mut client, &mut Vec::new()).await.and(None) }, next).await {
+            let accepted = async { Some(poll_fn(|cx| Listener::poll_all(&mut listeners, cx)).await) };
+            let client_is_done = async { read_byte(&mut client, &mut Vec::new()).await.and(None) };
+            match future::or(client_is_done, accepted).await {
                 Some(Ok(open)) => {
                     let answers = self.handle.enqueue(Command::Tunnel(TunnelCommand::Open(open))).await?;
                     Listener::add(&mut listeners, answers);
@@ -144,8 +152,8 @@ impl UpgradedClient {
         }
     }
 
-    /// Offers a service to the peers in `from`, and passes each incoming call to the client as a socket. The
-    /// client asks for each call by sending one byte.
+    /// Offers a service to the peers in `from`, and passes each *call* (a channel that one of them opens to
+    /// the service) to the client as a socket. The client asks for each call by sending one byte.
     async fn pass_calls(
         &self,
         service: Service,
@@ -158,15 +166,20 @@ impl UpgradedClient {
         self.answer(&Ok(Answer::Done));
         let mut requested_calls = 0_usize;
         loop {
-            let call = async {
-                if requested_calls > 0 { queue.recv().await.ok().map(Some) } else { future::pending().await }
+            let incoming = async {
+                if requested_calls > 0 {
+                    queue.recv().await.ok().map(CallEvent::Incoming)
+                } else {
+                    future::pending().await
+                }
             };
-            // `Some(Some(_))` is a call, `Some(None)` is the client's request for one more, and `None` means
-            // that the client or the node is gone.
-            match future::or(call, async { read(&mut client, &mut Vec::new()).await.map(|()| None) }).await {
+            let requested =
+                async { read_byte(&mut client, &mut Vec::new()).await.map(|()| CallEvent::Requested) };
+            match future::or(incoming, requested).await {
                 // If passing fails, the caller sees its channel close.
-                Some(Some(call)) => requested_calls -= usize::from(self.pass(call)),
-                Some(None) => requested_calls = requested_calls.saturating_add(1),
+                Some(CallEvent::Incoming(call)) => requested_calls -= usize::from(self.pass(call)),
+                Some(CallEvent::Requested) => requested_calls = requested_calls.saturating_add(1),
+                // The client or the node is gone.
                 None => break,
             }
         }
@@ -184,13 +197,13 @@ impl UpgradedClient {
     async fn resolve(&mut self, name: PeerName) -> Result<PeerId, Refusal> {
         let word = name.to_string();
         let peer = self.handle.resolve(name).await?;
-        self.peer_alias = Some([peer.to_base58(), word]);
+        self.peer_alias = Some(PeerAlias { id: peer.to_base58(), name: word });
         Ok(peer)
     }
 
     /// Sends the first answer to the upgrade.
     fn greet(&self, peer: &PeerId, listen: Option<&Port>) {
-        self.write(json::upgrade_answer(peer, listen).flag_if("sockets", self.has_sockets).line());
+        self.write(json::upgrade_answer(peer, listen).flag_if("sockets", self.passes_sockets).line());
     }
 
     fn ask(&self, command: TunnelCommand) -> impl Future<Output = Result<Answer, Refusal>> {
@@ -206,7 +219,7 @@ impl UpgradedClient {
     /// used.
     fn answer(&self, result: &Result<Answer, Refusal>) {
         let result = match (result, &self.peer_alias) {
-            (Err(Refusal::Tunnel(why)), Some([id, name])) => {
+            (Err(Refusal::Tunnel(why)), Some(PeerAlias { id, name })) => {
                 &Err(Refusal::Tunnel(why.replace(id.as_str(), name)))
             }
             _ => result,
@@ -222,11 +235,11 @@ impl UpgradedClient {
 }
 
 /// Reads one byte and the sockets passed with it. Returns `None` if the client has disconnected.
-fn read(client: &mut PolledSocket, sockets: &mut Vec<Socket>) -> impl Future<Output = Option<()>> {
+fn read_byte(client: &mut PolledSocket, sockets: &mut Vec<Socket>) -> impl Future<Output = Option<()>> {
     poll_fn(|cx| {
         client
             .poll_read(cx, |socket| passing::take(socket.as_fd(), &mut [0], sockets))
-            .map(|read| matches!(read, Ok(1)).then_some(()))
+            .map(|result| matches!(result, Ok(1)).then_some(()))
     })
 }
 

@@ -42,12 +42,14 @@ pub(in crate::app::frontend) fn status(view: &View<'_>) -> Vec<String> {
         return [node].into_iter().chain(rows.into_iter().map(line)).collect();
     }
     // A terminal omits the advice if it only repeats a fault, and loopback addresses if there are others.
-    let is_repeated =
+    let advice_repeats_fault =
         status.list("faults").iter().any(|fault| fault.text("message") == status.text("advice"));
     let is_loopback = |value: &str| value.starts_with("/ip4/127.") || value.starts_with("/ip6/::1/");
-    let has_other = !status.texts("listening").into_iter().all(is_loopback);
-    rows.retain(|(name, value)| {
-        !(*name == "advice" && is_repeated || *name == "listening" && has_other && is_loopback(value))
+    let has_other_addresses = !status.texts("listening").into_iter().all(is_loopback);
+    rows.retain(|(name, value)| match *name {
+        "advice" => !advice_repeats_fault,
+        "listening" => !has_other_addresses || !is_loopback(value),
+        _ => true,
     });
     rows.extend([("verdict", summary(status)), ("node", node)]);
     let mut lines = Vec::new();
@@ -174,14 +176,15 @@ fn dht(status: &JsonValue) -> String {
 
 /// Lists how many received messages were discarded, by reason.
 fn not_shown(status: &JsonValue) -> String {
-    let bad = ["duplicate", "stale", "forged", "malformed", "oversized", "unknown", "ignored", "dropped"];
-    let bad: Vec<String> = bad
-        .iter()
-        .map(|name| (name, status.number(name).unwrap_or(0.0)))
-        .filter(|(_, count)| *count > 0.0)
-        .map(|(name, count)| format!("{count} {name}"))
-        .collect();
-    bad.join(", ")
+    let mut parts = Vec::new();
+    for reason in ["duplicate", "stale", "forged", "malformed", "oversized", "unknown", "ignored", "dropped"]
+    {
+        let count = status.number(reason).unwrap_or(0.0);
+        if count > 0.0 {
+            parts.push(format!("{count} {reason}"));
+        }
+    }
+    parts.join(", ")
 }
 
 fn memory_usage(status: &JsonValue) -> String {

@@ -69,7 +69,7 @@ impl Fields {
     }
 
     pub(in crate::app::frontend) fn room(&self) -> Result<Option<Room>, BadLine> {
-        self.optional("room")?.map(|_| self.parsed("room")).transpose()
+        if self.optional("room")?.is_some() { self.parsed("room").map(Some) } else { Ok(None) }
     }
 
     /// Builds the command for `join`, whose field `room` is a room's name or an invitation.
@@ -137,7 +137,9 @@ impl Fields {
     }
 
     pub(in crate::app::frontend) fn peer_if_any(&self) -> Result<Option<PeerName>, BadLine> {
-        self.optional("nick")?.or(self.optional("peerId")?).map(|_| self.peer()).transpose()
+        let nick = self.optional("nick")?;
+        let peer_id = self.optional("peerId")?;
+        if nick.is_some() || peer_id.is_some() { self.peer().map(Some) } else { Ok(None) }
     }
 
     pub(in crate::app::frontend) fn bytes(&self) -> Result<Vec<u8>, BadLine> {
@@ -191,8 +193,10 @@ impl Fields {
     /// true or there is no `text`. A missing one is an error only if there is `bytes` but no `text`.
     fn subject(&self) -> Result<Option<Subject>, BadLine> {
         let word = self.text("subject");
-        let is_retained = word.is_ok() && matches!(self.flag("retain"), Ok(true));
-        let is_data = is_retained || !self.value.has("text") && (word.is_ok() || self.value.has("bytes"));
+        let has_subject = word.is_ok();
+        let is_retained = has_subject && matches!(self.flag("retain"), Ok(true));
+        let has_data_field = has_subject || self.value.has("bytes");
+        let is_data = is_retained || (has_data_field && !self.value.has("text"));
         match word.and_then(|word| value("subject", word)) {
             Err(bad) if is_data => Err(bad),
             subject => Ok(subject.ok()),
@@ -204,7 +208,7 @@ impl Fields {
         let reason = match self.optional("subject") {
             Err(bad) => bad.message,
             Ok(Some(word)) => value::<Subject>("subject", word).err()?.message,
-            Ok(None) if self.flag_if_any("retain") == Some(true) => "'retain' needs a 'subject'".into(),
+            Ok(None) if self.is_true("retain") => "'retain' needs a 'subject'".into(),
             Ok(None) if matches!(self.optional("bytes"), Ok(Some(_))) => "'bytes' needs a 'subject'".into(),
             Ok(None) => return None,
         };
@@ -227,7 +231,7 @@ impl Fields {
     /// requested number of messages. Programs written for version 0.2 may use `attachments` and `exact` as
     /// custom fields.
     pub(in crate::app::frontend) fn paging(&self) -> Paging {
-        let is_set = |name| self.is_typed || self.flag_if_any(name) == Some(true);
+        let is_set = |name| self.is_typed || self.is_true(name);
         Paging { has_attachments: is_set("attachments"), is_exact: is_set("exact") }
     }
 
@@ -253,17 +257,22 @@ impl Fields {
         field(&self.value, name)?.get().copied()
     }
 
+    /// Whether a field is the boolean `true`. Like [`Self::flag_if_any`], it ignores a value of another type.
+    pub(in crate::app::frontend) fn is_true(&self, name: &str) -> bool {
+        matches!(self.flag_if_any(name), Some(true))
+    }
+
     /// Returns how messages are to be sent. `queue` accepts them even if nobody is there to receive them,
     /// `impatient` skips the wait for a peer that has just disconnected, and `outbox` keeps them until
     /// another member has them.
     pub(in crate::app::frontend) fn mode(&self) -> SendMode {
         SendMode {
-            is_queued: self.flag_if_any("queue") == Some(true),
+            is_queued: self.is_true("queue"),
             is_chained: false,
             is_brief: false,
-            is_impatient: self.flag_if_any("impatient") == Some(true),
+            is_impatient: self.is_true("impatient"),
             reply: None,
-            is_kept: self.flag_if_any("outbox") == Some(true),
+            is_kept: self.is_true("outbox"),
         }
     }
 

@@ -34,9 +34,9 @@ pub(in crate::app::frontend) fn encode_with_joined_batches(event: &Event) -> Opt
     }
 }
 
-/// Encodes the messages of an event as lines of JSON, one for each line of a batch. `end` is the position
-/// after the last message. If `joins_batches`, a batch becomes a single line of JSON where possible.
-pub(super) fn encode_messages(event: &Event, end: Option<&Step>, joins_batches: bool) -> String {
+/// Encodes the messages of an event as lines of JSON, one for each line of a batch. `end_position` is the
+/// position after the last message. If `joins_batches`, a batch becomes a single line of JSON where possible.
+pub(super) fn encode_messages(event: &Event, end_position: Option<&Step>, joins_batches: bool) -> String {
     let (name, messages) = match event {
         Event::Message(message) | Event::Data(message) => ("message", std::slice::from_ref(message)),
         Event::Said(message) => ("said", std::slice::from_ref(message)),
@@ -50,16 +50,19 @@ pub(super) fn encode_messages(event: &Event, end: Option<&Step>, joins_batches: 
             message,
         );
         let count = message.content.lines();
-        let mut write = |line: Object, end: Option<&Step>| {
+        let mut write = |line: Object, end_position: Option<&Step>| {
             output += &line
                 .flag_if("history", matches!(event, Event::History(_)))
-                .maybe("position", end)
-                .flag_if("unordered", end.is_some_and(|end| end.is_late))
+                .maybe("position", end_position)
+                .flag_if("unordered", end_position.is_some_and(|end_position| end_position.is_late))
                 .line();
             output.push('\n');
         };
         if joins_batches && let Some(content) = join(&message.content) {
-            write(line_fields(shared, &Message { content, ..message.clone() }).number("lines", count), end);
+            write(
+                line_fields(shared, &Message { content, ..message.clone() }).number("lines", count),
+                end_position,
+            );
             continue;
         }
         let mut lines_after = count;
@@ -69,9 +72,11 @@ pub(super) fn encode_messages(event: &Event, end: Option<&Step>, joins_batches: 
             lines_after = if line.content.batch().is_some() { 0 } else { lines_after - 1 };
             // `lines_after` more lines follow this one, so its position is that many lines before the batch's
             // end.
-            let line_position =
-                |end: &Step| Step { position: end.position.before(lines_after), ..end.clone() };
-            write(line_fields(shared.clone(), line), end.map(line_position).as_ref());
+            let line_position = |end_position: &Step| Step {
+                position: end_position.position.before(lines_after),
+                ..end_position.clone()
+            };
+            write(line_fields(shared.clone(), line), end_position.map(line_position).as_ref());
         });
     }
     output.pop();
@@ -86,11 +91,12 @@ pub(super) fn shared_fields(object: Object, message: &Message) -> Object {
     }
     let mut object = object.text("room", message.room.as_str());
     if let Some(author) = message.author {
-        object = LATEST_AUTHOR.with_borrow_mut(|latest| {
-            if latest.0 != Some(author) {
-                *latest = (Some(author), author.to_string());
+        object = LATEST_AUTHOR.with_borrow_mut(|(cached_author, encoded)| {
+            if *cached_author != Some(author) {
+                *encoded = author.to_string();
+                *cached_author = Some(author);
             }
-            object.text("peerId", &latest.1)
+            object.text("peerId", encoded)
         });
     }
     nicknamed(object, message.nick.as_ref())
@@ -125,11 +131,11 @@ pub(super) fn add_sent_ids(answer: Object, ids: &[MessageId], is_brief: bool) ->
 }
 
 /// Adds the fields that name the message which is replied to, if any.
-pub(super) fn add_reply_fields(object: Object, line: Option<LineRef>) -> Object {
-    let Some(line) = line else { return object };
+pub(super) fn add_reply_fields(object: Object, original: Option<LineRef>) -> Object {
+    let Some(original) = original else { return object };
     object
-        .text("replyTo", &hex(&line.id))
-        .maybe_number("replyTimeMs", (line.time_ms > 0).then_some(line.time_ms as f64))
+        .text("replyTo", &hex(&original.id))
+        .maybe_number("replyTimeMs", (original.time_ms > 0).then_some(original.time_ms as f64))
 }
 
 /// Adds the fields of a correction, or else those of a message that is a reply or was edited or deleted.
@@ -155,7 +161,8 @@ fn join(content: &Content) -> Option<Content> {
     let mut bytes = Vec::with_capacity(batch.bytes.len());
     let mut subject = None;
     for value in batch.values() {
-        if *subject.get_or_insert(value.subject) != value.subject || value.bytes.contains(&b'\n') {
+        let first_subject = *subject.get_or_insert(value.subject);
+        if value.subject != first_subject || value.bytes.contains(&b'\n') {
             return None;
         }
         bytes.extend_from_slice(value.bytes);

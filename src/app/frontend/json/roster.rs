@@ -61,17 +61,18 @@ pub(super) fn answer(ok: Object, answer: &IfPrivate<RosterAnswer>) -> Object {
                 .array("closedInvitations", effects.closed_invitations.iter().map(invitation))
                 .array("endedRights", effects.ended_rights.iter().map(|right| string(right)))
                 .array("otherRooms", effects.other_rooms.iter().map(|other| string(other.room.as_str())));
-            let has_owner = removed.iter().any(|device| device.role == Role::Owner);
+            let has_removed_owner = removed.iter().any(|device| device.role == Role::Owner);
             let ok =
                 peers(ok.maybe("peerId", removed.first().map(|first| &first.peer)), "others", companions);
             let ok = devices(ok, "removed", removed, &|_| true).flag_if("hasRights", *has_rights);
             let ok = devices(ok, "companions", &roster.devices, &|one| companions.contains(&one.peer));
+            // The remaining owners are listed only if an owner was among the removed devices.
             return devices(ok, "owners", &roster.devices, &|one| {
-                has_owner && one.role == Role::Owner && !one.is_removed
+                has_removed_owner && one.role == Role::Owner && !one.is_removed
             });
         }
     };
-    let all = |is_removed, state| {
+    let devices_and_leaves = |is_removed, state| {
         roster
             .devices
             .iter()
@@ -79,12 +80,12 @@ pub(super) fn answer(ok: Object, answer: &IfPrivate<RosterAnswer>) -> Object {
             .map(device)
             .chain(leaves(&|one| one.state == state))
     };
-    let of_leaves = fleet.invitations.iter().map(|one| invitation_as("leaf", one));
+    let leaf_invitations = fleet.invitations.iter().map(|one| invitation_as("leaf", one));
     ok.show("room", &roster.room)
-        .array("devices", all(false, LeafState::Enrolled))
-        .array("removed", all(true, LeafState::Removed))
+        .array("devices", devices_and_leaves(false, LeafState::Enrolled))
+        .array("removed", devices_and_leaves(true, LeafState::Removed))
         .array("waiting", leaves(&|one| one.state == LeafState::Waiting).into_iter())
-        .array("invitations", roster.invitations.iter().map(invitation).chain(of_leaves))
+        .array("invitations", roster.invitations.iter().map(invitation).chain(leaf_invitations))
         .flag("hasRecoveryCode", roster.has_recovery_code)
         .maybe("recoveryKey", roster.recovery_key.as_ref().map(|reader| hex(&reader.key)).as_ref())
         .flag_if("recoveryKeyUnverified", roster.recovery_key.as_ref().is_some_and(|key| !key.is_verified))
@@ -172,12 +173,12 @@ fn invitation_as(role: &str, invitation: &OpenInvitation) -> String {
         .line()
 }
 
-/// Starts an object with the fields that devices and invitations share. `time` is the name of the JSON field
-/// that gets the value of `seconds`, converted to milliseconds.
-fn entry(name: Option<&RosterName>, role: &str, time: &str, seconds: Option<u32>) -> Object {
+/// Starts an object with the fields that devices and invitations share. `time_field` is the name of the JSON
+/// field that gets the value of `seconds`, converted to milliseconds.
+fn entry(name: Option<&RosterName>, role: &str, time_field: &str, seconds: Option<u32>) -> Object {
     Object::new()
         .maybe("name", name.map(RosterName::whole))
         .maybe("person", name.map(RosterName::person))
         .text("role", role)
-        .maybe_number(time, seconds.map(|seconds| f64::from(seconds) * 1000.0))
+        .maybe_number(time_field, seconds.map(|seconds| f64::from(seconds) * 1000.0))
 }

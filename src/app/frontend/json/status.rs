@@ -43,20 +43,20 @@ pub(super) fn answer(ok: Object, answer: &Answer) -> Object {
 }
 
 /// Adds the bytes that the node has received from and sent to the Internet today.
-fn bytes_today(object: Object, [from, to]: &[u64; 2]) -> Object {
-    object.number("todayBytesIn", *from).number("todayBytesOut", *to)
+fn bytes_today(object: Object, [received, sent]: &[u64; 2]) -> Object {
+    object.number("todayBytesIn", *received).number("todayBytesOut", *sent)
 }
 
 /// Encodes how much of a room's history the node has.
-fn history_extent((room, reach): &(Room, HistoryExtent)) -> String {
+fn history_extent((room, extent): &(Room, HistoryExtent)) -> String {
     Object::new()
         .show("room", room)
-        .number("messages", reach.messages)
-        .number("bytes", reach.bytes)
-        .flag_if("onDisk", reach.is_on_disk)
-        .number("queued", reach.queued)
-        .maybe_number("oldestMs", reach.oldest_ms.map(|time| time as f64))
-        .maybe_number("wholeSinceMs", reach.whole_since_ms.map(|time| time as f64))
+        .number("messages", extent.messages)
+        .number("bytes", extent.bytes)
+        .flag_if("onDisk", extent.is_on_disk)
+        .number("queued", extent.queued)
+        .maybe_number("oldestMs", extent.oldest_ms.map(|time| time as f64))
+        .maybe_number("wholeSinceMs", extent.whole_since_ms.map(|time| time as f64))
         .line()
 }
 
@@ -85,13 +85,13 @@ fn memory_usage(object: Object) -> Object {
 /// Adds the heap usage, in total and by subsystem.
 pub(super) fn heap(object: Object) -> Object {
     let mut parts = Object::new();
-    let mut all = 0;
+    let mut total_bytes = 0;
     for (name, bytes) in accounts::totals() {
         parts = parts.number(name, bytes);
-        all += bytes;
+        total_bytes += bytes;
     }
-    if features::METRICS.is_built && all > 0 {
-        object.number("heapBytes", all).raw("heap", &parts.line())
+    if features::METRICS.is_built && total_bytes > 0 {
+        object.number("heapBytes", total_bytes).raw("heap", &parts.line())
     } else {
         object
     }

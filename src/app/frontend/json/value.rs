@@ -40,7 +40,9 @@ pub(super) fn number_text<'a>(object: &'a str, name: &str) -> &'a str {
     if name == "id" && rest.ends_with(",\"id\":") {
         return &object[rest.len()..object.len() - 1];
     }
+    // Scan the fields of the outermost object. If several have this name, the last one counts, as in `field`.
     let mut depth = 0;
+    // Where the current key or value begins.
     let mut start = 0;
     let mut is_wanted_key = false;
     let mut number = "";
@@ -68,45 +70,53 @@ pub(super) fn number_text<'a>(object: &'a str, name: &str) -> &'a str {
 /// Returns the text of an object with its inner arrays and objects emptied, or `None` if one of them is not
 /// JSON.
 ///
-/// tinyjson checks them one element at a time, so that it never holds more than a few values.
+/// tinyjson checks them one element at a time, so that it never holds more than a few values. At each comma
+/// or closing bracket of an inner value, the element before it is validated and dropped. For example,
+/// `{"a":[true,null],"b":1}` is checked as `[true,0]` and as `[0,null]`, and becomes `{"a":[],"b":1}`.
 fn with_inner_values_emptied(text: &str) -> Option<String> {
-    // `kept` is the output, `copied` is how much of `text` has been handled, and `open` has the positions in
-    // `kept` of the brackets that are not closed yet.
-    let mut kept = String::new();
-    let mut open = Vec::new();
+    let mut output = String::new();
+    // The positions in `output` of the brackets that are not closed yet.
+    let mut open_brackets = Vec::new();
+    // How much of `text` has been handled.
     let mut copied = 0;
     for (at, byte) in BytesOutsideStrings::of(text) {
         let is_opening = matches!(byte, b'[' | b'{');
-        if !is_opening && (open.len() < 2 || !matches!(byte, b'0'..=b'9' | b',' | b']' | b'}')) {
+        let is_in_inner_value = open_brackets.len() >= 2;
+        let needs_handling = is_in_inner_value && matches!(byte, b'0'..=b'9' | b',' | b']' | b'}');
+        if !is_opening && !needs_handling {
             continue;
         }
-        kept += &text[copied..at];
+        output += &text[copied..at];
         copied = at + 1;
         if is_opening {
-            open.push(kept.len());
+            open_brackets.push(output.len());
         } else if byte.is_ascii_digit() {
             // Only the number's validity matters. So keep two digits of a run at most, and turn 2 to 9 into
             // 1: `9075` becomes `10`, which is parsed quickly, and the invalid `007` becomes `00`.
-            if !matches!(kept.as_bytes(), [.., b'0' | b'1', b'0' | b'1']) {
-                kept.push(char::from(byte.min(b'1')));
+            if !matches!(output.as_bytes(), [.., b'0' | b'1', b'0' | b'1']) {
+                output.push(char::from(byte.min(b'1')));
             }
             continue;
         } else {
-            let start = *open.last()?;
+            let start = *open_brackets.last()?;
             // Validate the element that ends here, and drop it. A comma needs an element on both sides, so
             // `[true,` is validated as `[true,0]`, and then kept as `[0,`.
-            let (filler, end) = match (byte, kept.as_bytes()[start]) {
+            let (filler, closing) = match (byte, output.as_bytes()[start]) {
                 (b',', b'[') => ("0", "]"),
                 (b',', _) => ("\"\":0", "}"),
-                _ => open.pop().map(|_| ("", ""))?,
+                // `byte` is the closing bracket itself.
+                _ => {
+                    open_brackets.pop();
+                    ("", "")
+                }
             };
-            [&kept[start..], &text[at..copied], filler, end].concat().parse::<JsonValue>().ok()?;
-            kept.truncate(start + 1);
-            kept += filler;
+            [&output[start..], &text[at..copied], filler, closing].concat().parse::<JsonValue>().ok()?;
+            output.truncate(start + 1);
+            output += filler;
         }
-        kept.push(char::from(byte));
+        output.push(char::from(byte));
     }
-    Some(kept + &text[copied..])
+    Some(output + &text[copied..])
 }
 
 /// Iterates over the bytes of a JSON text that are outside of strings, with their positions.
@@ -125,14 +135,14 @@ impl Iterator for BytesOutsideStrings<'_> {
     type Item = (usize, u8);
 
     fn next(&mut self) -> Option<(usize, u8)> {
-        let mut is_string = false;
+        let mut is_in_string = false;
         loop {
             let byte = *self.bytes.get(self.at)?;
             self.at += 1;
             match byte {
-                b'"' => is_string = !is_string,
-                b'\\' if is_string => self.at += 1,
-                _ if is_string => {}
+                b'"' => is_in_string = !is_in_string,
+                b'\\' if is_in_string => self.at += 1,
+                _ if is_in_string => {}
                 _ => return Some((self.at - 1, byte)),
             }
         }
@@ -163,7 +173,10 @@ impl Shape {
                 b',' if depth < 2 => shape.commas += 1,
                 _ => {}
             }
-            shape.inner_values += usize::from(depth > 1 && matches!(byte, b'[' | b'{' | b','));
+            // An opening bracket begins the first value of an array or object, and a comma each further one.
+            if depth > 1 && matches!(byte, b'[' | b'{' | b',') {
+                shape.inner_values += 1;
+            }
             shape.depth = shape.depth.max(depth);
         }
         shape
@@ -244,6 +257,7 @@ fn parse_flat_object(text: &str) -> Option<JsonValue> {
             (word, rest) = rest.split_at(rest.bytes().position(|byte| !byte.is_ascii_alphanumeric())?);
             match word.as_bytes() {
                 b"true" | b"false" => JsonValue::Boolean(word == "true"),
+                // JSON forbids leading zeros.
                 [b'0', _, ..] => return None,
                 _ => JsonValue::Number(word.parse::<u64>().ok()? as f64),
             }

@@ -45,7 +45,7 @@ impl<'a> Parts<'a> {
     /// becomes a command that sends it.
     ///
     /// A `read` may ask to pause the client's events. `is_paused` is then set until the last part is read.
-    pub(super) fn take(
+    pub(super) fn intercept(
         &mut self,
         parsed: Parsed,
         handle: &Handle,
@@ -72,7 +72,8 @@ impl<'a> Parts<'a> {
                 let answers = answers.clone();
                 self.reads.push(Box::pin(async move {
                     let part = part_of(body.await, offset).await;
-                    if !part.as_ref().is_ok_and(|bytes| offset + (bytes.len() as u64) < size) {
+                    let has_more = part.as_ref().is_ok_and(|bytes| offset + (bytes.len() as u64) < size);
+                    if !has_more {
                         is_paused.store(false, Ordering::Relaxed);
                     }
                     let line = read_line(part, id.as_deref(), offset);
@@ -134,7 +135,8 @@ impl<'a> Parts<'a> {
             self.upload = None;
         }
         let why = "no value lacks so many bytes; begin with 'send_large' and its whole 'size'";
-        self.upload.as_mut().ok_or_else(|| Refusal::Publish(why.into()))?.data.bytes.extend_from_slice(bytes);
+        let upload = self.upload.as_mut().ok_or_else(|| Refusal::Publish(why.into()))?;
+        upload.data.bytes.extend_from_slice(bytes);
         Ok(Answer::Done)
     }
 }

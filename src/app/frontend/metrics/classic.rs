@@ -3,10 +3,11 @@
 
 /// Converts OpenMetrics to the older format. There the name of a counter in `# HELP` and `# TYPE` ends with
 /// `_total`, like its samples, and there are no units and no `# EOF`.
-pub(super) fn from_openmetrics(open: &str) -> String {
-    let mut text = String::with_capacity(open.len() + open.len() / 16);
+pub(super) fn from_openmetrics(openmetrics: &str) -> String {
+    let mut text = String::with_capacity(openmetrics.len() + openmetrics.len() / 16);
+    // A `# HELP` line is held back until the `# TYPE` line after it shows whether the metric is a counter.
     let mut help = None;
-    for line in open.lines() {
+    for line in openmetrics.lines() {
         if let Some(rest) = line.strip_prefix("# HELP ") {
             help = rest.split_once(' ');
         } else if let Some((name, kind)) = line.strip_prefix("# TYPE ").and_then(|rest| rest.split_once(' '))

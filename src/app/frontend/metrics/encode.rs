@@ -53,7 +53,7 @@ pub(super) fn encode(
 ) -> std::result::Result<String, Error> {
     let mut text = String::with_capacity(16 * 1024);
     let mut warren = Registry::with_prefix("warren");
-    warren.register_collector(Box::new(MetricSource((*snapshot, lost, mainline))));
+    warren.register_collector(Box::new(MetricSource(NodeCounters { snapshot: *snapshot, lost, mainline })));
     warren.register_collector(Box::new(MetricSource(history_extents)));
     warren.register_collector(Box::new(MetricSource(monitoring)));
     warren.register_collector(Box::new(MetricSource(faults)));
@@ -74,6 +74,13 @@ impl<T> std::fmt::Debug for MetricSource<T> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> Result {
         f.write_str("MetricSource")
     }
+}
+
+/// The values behind most metrics. [`encode`] describes the fields.
+struct NodeCounters {
+    snapshot: Snapshot,
+    lost: Vec<(Room, u64)>,
+    mainline: Option<Box<MainlineStatus>>,
 }
 
 /// Writes metrics, one after the other.
@@ -188,7 +195,7 @@ impl Collector for MetricSource<Arc<Monitoring>> {
             ["room", "device", "peer", "version"],
             versions,
         )?;
-        let mut each = |name, help, value: fn(&MonitoredDevice) -> Option<u64>| {
+        let mut device_gauges = |name, help, value: fn(&MonitoredDevice) -> Option<u64>| {
             let samples = devices.iter().filter_map(|device| {
                 Some((
                     [device.room.as_str(), &device.name, &device.peer],
@@ -197,11 +204,13 @@ impl Collector for MetricSource<Arc<Monitoring>> {
             });
             encoder.gauges(name, help, ["room", "device", "peer"], samples)
         };
-        each("device_last_contact_seconds", "When a device was last online", |device| {
+        device_gauges("device_last_contact_seconds", "When a device was last online", |device| {
             Some(device.last_seen.into())
         })?;
-        each("device_backlog_messages", "Messages that waited at a device then", |device| device.backlog)?;
-        each("device_awaits_commands", "Whether messages wait for a leaf", |device| {
+        device_gauges("device_backlog_messages", "Messages that waited at a device then", |device| {
+            device.backlog
+        })?;
+        device_gauges("device_awaits_commands", "Whether messages wait for a leaf", |device| {
             device.awaits_commands.map(u64::from)
         })?;
         encoder.gauge("leaves_waiting", "Boards that wait for approval", *waiting as u64)
@@ -218,10 +227,10 @@ impl Collector for MetricSource<Vec<ActiveFault>> {
     }
 }
 
-impl Collector for MetricSource<(Snapshot, Vec<(Room, u64)>, Option<Box<MainlineStatus>>)> {
+impl Collector for MetricSource<NodeCounters> {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
         let mut encoder = Encoder(encoder);
-        let (snapshot, lost, dht) = &self.0;
+        let NodeCounters { snapshot, lost, mainline: dht } = &self.0;
         build_info(&mut encoder)?;
         gossip(&mut encoder, snapshot)?;
         messages(&mut encoder, snapshot)?;

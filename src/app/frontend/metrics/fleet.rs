@@ -42,6 +42,7 @@ pub(super) async fn respond(request: &Request, path: &str, handle: &Handle) -> R
     match nodes.iter().position(|(peer, _)| path.strip_prefix('/') == Some(&peer.to_base58())) {
         // The first node of the list is this one.
         Some(0) => metrics_response(request, own_metrics(handle).await),
+        // After a timeout, `text` is `None`, for which the response says that the node does not answer.
         Some(at) => match timeout(limits::FLEET_SCRAPE, fetch(nodes[at].0, handle)).await.transpose() {
             Ok(text) => metrics_response(request, text),
             Err(why) => Response::text(503, &(why + "\n")),

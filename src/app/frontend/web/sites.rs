@@ -38,8 +38,8 @@ impl Sites {
         for WebHost { name, is_https, port } in hosts {
             sites.has_proxy |= port.is_some() || server.ip().to_canonical().is_loopback();
             let port = port.unwrap_or(server.port());
-            let (secure, usual) = if *is_https { ("s", 443) } else { ("", 80) };
-            let shown_port = if port == usual { String::new() } else { format!(":{port}") };
+            let (secure, default_port) = if *is_https { ("s", 443) } else { ("", 80) };
+            let shown_port = if port == default_port { String::new() } else { format!(":{port}") };
             let bare = name.trim_start_matches('[').trim_end_matches(']');
             let family = bare.parse().map_or("dns", |ip: IpAddr| if ip.is_ipv4() { "ip4" } else { "ip6" });
             sites.named.push(NamedSite {
@@ -84,8 +84,8 @@ impl Sites {
     /// Without `--web-host` it is never true, so a request through a local tunnel or proxy counts as one from
     /// loopback.
     pub(super) fn may_be_proxied(&self, request: &Request) -> bool {
-        self.has_proxy
-            || !self.named.is_empty() && PROXY_HEADERS.iter().any(|name| request.header(name).is_some())
+        let has_proxy_header = PROXY_HEADERS.iter().any(|name| request.header(name).is_some());
+        self.has_proxy || (!self.named.is_empty() && has_proxy_header)
     }
 
     /// Whether a request that comes from loopback gets the permissions of a local user.

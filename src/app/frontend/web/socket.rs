@@ -216,7 +216,7 @@ impl<S: Read + Write> Frames<S> {
             .write_buffer_size(usize::MAX - 1)
             .max_message_size(Some(limits::WEB_MESSAGE_BYTES))
             .max_frame_size(Some(limits::WEB_MESSAGE_BYTES));
-        let stream = Throttled { stream, bytes_until_pause: limits::WEB_TURN_BYTES, is_blocked: false };
+        let stream = Throttled { stream, bytes_until_pause: limits::WEB_TURN_BYTES, is_write_blocked: false };
         Self { ws: WebSocket::from_partially_read(stream, early, Role::Server, Some(config)) }
     }
 
@@ -230,11 +230,14 @@ impl<S: Read + Write> Frames<S> {
             Ok(_) => Ok(Next::Alive),
             Err(e) if would_block(&e) => {
                 let stream = self.ws.get_ref();
-                Ok(match (stream.is_blocked, stream.bytes_until_pause) {
-                    (true, _) if !self.flush()? => Next::WaitWrite,
-                    (_, 0) => Next::Pause,
-                    _ => Next::WaitRead,
-                })
+                let needs_pause = stream.bytes_until_pause == 0;
+                if stream.is_write_blocked && !self.flush()? {
+                    Ok(Next::WaitWrite)
+                } else if needs_pause {
+                    Ok(Next::Pause)
+                } else {
+                    Ok(Next::WaitRead)
+                }
             }
             Err(e) => Err(to_io_error(e)),
         }
@@ -302,12 +305,12 @@ struct Throttled<S> {
     /// Bytes that may be read before the next pause.
     bytes_until_pause: usize,
     /// Whether the last write would have blocked.
-    is_blocked: bool,
+    is_write_blocked: bool,
 }
 
 impl<S: Read> Read for Throttled<S> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.bytes_until_pause == 0 || self.is_blocked {
+        if self.bytes_until_pause == 0 || self.is_write_blocked {
             return Err(io::ErrorKind::WouldBlock.into());
         }
         let max_bytes = buffer.len().min(self.bytes_until_pause);
@@ -320,7 +323,7 @@ impl<S: Read> Read for Throttled<S> {
 impl<S: Write> Write for Throttled<S> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.stream.write(bytes);
-        self.is_blocked = matches!(&written, Err(e) if e.kind() == io::ErrorKind::WouldBlock);
+        self.is_write_blocked = matches!(&written, Err(e) if e.kind() == io::ErrorKind::WouldBlock);
         written
     }
 

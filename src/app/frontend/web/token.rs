@@ -61,7 +61,7 @@ impl Token {
             .get()
             .into_iter()
             .chain([&self.secret])
-            .any(|own| own.as_bytes().ct_eq(candidate.as_bytes()).into())
+            .any(|secret| secret.as_bytes().ct_eq(candidate.as_bytes()).into())
     }
 }
 
@@ -70,7 +70,8 @@ fn read(path: &Path, bytes: &[u8], file: &StateFile) -> Option<String> {
     let text = text_input::decode(bytes);
     let word = text_input::entries(&text).next().map_or("", |(_, line)| text_input::without_comment(line));
     let is_token = word.len() == 2 * limits::WEB_TOKEN_BYTES && word.bytes().all(|b| b.is_ascii_hexdigit());
-    if is_token && fs::metadata(path).is_ok_and(|file| file.mode() & 0o077 == 0) {
+    let is_only_for_owner = |metadata: fs::Metadata| metadata.mode() & 0o077 == 0;
+    if is_token && fs::metadata(path).is_ok_and(is_only_for_owner) {
         return Some(word.into());
     }
     let name = path.display();
