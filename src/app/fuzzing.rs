@@ -1,4 +1,6 @@
-//! What `tests/fuzz` calls: the parsers of network input, of stored files, and of what users write.
+//! The fuzz targets that `tests/fuzz` runs: the parsers of network input, of stored files, and of user input.
+//!
+//! Each parser has a `fuzzing` module beside its code. This file only groups the parsers into targets.
 
 mod autonat;
 mod settings;
@@ -18,7 +20,8 @@ use crate::{
 /// Parsers that share a target. The first byte of an input selects one.
 pub struct Target(&'static [Parser]);
 
-/// What reads an input, and what makes valid inputs. The first says whether the input has got through to its result.
+/// A pair of functions. The first parses an input, and returns whether it was accepted. The second returns
+/// valid inputs as seeds.
 type Parser = (fn(&[u8]) -> bool, fn() -> Vec<Vec<u8>>);
 
 /// The file that `warren restore` reads.
@@ -30,7 +33,7 @@ pub const GOSSIP: Target = Target(&[
     (rooms::private::abridging::fuzzing::records, rooms::private::abridging::fuzzing::samples),
 ]);
 
-/// What name servers, gateways, proxies, the kernel and the machines of the local network answer.
+/// The responses of name servers, gateways, proxies, the kernel and the machines of the local network.
 pub const LOOKUPS: Target = Target(&[
     (net::fuzzing::address, net::fuzzing::samples),
     #[cfg(feature = "dns")]
@@ -74,7 +77,7 @@ pub const PEERS: Target = Target(&[
     (net::nat::hole_punch::udp::fuzzing::message, net::nat::hole_punch::udp::fuzzing::samples),
 ]);
 
-/// Envelopes behind their signatures, the comparison of histories, and the rosters of private rooms.
+/// The contents of signed envelopes, the comparison of histories, and the rosters of private rooms.
 pub const ROOMS: Target = Target(&[
     (rooms::fuzzing::envelopes, rooms::fuzzing::samples),
     (rooms::history::fuzzing::stream, rooms::history::fuzzing::samples),
@@ -119,23 +122,26 @@ pub const TYPED: Target = Target(&[
 ]);
 
 impl Target {
-    /// Returns whether the input has got through to the result of its parser.
+    /// Runs the parser that the first byte selects on the rest of the input. Returns whether it accepts that.
     ///
     /// # Panics
-    /// If the parser does, or breaks one of the rules that its `fuzzing` module names.
+    /// Panics if the parser panics, or violates an invariant that its `fuzzing` module asserts.
     pub fn run(&self, input: &[u8]) -> bool {
-        // A fuzzer sees the operands of comparisons, and so learns the random mark of references. No peer can.
+        // Skip inputs that contain the random prefix which marks a reference to a large payload. A fuzzer
+        // learns that prefix from the operands of comparisons, but no peer can know it.
         if input.windows(16).any(|bytes| large::reference_in(bytes).is_some()) {
             return false;
         }
-        input.split_first().is_some_and(|(first, rest)| self.0[usize::from(*first) % self.0.len()].0(rest))
+        let Some((selector, rest)) = input.split_first() else { return false };
+        let (parse, _) = self.0[usize::from(*selector) % self.0.len()];
+        parse(rest)
     }
 
-    /// Valid inputs, from which a fuzzer begins.
+    /// Returns valid inputs as seeds for the fuzzer, each behind the byte that selects its parser.
     pub fn samples(&self) -> Vec<Vec<u8>> {
         let mut inputs = Vec::new();
-        for (first, (_, samples)) in (0..).zip(self.0) {
-            inputs.extend(samples().iter().map(|sample| [&[first], &sample[..]].concat()));
+        for (selector, (_, samples)) in (0..).zip(self.0) {
+            inputs.extend(samples().iter().map(|sample| [&[selector], &sample[..]].concat()));
         }
         inputs
     }

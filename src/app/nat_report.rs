@@ -62,8 +62,9 @@ impl NatReport {
     pub fn relay_advice(&self) -> Option<String> {
         let router = self.routers.iter().find(|router| !router.is_ipv6)?;
         let found = Forwarding::needed(router)?;
-        let seen = self.nats.iter().flat_map(|nat| &nat.external).map(|addr| addr.ip());
-        let external = found.external.or(seen.into_iter().find(|ip| ip.is_ipv4()));
+        // Prefer the address that the router reports to one that a STUN server has seen.
+        let mut seen = self.nats.iter().flat_map(|nat| &nat.external).map(|addr| addr.ip());
+        let external = found.external.or(seen.find(|ip| ip.is_ipv4()));
         let tcp = Some(RELAY_PORT);
         let udp = Some(RELAY_PORT);
         Some(format!("to run a relay here, {}", Forwarding { external, tcp, udp, ..found }))

@@ -115,7 +115,7 @@ pub(crate) enum Fault {
         "there is no home directory for a key, so no node would have this peer ID; give --identity or --state-dir"
     )]
     NoHome,
-    /// `warren ctl`, `--check`, a backup or a restore failed.
+    /// Any other failure, such as that of a client command, `--check` or a backup. `code` is the exit code.
     #[error("{why}")]
     Ctl { code: u8, why: String },
 }
@@ -148,15 +148,15 @@ pub(crate) fn check_and_run(args: NodeOptions, trim: Option<fn()>) -> Result<(),
     // Warn about names that look mistyped. A node does that itself for each room that it joins.
     let unjoined_rooms = if is_check { &config.rooms[..] } else { &[] };
     for room in unjoined_rooms.iter().chain(&config.batch_texts) {
-        if let Some(doubt) = spelling::misspelling_warning("room", room.as_str()) {
-            print_error(&doubt);
+        if let Some(warning) = spelling::misspelling_warning("room", room.as_str()) {
+            print_error(&warning);
         }
     }
     if let Some(nick) = &config.nick
         && nick.as_str().starts_with(spelling::is_quote)
-        && let Some(doubt) = spelling::misspelling_warning("nickname", nick.as_str())
+        && let Some(warning) = spelling::misspelling_warning("nickname", nick.as_str())
     {
-        print_error(&doubt);
+        print_error(&warning);
     }
     if is_check {
         // The smallest build leaves the path checks out, to save space.
@@ -164,7 +164,8 @@ pub(crate) fn check_and_run(args: NodeOptions, trim: Option<fn()>) -> Result<(),
     }
     // An empty room file is only an error if there is something to send. Otherwise the node still starts,
     // since it may be the only remote access to its machine.
-    let has_input = config.stdin && (config.rooms.is_empty() || !config.json && !io::stdin().is_terminal());
+    let is_piped_chat = || !config.json && !io::stdin().is_terminal();
+    let has_input = config.stdin && (config.rooms.is_empty() || is_piped_chat());
     if let Some(file) = &config.source.empty_file
         && (has_input || !config.publish.is_empty())
     {
@@ -184,19 +185,19 @@ fn configure(mut args: NodeOptions) -> Result<Config, Fault> {
     let file = args.config.as_ref().map(os_text::decode).or_else(settings::user_file_path);
     // While this lives, the user gets a message if reading the file hangs.
     let _watch = file.map(|file| Watch::printing(&file, print_error));
-    let found =
+    let default_file =
         if args.config.is_none() && args.mode == cli::Mode::Run { settings::user_file() } else { None };
-    if found.is_some() {
-        args.config.clone_from(&found);
+    if default_file.is_some() {
+        args.config.clone_from(&default_file);
     }
     if !args.check {
         // A node must not block on standard error, so write to it from a thread.
         detach_errors();
     }
-    let mut config = Config::read(args, found.is_some())?;
+    let mut config = Config::read(args, default_file.is_some())?;
     let is_chat = features::EDITOR.is_built && config.stdin && !config.json;
     config.is_interactive = is_chat && io::stdin().is_terminal() && io::stdout().is_terminal();
-    if let Some(file) = found {
+    if let Some(file) = default_file {
         let note = format!("options are read from '{file}'");
         logs::set(config.log);
         // Use a warning, which is shown without -v: the user may have forgotten about this file.
@@ -263,10 +264,10 @@ pub(crate) fn show_nat(args: cli::Nat) -> Result<(), Fault> {
     logs::set(LogConfig::default());
     on_thread::start_reactor().map_err(Fault::Threads)?;
     let _waiting = waiting(&"answers of the router and of STUN servers");
-    let mut found = nat_report::run(&config).map_err(Fault::Nat)?;
-    let running = if features::CONTROL.is_built { ctl::advice() } else { None };
-    found.advice = found.advice.take().or(running).or_else(|| found.relay_advice());
-    let text = if config.json { json::nat_report(&found) + "\n" } else { found.to_string() };
+    let mut report = nat_report::run(&config).map_err(Fault::Nat)?;
+    let advice_of_running_node = if features::CONTROL.is_built { ctl::advice() } else { None };
+    report.advice = report.advice.take().or(advice_of_running_node).or_else(|| report.relay_advice());
+    let text = if config.json { json::nat_report(&report) + "\n" } else { report.to_string() };
     print(&text).map_err(Fault::Stdio)
 }
 
@@ -333,7 +334,7 @@ fn run_node(
     let web = open_web(&config)?;
     // This finds the file of typed lines, and renames it if it still has its path of version 0.2. That must
     // happen before the node starts, since `--history` may name the same path.
-    let history = config.kept.as_ref().map(|kept| terminal::history_file(kept.history.clone()));
+    let typed_lines_file = config.kept.as_ref().map(|kept| terminal::history_file(kept.history.clone()));
     let (node, handle) = host.start(&config)?;
     open_mqtt(&mut config, host, &node, &handle)?;
     if features::METRICS.is_built
@@ -344,7 +345,7 @@ fn run_node(
     spawn_background_tasks(executor, &handle, trim);
     if features::HAS_EDITING {
         // Remove the texts of edited and deleted messages from the file of typed lines.
-        task::spawn(executor, terminal::forget_withdrawn(history.clone(), &handle)).detach();
+        task::spawn(executor, terminal::forget_withdrawn(typed_lines_file.clone(), &handle)).detach();
     }
     handle.set_live_default(config.live);
     let events = handle.subscribe();
@@ -375,14 +376,14 @@ fn run_node(
         if config.json {
             json_lines::run(&handle, events, input, output, Carrier::Stdio).await
         } else {
-            terminal::serve(handle, events, input, output, history, is_quiet).await
+            terminal::serve(handle, events, input, output, typed_lines_file, is_quiet).await
         }
     };
     let mut result = Ok(false);
     host.run(Box::pin(async {
         result = run_to_end(node, &stop_handle, frontend, stop).await;
         if matches!(result, Ok(true) | Err(Fault::Unsaved(_))) {
-            // Give the servers a short time to deliver the last events to their clients.
+            // The node has stopped. Give the servers a short time to send their clients the last events.
             let finished = async {
                 for server in [control, web].into_iter().flatten() {
                     server.await;
@@ -467,10 +468,10 @@ fn open_mqtt(config: &mut Config, host: &Host, node: &Node, handle: &Handle) -> 
         && let Some(mqtt) = config.mqtt.take()
         && let Some(server) = bind(features::MQTT, Some(mqtt.addr), &config.faults, MqttServer::bind)?
     {
-        let bytes = config.keep.retained_bytes();
+        let retained_bytes = config.keep.retained_bytes();
         // Count the memory that is allocated from here on as MQTT's.
         let _entered = Account::Mqtt.enter();
-        let stored = crate::app::frontend::mqtt::SessionFile::new(config, &host.key)
+        let session_file = crate::app::frontend::mqtt::SessionFile::new(config, &host.key)
             .waiting_for_disk(node.missing_disk(), &config.faults);
         let files = config.mqtt_files.clone();
         let origins = config.web_origins.clone();
@@ -479,9 +480,11 @@ fn open_mqtt(config: &mut Config, host: &Host, node: &Node, handle: &Handle) -> 
         // Whether a leaf, which reaches its room through one member, puts its clients' topics under its name.
         let is_site = config.mqtt_site;
         spawn_when_open(&host.executor, handle, server, move |server, _, handle| {
-            let server =
-                server.with_access_control(files, origins).with_session_file(stored).with_late_if(wants_late);
-            server.with_site_if(is_site).serve(mqtt, bytes, handle)
+            let server = server
+                .with_access_control(files, origins)
+                .with_session_file(session_file)
+                .with_late_if(wants_late);
+            server.with_site_if(is_site).serve(mqtt, retained_bytes, handle)
         })
         .detach();
     }
@@ -567,17 +570,16 @@ fn open_control(
 /// node that a program controls through standard input does not need one.
 fn open_in_state_dir(config: &Config) -> Option<PendingServer<Control>> {
     let options = &ReadOptions::of(&config.source).all;
-    if !features::CONTROL.is_built
-        || options.state_dir.is_none()
-        || options.control.is_some()
-        || config.json && config.stdin
-    {
+    let wants_socket = options.state_dir.is_some() && options.control.is_none();
+    let is_controlled_by_stdin = config.json && config.stdin;
+    if !features::CONTROL.is_built || !wants_socket || is_controlled_by_stdin {
         return None;
     }
     // Some file systems do not support sockets. Commands then report that they need --control.
     let control = Control::new(&config.kept.as_ref()?.named("control")).ok()?;
-    if let settings::ControlSocket::Usual(taken) = &config.control {
-        control::report_missing_socket(taken, None, &config.faults);
+    // The node has a socket after all, so clear the fault about the default one.
+    if let settings::ControlSocket::Usual(default_path) = &config.control {
+        control::report_missing_socket(default_path, None, &config.faults);
     }
     Some(PendingServer::new(Some(control.without_renewal()), || None))
 }
@@ -585,7 +587,8 @@ fn open_in_state_dir(config: &Config) -> Option<PendingServer<Control>> {
 /// Runs the node and its frontend, and returns whether the node has finished stopping.
 ///
 /// If the node stops first, the frontend gets a short time to write the last events. If the frontend exits
-/// first, for example because its output was closed, the node says goodbye to its peers and stops too.
+/// first, for example because its output was closed, the node says goodbye to its peers and stops too. `stop`
+/// completes at a second signal, which cuts the node's shutdown short.
 async fn run_to_end(
     node: Node,
     handle: &Handle,
@@ -603,11 +606,12 @@ async fn run_to_end(
         }
     };
     let (frontend_result, has_node_ended) = {
+        // Of these three futures, only the frontend's yields `Some`, which shows below who has ended first.
         let node = async {
             node.run().await;
             None
         };
-        let closed = async { Some((&mut frontend).await) };
+        let frontend_exit = async { Some((&mut frontend).await) };
         let stop = async {
             stop.await;
             // A second signal may be no sign of impatience: some supervisors signal both the process and its
@@ -617,16 +621,20 @@ async fn run_to_end(
         };
         let node = std::pin::pin!(future::or(node, stop));
         let mut node = WhenWoken::new(node);
-        match future::or(closed, &mut node).await {
+        match future::or(frontend_exit, &mut node).await {
             Some(result) => {
                 handle.stop();
                 // Wait for the node to stop, but no longer than `GOODBYE` after it has saved its state.
-                let late = async {
+                let give_up = async {
                     until_saved().await;
                     Delay::new(GOODBYE).await;
                     false
                 };
-                (result, future::or(async { node.await.is_none() }, late).await)
+                let node_ends = async {
+                    node.await;
+                    true
+                };
+                (result, future::or(node_ends, give_up).await)
             }
             None => (timeout(GOODBYE, frontend).await.unwrap_or(Ok(())), true),
         }

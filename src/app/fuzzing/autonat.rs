@@ -1,4 +1,4 @@
-//! What `tests/fuzz` asks of AutoNAT v1.
+//! Fuzz target for AutoNAT v1, in which a client asks a relay to dial it back at some addresses.
 
 use libp2p::Multiaddr;
 
@@ -11,20 +11,26 @@ use crate::{
     },
 };
 
+/// Parses a dial request, and returns whether it was accepted.
+///
 /// # Panics
-/// If the relay would dial a third party.
+/// Panics if the relay would dial another IP address than the one at which it sees the client.
 pub(crate) fn request(input: &[u8]) -> bool {
-    let seen: Multiaddr = parsed("/ip4/198.51.100.1/tcp/1");
+    let observed_addr: Multiaddr = parsed("/ip4/198.51.100.1/tcp/1");
     let policy = DialPolicy {
         client: peer(1),
-        observed: Vec::from_iter(scope::ip_of(&seen)),
+        observed: Vec::from_iter(scope::ip_of(&observed_addr)),
         networks: Default::default(),
     };
-    let Ok(targets) = v1::targets(input, &seen, &policy) else { return false };
-    assert!(targets.contains(&seen) && targets.iter().all(|addr| scope::ip_of(addr) == scope::ip_of(&seen)));
+    let Ok(targets) = v1::targets(input, &observed_addr, &policy) else { return false };
+    assert!(
+        targets.contains(&observed_addr)
+            && targets.iter().all(|addr| scope::ip_of(addr) == scope::ip_of(&observed_addr))
+    );
     true
 }
 
+/// Returns a valid dial request as a seed. The numbers are those of its protobuf fields.
 pub(crate) fn requests() -> Vec<Vec<u8>> {
     let [mut info, mut dial, mut message] = Default::default();
     write_bytes(&mut info, 1, &peer(1).to_bytes());

@@ -1,4 +1,7 @@
-//! What `tests/fuzz` gives as a command line, a configuration file, or a single value.
+//! Fuzz targets for command lines, configuration files and single values.
+//!
+//! The functions come in pairs. The first parses an input, and returns whether it was accepted. The second,
+//! named in the plural, returns valid inputs as seeds.
 
 use crate::{
     app::{
@@ -25,7 +28,7 @@ use crate::{
     },
 };
 
-/// The words have spaces between them.
+/// Parses the input as a command line whose words are separated by spaces.
 pub(super) fn command_line(input: &[u8]) -> bool {
     let given: Vec<String> = String::from_utf8_lossy(input).split(' ').map(String::from).collect();
     let split = cli::split(&given);
@@ -69,7 +72,7 @@ pub(super) fn configurations() -> Vec<Vec<u8>> {
     files
 }
 
-/// Reads the input as each kind of value. Those that warren also writes keep their meaning.
+/// Reads the input as each kind of value. A value that warren also writes must survive a round trip.
 pub(super) fn word(input: &[u8]) -> bool {
     let text = String::from_utf8_lossy(input);
     assert_eq!(base64::decode(&base64::encode(input)).as_deref(), Some(input));

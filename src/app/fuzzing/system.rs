@@ -1,4 +1,7 @@
-//! What `tests/fuzz` gives in place of a proxy, a router's advertisement, `/proc` and the address book.
+//! Fuzz targets for input from the system: HTTP proxies, router advertisements, `/proc` and the address book.
+//!
+//! The functions come in pairs. The first parses an input, and returns whether it was accepted. The second,
+//! named in the plural, returns valid inputs as seeds.
 
 use std::net::Ipv4Addr;
 
@@ -11,7 +14,8 @@ use crate::{
     },
 };
 
-/// Reads the input as `https_proxy`, as a host, as `no_proxy`, and as the answer to CONNECT. None may add a line to a request.
+/// Reads the input as `https_proxy`, as a host, as `no_proxy`, and as the answer to CONNECT. Asserts that
+/// none of them can inject a header line into a request.
 pub(super) fn http_proxy(input: &[u8]) -> bool {
     let text = String::from_utf8_lossy(input);
     let (host, exempt) = text.split_once(',').unwrap_or((&text, ""));
@@ -28,11 +32,11 @@ pub(super) fn http_proxies() -> Vec<Vec<u8>> {
     ])
 }
 
-/// An address that is put behind the prefix of a NAT64 comes out again.
+/// Parses the option of a router advertisement that has the prefix of a NAT64. Asserts that an IPv4 address
+/// which is embedded with that prefix can be extracted again.
 pub(super) fn nat64_option(input: &[u8]) -> bool {
-    let (Some((prefix, _)), ip) = (nat64::Prefix::of_option(input), Ipv4Addr::new(192, 0, 2, 1)) else {
-        return false;
-    };
+    let Some((prefix, _)) = nat64::Prefix::of_option(input) else { return false };
+    let ip = Ipv4Addr::new(192, 0, 2, 1);
     assert_eq!(prefix.extract(prefix.embed(ip)), Some(ip), "{prefix}");
     true
 }
@@ -55,6 +59,7 @@ pub(super) fn machines() -> Vec<Vec<u8>> {
     ])
 }
 
+/// Parses the input as the file of the address book, and checks that it survives a round trip.
 pub(super) fn address_book(input: &[u8]) -> bool {
     round_trip(input, &|bytes| {
         let peers = file::from_text(&String::from_utf8_lossy(bytes)).peers;

@@ -18,24 +18,24 @@ const SEPARATOR: char = '\u{1e}';
 /// Returns the real arguments, with their secrets. If `args` still show a secret, it first executes the
 /// program again with masked arguments. This call then returns only if that fails.
 pub(crate) fn hide(args: Vec<String>) -> Vec<String> {
-    let show =
+    let mask =
         |args: &[String]| -> Vec<String> { args.iter().map(|arg| Invitation::hide_secrets(arg)).collect() };
-    if let Some(hidden) = env::var_os(VARIABLE).map(encode) {
-        let hidden: Vec<String> = hidden.split(SEPARATOR).map(str::to_owned).collect();
-        // If the masked form of `hidden` differs from `args`, the variable is not meant for this process: it
-        // was inherited from another warren that has started this one.
-        if show(&hidden) == args {
-            return hidden;
+    if let Some(real_args) = env::var_os(VARIABLE).map(encode) {
+        let real_args: Vec<String> = real_args.split(SEPARATOR).map(str::to_owned).collect();
+        // If the masked form of `real_args` differs from `args`, the variable is not meant for this process:
+        // it was inherited from another warren that has started this one.
+        if mask(&real_args) == args {
+            return real_args;
         }
     }
-    let shown = show(&args);
-    if shown == args || args.iter().any(|arg| arg.contains(SEPARATOR)) {
+    let masked_args = mask(&args);
+    if masked_args == args || args.iter().any(|arg| arg.contains(SEPARATOR)) {
         return args;
     }
     if let Ok(program) = env::current_exe() {
         let error = Command::new(program)
             .arg0(env::args_os().next().unwrap_or_default())
-            .args(shown.iter().map(decode))
+            .args(masked_args.iter().map(decode))
             .env(VARIABLE, decode(args.join(&SEPARATOR.to_string())))
             .exec();
         // SAFETY: this installs no handler. The failed `exec` has reset SIGPIPE to its default action, which

@@ -52,9 +52,10 @@ pub(super) fn chat(config: &Config) -> Result<bool, Fault> {
     // After `sudo warren up`, root has no key of its own, since its only node is the system service. So try
     // the service's keys too, if the default key does not exist.
     let uses_default_paths = given.state_dir.is_none() && given.identity.is_none() && given.config.is_none();
-    let services = if uses_default_paths && !key.exists() { &SERVICE_STATE_DIRS[..] } else { &[] };
-    let service_keys = services.iter().map(|dir| Path::new(dir).join("identity.key"));
-    let Some(key) = &[key.clone()].into_iter().chain(service_keys).find(is_in_use) else {
+    let service_dirs = if uses_default_paths && !key.exists() { &SERVICE_STATE_DIRS[..] } else { &[] };
+    let service_keys = service_dirs.iter().map(|dir| Path::new(dir).join("identity.key"));
+    let locked_key = std::iter::once(key.clone()).chain(service_keys).find(is_in_use);
+    let Some(key) = &locked_key else {
         // No node holds the key. Check whether the user seems to mean another node, such as a service.
         match other_node::check(config) {
             // Only warn, since a user may well want to chat with a key of their own.

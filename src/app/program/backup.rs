@@ -45,7 +45,7 @@ pub(crate) fn take(mut args: cli::Backup) -> Result<(), Fault> {
     check_history(args.history.is_some(), args.no_history)?;
     let uses_default_paths = args.identity.is_none() && args.state_dir.is_none();
     if uses_default_paths {
-        let [identity, state_dir, history] = configured_paths()?;
+        let ConfiguredPaths { identity, state_dir, history } = configured_paths()?;
         args.identity = identity;
         args.state_dir = state_dir;
         args.history = args.history.or(history);
@@ -122,7 +122,7 @@ pub(crate) fn restore(mut args: cli::Restore) -> Result<(), Fault> {
         if let Err(other) = ctl::sockets::other_node::check_user() {
             print_error(&format!("this makes a second node; {other}"));
         }
-        let [None, state_dir, history] = configured_paths()? else {
+        let ConfiguredPaths { identity: None, state_dir, history } = configured_paths()? else {
             return Err(usage(
                 "the configuration file has 'identity', but a restore puts the key into a state directory; remove that line, or give --state-dir",
             ));
@@ -167,8 +167,8 @@ fn to_stream(source: &Source, mut output: File) -> Result<Contents, Fault> {
 /// verified. Unless `may_lose_data` is set, it also stays if it may have data that the new one lacks.
 fn to_file(source: &Source, path: &Path, may_lose_data: bool) -> Result<Contents, String> {
     let earlier = files::open(path).ok().filter(backup::is_backup_file);
-    if earlier.is_none() && store::exists(path) && !path.metadata().is_ok_and(|metadata| metadata.len() == 0)
-    {
+    let is_empty = || path.metadata().is_ok_and(|metadata| metadata.len() == 0);
+    if earlier.is_none() && store::exists(path) && !is_empty() {
         return Err(format!(
             "'{}' exists and is no backup; remove it, or choose another name",
             path.display()
@@ -179,11 +179,11 @@ fn to_file(source: &Source, path: &Path, may_lose_data: bool) -> Result<Contents
     let target = path.canonicalize().unwrap_or_else(|_| dir.join(path.file_name().unwrap_or_default()));
     // If another backup to the same file is in progress, this makes it fail at its end.
     files::remove_leftovers(&target);
-    // `replace_with` passes on only I/O errors. So `write` leaves its real result in `taken`, and returns a
-    // dummy error to prevent the replacement.
-    let mut taken = Ok(Contents::default());
+    // `replace_with` passes on only I/O errors. So `write` leaves its real result in `backup_result`, and
+    // returns a dummy error to prevent the replacement.
+    let mut backup_result = Ok(Contents::default());
     let mut write = |file: &mut File, temporary: &Path| {
-        taken = backup::take(source, file).and_then(|contents| {
+        backup_result = backup::take(source, file).and_then(|contents| {
             verify(file, temporary).map_err(|e| cannot("write", path, e))?;
             if !may_lose_data
                 && let Some(earlier) = &earlier
@@ -196,10 +196,10 @@ fn to_file(source: &Source, path: &Path, may_lose_data: bool) -> Result<Contents
             }
             Ok(contents)
         });
-        if taken.is_ok() { Ok(()) } else { Err(io::ErrorKind::Other.into()) }
+        if backup_result.is_ok() { Ok(()) } else { Err(io::ErrorKind::Other.into()) }
     };
     let written = files::replace_with(&target, &mut write, None).map_err(|e| cannot("write", path, e));
-    taken.and_then(|contents| written.map(|()| contents))
+    backup_result.and_then(|contents| written.map(|()| contents))
 }
 
 /// Verifies a new backup by reading it back from the disk.
@@ -214,24 +214,26 @@ fn verify(file: &File, path: &Path) -> io::Result<()> {
 
 /// Returns why the earlier backup may hold the only copy of something, or `None` if it can be replaced.
 fn possible_loss(earlier: &File, new: &Contents, source: &Source) -> Option<String> {
-    damage(new).or_else(|| match backup::examine(&mut BufReader::new(earlier)).ok()? {
-        old if old.peer != new.peer => Some("the earlier backup has another key than the node".into()),
-        old if old.has_history && !new.has_history && source.with_history => {
-            Some("the earlier backup has a history, and the node has none".into())
-        }
-        old if old.has_received && source.with_received && !source.kept.files.exists() => {
-            Some("the earlier backup has received files, and the node has lost their folder".into())
-        }
-        old => {
-            let is_lost = |name: &&str| {
-                !new.permanent_files.contains(name) && (source.with_history || *name != "history.db")
-            };
-            old.permanent_files
-                .into_iter()
-                .find(is_lost)
-                .map(|name| format!("the earlier backup has '{name}', and the node has lost it"))
-        }
-    })
+    if let Some(damage) = damage(new) {
+        return Some(damage);
+    }
+    // An earlier backup that cannot be read may be replaced.
+    let old = backup::examine(&mut BufReader::new(earlier)).ok()?;
+    if old.peer != new.peer {
+        return Some("the earlier backup has another key than the node".into());
+    }
+    if source.with_history && old.has_history && !new.has_history {
+        return Some("the earlier backup has a history, and the node has none".into());
+    }
+    if source.with_received && old.has_received && !source.kept.files.exists() {
+        return Some("the earlier backup has received files, and the node has lost their folder".into());
+    }
+    let is_lost = |name: &&str| {
+        let is_left_out_on_purpose = !source.with_history && *name == "history.db";
+        !new.permanent_files.contains(name) && !is_left_out_on_purpose
+    };
+    let name = old.permanent_files.into_iter().find(is_lost)?;
+    Some(format!("the earlier backup has '{name}', and the node has lost it"))
 }
 
 /// Returns a message that lists the node's damaged files, if there are any.
@@ -245,12 +247,23 @@ fn file_argument(file: Option<String>) -> Option<PathBuf> {
     file.filter(|file| file != "-").map(os_text::decode)
 }
 
-/// Returns the options `identity`, `state-dir` and `history` from the user's configuration file.
-fn configured_paths() -> Result<[Option<String>; 3], Fault> {
-    let config @ Some(_) = settings::user_file() else { return Ok(Default::default()) };
-    let file_config = Config::new(NodeOptions { config, ..NodeOptions::default() })?;
+/// The options of the user's configuration file that say where the node's files are.
+#[derive(Default)]
+struct ConfiguredPaths {
+    identity: Option<String>,
+    state_dir: Option<String>,
+    history: Option<String>,
+}
+
+fn configured_paths() -> Result<ConfiguredPaths, Fault> {
+    let Some(file) = settings::user_file() else { return Ok(ConfiguredPaths::default()) };
+    let file_config = Config::new(NodeOptions { config: Some(file), ..NodeOptions::default() })?;
     let options = &ReadOptions::of(&file_config.source).all;
-    Ok([options.identity.clone(), options.state_dir.clone(), options.history.clone()])
+    Ok(ConfiguredPaths {
+        identity: options.identity.clone(),
+        state_dir: options.state_dir.clone(),
+        history: options.history.clone(),
+    })
 }
 
 fn state_dir(given: Option<String>) -> Result<PathBuf, Fault> {

@@ -40,7 +40,9 @@ const INBOX: &str = "the directory for received files";
 
 /// The problems found so far that make the check fail. Warnings are printed at once instead.
 #[derive(Default)]
-struct Findings(Vec<String>);
+struct Findings {
+    failures: Vec<String>,
+}
 
 /// Checks all paths, and reports every problem. A default path that the node can run without only causes a
 /// warning.
@@ -65,13 +67,13 @@ pub(super) fn paths(config: &Config) -> Result<(), Fault> {
     for dir in config.file_rules.iter().filter_map(|rule| rule.dir.as_ref()).map(os_text::decode) {
         findings.on_optional_disk(INBOX, &dir, Findings::inbox);
     }
-    let Some(why) = findings.0.pop() else { return Ok(()) };
-    for earlier in &findings.0 {
+    let Some(last_failure) = findings.failures.pop() else { return Ok(()) };
+    for earlier in &findings.failures {
         print_error(earlier);
     }
     // Not exit code 2, which means invalid options: scripts drop those, but a disk may still be mounted
     // later.
-    Err(Fault::Ctl { code: 1, why })
+    Err(Fault::Ctl { code: 1, why: last_failure })
 }
 
 impl Findings {
@@ -83,7 +85,7 @@ impl Findings {
             IdentitySource::Seed(_) | IdentitySource::Temporary => return,
         };
         if let Err(e) = state_dir::check_disk(path, config) {
-            return self.0.push(e.to_string());
+            return self.failures.push(e.to_string());
         }
         let usable = match identity::load(path) {
             Ok(_) => return,
@@ -91,7 +93,7 @@ impl Findings {
                 check_directory(dir_of(path))
             }
             Err(IdentityError::Read(_, e)) => Err(e),
-            Err(e) => return self.0.push(e.to_string()),
+            Err(e) => return self.failures.push(e.to_string()),
         };
         self.record("the identity file", path, usable, is_needed);
     }
@@ -105,10 +107,10 @@ impl Findings {
         let names =
             ["contacts", "paired-rooms", "private-rooms.names", "remembered", "runs", "mqtt-sessions"];
         // State files that have no field in `Kept`, and so are not in `Kept::all`.
-        let later = names.map(|name| kept.named(name));
+        let other_files = names.map(|name| kept.named(name));
         // These files are replaced, not modified, so read access is enough. `kept.history` is skipped, since
         // the same path may be the directory of `--history`.
-        for path in kept.all().into_iter().chain(&later).filter(|path| **path != kept.history) {
+        for path in kept.all().into_iter().chain(&other_files).filter(|path| **path != kept.history) {
             self.record("the state file", path, check_file(path, Access::READ_OK), is_needed);
         }
         if features::TRANSFERS.is_built {
@@ -134,7 +136,7 @@ impl Findings {
                 findings.history_files(dir, has_journal);
             }
         });
-        if !has_answered || !self.0.is_empty() {
+        if !has_answered || !self.failures.is_empty() {
             return;
         }
         let now = Timestamp::from_wall(SystemTime::now());
@@ -191,15 +193,16 @@ impl Findings {
         let found = errands::within(DISK_SILENCE, move || {
             let mut findings = Findings::default();
             examine(&mut findings, &owned);
-            findings.0
+            findings.failures
         });
         let has_answered = found.is_some();
-        self.0.extend(found.unwrap_or_else(|| {
-            vec![format!(
+        match found {
+            Some(failures) => self.failures.extend(failures),
+            None => self.failures.push(format!(
                 "{what} '{}' cannot be used: its disk does not answer; check that disk",
                 dir.display()
-            )]
-        }));
+            )),
+        }
         has_answered
     }
 
@@ -216,7 +219,7 @@ impl Findings {
         };
         let finding = format!("{what} '{}' cannot be used: {e}; {remedy}", path.display());
         if is_needed {
-            self.0.push(finding);
+            self.failures.push(finding);
         } else {
             print_error(&format!("{finding}. The node starts without it"));
         }

@@ -190,21 +190,23 @@ fn start_node(wanted: OwnNode, options: &cli::NodeOptions, is_offline: bool) -> 
     let has_identity = is_user || identity.is_some();
     let bootstrap = bootstrap.iter().map(ToString::to_string).collect();
     let args = cli::NodeOptions { bootstrap, identity, ..options.clone() };
-    // `words` are the same options as command-line arguments, for starting the shared node.
-    let mut words = if args.mainline { vec!["--mainline".to_owned()] } else { Vec::new() };
+    // `shared_node_args` are the same options as command-line arguments, for starting the shared node.
+    let mut shared_node_args = if args.mainline { vec!["--mainline".to_owned()] } else { Vec::new() };
     for (option, values) in [("bootstrap", &args.bootstrap), ("mainline-node", &args.mainline_node)] {
         for value in values {
-            words.push(format!("--{option}={value}"));
+            shared_node_args.push(format!("--{option}={value}"));
         }
     }
-    words.extend(ctl::sockets::state_dir().map(|dir| format!("--state-dir={dir}")));
+    shared_node_args.extend(ctl::sockets::state_dir().map(|dir| format!("--state-dir={dir}")));
     let mut config = configure(args, is_user)?;
+    // An offline command uses a shared node that is running, but does not start one.
+    let start_args = if is_offline { None } else { Some(shared_node_args) };
     if features::HAS_TUNNELS
         && is_user
-        && let Some(node) =
-            SharedNodeFiles::of(&config).and_then(|files| files.join((!is_offline).then_some(words)))
+        && let Some(files) = SharedNodeFiles::of(&config)
+        && let Some(connection) = files.join(start_args)
     {
-        return node;
+        return connection;
     }
     let host = if has_identity {
         Host::open(&mut config, limits::KEY_LOCK_OF_CLIENT).map_err(|why| key_error_message(why, is_user))?
@@ -290,6 +292,8 @@ fn run_shared(options: cli::NodeOptions) -> Result<(), String> {
     // process then runs a node itself.
     let Some(files) = SharedNodeFiles::of(&config) else { return Ok(()) };
     let began = Instant::now();
+    // Each attempt waits briefly for the key's lock. In between, check whether another command has started a
+    // shared node, which makes this one unnecessary.
     let host = loop {
         match Host::open(&mut config, CONTROL_LOCK) {
             Ok(host) => break host,

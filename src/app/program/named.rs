@@ -64,11 +64,20 @@ impl<T: Send + 'static> PendingServer<T> {
 
     /// Waits until the server is open. Returns `None` if the node stops first.
     pub(super) async fn opened(self, node: &Handle) -> Option<T> {
-        let PendingServer { opened: None, mut open } = self else { return self.opened };
-        let opened = Arc::new(Mutex::new(None));
-        let result = opened.clone();
-        retry(Box::new(move || open().map(|server| result.lock().replace(server)).is_some()), node).await;
-        opened.lock().take()
+        let PendingServer { opened, mut open } = self;
+        if opened.is_some() {
+            return opened;
+        }
+        // `retry` is not generic, so an attempt passes the server back through this slot.
+        let slot = Arc::new(Mutex::new(None));
+        let slot_of_attempt = slot.clone();
+        let attempt = move || {
+            let Some(server) = open() else { return false };
+            *slot_of_attempt.lock() = Some(server);
+            true
+        };
+        retry(Box::new(attempt), node).await;
+        slot.lock().take()
     }
 }
 

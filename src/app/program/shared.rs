@@ -65,10 +65,10 @@ impl SharedNodeFiles {
     pub(super) fn join(self, options: Option<Vec<String>>) -> Option<Result<UnixStream, String>> {
         let spawn = SPAWN.get()?;
         flock(&self.lock, FlockOperation::LockShared).ok()?;
-        let mut node = UnixStream::connect(&self.socket);
-        let mut child = None;
-        let mut why = String::new();
-        if node.is_err() {
+        let mut connection = UnixStream::connect(&self.socket);
+        let mut child_stdio = None;
+        let mut child_error = String::new();
+        if connection.is_err() {
             let (mut ours, theirs) = UnixStream::pair().ok()?;
             let program = files::os_text::encode(env::current_exe().ok()?);
             let command = [vec![program, "forward".into()], options?].concat();
@@ -76,16 +76,16 @@ impl SharedNodeFiles {
             drop(theirs);
             // The child closes its output once it listens or has printed an error. Connect in either case,
             // since another command's node may have been faster.
-            let _ = ours.read_to_string(&mut why);
-            node = UnixStream::connect(&self.socket);
-            child = Some(ours);
+            let _ = ours.read_to_string(&mut child_error);
+            connection = UnixStream::connect(&self.socket);
+            child_stdio = Some(ours);
         }
-        if node.is_ok() {
-            *SHARED_NODE_IN_USE.lock() = Some((self, child));
-        } else if why.is_empty() {
+        if connection.is_ok() {
+            *SHARED_NODE_IN_USE.lock() = Some((self, child_stdio));
+        } else if child_error.is_empty() {
             return None;
         }
-        Some(node.map_err(|_| why))
+        Some(connection.map_err(|_| child_error))
     }
 
     /// Blocks until no command uses the shared node any more. Called in the node's process.
