@@ -51,6 +51,14 @@ const EXPIRED_PART: usize = 8;
 /// A room, and the envelope of one of its messages: the signed bytes as they travel.
 pub type Stored = (Room, Arc<[u8]>);
 
+/// A file in the directory.
+#[derive(Clone, Copy)]
+struct HistoryFile {
+    /// The number in the file's name.
+    number: u32,
+    is_damaged: bool,
+}
+
 /// A directory of history files, and the messages that wait to be written there.
 pub struct Disk {
     dir: PathBuf,
@@ -60,20 +68,20 @@ pub struct Disk {
     /// Whether the next write has to store the whole history and replace the existing files.
     needs_compaction: bool,
     /// When the next write is due.
-    due: Option<Instant>,
+    write_due_at: Option<Instant>,
     /// When [`Self::poll`] last began a write.
-    written: Option<Instant>,
-    /// The files that a compaction replaces: the number of each, and whether it is damaged.
-    files: Vec<(u32, bool)>,
+    write_began_at: Option<Instant>,
+    /// The existing files, which a compaction replaces.
+    files: Vec<HistoryFile>,
     /// Bytes of the envelopes in `files`.
     stored_bytes: usize,
     /// When the files are next checked for expired messages.
     next_check: Option<Instant>,
     /// The number of the latest file.
-    latest: Option<u32>,
+    latest_number: Option<u32>,
     /// Bytes that may still be appended to the latest file. 0 for a file of an earlier process, whose end may
     /// be incomplete.
-    slack: usize,
+    appendable_bytes: usize,
     /// The result of the write that is under way.
     saving: Option<Receiver<Saved>>,
     /// Whether the write that is under way is a compaction.
@@ -103,25 +111,25 @@ impl Disk {
                 found(room, data);
             });
             disk::report_damage(&path, damaged, &faults);
-            files.push((number, damaged > 0));
+            files.push(HistoryFile { number, is_damaged: damaged > 0 });
         }
         Ok(Self::new(dir, files, stored_bytes, faults))
     }
 
-    fn new(dir: PathBuf, files: Vec<(u32, bool)>, stored_bytes: usize, faults: FaultList) -> Self {
+    fn new(dir: PathBuf, files: Vec<HistoryFile>, stored_bytes: usize, faults: FaultList) -> Self {
         Disk {
             dir,
             pending: Vec::new(),
             pending_bytes: 0,
             // The first write sets damaged files aside.
-            needs_compaction: files.iter().any(|(_, is_damaged)| *is_damaged),
-            due: None,
-            written: None,
-            latest: files.last().map(|(number, _)| *number),
+            needs_compaction: files.iter().any(|file| file.is_damaged),
+            write_due_at: None,
+            write_began_at: None,
+            latest_number: files.last().map(|file| file.number),
             files,
             stored_bytes,
             next_check: None,
-            slack: 0,
+            appendable_bytes: 0,
             saving: None,
             is_compacting: false,
             retry: None,
@@ -131,7 +139,7 @@ impl Disk {
 
     /// Queues a message for writing.
     pub fn add(&mut self, room: &Room, data: &[u8], now: Instant) {
-        self.due.get_or_insert(now + limits::HISTORY_SAVE);
+        self.write_due_at.get_or_insert(now + limits::HISTORY_SAVE);
         // The disk is slow or full. The queue stops growing, and the next write stores the whole history.
         if self.pending_bytes > 2 * limits::HISTORY_SAVE_BYTES {
             self.needs_compaction = true;
@@ -140,13 +148,13 @@ impl Disk {
         self.pending_bytes += data.len();
         self.pending.push((room.clone(), data.into()));
         if self.pending_bytes > limits::HISTORY_SAVE_BYTES && self.retry.is_none() {
-            self.due = Some(now);
+            self.write_due_at = Some(now);
         }
     }
 
     /// Returns when [`Self::poll`] has something to write.
     pub fn next_timeout(&self) -> Option<Instant> {
-        if self.saving.is_none() { self.due } else { None }
+        if self.saving.is_none() { self.write_due_at } else { None }
     }
 
     /// Begins a write if one is due.
@@ -156,18 +164,18 @@ impl Disk {
             self.next_check = None;
             if self.stored_bytes > kept + kept / EXPIRED_PART {
                 self.needs_compaction = true;
-                self.due = Some(now);
+                self.write_due_at = Some(now);
             }
         }
         self.next_check.get_or_insert(now + CHECK_INTERVAL);
-        if self.due.is_some_and(|due| due <= now) {
+        if self.write_due_at.is_some_and(|write_due_at| write_due_at <= now) {
             if let Some(retry) = &mut self.retry
                 && !retry.is_due(&self.dir, history.stored().map(|(_, data)| data.len()).sum(), now)
             {
-                self.due = Some(retry.next);
+                self.write_due_at = Some(retry.next);
                 return;
             }
-            self.written = Some(now);
+            self.write_began_at = Some(now);
             self.save(history);
         }
     }
@@ -190,16 +198,16 @@ impl Disk {
             self.files.clear();
         }
         for number in numbers {
-            self.files.push((number, false));
-            self.latest = Some(number);
+            self.files.push(HistoryFile { number, is_damaged: false });
+            self.latest_number = Some(number);
         }
         let dir = self.dir.display();
         let failure = result.err().map(|e| format!("cannot write the history in '{dir}': {e}"));
-        let earlier = self.retry.take();
+        let previous_retry = self.retry.take();
         if failure.is_some() {
-            let retry = Retry::after(earlier, now);
+            let retry = Retry::after(previous_retry, now);
             self.needs_compaction = true;
-            self.due = Some(retry.next);
+            self.write_due_at = Some(retry.next);
             self.retry = Some(retry);
         }
         self.faults.reporter(Kind::NotStored, LOG_TARGET).set(&dir, failure);
@@ -223,21 +231,25 @@ impl Disk {
     /// Begins an append, a new file or a compaction on another thread, unless a write is under way or nothing
     /// is waiting to be written.
     fn save(&mut self, history: &History) {
-        if self.saving.is_some() || self.due.take().is_none() {
+        if self.saving.is_some() || self.write_due_at.take().is_none() {
             return;
         }
         let mut messages = std::mem::take(&mut self.pending);
         self.pending_bytes = 0;
-        // The `slack` that is left after appending the messages, or `None` if they cannot be appended.
-        let left =
-            if self.needs_compaction { None } else { self.slack.checked_sub(encoded_bytes(&messages)) };
-        // The files are compacted once they hold `most` bytes. With this bound, no message is written more
-        // than twice on average, however long the history is.
-        let most = 2 * history.bytes().max(FILE_BYTES);
+        // The `appendable_bytes` that is left after appending the messages, or `None` if they cannot be
+        // appended.
+        let bytes_left_after_append = if self.needs_compaction {
+            None
+        } else {
+            self.appendable_bytes.checked_sub(encoded_bytes(&messages))
+        };
+        // The files are compacted once they hold `max_stored_bytes` bytes. With this bound, no message is
+        // written more than twice on average, however long the history is.
+        let max_stored_bytes = 2 * history.bytes().max(FILE_BYTES);
         // Their number is bounded too, because each process begins a file, which may stay small.
-        let files = limits::HISTORY_FILES.max(2 * most / limits::HISTORY_SAVE_BYTES);
-        let is_full = self.stored_bytes >= most || self.files.len() >= files;
-        self.is_compacting = self.needs_compaction || (left.is_none() && is_full);
+        let max_files = limits::HISTORY_FILES.max(2 * max_stored_bytes / limits::HISTORY_SAVE_BYTES);
+        let is_full = self.stored_bytes >= max_stored_bytes || self.files.len() >= max_files;
+        self.is_compacting = self.needs_compaction || (bytes_left_after_append.is_none() && is_full);
         self.needs_compaction = false;
         let mut replaced = Vec::new();
         if self.is_compacting {
@@ -246,32 +258,40 @@ impl Disk {
             self.stored_bytes = 0;
         }
         self.stored_bytes += messages.iter().map(|(_, data)| data.len()).sum::<usize>();
-        self.slack = left.unwrap_or(limits::HISTORY_SAVE_BYTES.saturating_sub(encoded_bytes(&messages)));
+        self.appendable_bytes = bytes_left_after_append
+            .unwrap_or(limits::HISTORY_SAVE_BYTES.saturating_sub(encoded_bytes(&messages)));
         let dir = self.dir.clone();
-        let latest = self.latest;
+        let latest_number = self.latest_number;
         // A write to flash may take a second.
-        let write = move || match latest {
-            Some(latest) if left.is_some() => {
-                let result = store::append(&disk::path(&dir, latest), &encode(&messages)[MAGIC.len()..]);
+        let write = move || match latest_number {
+            Some(latest_number) if bytes_left_after_append.is_some() => {
+                let result =
+                    store::append(&disk::path(&dir, latest_number), &encode(&messages)[MAGIC.len()..]);
                 Saved { result, numbers: Vec::new() }
             }
-            _ => write_new(&dir, latest, &messages, &replaced),
+            _ => write_new(&dir, latest_number, &messages, &replaced),
         };
         match on_thread::begin(write) {
             Ok(receiver) => self.saving = Some(receiver),
             Err(e) => self.on_saved(
                 Saved { result: Err(e), numbers: Vec::new() },
-                self.written.unwrap_or_else(Instant::now),
+                self.write_began_at.unwrap_or_else(Instant::now),
             ),
         }
     }
 }
 
-/// Writes the messages to new files with the first free numbers after `latest`, and then removes the
+/// Writes the messages to new files with the first free numbers after `latest_number`, and then removes the
 /// `replaced` files.
-fn write_new(dir: &Path, latest: Option<u32>, mut messages: &[Stored], replaced: &[(u32, bool)]) -> Saved {
-    let mut number = latest.map_or(0, |latest| latest.wrapping_add(1));
+fn write_new(
+    dir: &Path,
+    latest_number: Option<u32>,
+    mut messages: &[Stored],
+    replaced: &[HistoryFile],
+) -> Saved {
+    let mut number = latest_number.map_or(0, |latest_number| latest_number.wrapping_add(1));
     let mut numbers = Vec::new();
+    // At least one file is written, even without messages.
     while numbers.is_empty() || !messages.is_empty() {
         while store::exists(&disk::path(dir, number)) {
             number = number.wrapping_add(1);
@@ -288,10 +308,10 @@ fn write_new(dir: &Path, latest: Option<u32>, mut messages: &[Stored], replaced:
         }
         numbers.push(number);
     }
-    for (old, is_damaged) in replaced.iter().filter(|(old, _)| !numbers.contains(old)) {
-        let old = disk::path(dir, *old);
+    for old in replaced.iter().filter(|old| !numbers.contains(&old.number)) {
+        let path = disk::path(dir, old.number);
         // If an old file stays, its messages are read twice and recognised as duplicates.
-        let _ = if *is_damaged { store::set_aside(&old) } else { fs::remove_file(old) };
+        let _ = if old.is_damaged { store::set_aside(&path) } else { fs::remove_file(path) };
     }
     Saved { result: Ok(()), numbers }
 }

@@ -49,6 +49,12 @@ use crate::{
     },
 };
 
+/// The index in [`DIALS`] of the dial budget for refreshes of the routing table.
+const REFRESH_BUDGET: usize = 0;
+
+/// The index in [`DIALS`] of the dial budget for room queries.
+const QUERY_BUDGET: usize = 1;
+
 /// An event of the DHT.
 #[derive(Debug)]
 pub enum Event {
@@ -75,10 +81,10 @@ pub struct Behaviour {
     /// Peers in the routing table, with the number of failed dials since the last connection.
     table: HashMap<PeerId, u8>,
     /// Size of the routing table at the last [`Event::Routes`].
-    reported: usize,
+    reported_table_size: usize,
     events: VecDeque<Event>,
     /// The state of the two budgets in [`DIALS`]: for refreshes, and for room queries.
-    dials: [Option<Bucket>; 2],
+    dial_budgets: [Option<Bucket>; 2],
     /// Peers that queries do not dial for now, because a dial to them has failed.
     backed_off: BackedOff,
     /// Reported providers of the keys that are being looked up. Kademlia would query them as if they were DHT nodes, and
@@ -94,7 +100,7 @@ pub struct Behaviour {
     /// Rate limit for requests and responses on each connection, since one stream can carry any number of them.
     rate_limits: FlatMap<ConnectionId, Bucket>,
     /// Connections to close because they have exceeded that rate limit.
-    too_fast: Vec<(PeerId, ConnectionId)>,
+    connections_to_close: Vec<(PeerId, ConnectionId)>,
 }
 
 impl Behaviour {
@@ -110,16 +116,16 @@ impl Behaviour {
             hearsay: Hearsay::default(),
             queries: HashMap::new(),
             table: HashMap::new(),
-            reported: 0,
+            reported_table_size: 0,
             events: VecDeque::new(),
-            dials: [None; 2],
+            dial_budgets: [None; 2],
             backed_off: BackedOff::default(),
             providers: HashSet::new(),
             circuits: FlatMap::default(),
             own: OwnAddresses::new(DHT_ADDRESSES, usize::MAX),
             connections: Preferred::default(),
             rate_limits: FlatMap::default(),
-            too_fast: Vec::new(),
+            connections_to_close: Vec::new(),
         }
     }
 
@@ -182,7 +188,7 @@ impl Behaviour {
         addrs.dedup();
         addrs.truncate(DHT_ADDRESSES);
         let Some(first) = addrs.first() else { return };
-        if !self.table.contains_key(&peer) && !self.has_room_for(first) {
+        if !self.table.contains_key(&peer) && !self.has_space_for(first) {
             return logs::debug!("the routing table has no room for {peer} at {first}");
         }
         for addr in addrs {
@@ -202,19 +208,19 @@ impl Behaviour {
     /// Whether the routing table can take a peer at `addr`. The nodes of one IP prefix are limited, since they could otherwise
     /// fill the table and control this node's view of the DHT. Nodes in networks that are not public are not counted: a
     /// home or a cluster has one prefix, and is trusted.
-    fn has_room_for(&mut self, addr: &Multiaddr) -> bool {
+    fn has_space_for(&mut self, addr: &Multiaddr) -> bool {
         if self.table.len() >= DHT_TABLE {
             return false;
         }
         let Some(owner) = self.prefix_of(addr) else { return true };
-        let firsts: Vec<Multiaddr> = self
+        let first_addresses: Vec<Multiaddr> = self
             .inner
             .kbuckets()
             .flat_map(|bucket| {
                 bucket.iter().map(|entry| entry.node.value.first().clone()).collect::<Vec<_>>()
             })
             .collect();
-        firsts.iter().filter(|addr| self.prefix_of(addr) == Some(owner)).count() < DHT_PER_PREFIX
+        first_addresses.iter().filter(|addr| self.prefix_of(addr) == Some(owner)).count() < DHT_PER_PREFIX
     }
 
     /// Returns the IP prefix that `addr` counts towards, or `None` if it has no IP address or is in a local network.
@@ -230,8 +236,8 @@ impl Behaviour {
     }
 
     fn report_routes(&mut self) {
-        if self.reported != self.table.len() {
-            self.reported = self.table.len();
+        if self.reported_table_size != self.table.len() {
+            self.reported_table_size = self.table.len();
             self.events.push_back(Event::Routes(self.table.len()));
         }
     }
@@ -289,8 +295,8 @@ impl Behaviour {
         let found = providers.into_iter().take(DHT_PROVIDERS_PER_KEY);
         // While the query runs, Kademlia keeps the addresses from the responses.
         let peers: Vec<_> = found.map(|peer| (peer, self.addresses_of(peer))).collect();
-        let room = limits::DHT_FOUND.saturating_sub(self.providers.len());
-        self.providers.extend(peers.iter().take(room).map(|(peer, _)| *peer));
+        let free_slots = limits::DHT_FOUND.saturating_sub(self.providers.len());
+        self.providers.extend(peers.iter().take(free_slots).map(|(peer, _)| *peer));
         self.events.push_back(Event::Found { key, peers });
     }
 
@@ -329,12 +335,15 @@ impl Behaviour {
     /// Cancels Kademlia's refreshes of its table while room queries are in progress, or when their dial budget is used up.
     fn postpone_refresh(&mut self) {
         let is_refresh = |query: &kad::QueryMut<'_>| matches!(query.info(), kad::QueryInfo::Bootstrap { .. });
-        let mut pending = self.inner.iter_queries_mut().filter(is_refresh).peekable();
+        let mut refreshes = self.inner.iter_queries_mut().filter(is_refresh).peekable();
         // This runs at each poll, and there is hardly ever a refresh, so check for one first.
-        if pending.peek().is_some()
-            && !(self.queries.is_empty() && DIALS[0].take(self.dials[0], Instant::now()).is_some())
-        {
-            for mut query in pending {
+        if refreshes.peek().is_none() {
+            return;
+        }
+        let may_refresh = self.queries.is_empty()
+            && DIALS[REFRESH_BUDGET].take(self.dial_budgets[REFRESH_BUDGET], Instant::now()).is_some();
+        if !may_refresh {
+            for mut query in refreshes {
                 query.finish();
             }
         }
@@ -344,16 +353,16 @@ impl Behaviour {
     fn may_dial(&mut self, peer: Option<PeerId>) -> bool {
         let now = Instant::now();
         let is_futile = |peer: PeerId| {
-            self.backed_off.contains(&peer, now)
-                || self.providers.contains(&peer) && !self.table.contains_key(&peer)
+            let is_only_provider = self.providers.contains(&peer) && !self.table.contains_key(&peer);
+            self.backed_off.contains(&peer, now) || is_only_provider
         };
-        // Budget 0 is for refreshes. While any room query runs, all dials are charged to budget 1.
-        let budget = usize::from(!self.queries.is_empty());
-        let Some(bucket) = DIALS[budget].take(self.dials[budget], now) else { return false };
+        // While any room query runs, all dials are charged to the budget for queries.
+        let budget = if self.queries.is_empty() { REFRESH_BUDGET } else { QUERY_BUDGET };
+        let Some(bucket) = DIALS[budget].take(self.dial_budgets[budget], now) else { return false };
         if peer.is_some_and(is_futile) {
             return false;
         }
-        self.dials[budget] = Some(bucket);
+        self.dial_budgets[budget] = Some(bucket);
         true
     }
 
@@ -553,13 +562,13 @@ impl NetworkBehaviour for Behaviour {
     fn on_connection_handler_event(&mut self, peer: PeerId, id: ConnectionId, event: THandlerOutEvent<Self>) {
         match PACE.take(self.rate_limits.get(&id).copied(), Instant::now()) {
             Some(bucket) => self.rate_limits.insert(id, bucket),
-            None => return self.too_fast.push((peer, id)),
+            None => return self.connections_to_close.push((peer, id)),
         }
         self.inner.on_connection_handler_event(peer, id, event);
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ToSwarm<Event, THandlerInEvent<Self>>> {
-        if let Some((peer_id, id)) = self.too_fast.pop() {
+        if let Some((peer_id, id)) = self.connections_to_close.pop() {
             logs::info!("{peer_id} sends requests of the DHT without end: closing that connection");
             return Poll::Ready(ToSwarm::CloseConnection { peer_id, connection: CloseConnection::One(id) });
         }

@@ -19,6 +19,7 @@ pub async fn run(
     output: Output,
     history: Option<PathBuf>,
 ) -> io::Result<()> {
-    // `false` is `is_quiet`: the terminal also shows events about addresses and connections.
-    serve(handle, events, input, output, history, false).await
+    // The terminal also shows events about addresses and connections.
+    let is_quiet = false;
+    serve(handle, events, input, output, history, is_quiet).await
 }
