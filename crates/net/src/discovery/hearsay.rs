@@ -37,7 +37,7 @@ impl Hearsay {
     /// Records a connection with a peer at `addr`, which lifts the limits for its network.
     pub fn on_connected(&self, addr: &Multiaddr, now: Instant) {
         if let Some(ip) = scope::ip_of(addr) {
-            self.0.lock().answered(Prefix::of_owner(ip), now);
+            self.0.lock().record_answer(Prefix::of_owner(ip), now);
         }
     }
 
@@ -45,7 +45,7 @@ impl Hearsay {
     #[doc(hidden)]
     pub fn take_punch(&self, ip: IpAddr, now: Instant) -> bool {
         let mut dials = self.0.lock();
-        dials.is_free(ip)
+        dials.is_unlimited(ip)
             || PUNCHES.admit_key(&mut dials.punched, limits::HEARSAY_NETWORKS, Prefix::of_owner(ip), now)
     }
 
@@ -55,20 +55,21 @@ impl Hearsay {
     pub fn limit(&self, addrs: &mut Vec<Multiaddr>, is_known: impl Fn(&Multiaddr) -> bool, now: Instant) {
         let mut dials = self.0.lock();
         // For each network, how many more of its addresses may be kept.
-        let mut tried: FlatMap<Prefix, usize> = FlatMap::default();
+        let mut remaining_by_network: FlatMap<Prefix, usize> = FlatMap::default();
         addrs.retain(|addr| {
             // An address with a host name has no `next_hop`, and never counts as hearsay.
-            let Some(ip) = scope::next_hop(addr).filter(|ip| !is_known(addr) && !dials.is_free(*ip)) else {
+            let Some(ip) = scope::next_hop(addr) else { return true };
+            if is_known(addr) || dials.is_unlimited(ip) {
                 return true;
-            };
-            let network = Prefix::of_owner(ip);
-            if !tried.contains_key(&network) {
-                let most = if dials.take(network, now) { limits::HEARSAY_ADDRESSES } else { 0 };
-                tried.insert(network, most);
             }
-            match tried.get_mut(&network) {
-                Some(left) if *left > 0 => {
-                    *left -= 1;
+            let network = Prefix::of_owner(ip);
+            if !remaining_by_network.contains_key(&network) {
+                let allowance = if dials.admit_dial(network, now) { limits::HEARSAY_ADDRESSES } else { 0 };
+                remaining_by_network.insert(network, allowance);
+            }
+            match remaining_by_network.get_mut(&network) {
+                Some(remaining) if *remaining > 0 => {
+                    *remaining -= 1;
                     true
                 }
                 _ => false,
@@ -81,18 +82,19 @@ impl Hearsay {
 impl Hearsay {
     pub(crate) fn allows(&self, ip: IpAddr, now: Instant) -> bool {
         let dials = self.0.lock();
-        dials.is_free(ip) || DIALS.take(dials.unanswered.get(&Prefix::of_owner(ip)).copied(), now).is_some()
+        dials.is_unlimited(ip)
+            || DIALS.take(dials.unanswered.get(&Prefix::of_owner(ip)).copied(), now).is_some()
     }
 
     pub(crate) fn on_sent(&self, ip: IpAddr, now: Instant) {
         let mut dials = self.0.lock();
-        if !dials.is_free(ip) {
-            dials.take(Prefix::of_owner(ip), now);
+        if !dials.is_unlimited(ip) {
+            dials.admit_dial(Prefix::of_owner(ip), now);
         }
     }
 
     pub(crate) fn on_answer(&self, ip: IpAddr, now: Instant) {
-        self.0.lock().answered(Prefix::of_owner(ip), now);
+        self.0.lock().record_answer(Prefix::of_owner(ip), now);
     }
 }
 
@@ -108,7 +110,7 @@ struct Dials {
 }
 
 impl Dials {
-    fn answered(&mut self, network: Prefix, now: Instant) {
+    fn record_answer(&mut self, network: Prefix, now: Instant) {
         self.unanswered.remove(&network);
         // `store` is made for token buckets, which are `Instant`s, and evicts the earliest one from a full
         // table. Here that is the network whose latest connection is the oldest.
@@ -116,11 +118,11 @@ impl Dials {
     }
 
     /// Whether dials at this address have no limit.
-    fn is_free(&self, ip: IpAddr) -> bool {
+    fn is_unlimited(&self, ip: IpAddr) -> bool {
         self.networks.is_on_link(ip) || self.answered.contains_key(&Prefix::of_owner(ip))
     }
 
-    fn take(&mut self, network: Prefix, now: Instant) -> bool {
+    fn admit_dial(&mut self, network: Prefix, now: Instant) -> bool {
         DIALS.admit_key(&mut self.unanswered, limits::HEARSAY_NETWORKS, network, now)
     }
 }
@@ -156,10 +158,10 @@ mod tests {
         let (hearsay, start) = (Hearsay::default(), Instant::now());
         let each = limits::HEARSAY_ADDRESSES;
         assert_eq!(dialled(&hearsay, 1, 1, start), each, "of one peer");
-        let most = 10 * each;
-        assert!((each..=most - each).contains(&dialled(&hearsay, 600, 60, start)));
+        let allowance = 10 * each;
+        assert!((each..=allowance - each).contains(&dialled(&hearsay, 600, 60, start)));
         let later = start + 60 * MINUTE;
-        assert!((each..=most).contains(&dialled(&hearsay, 600, 60, later)));
+        assert!((each..=allowance).contains(&dialled(&hearsay, 600, 60, later)));
     }
 
     #[test]
@@ -175,7 +177,7 @@ mod tests {
     fn known_and_local_addresses_have_no_limit_and_relays_have() {
         let (hearsay, now) = (Hearsay::default(), Instant::now());
         hearsay.set_networks(Networks::new([([192, 168, 1, 1].into(), 24)], &[]));
-        let left = |addr: &Multiaddr, is_known: bool| {
+        let remaining = |addr: &Multiaddr, is_known: bool| {
             let dial = |_| {
                 let mut addrs = vec![addr.clone()];
                 hearsay.limit(&mut addrs, |_| is_known, now);
@@ -183,11 +185,11 @@ mod tests {
             };
             (0..100).map(dial).sum::<usize>()
         };
-        assert_eq!(left(&addr("/ip4/198.51.100.1/tcp/1"), true), 100);
-        assert_eq!(left(&addr("/ip4/192.168.1.7/tcp/1"), false), 100);
-        assert_eq!(left(&addr("/dns4/example.org/tcp/1"), false), 100);
+        assert_eq!(remaining(&addr("/ip4/198.51.100.1/tcp/1"), true), 100);
+        assert_eq!(remaining(&addr("/ip4/192.168.1.7/tcp/1"), false), 100);
+        assert_eq!(remaining(&addr("/dns4/example.org/tcp/1"), false), 100);
         let relay = "/ip4/198.51.100.1/tcp/1/p2p/12D3KooWDpJ7As7BWAwRMfu1VU2WCqNjvq387JEYKDBj4kx6nXTN";
-        assert!(left(&addr(&format!("{relay}/p2p-circuit")), false) <= 10);
+        assert!(remaining(&addr(&format!("{relay}/p2p-circuit")), false) <= 10);
     }
 
     #[test]

@@ -129,7 +129,7 @@ pub enum Refusal {
 
 /// The state of this node in the DHT: its routing table, stored records and running queries.
 pub struct Kademlia {
-    me: PeerId,
+    local_peer: PeerId,
     pub dht: DhtNetwork,
     /// The networks in which addresses from other nodes may be dialled.
     pub networks: Networks,
@@ -141,40 +141,40 @@ pub struct Kademlia {
     table: Table,
     records: Records,
     /// The rooms that this node has announced itself in.
-    provided: Vec<RoomKey>,
+    provided_keys: Vec<RoomKey>,
     queries: Vec<Query>,
     /// The latest [`Query::id`].
-    id: u32,
+    last_query_id: u32,
     /// When the queries have something to do.
-    due: Option<Instant>,
+    queries_due: Option<Instant>,
     /// When the table is refreshed, unless queries are in progress.
-    refresh: Option<Instant>,
+    next_refresh_at: Option<Instant>,
     /// The token buckets for [`DIALS`].
-    dials: [Option<Bucket>; 2],
+    dial_buckets: [Option<Bucket>; 2],
     /// The peers that could not be reached recently, and are not dialled for now.
     backed_off: BackedOff,
     /// The token buckets for [`PACE`], of peers that sent requests recently.
-    paces: FlatMap<PeerId, Bucket>,
+    request_buckets: FlatMap<PeerId, Bucket>,
 }
 
 impl Kademlia {
-    pub fn new(me: PeerId, dht: DhtNetwork) -> Self {
+    pub fn new(local_peer: PeerId, dht: DhtNetwork) -> Self {
         Kademlia {
-            me,
+            local_peer,
             dht,
             networks: Networks::default(),
             hearsay: Hearsay::default(),
             events: Vec::new(),
-            table: Table::new(&me, replication(dht)),
+            table: Table::new(&local_peer, replication(dht)),
             records: Records::default(),
-            provided: Vec::new(),
+            provided_keys: Vec::new(),
             queries: Vec::new(),
-            id: 0,
-            due: None,
-            refresh: None,
-            dials: [None; 2],
+            last_query_id: 0,
+            queries_due: None,
+            next_refresh_at: None,
+            dial_buckets: [None; 2],
             backed_off: BackedOff::default(),
-            paces: FlatMap::default(),
+            request_buckets: FlatMap::default(),
         }
     }
 
@@ -183,6 +183,7 @@ impl Kademlia {
         self.table.len()
     }
 
+    /// Starts a lookup or an announcement. A lookup first reports the providers that this node stores itself.
     pub fn start(&mut self, query: DhtQuery, now: Instant) {
         let (DhtQuery::Lookup(key) | DhtQuery::Provide(key)) = query;
         if query == DhtQuery::Lookup(key) {
@@ -191,16 +192,16 @@ impl Kademlia {
                 addrs.retain(|addr| self.networks.may_dial_peer(addr));
             }
             self.on_found(key, peers);
-        } else if !self.provided.contains(&key) {
-            self.provided.push(key);
+        } else if !self.provided_keys.contains(&key) {
+            self.provided_keys.push(key);
         }
-        self.search(Some(query), key.multihash(), now);
+        self.start_query(Some(query), key.multihash(), now);
     }
 
     /// Stops providing the key of a room that this node has left. Its records on other nodes are left to
     /// expire.
     pub fn on_left(&mut self, key: &RoomKey) {
-        self.provided.retain(|other| other != key);
+        self.provided_keys.retain(|other| other != key);
     }
 
     /// Updates the routing table after a connected peer has identified itself. `addrs` are its listen
@@ -231,34 +232,35 @@ impl Kademlia {
         // `owner` is the IP prefix of which the table accepts only a few peers. `is_neighbour` is not about
         // rooms: it exempts this machine, and the machines in its own non-public networks.
         let owner = scope::ip_of(first).filter(|ip| !self.networks.is_neighbour(*ip)).map(Prefix::of_owner);
-        let before = self.table.len();
+        let routes_before = self.table.len();
         let is_alive = |peer: &PeerId| network.is_connected(peer) || network.is_fellow(peer, None);
         // If the table has no room, this returns an entry that may be dead. A failed dial of that peer frees
         // its place for the new one.
-        let doubted = self.table.add((peer, addrs), owner, &is_alive);
-        if let Some(contact) = doubted.and_then(|peer| self.table.get(&peer)).cloned() {
-            if self.backed_off.contains(&contact.0, now) {
-                self.table.on_dial_failure(&contact.0);
+        let possibly_dead = self.table.add((peer, addrs), owner, &is_alive);
+        if let Some((old_peer, old_addrs)) = possibly_dead.and_then(|peer| self.table.get(&peer)).cloned() {
+            if self.backed_off.contains(&old_peer, now) {
+                self.table.on_dial_failure(&old_peer);
             } else {
-                self.dial(contact, false, network, now);
+                let is_for_room = false;
+                self.dial((old_peer, old_addrs), is_for_room, network, now);
             }
         }
-        if self.table.len() > before && before < limits::DHT_CLOSER {
+        if self.table.len() > routes_before && routes_before < limits::DHT_CLOSER {
             // A query that began with the first few peers may be waiting for a silent one.
-            for query in self.queries.iter_mut().filter(|query| query.request.kind != wire::ADD_PROVIDER) {
+            for query in self.queries.iter_mut().filter(|query| !query.is_announcing()) {
                 if query.find(&peer).is_none() {
                     query.learn(vec![(peer, Vec::new())], None);
-                    self.due = Some(now);
+                    self.queries_due = Some(now);
                 }
             }
             let soon = now + DHT_REFRESH_DELAY;
-            self.refresh = Some(self.refresh.map_or(soon, |due| due.min(soon)));
+            self.next_refresh_at = Some(self.next_refresh_at.map_or(soon, |due| due.min(soon)));
         }
     }
 
     pub fn on_connected(&mut self, peer: &PeerId, now: Instant) {
         self.backed_off.connected(peer);
-        self.due = Some(now);
+        self.queries_due = Some(now);
     }
 
     /// Handles a failed dial of a peer that is not connected, whichever subsystem started it.
@@ -270,12 +272,12 @@ impl Kademlia {
                 node.state = State::Failed;
             }
         }
-        self.due = Some(now);
+        self.queries_due = Some(now);
     }
 
     /// Handles the result of a request. `answer` is `None` if the request failed.
     pub fn on_answer(&mut self, ticket: Ticket, answer: Option<Message>, now: Instant) {
-        self.due = Some(now);
+        self.queries_due = Some(now);
         let query = self.queries.iter_mut().find(|query| query.id == ticket.query);
         let Some(Message { mut closer, providers, .. }) = answer else {
             if let Some(node) = query.and_then(|query| query.find(&ticket.peer)) {
@@ -284,7 +286,7 @@ impl Kademlia {
             return;
         };
         if let Some(query) = query {
-            closer.retain(|(peer, _)| *peer != self.me && !ticket.is_record);
+            closer.retain(|(peer, _)| *peer != self.local_peer && !ticket.is_record);
             query.learn(closer, Some(&ticket.peer));
         }
         // Report providers even if the lookup has finished.
@@ -301,17 +303,19 @@ impl Kademlia {
         network: &dyn Network,
         now: Instant,
     ) -> Result<Vec<u8>, Refusal> {
-        self.paces.retain(|_, full| *full > now);
-        let pace = PACE.take(self.paces.get(&caller.peer).copied(), now).ok_or(Refusal::TooFast)?;
-        self.paces.insert(caller.peer, pace);
+        self.request_buckets.retain(|_, full_at| *full_at > now);
+        let pace = PACE.take(self.request_buckets.get(&caller.peer).copied(), now).ok_or(Refusal::TooFast)?;
+        self.request_buckets.insert(caller.peer, pace);
+        // The request is turned into the response, which has the same type and key.
         let record = request.providers.pop();
         let key = &request.key;
         request.closer.clear();
         match request.kind {
             _ if key.len() > limits::DHT_KEY_BYTES => return Err(Refusal::Unsupported),
             wire::ADD_PROVIDER => {
-                let told = record.filter(|(_, addrs)| !addrs.is_empty());
-                if let Some(provider) = told.or_else(|| self.table.get(&caller.peer).cloned()) {
+                // An announcement without addresses uses those that the routing table has for its sender.
+                let with_addresses = record.filter(|(_, addrs)| !addrs.is_empty());
+                if let Some(provider) = with_addresses.or_else(|| self.table.get(&caller.peer).cloned()) {
                     self.records.add(key, provider, caller.origin, now);
                 }
                 return Ok(Vec::new());
@@ -319,7 +323,7 @@ impl Kademlia {
             wire::GET_PROVIDERS => {
                 let mut providers = self.records.providers(key, now);
                 providers.retain(|(peer, _)| *peer != caller.peer);
-                if self.provided.iter().any(|room| room.multihash() == *key) {
+                if self.provided_keys.iter().any(|room| room.multihash() == *key) {
                     providers.insert(0, self.own_record(network));
                 }
                 providers.truncate(limits::DHT_REPLICATION);
@@ -334,7 +338,7 @@ impl Kademlia {
     }
 
     pub fn next_timeout(&self) -> Option<Instant> {
-        self.due.or(self.refresh)
+        self.queries_due.or(self.next_refresh_at)
     }
 
     /// Sends the requests that are due, and finishes completed queries.
@@ -342,20 +346,24 @@ impl Kademlia {
         if self.next_timeout().is_none_or(|due| now < due) {
             return;
         }
-        if self.queries.is_empty() && self.refresh.is_some_and(|due| due <= now) {
-            self.refresh = Some(now + limits::DHT_REFRESH);
+        if self.queries.is_empty() && self.next_refresh_at.is_some_and(|due| due <= now) {
+            self.next_refresh_at = Some(now + limits::DHT_REFRESH);
             // Look up this node's own neighbourhood, and a random part of the DHT.
-            self.search(None, self.me.to_bytes(), now);
+            self.start_query(None, self.local_peer.to_bytes(), now);
             // The key has the form of a SHA-256 multihash: the code 0x12, the length, and 32 bytes.
             let key = [0x12, 32].into_iter().chain((0..32).map(|_| fastrand::u8(..))).collect();
-            self.search(None, key, now);
+            self.start_query(None, key, now);
         }
-        self.due = None;
+        self.queries_due = None;
         for mut query in std::mem::take(&mut self.queries) {
             if self.advance(&mut query, network, now) {
-                let waits = query.nodes.iter().filter(|node| node.is_pending()).map(|node| node.late_at);
-                let due = waits.filter(|at| *at > now).chain(self.due).fold(query.deadline, Instant::min);
-                self.due = Some(due);
+                // Poll again when the next node becomes late, or else at the query's deadline.
+                let late_times = query.nodes.iter().filter(|node| node.is_pending()).map(|node| node.late_at);
+                let due = late_times
+                    .filter(|at| *at > now)
+                    .chain(self.queries_due)
+                    .fold(query.deadline, Instant::min);
+                self.queries_due = Some(due);
                 self.queries.push(query);
             } else if let Some(purpose) = query.purpose {
                 self.events.push(Event::Done(purpose, query.has_answer()));
@@ -364,20 +372,20 @@ impl Kademlia {
     }
 
     /// Starts a query for `key` from the closest peers in the table. Without a `purpose`, it is a refresh.
-    fn search(&mut self, purpose: Option<DhtQuery>, key: Vec<u8>, now: Instant) {
-        let known = self.table.closest(table::hash(&key), &self.me);
-        self.id = self.id.wrapping_add(1);
-        let mut query = Query::new(self.id, purpose, key, now);
+    fn start_query(&mut self, purpose: Option<DhtQuery>, key: Vec<u8>, now: Instant) {
+        let known = self.table.closest(table::hash(&key), &self.local_peer);
+        self.last_query_id = self.last_query_id.wrapping_add(1);
+        let mut query = Query::new(self.last_query_id, purpose, key, now);
         query.learn(known, None);
         self.queries.push(query);
-        self.due = Some(now);
+        self.queries_due = Some(now);
     }
 
     /// Advances a query, and returns whether it is still running.
     fn advance(&mut self, query: &mut Query, network: &mut dyn Network, now: Instant) -> bool {
         loop {
-            let is_open = now < query.deadline && query.choose(replication(self.dht), now);
-            if is_open {
+            let is_unfinished = now < query.deadline && query.choose_next_nodes(replication(self.dht), now);
+            if is_unfinished {
                 if self.ask(query, network, now) {
                     return true;
                 }
@@ -386,13 +394,14 @@ impl Kademlia {
             {
                 // The search for the closest nodes has ended. Now the announcement is sent to them.
                 let record = self.own_record(network);
-                if record.1.is_empty() {
+                let (_, own_addrs) = &record;
+                if own_addrs.is_empty() {
                     // The announcement is repeated when the node gets a new address.
                     logs::debug!("this node has no address to announce in the DHT");
                     return false;
                 }
-                self.id = self.id.wrapping_add(1);
-                query.store(self.id, record, replication(self.dht), now);
+                self.last_query_id = self.last_query_id.wrapping_add(1);
+                query.begin_announcing(self.last_query_id, record, replication(self.dht), now);
             } else {
                 return false;
             }
@@ -402,29 +411,33 @@ impl Kademlia {
     /// Dials the chosen nodes, and sends the request to those that are connected. Returns `false` if one
     /// failed at once, so that another has to be chosen.
     fn ask(&mut self, query: &mut Query, network: &mut dyn Network, now: Instant) -> bool {
-        let is_record = query.request.kind == wire::ADD_PROVIDER;
-        let mut is_settled = true;
+        let is_record = query.is_announcing();
+        let mut has_none_failed = true;
         let key = query.purpose.map(|(DhtQuery::Lookup(key) | DhtQuery::Provide(key))| key);
         // Fellows are left undialled only if the query has a connected node to ask instead.
-        let has_neighbour = query.nodes.iter().any(|node| network.is_connected(&node.contact.0));
+        let has_connected_node = query.nodes.iter().any(|node| network.is_connected(&node.peer()));
         for node in query.nodes.iter_mut().filter(|node| matches!(node.state, State::Chosen | State::Dialled))
         {
-            let ticket = Ticket { peer: node.contact.0, is_record, query: query.id, purpose: query.purpose };
-            node.state = if network.is_connected(&ticket.peer) {
+            let ticket = Ticket { peer: node.peer(), is_record, query: query.id, purpose: query.purpose };
+            if network.is_connected(&ticket.peer) {
                 // If too many requests are in progress, this is retried when one of them finishes.
                 let is_sent = network.send(ticket, query.request.encode(), &self.networks);
-                if is_sent { State::Asked } else { State::Chosen }
-            } else if node.state == State::Dialled
-                || !(has_neighbour && network.is_fellow(&ticket.peer, key))
-                    && self.dial(node.contact.clone(), key.is_some(), network, now)
-            {
-                State::Dialled
+                node.state = if is_sent { State::Asked } else { State::Chosen };
+                continue;
+            }
+            if node.state == State::Dialled {
+                continue;
+            }
+            let is_spared = has_connected_node && network.is_fellow(&ticket.peer, key);
+            let is_for_room = key.is_some();
+            if !is_spared && self.dial(node.contact.clone(), is_for_room, network, now) {
+                node.state = State::Dialled;
             } else {
-                is_settled = false;
-                State::Failed
-            };
+                has_none_failed = false;
+                node.state = State::Failed;
+            }
         }
-        is_settled
+        has_none_failed
     }
 
     /// Dials a peer if the back-off and the rate limits allow it. Returns whether a dial is in progress.
@@ -435,6 +448,7 @@ impl Kademlia {
         network: &mut dyn Network,
         now: Instant,
     ) -> bool {
+        // The addresses from the routing table go first.
         if let Some((_, known)) = self.table.get(&peer) {
             addrs.retain(|addr| !known.contains(addr));
             addrs = [&known[..], &addrs].concat();
@@ -444,10 +458,10 @@ impl Kademlia {
             return false;
         }
         let budget = usize::from(is_for_room);
-        if let Some(bucket) = DIALS[budget].take(self.dials[budget], now) {
+        if let Some(bucket) = DIALS[budget].take(self.dial_buckets[budget], now) {
             self.hearsay.limit(&mut addrs, |_| false, now);
             if !addrs.is_empty() {
-                self.dials[budget] = Some(bucket);
+                self.dial_buckets[budget] = Some(bucket);
                 return network.dial((peer, addrs));
             }
         }
@@ -468,7 +482,8 @@ impl Kademlia {
     /// Returns this node's provider record. In the private DHT it may include local listen addresses: other
     /// peers decide whether to dial them, and within a home or a cluster they are the ones that work.
     fn own_record(&self, network: &dyn Network) -> Contact {
-        (self.me, addresses::announced(network.addresses(self.dht == DhtNetwork::Private), &self.networks))
+        let includes_local = self.dht == DhtNetwork::Private;
+        (self.local_peer, addresses::announced(network.addresses(includes_local), &self.networks))
     }
 }
 

@@ -37,14 +37,14 @@ use warren_base::{delay::Delay, faults::FaultList, logs, random};
 
 pub use self::item::Slot;
 pub(crate) use self::votes::Seen;
-use self::{client::Client, saved::Saved};
+use self::{client::Client, saved::NodeCache};
 use crate::{
     server_name::ServerName,
     transport::{Datagrams, Side, dns, quic::Datagram},
 };
 
 /// Interval between DNS lookups of the hosts while the DHT is silent.
-const MAINLINE_RESOLVE: Duration = Duration::from_secs(15);
+const MAINLINE_RESOLVE_INTERVAL: Duration = Duration::from_secs(15);
 
 /// An event of the mainline DHT client.
 #[cfg_attr(test, derive(Debug, PartialEq))]
@@ -54,7 +54,7 @@ pub enum Event {
     /// The gets and puts of one slot have ended.
     Done(Outcome),
     /// This node's external address, which [`Mainline::seen`] returns, has changed.
-    Seen,
+    ExternalAddressChanged,
 }
 
 /// The result of the gets and puts of a slot.
@@ -66,17 +66,20 @@ pub struct Outcome {
     pub nodes: u8,
     /// Whether the lookup reached the nodes closest to the slot, which other clients find too. If not, a put
     /// has to be repeated, and an empty slot proves nothing.
-    pub is_near: bool,
+    pub has_reached_slot: bool,
 }
 
 /// The priority of a lookup. Each lookup creates dozens of NAT entries, so all but [`Urgency::Now`] wait
-/// until the NAT has room. Waiting lookups start in the order of the variants.
+/// until the NAT's table has space. Waiting lookups start in the order of the variants.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Urgency {
     /// Somebody is waiting for the result.
     Now,
+    /// Shortly after an urgent lookup, this leaves space in the NAT for one further lookup.
     Soon,
+    /// Shortly after an urgent lookup, this leaves space in the NAT for two further lookups.
     Later,
+    /// Like `Later`, but starts only when no more urgent lookup is queued.
     Last,
 }
 
@@ -103,18 +106,23 @@ pub struct Mainline {
     /// The running DNS lookups, one for each host, so that a slow one delays no other.
     resolving: Vec<BoxFuture<'static, Vec<SocketAddr>>>,
     /// When the latest resolution began.
-    resolved: Option<Instant>,
+    resolved_at: Option<Instant>,
     /// The cache file with the nodes that have answered.
-    saved: Saved,
+    node_cache: NodeCache,
     timer: Delay,
     /// Whether something has happened since the client's last step.
-    has_news: bool,
+    needs_step: bool,
 }
 
 impl Mainline {
     /// Creates a client that enters the DHT through `hosts`. `side` gives access to the sockets of QUIC.
-    /// `peers` is the path of the address book, beside which responsive nodes are saved.
-    pub fn new(side: Option<&Side>, hosts: &[ServerName], peers: Option<&Path>, faults: &FaultList) -> Self {
+    /// Responsive nodes are saved in a file beside the address book.
+    pub fn new(
+        side: Option<&Side>,
+        hosts: &[ServerName],
+        address_book_path: Option<&Path>,
+        faults: &FaultList,
+    ) -> Self {
         // Without random numbers QUIC has not started either, and nothing is sent.
         let secret = random::bytes().unwrap_or_default();
         Mainline {
@@ -123,30 +131,30 @@ impl Mainline {
             received: None,
             hosts: hosts.to_vec(),
             resolving: Vec::new(),
-            resolved: None,
-            saved: Saved::new(peers, hosts, faults),
+            resolved_at: None,
+            node_cache: NodeCache::new(address_book_path, hosts, faults),
             timer: Delay::never(),
-            has_news: false,
+            needs_step: false,
         }
     }
 
     /// Reads a slot. The first read, and an occasional later one, does a full lookup; the others ask two of
     /// the slot's closest nodes.
     pub fn get(&mut self, slot: &Slot, urgency: Urgency, now: Instant) {
-        self.wake(now);
+        self.prepare_for_work(now);
         self.client.get(slot, urgency, now);
     }
 
     /// Like an urgent [`get`](Self::get) at half the cost: it asks one node, and others only if that one is
     /// late.
-    pub fn glance(&mut self, slot: &Slot, now: Instant) {
-        self.wake(now);
-        self.client.glance(slot, now);
+    pub fn get_from_one(&mut self, slot: &Slot, now: Instant) {
+        self.prepare_for_work(now);
+        self.client.get_from_one(slot, now);
     }
 
     /// Writes the slot of an Ed25519 key and a salt of up to 64 bytes. Replaces a put of that slot that is under way.
     pub fn put(&mut self, signer: &Keypair, salt: &[u8], value: Vec<u8>, urgency: Urgency, now: Instant) {
-        self.wake(now);
+        self.prepare_for_work(now);
         self.client.put(signer, salt, &value, urgency, now);
     }
 
@@ -155,7 +163,7 @@ impl Mainline {
         self.client.stop();
         self.resolving.clear();
         self.received = None;
-        self.resolved = None;
+        self.resolved_at = None;
         self.timer.set(None);
     }
 
@@ -185,48 +193,51 @@ impl Mainline {
     }
 
     /// Prepares for new work: starts receiving, loads the saved nodes, and resolves the hosts if that is due.
-    fn wake(&mut self, now: Instant) {
-        self.has_news = true;
+    fn prepare_for_work(&mut self, now: Instant) {
+        self.needs_step = true;
         let Some(sockets) = &self.sockets else { return };
         if self.received.is_none() {
             self.received = Some(Box::pin(sockets.krpc()));
-            self.saved.load(&mut self.client.contacts, now);
+            self.node_cache.load(&mut self.client.contacts, now);
         }
-        let is_due = |at| self.client.is_silent(now) && now >= at + MAINLINE_RESOLVE;
-        if self.resolving.is_empty() && self.resolved.is_none_or(is_due) {
-            self.resolved = Some(now);
+        let should_resolve_again =
+            |resolved_at| self.client.is_silent(now) && now >= resolved_at + MAINLINE_RESOLVE_INTERVAL;
+        if self.resolving.is_empty() && self.resolved_at.is_none_or(should_resolve_again) {
+            self.resolved_at = Some(now);
             for host in &self.hosts {
                 self.resolving.push(Box::pin(resolve(host.clone())));
             }
         }
     }
 
+    /// Passes resolved hosts and received datagrams to the client, steps it, and returns its next event.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Event> {
-        let Mainline { client, sockets, received, resolving, has_news, .. } = self;
+        let Mainline { client, sockets, received, resolving, needs_step, .. } = self;
         resolving.retain_mut(|name| {
             let Poll::Ready(addrs) = name.poll_unpin(cx) else { return true };
             client.add_hosts(&addrs);
-            *has_news = true;
+            *needs_step = true;
             false
         });
         // This loop ends: the queue is bounded, and the task that fills it runs on this thread, so it cannot
         // add more meanwhile.
         while let Some(Poll::Ready(Some(datagram))) = received.as_mut().map(|queue| queue.poll_next_unpin(cx))
         {
-            *has_news |= client.on_datagram(datagram.from, &datagram.bytes, Instant::now());
+            *needs_step |= client.on_datagram(datagram.from, &datagram.bytes, Instant::now());
         }
+        // Each step sets the timer, which has to be polled again to register the waker.
         loop {
-            let is_due = self.timer.poll_unpin(cx).is_ready();
-            let had_news = std::mem::take(has_news);
-            if !is_due && !had_news {
+            let has_timer_fired = self.timer.poll_unpin(cx).is_ready();
+            let was_step_needed = std::mem::take(needs_step);
+            if !has_timer_fired && !was_step_needed {
                 break;
             }
             let now = Instant::now();
             let mut send =
-                |bytes: &[u8], to| sockets.as_ref().is_some_and(|all| all.send_to(bytes, to).is_ok());
-            client.expects_hosts = !resolving.is_empty();
+                |bytes: &[u8], to| sockets.as_ref().is_some_and(|sockets| sockets.send_to(bytes, to).is_ok());
+            client.is_resolving_hosts = !resolving.is_empty();
             self.timer.set(client.step(now, &mut send));
-            self.saved.update(&client.contacts, now);
+            self.node_cache.update(&client.contacts, now);
         }
         client.events.pop_front().map_or(Poll::Pending, Poll::Ready)
     }

@@ -62,23 +62,23 @@ pub struct Behaviour {
     core: Core,
     interfaces: Interfaces,
     /// The names of the interfaces to use. If it is empty, all are used.
-    names: Vec<String>,
+    interface_names: Vec<String>,
     /// Whether the interfaces have changed since the sockets were updated.
-    has_changed: bool,
+    have_interfaces_changed: bool,
     /// Ends the current turn. If there are more segments than can run at once, they take turns.
-    turn: Option<Delay>,
+    turn_timer: Option<Delay>,
     sockets: Vec<(Segment, Socket)>,
     /// Segments whose socket failure has been logged.
-    failed: Vec<Segment>,
+    failed_segments: Vec<Segment>,
     /// When to open these sockets again.
-    retry: Option<Delay>,
+    retry_timer: Option<Delay>,
     /// The core's timer.
     timer: Delay,
     buffer: Box<[u8]>,
     /// The rate limit of all received datagrams.
     receive_rate: RateLimit,
     /// Set while the rate limit is exceeded: no datagrams are received.
-    pause: Option<Delay>,
+    receive_pause: Option<Delay>,
 }
 
 /// The source of this machine's interfaces.
@@ -97,30 +97,32 @@ impl Behaviour {
         Ok(Behaviour {
             core: Core::new(peer, fastrand::Rng::new(), Instant::now()),
             interfaces: Interfaces::Watched(Watch::with_links()?),
-            names: Vec::new(),
-            has_changed: false,
-            turn: None,
+            interface_names: Vec::new(),
+            have_interfaces_changed: false,
+            turn_timer: None,
             sockets: Vec::new(),
-            failed: Vec::new(),
-            retry: None,
+            failed_segments: Vec::new(),
+            retry_timer: None,
             timer: Delay::new(limits::MDNS_RETRY),
             buffer: vec![0; limits::MDNS_RECEIVE_BYTES].into(),
             receive_rate: RateLimit::new(limits::MDNS_READ_BURST, limits::MDNS_READ_PACE),
-            pause: None,
+            receive_pause: None,
         })
     }
 
     /// Restricts mDNS to the interfaces with these names. An empty list allows all.
     #[doc(hidden)]
-    pub fn only_on(mut self, names: Vec<String>) -> Self {
-        self.names = names;
+    pub fn only_on(mut self, interface_names: Vec<String>) -> Self {
+        self.interface_names = interface_names;
         self
     }
 
     fn may_use(&self, index: u32) -> bool {
+        if self.interface_names.is_empty() {
+            return true;
+        }
         // The lookup returns 0 for an unknown name, so index 0 must not match.
-        self.names.is_empty()
-            || index != 0 && self.names.iter().any(|name| netlink::without::index(name) == index)
+        index != 0 && self.interface_names.iter().any(|name| netlink::without::index(name) == index)
     }
 
     /// Ready when the interfaces may have changed.
@@ -132,7 +134,7 @@ impl Behaviour {
                 Err(error) => {
                     logs::info!("mDNS cannot watch the network interfaces: {error}");
                     self.core.clear_subnets(now);
-                    self.has_changed = true;
+                    self.have_interfaces_changed = true;
                     self.interfaces = Interfaces::Lost(Delay::new(INTERFACE_RETRY));
                 }
             },
@@ -149,12 +151,12 @@ impl Behaviour {
 
     fn on_interface(&mut self, event: netlink::Event, now: Instant) {
         match event {
-            netlink::Event::Assigned(at) if !self.may_use(at.index) => return,
-            netlink::Event::Assigned(at) => {
-                self.core.subnet_up(at.index, Subnet { ip: at.ip, prefix: at.prefix }, now);
+            netlink::Event::Assigned(address) if !self.may_use(address.index) => return,
+            netlink::Event::Assigned(address) => {
+                self.core.subnet_up(address.index, Subnet { ip: address.ip, prefix: address.prefix }, now);
             }
-            netlink::Event::Removed(at) => {
-                self.core.subnet_down(at.index, Subnet { ip: at.ip, prefix: at.prefix }, now);
+            netlink::Event::Removed(address) => {
+                self.core.subnet_down(address.index, Subnet { ip: address.ip, prefix: address.prefix }, now);
             }
             netlink::Event::LinkUp(index) => {
                 logs::debug!("interface {index} is connected");
@@ -162,19 +164,19 @@ impl Behaviour {
             }
             netlink::Event::Up(_) | netlink::Event::Down(_) => return,
         }
-        self.has_changed = true;
+        self.have_interfaces_changed = true;
     }
 
     /// Applies all interface changes since the last call, and starts the turns if some segments have to wait.
     fn update_segments(&mut self) {
         let now = Instant::now();
         if self.core.waiting() == 0 {
-            self.turn = None;
+            self.turn_timer = None;
         } else {
             // If the kernel does not answer, all interfaces rank equally.
             self.core.set_uses(netlink::link_uses().unwrap_or_default(), now);
-            if self.turn.is_none() {
-                self.turn = Some(Delay::new(limits::MDNS_TURN));
+            if self.turn_timer.is_none() {
+                self.turn_timer = Some(Delay::new(limits::MDNS_TURN));
                 logs::warn!(
                     "this machine has more than the {} networks that mDNS can use at once: those without a gateway \
                      take turns",
@@ -188,16 +190,16 @@ impl Behaviour {
     /// Opens and closes sockets, so that each segment has one.
     fn update_sockets(&mut self, now: Instant) {
         self.sockets.retain(|(segment, _)| self.core.has(*segment));
-        self.failed.retain(|segment| self.core.has(*segment));
-        let bare: Vec<Segment> =
+        self.failed_segments.retain(|segment| self.core.has(*segment));
+        let without_socket: Vec<Segment> =
             self.core.segments().filter(|segment| self.socket(*segment).is_none()).collect();
-        for segment in bare {
+        for segment in without_socket {
             match Socket::open(segment) {
                 Ok(socket) => {
                     logs::debug!("mDNS on {segment}");
                     self.sockets.push((segment, socket));
-                    if self.failed.contains(&segment) {
-                        self.failed.retain(|failed| *failed != segment);
+                    if self.failed_segments.contains(&segment) {
+                        self.failed_segments.retain(|failed| *failed != segment);
                         self.core.restart(segment, now);
                     }
                 }
@@ -209,62 +211,62 @@ impl Behaviour {
     /// Logs a socket error and schedules a retry. Only the first error is logged at info level, since the
     /// cause may be permanent: no IPv6, or a program that does not share the port.
     fn on_socket_error(&mut self, segment: Segment, error: &io::Error) {
-        let is_known = self.failed.contains(&segment);
+        let is_known = self.failed_segments.contains(&segment);
         let level = if is_known { log::Level::Debug } else { log::Level::Info };
         if !is_known {
-            self.failed.push(segment);
+            self.failed_segments.push(segment);
         }
         logs::at!(level, "no mDNS on {segment} for now: {error}");
-        self.retry.get_or_insert_with(|| Delay::new(limits::MDNS_RETRY));
+        self.retry_timer.get_or_insert_with(|| Delay::new(limits::MDNS_RETRY));
     }
 
     fn socket(&self, segment: Segment) -> Option<&Socket> {
-        self.sockets.iter().find(|(on, _)| *on == segment).map(|(_, socket)| socket)
+        self.sockets.iter().find(|(other, _)| *other == segment).map(|(_, socket)| socket)
     }
 
     fn poll_retry(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let Some(retry) = &mut self.retry else { return Poll::Pending };
-        ready!(Pin::new(retry).poll(cx));
-        self.retry = None;
+        let Some(retry_timer) = &mut self.retry_timer else { return Poll::Pending };
+        ready!(Pin::new(retry_timer).poll(cx));
+        self.retry_timer = None;
         self.update_sockets(Instant::now());
         Poll::Ready(())
     }
 
     fn poll_turn(&mut self, cx: &mut Context<'_>) {
-        if let Some(turn) = &mut self.turn
-            && Pin::new(&mut *turn).poll(cx).is_ready()
+        if let Some(turn_timer) = &mut self.turn_timer
+            && Pin::new(&mut *turn_timer).poll(cx).is_ready()
         {
-            *turn = Delay::new(limits::MDNS_TURN);
+            *turn_timer = Delay::new(limits::MDNS_TURN);
             // The new timer wakes this task only after it was polled once, so request another poll.
             cx.waker().wake_by_ref();
             self.core.end_turn(Instant::now());
-            self.has_changed = true;
+            self.have_interfaces_changed = true;
         }
     }
 
     /// Passes received datagrams to the core. Returns `false` if more may be waiting.
     fn receive(&mut self, cx: &mut Context<'_>) -> bool {
-        if let Some(pause) = &mut self.pause {
-            if Pin::new(pause).poll(cx).is_pending() {
+        if let Some(receive_pause) = &mut self.receive_pause {
+            if Pin::new(receive_pause).poll(cx).is_pending() {
                 return true;
             }
-            self.pause = None;
+            self.receive_pause = None;
         }
         let mut is_drained = true;
         // An equal share for each segment, so that a flood on one does not delay the others.
         let share = (limits::MDNS_DATAGRAMS_PER_TURN / self.sockets.len().max(1)).max(1);
         let mut broken = Vec::new();
         for (segment, socket) in &mut self.sockets {
-            let mut left = share;
-            while left > 0 {
+            let mut remaining = share;
+            while remaining > 0 {
                 let now = Instant::now();
                 match socket.poll(cx, &mut self.buffer) {
                     Poll::Ready(Ok((len, from))) => {
                         self.core.handle_datagram(*segment, from, &self.buffer[..len], now);
                         if !self.receive_rate.take(now) {
-                            self.pause = Some(Delay::new(limits::MDNS_READ_REST));
+                            self.receive_pause = Some(Delay::new(limits::MDNS_READ_REST));
                         }
-                        left -= 1;
+                        remaining -= 1;
                     }
                     Poll::Ready(Err(error)) => {
                         broken.push((*segment, error));
@@ -273,10 +275,10 @@ impl Behaviour {
                     Poll::Pending => break,
                 }
             }
-            is_drained &= left > 0;
+            is_drained &= remaining > 0;
         }
         for (segment, error) in broken {
-            self.sockets.retain(|(on, _)| *on != segment);
+            self.sockets.retain(|(other, _)| *other != segment);
             self.on_socket_error(segment, &error);
         }
         is_drained
@@ -346,7 +348,7 @@ impl NetworkBehaviour for Behaviour {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ToSwarm<Event, Infallible>> {
         while self.poll_interfaces(cx).is_ready() {}
         self.poll_turn(cx);
-        if std::mem::take(&mut self.has_changed) {
+        if std::mem::take(&mut self.have_interfaces_changed) {
             self.update_segments();
         }
         while self.poll_retry(cx).is_ready() {}

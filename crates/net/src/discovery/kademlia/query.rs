@@ -17,7 +17,7 @@ use crate::{discovery::dht_query::DhtQuery, limits::PENDING_OUTBOUND};
 
 /// Maximum number of nodes that one path of a query knows and has not asked yet. It is twice the size of a
 /// response, since half of the nodes may be offline.
-const DHT_KNOWN: usize = 2 * limits::DHT_CLOSER;
+const DHT_UNASKED_NODES: usize = 2 * limits::DHT_CLOSER;
 
 /// Maximum number of requests that one path of a query waits for at once.
 const DHT_PATH_REQUESTS: usize = 2;
@@ -55,7 +55,7 @@ pub(super) struct Candidate {
     /// Bit mask of the paths that know this node.
     paths: u8,
     /// Bit of the path that asks this node; 0 until it is chosen.
-    asker: u8,
+    asking_path: u8,
     /// When the path stops waiting for this node. A later response still counts.
     pub(super) late_at: Instant,
 }
@@ -74,8 +74,18 @@ pub(super) enum State {
 }
 
 impl Candidate {
+    pub(super) fn peer(&self) -> PeerId {
+        self.contact.0
+    }
+
+    /// Whether the node was chosen, and has neither answered nor failed.
     pub(super) fn is_pending(&self) -> bool {
         matches!(self.state, State::Chosen | State::Dialled | State::Asked)
+    }
+
+    /// Whether the node is pending and not late yet.
+    fn is_awaited(&self, now: Instant) -> bool {
+        self.is_pending() && now < self.late_at
     }
 }
 
@@ -96,7 +106,12 @@ impl Query {
     }
 
     pub(super) fn find(&mut self, peer: &PeerId) -> Option<&mut Candidate> {
-        self.nodes.iter_mut().find(|node| node.contact.0 == *peer)
+        self.nodes.iter_mut().find(|node| node.peer() == *peer)
+    }
+
+    /// Whether the search has ended, and the query is sending this node's record.
+    pub(super) fn is_announcing(&self) -> bool {
+        self.request.kind == wire::ADD_PROVIDER
     }
 
     pub(super) fn has_answer(&self) -> bool {
@@ -105,40 +120,48 @@ impl Query {
 
     /// Adds the nodes from the response of `source`, or from the routing table if `source` is `None`.
     pub(super) fn learn(&mut self, contacts: Vec<Contact>, source: Option<&PeerId>) {
+        // The paths that learn these nodes: the one that has asked `source`, or all of them.
         let paths = match source.and_then(|peer| self.find(peer)) {
             Some(node) => {
                 node.state = State::Answered;
-                node.asker
+                node.asking_path
             }
             None => ALL_PATHS,
         };
-        for contact in contacts {
-            if let Some(node) = self.find(&contact.0) {
+        for (peer, addrs) in contacts {
+            if let Some(node) = self.find(&peer) {
                 // If the node is new to this path, add its addresses: the path that knew it first may have
                 // been told wrong ones.
                 if node.paths & paths == 0 {
-                    for addr in contact.1 {
-                        if !node.contact.1.contains(&addr) {
-                            node.contact.1.push(addr);
+                    let (_, known_addrs) = &mut node.contact;
+                    for addr in addrs {
+                        if !known_addrs.contains(&addr) {
+                            known_addrs.push(addr);
                         }
                     }
                 }
                 node.paths |= paths;
                 continue;
             }
-            let distance = hash(&contact.0.to_bytes()) ^ self.target;
+            let distance = hash(&peer.to_bytes()) ^ self.target;
             let at = self.nodes.iter().take_while(|node| node.distance < distance).count();
-            let node =
-                Candidate { contact, state: State::Known, distance, paths, asker: 0, late_at: self.deadline };
+            let node = Candidate {
+                contact: (peer, addrs),
+                state: State::Known,
+                distance,
+                paths,
+                asking_path: 0,
+                late_at: self.deadline,
+            };
             self.nodes.insert(at, node);
         }
-        // These paths forget their unasked nodes beyond the closest `DHT_KNOWN`. A node that no path knows
-        // any more is dropped.
-        let mut count = 0;
+        // These paths forget their unasked nodes beyond the closest `DHT_UNASKED_NODES`. A node that no path
+        // knows any more is dropped.
+        let mut unasked = 0;
         self.nodes.retain_mut(|node| {
             if node.state == State::Known && node.paths & paths != 0 {
-                count += 1;
-                if count > DHT_KNOWN {
+                unasked += 1;
+                if unasked > DHT_UNASKED_NODES {
                     node.paths &= !paths;
                 }
             }
@@ -148,69 +171,78 @@ impl Query {
 
     /// Chooses the next nodes to ask, for each path in turn. Returns whether the query has to continue, which
     /// it does until the `k` closest nodes of each path have answered.
-    pub(super) fn choose(&mut self, k: usize, now: Instant) -> bool {
-        let is_awaited = |node: &Candidate| node.is_pending() && now < node.late_at;
+    pub(super) fn choose_next_nodes(&mut self, k: usize, now: Instant) -> bool {
         // While a record is being stored, no more nodes are chosen. Late nodes are waited for only until one
         // node has stored it.
-        if self.request.kind == wire::ADD_PROVIDER {
+        if self.is_announcing() {
             let is_stored = self.has_answer();
             return self
                 .nodes
                 .iter()
-                .any(|node| if is_stored { is_awaited(node) } else { node.is_pending() });
+                .any(|node| if is_stored { node.is_awaited(now) } else { node.is_pending() });
         }
-        // In each turn, one path walks its nodes from the closest and chooses at most one. A late node does
-        // not count towards `k`, and keeps the query open only if the path has fewer than `k` other nodes.
-        let mut is_open = false;
+        // The paths take turns, so that the first one does not get all of the closest nodes.
+        let mut is_unfinished = false;
         for turn in 0..limits::DHT_PATHS * DHT_PATH_REQUESTS {
             let path = 1 << (turn % limits::DHT_PATHS);
-            let asked = self.nodes.iter().filter(|node| node.asker == path && is_awaited(node)).count();
-            let mut wanted = k;
-            let mut has_late = false;
-            for node in
-                self.nodes.iter_mut().filter(|node| node.paths & path != 0 && node.state != State::Failed)
-            {
-                if node.state == State::Known && asked < DHT_PATH_REQUESTS {
-                    node.state = State::Chosen;
-                    node.asker = path;
-                    node.late_at = now + DHT_PATIENCE;
-                    is_open = true;
-                    break;
-                }
-                let is_late = node.is_pending() && !is_awaited(node);
-                has_late |= is_late;
-                is_open |= !is_late && node.state != State::Answered;
-                wanted -= usize::from(!is_late);
-                if wanted == 0 {
-                    break;
-                }
-            }
-            is_open |= has_late && wanted > 0;
+            is_unfinished |= self.choose_for_path(path, k, now);
         }
-        is_open
+        is_unfinished
+    }
+
+    /// Walks the nodes of the path with the bit `path` from the closest, and chooses at most one. Returns
+    /// whether the path is unfinished.
+    ///
+    /// A late node does not count towards `k`, and is waited for only if the path has fewer than `k` other
+    /// nodes.
+    fn choose_for_path(&mut self, path: u8, k: usize, now: Instant) -> bool {
+        let awaited =
+            self.nodes.iter().filter(|node| node.asking_path == path && node.is_awaited(now)).count();
+        let mut still_needed = k;
+        let mut has_late_node = false;
+        let mut has_unanswered_node = false;
+        for node in self.nodes.iter_mut().filter(|node| node.paths & path != 0 && node.state != State::Failed)
+        {
+            if node.state == State::Known && awaited < DHT_PATH_REQUESTS {
+                node.state = State::Chosen;
+                node.asking_path = path;
+                node.late_at = now + DHT_PATIENCE;
+                return true;
+            }
+            if node.is_pending() && !node.is_awaited(now) {
+                has_late_node = true;
+            } else {
+                has_unanswered_node |= node.state != State::Answered;
+                still_needed -= 1;
+            }
+            if still_needed == 0 {
+                break;
+            }
+        }
+        has_unanswered_node || (has_late_node && still_needed > 0)
     }
 
     /// Ends the search, and prepares to send `record` to the `k` closest nodes of each path that have
     /// answered.
-    pub(super) fn store(&mut self, id: u32, record: Contact, k: usize, now: Instant) {
+    pub(super) fn begin_announcing(&mut self, id: u32, record: Contact, k: usize, now: Instant) {
         self.id = id;
         self.deadline = now + limits::DHT_QUERY_TIMEOUT;
         self.request.kind = wire::ADD_PROVIDER;
         self.request.providers = vec![record];
         for path in 0..limits::DHT_PATHS {
-            let mut wanted = k;
+            let mut still_needed = k;
             for node in self.nodes.iter_mut().filter(|node| node.paths & (1 << path) != 0) {
-                if wanted > 0 && node.state == State::Answered {
+                if still_needed > 0 && node.state == State::Answered {
                     // No single path has this value, so it marks the nodes that are kept below.
-                    node.asker = ALL_PATHS;
-                    wanted -= 1;
+                    node.asking_path = ALL_PATHS;
+                    still_needed -= 1;
                 }
             }
         }
         self.nodes.retain_mut(|node| {
             node.state = State::Chosen;
             node.late_at = now + DHT_PATIENCE;
-            node.asker == ALL_PATHS
+            node.asking_path == ALL_PATHS
         });
     }
 }

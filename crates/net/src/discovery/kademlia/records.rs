@@ -38,45 +38,52 @@ impl Records {
     pub fn add(&mut self, key: &[u8], provider: Contact, origin: Origin, now: Instant) {
         let key = hash(key);
         let peer = provider.0;
-        self.0.retain(|kept| kept.expires > now && (kept.key != key || kept.provider.0 != peer));
-        self.make_room(limits::DHT_KEYS_PER_PROVIDER, origin, &|kept| kept.provider.0 == peer);
-        self.make_room(limits::DHT_PROVIDERS_PER_KEY, origin, &|kept| kept.key == key);
-        self.make_room(limits::DHT_RECORDS, origin, &|_| true);
+        self.0.retain(|record| record.expires > now && (record.key != key || record.provider.0 != peer));
+        self.evict_if_full(limits::DHT_KEYS_PER_PROVIDER, origin, &|record| record.provider.0 == peer);
+        self.evict_if_full(limits::DHT_PROVIDERS_PER_KEY, origin, &|record| record.key == key);
+        self.evict_if_full(limits::DHT_RECORDS, origin, &|_| true);
         self.0.push(Record { key, provider, origin, expires: now + limits::DHT_RECORD_TTL });
     }
 
-    /// Evicts one of the records that match `of` for a new one from `origin`, if there are `most` of them.
-    fn make_room(&mut self, most: usize, origin: Origin, of: &dyn Fn(&Record) -> bool) {
+    /// Evicts one of the records for which `is_counted` holds, if there are `limit` of them, in favour of a
+    /// new one from `origin`.
+    fn evict_if_full(&mut self, limit: usize, origin: Origin, is_counted: &dyn Fn(&Record) -> bool) {
         // The index, the origin and the size of each matching record. All records count as size 1.
-        let all =
-            self.0.iter().enumerate().filter(|(_, kept)| of(kept)).map(|(at, kept)| (at, kept.origin, 1));
-        if all.clone().count() < most {
+        let counted = self
+            .0
+            .iter()
+            .enumerate()
+            .filter(|(_, record)| is_counted(record))
+            .map(|(at, record)| (at, record.origin, 1));
+        if counted.clone().count() < limit {
             return;
         }
         let owner = origin.map(Prefix::of_owner);
-        let own = all.clone().find(|(_, other, _)| other.map(Prefix::of_owner) == owner);
-        let oldest = own.or(all.clone().next()).map(|(at, _, _)| at);
+        let oldest_of_same_network =
+            counted.clone().find(|(_, other, _)| other.map(Prefix::of_owner) == owner);
+        let oldest = oldest_of_same_network.or(counted.clone().next()).map(|(at, _, _)| at);
         // `displaced` picks a record of the network with the most, if that has more than the newcomer's
         // network would have with the new record.
-        if let Some(at) = displaced((origin, 1), all).or(oldest) {
+        if let Some(at) = displaced((origin, 1), counted).or(oldest) {
             let (peer, _) = self.0.remove(at).provider;
             logs::debug!("a record of {peer} in the DHT makes way for a newer one");
         }
     }
 
-    /// Returns the providers of `key`. A response has room for only some, so they are ordered in rounds: the
+    /// Returns the providers of `key`. A response has space for only some, so they are ordered in rounds: the
     /// newest of each network, then the second newest, and so on.
     pub fn providers(&self, key: &[u8], now: Instant) -> Vec<Contact> {
         let key = hash(key);
-        let mut in_turn: Vec<(usize, &Record)> = Vec::new();
-        for kept in self.0.iter().rev().filter(|kept| kept.key == key && kept.expires > now) {
-            let owner = kept.origin.map(Prefix::of_owner);
-            let same = in_turn.iter().filter(|(_, newer)| newer.origin.map(Prefix::of_owner) == owner);
+        let mut by_round: Vec<(usize, &Record)> = Vec::new();
+        for record in self.0.iter().rev().filter(|record| record.key == key && record.expires > now) {
+            let owner = record.origin.map(Prefix::of_owner);
+            let newer_of_same_network =
+                by_round.iter().filter(|(_, newer)| newer.origin.map(Prefix::of_owner) == owner);
             // A record without an origin, as from a local network, is exempt: it is in the first round.
-            in_turn.push((if owner.is_some() { same.count() } else { 0 }, kept));
+            by_round.push((if owner.is_some() { newer_of_same_network.count() } else { 0 }, record));
         }
-        in_turn.sort_by_key(|(turn, _)| *turn);
-        in_turn.iter().map(|(_, kept)| kept.provider.clone()).collect()
+        by_round.sort_by_key(|(round, _)| *round);
+        by_round.iter().map(|(_, record)| record.provider.clone()).collect()
     }
 }
 

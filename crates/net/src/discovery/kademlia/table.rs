@@ -1,4 +1,7 @@
 //! The Kademlia routing table: DHT servers that this node has been connected to.
+//!
+//! A *bucket* is the set of peers whose positions share the same number of leading bits with this node's. The
+//! table is one flat list, which limits the peers in each bucket, in each IP network, and in total.
 
 use libp2p::PeerId;
 use warren_base::{hash::sha256, logs};
@@ -15,14 +18,14 @@ pub(super) fn hash(key: &[u8]) -> Hash {
 }
 
 pub(super) struct Table {
-    me: Hash,
+    local_hash: Hash,
     /// Peers in one bucket: Kademlia's k.
-    bucket: usize,
+    bucket_size: usize,
     /// The peers, ordered by when they last identified themselves, the latest last.
     routes: Vec<Route>,
     /// An entry that may be gone, and a newcomer for which there was no room. If the dial of that entry
     /// fails, the newcomer replaces it.
-    spare: Option<(PeerId, Route)>,
+    replacement: Option<(PeerId, Route)>,
 }
 
 /// One entry of the table: a peer with its addresses.
@@ -38,8 +41,8 @@ struct Route {
 }
 
 impl Table {
-    pub(super) fn new(me: &PeerId, bucket: usize) -> Self {
-        Table { me: hash(&me.to_bytes()), bucket, routes: Vec::new(), spare: None }
+    pub(super) fn new(local_peer: &PeerId, bucket_size: usize) -> Self {
+        Table { local_hash: hash(&local_peer.to_bytes()), bucket_size, routes: Vec::new(), replacement: None }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -63,40 +66,41 @@ impl Table {
     ) -> Option<PeerId> {
         let peer = contact.0;
         let hash = hash(&contact.0.to_bytes());
-        let bucket = (hash ^ self.me).leading_zeros();
+        let bucket = (hash ^ self.local_hash).leading_zeros();
         let route = Route { contact, hash, bucket, owner, failures: 0 };
         self.remove(&peer);
-        let count = |of: &dyn Fn(&Route) -> bool| self.routes.iter().filter(|route| of(route)).count();
-        let is_crowded = owner.is_some() && count(&|other| other.owner == owner) >= limits::DHT_PER_PREFIX;
-        if !is_crowded
-            && self.len() < limits::DHT_TABLE
-            && count(&|other| other.bucket == bucket) < self.bucket
-        {
+        let count =
+            |matches: &dyn Fn(&Route) -> bool| self.routes.iter().filter(|route| matches(route)).count();
+        let is_network_full =
+            owner.is_some() && count(&|other| other.owner == owner) >= limits::DHT_PER_PREFIX;
+        let is_bucket_full = count(&|other| other.bucket == bucket) >= self.bucket_size;
+        if !is_network_full && !is_bucket_full && self.len() < limits::DHT_TABLE {
             self.routes.push(route);
             return None;
         }
         logs::debug!("the routing table has no room for {peer}");
         // A rival is an entry whose removal would make room: one in the same bucket, and also in the same
         // network if that network has reached its limit.
-        let is_rival = |other: &&Route| other.bucket == bucket && (!is_crowded || other.owner == owner);
+        let is_rival = |other: &&Route| other.bucket == bucket && (!is_network_full || other.owner == owner);
         let mut rivals = self.routes.iter().filter(is_rival).map(|other| other.contact.0);
-        let doubted = rivals.find(|other| !is_alive(other))?;
-        self.spare = Some((doubted, route));
-        Some(doubted)
+        let possibly_dead = rivals.find(|other| !is_alive(other))?;
+        self.replacement = Some((possibly_dead, route));
+        Some(possibly_dead)
     }
 
     pub(super) fn remove(&mut self, peer: &PeerId) {
         self.routes.retain(|route| route.contact.0 != *peer);
-        self.spare.take_if(|(doubted, spare)| doubted == peer || spare.contact.0 == *peer);
+        self.replacement
+            .take_if(|(possibly_dead, replacement)| possibly_dead == peer || replacement.contact.0 == *peer);
     }
 
     pub(super) fn on_dial_failure(&mut self, peer: &PeerId) {
         let Some(route) = self.routes.iter_mut().find(|route| route.contact.0 == *peer) else { return };
         route.failures += 1;
-        if let Some((_, spare)) = self.spare.take_if(|(doubted, _)| doubted == peer) {
+        if let Some((_, replacement)) = self.replacement.take_if(|(possibly_dead, _)| possibly_dead == peer) {
             self.remove(peer);
             // All entries count as alive here, so that this asks for no further dial.
-            self.add(spare.contact, spare.owner, &|_| true);
+            self.add(replacement.contact, replacement.owner, &|_| true);
         } else if route.failures >= limits::DHT_FAILURES {
             self.remove(peer);
         }

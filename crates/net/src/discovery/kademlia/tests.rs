@@ -152,10 +152,10 @@ fn an_announcement_reaches_the_closest_of_many_servers() {
     servers.sort_by_key(|(peer, _)| distance(peer));
     let mut scene = Scene::new(&servers[299..]);
     scene.alive = servers.clone();
-    let (me, mut keepers) = (scene.node.me, Vec::new());
+    let (local_peer, mut keepers) = (scene.node.local_peer, Vec::new());
     let (_, succeeded) = scene.run(DhtQuery::Provide(key()), |peer, request| {
         if request.kind == wire::ADD_PROVIDER {
-            assert_eq!(request.providers, [(me, vec![addr("/ip4/192.0.2.1/tcp/1")])]);
+            assert_eq!(request.providers, [(local_peer, vec![addr("/ip4/192.0.2.1/tcp/1")])]);
             keepers.push(peer);
         }
         // Each knows some that are half as far.
@@ -177,7 +177,7 @@ fn fellow_members_are_not_dialled_for_their_room_nor_for_upkeep() {
     }
     assert_eq!(scene.outside.dials, [], "a full bucket casts no doubt on them");
     scene.alive = fellows.iter().chain([&stranger]).cloned().collect();
-    let known = scene.node.table.closest(table::hash(&key().multihash()), &scene.node.me);
+    let known = scene.node.table.closest(table::hash(&key().multihash()), &scene.node.local_peer);
     scene.outside.connected.insert(known[10].0);
     let stranger = [stranger];
     for query in [DhtQuery::Provide(key()), DhtQuery::Lookup(key())] {
@@ -268,7 +268,7 @@ fn a_new_server_is_asked_for_others_within_the_small_budget() {
     scene.now = scene.node.next_timeout().expect("a refresh");
     scene.node.poll(&mut scene.outside, scene.now);
     let requests = std::mem::take(&mut scene.outside.requests);
-    assert_eq!(decode(requests[0].1.clone()).key, scene.node.me.to_bytes());
+    assert_eq!(decode(requests[0].1.clone()).key, scene.node.local_peer.to_bytes());
     for (n, (ticket, _)) in requests.into_iter().enumerate() {
         scene.node.on_answer(
             ticket,
@@ -297,8 +297,9 @@ fn one_prefix_cannot_fill_the_table() {
 #[test]
 fn a_full_bucket_takes_a_newcomer_only_for_a_peer_that_is_gone() {
     let mut scene = Scene::new(&[]);
-    let me = table::hash(&scene.node.me.to_bytes());
-    let mut far = (0..).map(contact).filter(|(peer, _)| (table::hash(&peer.to_bytes()) ^ me) >> 63 == 1);
+    let local_peer = table::hash(&scene.node.local_peer.to_bytes());
+    let mut far =
+        (0..).map(contact).filter(|(peer, _)| (table::hash(&peer.to_bytes()) ^ local_peer) >> 63 == 1);
     let first: Vec<Contact> = far.by_ref().take(limits::DHT_BUCKET).collect();
     first.iter().for_each(|contact| scene.meet(contact));
     let newcomer = far.next().expect("endless");
@@ -335,7 +336,7 @@ fn a_server_names_providers_and_itself_but_not_the_asker() {
     }
     assert_eq!(scene.run(DhtQuery::Lookup(key()), |_, _| naming(&[], &[])).0, [asker.0, member.0]);
     scene.run(DhtQuery::Provide(key()), |_, _| naming(&[], &[]));
-    let own = (scene.node.me, scene.outside.own.clone());
+    let own = (scene.node.local_peer, scene.outside.own.clone());
     let answer = decode(scene.request(asker.0, wire::GET_PROVIDERS, &[]).expect("an answer"));
     assert_eq!((answer.closer, answer.providers), (vec![server], vec![own, member.clone()]));
     scene.node.on_left(&key());
@@ -356,7 +357,7 @@ fn values_and_a_peer_that_is_too_fast_are_refused() {
 
 #[test]
 fn one_circuit_is_announced_for_each_relay_and_family_and_no_kind_displaces_another() {
-    let (me, relays) = (PeerId::random(), [PeerId::random(), PeerId::random()]);
+    let (local_peer, relays) = (PeerId::random(), [PeerId::random(), PeerId::random()]);
     let circuit = |carrier: &str, relay: usize| addr(&format!("{carrier}/p2p/{}/p2p-circuit", relays[relay]));
     let wanted = [
         circuit("/ip4/192.0.2.1/udp/1/quic-v1", 0),
@@ -368,7 +369,7 @@ fn one_circuit_is_announced_for_each_relay_and_family_and_no_kind_displaces_anot
     let mut own = unwanted.to_vec();
     own.extend((0..20).map(|n| addr(&format!("/ip6/2001:db8:1::{n}/tcp/1"))));
     own.extend((0..20).map(|n| addr(&format!("/ip4/172.17.{n}.1/tcp/1"))));
-    own.extend(wanted[..3].iter().map(|addr| addr.clone().with_p2p(me).expect("no peer yet")));
+    own.extend(wanted[..3].iter().map(|addr| addr.clone().with_p2p(local_peer).expect("no peer yet")));
     own.push(wanted[3].clone());
     let announced = addresses::announced(own, &Networks::new([([192, 168, 1, 2].into(), 24)], &[]));
     assert!(wanted.iter().all(|addr| announced.contains(addr)), "{announced:?}");

@@ -116,10 +116,10 @@ pub async fn exchange(
     }
     let mut reader = Reader::new(wanted);
     let mut chunk = [0; 512];
-    while reader.left > 0 {
-        let room = reader.left.min(chunk.len());
-        match stream.read(&mut chunk[..room]).await? {
-            0 if reader.part == Part::Length && reader.shift == 0 => return Ok(None),
+    while reader.remaining > 0 {
+        let max_len = reader.remaining.min(chunk.len());
+        match stream.read(&mut chunk[..max_len]).await? {
+            0 if reader.part == Part::MessageLength && reader.shift == 0 => return Ok(None),
             0 => return Err(io::ErrorKind::UnexpectedEof.into()),
             count => reader.push(&chunk[..count])?,
         }
@@ -131,24 +131,27 @@ pub async fn exchange(
 #[derive(Clone, Copy, PartialEq)]
 enum Part {
     /// The length prefix of the message.
-    Length,
+    MessageLength,
     /// The key of a field: its number and wire type.
     Tag,
     /// The value of a varint field.
     Number,
     /// The length of a length-delimited field.
-    Size,
+    FieldLength,
     /// The contents of a length-delimited or fixed-size field.
     Bytes,
 }
 
 /// Reads one message, byte by byte.
+///
+/// Protobuf nests here only one level deep: a field of the message may be a `Peer`, which has fields of its
+/// own. The same states parse both levels, and `open_peer` tells them apart.
 struct Reader {
     wanted: Wanted,
     message: Message,
     part: Part,
     /// Remaining bytes of the message; 1 while its length is unknown.
-    left: usize,
+    remaining: usize,
     /// The value of the varint read so far. In [`Part::Bytes`], the remaining bytes of the field.
     number: usize,
     /// Number of bits of the varint read so far.
@@ -157,10 +160,10 @@ struct Reader {
     tag: usize,
     /// The beginning of the field's bytes.
     bytes: Vec<u8>,
-    /// While a `Peer` is being read: its field number, and the value of `left` at which it ends.
-    within: Option<(usize, usize)>,
+    /// While a `Peer` is being read: its field number, and the value of `remaining` at which it ends.
+    open_peer: Option<(usize, usize)>,
     /// The index at which the current peer is stored among the kept peers.
-    index: usize,
+    peer_index: usize,
     /// The ID of the `Peer` that is being read.
     id: Option<PeerId>,
     /// The best addresses of that peer so far.
@@ -174,24 +177,24 @@ impl Reader {
         Reader {
             wanted,
             message: Message::default(),
-            part: Part::Length,
-            left: 1,
+            part: Part::MessageLength,
+            remaining: 1,
             number: 0,
             shift: 0,
             tag: 0,
             bytes: Vec::new(),
-            within: None,
-            index: 0,
+            open_peer: None,
+            peer_index: 0,
             id: None,
             addrs: BestAddresses::default(),
             seen: [0; 2],
         }
     }
 
-    /// Parses the next bytes, of which there must be at most `left`.
+    /// Parses the next bytes, of which there must be at most `remaining`.
     fn push(&mut self, bytes: &[u8]) -> io::Result<()> {
         for byte in bytes {
-            self.left -= usize::from(self.part != Part::Length);
+            self.remaining -= usize::from(self.part != Part::MessageLength);
             if self.part == Part::Bytes {
                 self.number -= 1;
                 if self.bytes.len() <= ADDRESS_BYTES {
@@ -205,12 +208,12 @@ impl Reader {
             }
             // Check for the end of the current `Peer`, or else of the message (`end` is then 0). Neither may
             // end in the middle of a field.
-            let (tag, end) = self.within.unwrap_or_default();
-            if self.left == end {
+            let (tag, end) = self.open_peer.unwrap_or_default();
+            if self.remaining == end {
                 if self.part != Part::Tag || self.shift > 0 {
                     return Err(malformed());
                 }
-                self.on_peer(tag);
+                self.on_peer_end(tag);
             }
         }
         Ok(())
@@ -218,6 +221,7 @@ impl Reader {
 
     /// Adds a byte to the current varint. After its last byte, acts on the value and selects the next part.
     fn on_varint_byte(&mut self, byte: u8) -> io::Result<()> {
+        // Each byte of a varint has 7 bits of the value, and a varint has at most 10 bytes.
         match (self.shift, usize::from(byte & 0x7f)) {
             (0..28, bits) => self.number |= bits << self.shift,
             (70.., _) => return Err(malformed()),
@@ -232,39 +236,43 @@ impl Reader {
         self.number = 0;
         self.shift = 0;
         match mem::replace(&mut self.part, Part::Tag) {
-            Part::Length => {
-                let (most, fault) = match self.wanted {
+            Part::MessageLength => {
+                let (limit, complaint) = match self.wanted {
                     Wanted::Sender(_) => (DHT_REQUEST_BYTES, "its request has more than 64 KiB"),
                     Wanted::Dialable(_) => (DHT_ANSWER_BYTES, "its answer has more than 4 MiB"),
                 };
-                if number > most {
-                    return Err(io::Error::new(io::ErrorKind::InvalidData, fault));
+                if number > limit {
+                    return Err(io::Error::new(io::ErrorKind::InvalidData, complaint));
                 }
-                self.left = number;
+                self.remaining = number;
             }
             Part::Tag => {
                 // The key is 8 times the field number, plus the wire type: 0 varint, 2 length-delimited,
                 // 1 and 5 fixed size.
                 (self.tag, self.part, self.number) = match number % 8 {
                     0 => (number / 8, Part::Number, 0),
-                    2 => (number / 8, Part::Size, 0),
+                    2 => (number / 8, Part::FieldLength, 0),
                     // Numbers of a fixed size, which no known field has.
                     1 => (0, Part::Bytes, 8),
                     5 => (0, Part::Bytes, 4),
                     _ => return Err(malformed()),
                 };
             }
-            Part::Size
-                if self.within.is_none() && matches!(self.tag, CLOSER | PROVIDERS) && self.choose_index() =>
+            // A `Peer` that is to be kept begins, so its fields are parsed. Any other `Peer` is skipped by
+            // the next arm, like an unknown field.
+            Part::FieldLength
+                if self.open_peer.is_none()
+                    && matches!(self.tag, CLOSER | PROVIDERS)
+                    && self.choose_index() =>
             {
-                self.within = Some((self.tag, self.left.checked_sub(number).ok_or_else(malformed)?));
+                self.open_peer = Some((self.tag, self.remaining.checked_sub(number).ok_or_else(malformed)?));
             }
-            Part::Size => {
+            Part::FieldLength => {
                 self.part = Part::Bytes;
                 self.number = number;
                 self.bytes.reserve_exact(number.min(ADDRESS_BYTES + 1));
             }
-            _ if self.within.is_none() && self.tag == TYPE => self.message.kind = number.min(255) as u8,
+            _ if self.open_peer.is_none() && self.tag == TYPE => self.message.kind = number.min(255) as u8,
             _ => {}
         }
         Ok(())
@@ -274,7 +282,7 @@ impl Reader {
     fn on_bytes(&mut self) {
         self.part = Part::Tag;
         let bytes = mem::take(&mut self.bytes);
-        match (self.within, self.tag) {
+        match (self.open_peer, self.tag) {
             (None, KEY) => self.message.key = bytes,
             (Some(_), ID) => self.id = PeerId::from_bytes(&bytes).ok(),
             // Addresses of other transports may be longer, or unknown here.
@@ -294,30 +302,30 @@ impl Reader {
     /// When the list is full, peers without an address are replaced first. Otherwise all peers have equal
     /// chances (reservoir sampling), so that different servers and later lookups yield different peers.
     fn choose_index(&mut self) -> bool {
-        let (peers, most, seen) = match self.tag {
+        let (peers, limit, seen) = match self.tag {
             CLOSER => (&self.message.closer, limits::DHT_CLOSER, &mut self.seen[0]),
             _ => (&self.message.providers, limits::DHT_PROVIDERS_PER_KEY, &mut self.seen[1]),
         };
         *seen += 1;
-        self.index = match peers.iter().position(|(_, addrs)| addrs.is_empty()) {
-            _ if peers.len() < most => peers.len(),
-            Some(useless) => useless,
+        self.peer_index = match peers.iter().position(|(_, addrs)| addrs.is_empty()) {
+            _ if peers.len() < limit => peers.len(),
+            Some(without_addresses) => without_addresses,
             None => fastrand::usize(..*seen),
         };
-        self.index < most
+        self.peer_index < limit
     }
 
     /// Stores the `Peer` that has just ended in the list with the field number `tag`.
-    fn on_peer(&mut self, tag: usize) {
-        self.within = None;
+    fn on_peer_end(&mut self, tag: usize) {
+        self.open_peer = None;
         let addrs = mem::take(&mut self.addrs).finish();
         let Some(peer) = self.id.take() else { return };
         let peers = if tag == CLOSER { &mut self.message.closer } else { &mut self.message.providers };
-        let is_foreign = matches!(self.wanted, Wanted::Sender(sender) if sender != peer);
-        if is_foreign || peers.iter().any(|(other, _)| *other == peer) {
+        let is_of_other_peer = matches!(self.wanted, Wanted::Sender(sender) if sender != peer);
+        if is_of_other_peer || peers.iter().any(|(other, _)| *other == peer) {
             return;
         }
-        match peers.get_mut(self.index) {
+        match peers.get_mut(self.peer_index) {
             None => peers.push((peer, addrs)),
             Some(kept) if !addrs.is_empty() => *kept = (peer, addrs),
             Some(_) => {}

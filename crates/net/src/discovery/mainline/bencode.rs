@@ -11,13 +11,13 @@ impl<'a> Value<'a> {
     /// The value of a key, if this is a dictionary that has it.
     pub(super) fn get(self, key: &str) -> Value<'a> {
         let mut rest = self.0.strip_prefix(b"d").unwrap_or_default();
-        while let Some((name, behind)) = split_string(rest)
-            && let Some((value, behind)) = split(behind)
+        while let Some((name, remainder)) = split_string(rest)
+            && let Some((value, remainder)) = split(remainder)
         {
             if name == key.as_bytes() {
                 return value;
             }
-            rest = behind;
+            rest = remainder;
         }
         Value::default()
     }
@@ -55,9 +55,9 @@ pub(super) fn split(bytes: &[u8]) -> Option<(Value<'_>, &[u8])> {
     }
 }
 
-/// Appends `before` as it is, such as the encoded key `1:v`, and then encodes `string`.
-pub(super) fn put_string(out: &mut Vec<u8>, before: &str, string: &[u8]) {
-    out.extend_from_slice(format!("{before}{}:", string.len()).as_bytes());
+/// Appends `literal` as it is, such as the encoded key `1:v`, and then encodes `string`.
+pub(super) fn put_string(out: &mut Vec<u8>, literal: &str, string: &[u8]) {
+    out.extend_from_slice(format!("{literal}{}:", string.len()).as_bytes());
     out.extend_from_slice(string);
 }
 

@@ -6,7 +6,7 @@ use libp2p::identity::Keypair;
 
 use super::{
     Event, Slot, Urgency, bencode::Value, client::Client, contacts::Contacts, krpc::Answer, limits,
-    saved::Saved,
+    saved::NodeCache,
 };
 use crate::fuzzing::{texts, with_file};
 
@@ -45,7 +45,7 @@ pub fn answers(input: &[u8]) {
 pub fn saved(input: &[u8]) -> bool {
     let mut contacts = Contacts::new([0; 20]);
     with_file("peers.mainline", input, |dir| {
-        Saved::new(Some(&dir.join("peers")), &[], &Default::default()).load(&mut contacts, Instant::now())
+        NodeCache::new(Some(&dir.join("peers")), &[], &Default::default()).load(&mut contacts, Instant::now())
     });
     let mut seeds = 0;
     contacts.for_each_seed(Instant::now(), &mut |_, _| seeds += 1);

@@ -48,14 +48,14 @@ impl Slot {
     /// Returns the bytes that the signature of a version covers (BEP 44).
     pub(super) fn signed_bytes(&self, seq: i64, value: &[u8]) -> Vec<u8> {
         let mut bytes = Vec::new();
-        self.put_version(&mut bytes, seq);
+        self.put_salt_and_seq(&mut bytes, seq);
         bytes.extend_from_slice(b"1:v");
         bytes.extend_from_slice(value);
         bytes
     }
 
     /// Appends the bencoded dictionary entries `salt`, unless that is empty, and `seq`.
-    pub(super) fn put_version(&self, out: &mut Vec<u8>, seq: i64) {
+    pub(super) fn put_salt_and_seq(&self, out: &mut Vec<u8>, seq: i64) {
         if !self.salt.is_empty() {
             put_string(out, "4:salt", &self.salt);
         }

@@ -20,7 +20,8 @@ pub(super) enum Query<'a> {
     /// Asks for the nodes closest to an ID. It is used for nodes without BEP 44, such as some bootstrap
     /// hosts, and to search around the target.
     FindNode(Id),
-    /// Asks for the value. With a sequence number, only a newer value is wanted.
+    /// Asks for the value of the *target*, the slot's position in the DHT. With a sequence number, only a
+    /// newer value is wanted.
     Get(Option<i64>),
     /// Stores a signed value at `slot`, its location in the DHT. `token` is from the node's answer to a get.
     Put { slot: &'a Slot, item: Item<'a>, token: &'a [u8] },
@@ -32,7 +33,7 @@ pub(super) struct Answer<'a> {
     /// The ID of the answering node, or `None` in an error response.
     pub(super) id: Option<Id>,
     /// This node's external address: the source of the query, as the answering node saw it (BEP 42).
-    pub(super) seen: Option<SocketAddr>,
+    pub(super) external_addr: Option<SocketAddr>,
     /// The write token, which a put to this node has to repeat.
     pub(super) token: Option<&'a [u8]>,
     /// The sequence number of the node's value, even if the value is not included.
@@ -47,13 +48,13 @@ impl Query<'_> {
     ///
     /// The literals are ready-made bencoding: `d…e` is a dictionary, `l…e` a list, `i1e` the number 1, and
     /// `2:id` the string "id". `put_string` appends such a literal, and then its last argument as a string.
-    /// The result is `{a: {id: own, …}, q: method, ro: 1, t: transaction, y: "q"}`.
-    pub(super) fn encode(&self, own: &Id, target: &Id, transaction: Transaction) -> Vec<u8> {
+    /// The result is `{a: {id: own_id, …}, q: method, ro: 1, t: transaction, y: "q"}`.
+    pub(super) fn encode(&self, own_id: &Id, target: &Id, transaction: Transaction) -> Vec<u8> {
         let mut out = Vec::new();
-        put_string(&mut out, "d1:ad2:id", own);
+        put_string(&mut out, "d1:ad2:id", own_id);
         let method: &[u8] = match self {
-            Query::FindNode(around) => {
-                put_string(&mut out, "6:target", around);
+            Query::FindNode(nearby_id) => {
+                put_string(&mut out, "6:target", nearby_id);
                 // BEP 32: a host that is reached by one IP family may know nodes of the other.
                 out.extend_from_slice(b"4:wantl2:n42:n6e");
                 b"find_node"
@@ -67,7 +68,7 @@ impl Query<'_> {
             }
             Query::Put { slot, item, token } => {
                 put_string(&mut out, "1:k", &slot.key);
-                slot.put_version(&mut out, item.seq);
+                slot.put_salt_and_seq(&mut out, item.seq);
                 put_string(&mut out, "3:sig", item.signature);
                 // BEP 44 has no target here, but the crate `mainline` requires one.
                 put_string(&mut out, "6:target", target);
@@ -114,19 +115,18 @@ impl<'a> Answer<'a> {
         };
         let mut nodes = Vec::new();
         // Each node takes 20 bytes of ID, 4 or 16 of IP address, and 2 of port.
-        for (key, each) in [("nodes", 26), ("nodes6", 38)] {
-            for node in
-                body.get(key).string().unwrap_or_default().chunks_exact(each).take(limits::MAINLINE_CLOSEST)
-            {
+        for (key, node_bytes) in [("nodes", 26), ("nodes6", 38)] {
+            let list = body.get(key).string().unwrap_or_default();
+            for node in list.chunks_exact(node_bytes).take(limits::MAINLINE_CLOSEST) {
                 let (id, addr) = node.split_first_chunk()?;
-                nodes.push((*id, address(addr)?));
+                nodes.push((*id, parse_address(addr)?));
             }
         }
         let transaction = message.get("t").string()?.try_into().ok()?;
         Some(Answer {
             transaction,
             id,
-            seen: message.get("ip").string().and_then(address),
+            external_addr: message.get("ip").string().and_then(parse_address),
             token,
             seq,
             item,
@@ -135,7 +135,8 @@ impl<'a> Answer<'a> {
     }
 }
 
-fn address(bytes: &[u8]) -> Option<SocketAddr> {
+/// Parses a compact address: 4 or 16 bytes of IP address, and 2 bytes of port.
+fn parse_address(bytes: &[u8]) -> Option<SocketAddr> {
     let (ip, port) = bytes.split_last_chunk()?;
     Some(SocketAddr::new(ip_from_bytes(ip)?, u16::from_be_bytes(*port)))
 }

@@ -16,7 +16,11 @@ pub(crate) const MAINLINE_CLOSEST: usize = 8;
 ///
 /// It also limits the nodes whose ID does not match their address (BEP 42): if a lookup knows this many nodes
 /// whose ID does match, it uses at most this many of the others.
-pub(crate) const MAINLINE_ENOUGH: usize = MAINLINE_CLOSEST / 2;
+pub(crate) const MAINLINE_QUORUM: usize = MAINLINE_CLOSEST / 2;
+
+/// Number of nodes per IP family that an ordinary *poll* asks: one of the closest to the slot, and one a
+/// little further away. A poll is a read that uses the nodes of an earlier lookup.
+pub(crate) const MAINLINE_POLLED_HOLDERS: usize = 2;
 
 /// Maximum number of nodes per IP family that a lookup has yet to ask.
 pub(crate) const MAINLINE_CANDIDATES: usize = 24;
@@ -29,7 +33,7 @@ pub(crate) const MAINLINE_SEEDS: usize = 12;
 /// start. A carrier's NAT may allow a whole home as few as 1,000 entries.
 pub(crate) const MAINLINE_FLOWS: usize = 340;
 
-/// Maximum number of attempts of a get or put that does not get near its slot, or of a put that loses against
+/// Maximum number of attempts of a get or put that does not reach its slot, or of a put that loses against
 /// another writer.
 pub(crate) const MAINLINE_TRIES: u8 = 3;
 

@@ -7,8 +7,10 @@ use sha1::{Digest, Sha1};
 
 use crate::scope;
 
+/// A position in the DHT, or the distance between two positions.
 pub(super) type Id = [u8; 20];
 
+/// Returns the SHA-1 of `first` followed by `second`.
 pub(super) fn hash(first: &[u8], second: &[u8]) -> Id {
     Sha1::new().chain_update(first).chain_update(second).finalize().into()
 }
@@ -39,6 +41,11 @@ pub(super) fn marked(mut id: Id) -> Id {
     id
 }
 
+/// Whether an ID has the mark of a warren node, which [`marked`] sets.
+pub(super) fn is_marked(id: Id) -> bool {
+    marked(id) == id
+}
+
 /// Returns `id` with the first 21 bits that BEP 42 requires for `ip`. Any ID is valid for a local address.
 pub(super) fn bound_to(ip: IpAddr, mut id: Id) -> Id {
     if !scope::is_public(ip) {
@@ -54,7 +61,8 @@ pub(super) fn bound_to(ip: IpAddr, mut id: Id) -> Id {
     let [first, second, third, _] = crc32c(&masked.to_be_bytes()[..len]).to_be_bytes();
     id[0] = first;
     id[1] = second;
-    id[2] = third & 0xf8 | id[2] & 7;
+    // Bits 16 to 20 come from the checksum, and the other three bits of this byte stay.
+    id[2] = (third & 0xf8) | (id[2] & 0x07);
     id
 }
 

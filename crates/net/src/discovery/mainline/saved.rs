@@ -1,10 +1,11 @@
-//! The cache file `peers.mainline`. It lists nodes that have answered, so that the next start needs no
-//! bootstrap host.
+//! The cache file `peers.mainline`. It lists nodes that have answered, so that the next start
+//! needs no bootstrap host.
 //!
 //! After the version line come a line with the bootstrap hosts, and one line for each node with its address
 //! and ID. Other hosts may lead to a different DHT, so the nodes are used only if the hosts are unchanged.
 
 use std::{
+    net::{IpAddr, SocketAddr},
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
@@ -18,40 +19,40 @@ use warren_base::{
     store::{self, StateFile},
 };
 
-use super::{contacts::Contacts, limits};
+use super::{contacts::Contacts, limits, node_id::Id};
 use crate::server_name::ServerName;
 
 /// Maximum number of nodes saved for the next start.
-const MAINLINE_SAVED: usize = 32;
+const MAINLINE_SAVED_NODES: usize = 32;
 
 /// Maximum size of the file, with the hosts' names and the nodes.
 const MAINLINE_FILE_BYTES: u64 = 16 * 1024;
 
 /// Minimum interval between writes of the file, to spare flash memory.
-const MAINLINE_SAVE: Duration = Duration::from_secs(12 * 3600);
+const MAINLINE_SAVE_INTERVAL: Duration = Duration::from_secs(12 * 3600);
 
 const VERSION: &str = "warren mainline nodes 1\n";
 
-pub(super) struct Saved {
+pub(super) struct NodeCache {
     /// The path, until the file has been read.
     path: Option<PathBuf>,
     pub(super) file: StateFile,
     /// The first two lines.
-    head: String,
-    written: Option<Instant>,
+    header: String,
+    written_at: Option<Instant>,
     faults: FaultList,
 }
 
-impl Saved {
-    /// Prepares the file beside `peers`, the path of the address book.
-    pub(super) fn new(peers: Option<&Path>, hosts: &[ServerName], faults: &FaultList) -> Self {
-        let mut head = format!("{VERSION}hosts");
+impl NodeCache {
+    /// Prepares the file beside the address book.
+    pub(super) fn new(address_book_path: Option<&Path>, hosts: &[ServerName], faults: &FaultList) -> Self {
+        let mut header = format!("{VERSION}hosts");
         for host in hosts {
-            head += &format!(" {host}");
+            header += &format!(" {host}");
         }
-        head.push('\n');
-        let path = peers.map(|peers| store::with_suffix(peers, ".mainline"));
-        Saved { path, file: StateFile::default(), head, written: None, faults: faults.clone() }
+        header.push('\n');
+        let path = address_book_path.map(|book| store::with_suffix(book, ".mainline"));
+        NodeCache { path, file: StateFile::default(), header, written_at: None, faults: faults.clone() }
     }
 
     /// Reads the file on the first call. Later calls do nothing.
@@ -71,36 +72,40 @@ impl Saved {
         if !text.starts_with(VERSION) {
             self.file.set_damaged();
         }
-        for line in text.strip_prefix(&self.head).unwrap_or_default().lines() {
-            let node = line.split_once(' ').and_then(|(addr, id)| {
-                let addr: ServerName = addr.parse().ok()?;
-                Some((
-                    base64::decode(id)?.try_into().ok()?,
-                    (addr.host.parse::<std::net::IpAddr>().ok()?, addr.port),
-                ))
-            });
-            match node {
-                Some((id, addr)) => contacts.restore(id, addr.into(), now),
+        // If the hosts have changed, the header differs and no line is read.
+        for line in text.strip_prefix(&self.header).unwrap_or_default().lines() {
+            match parse_node(line) {
+                Some((id, addr)) => contacts.restore(id, addr, now),
                 None => self.file.set_damaged(),
             }
         }
     }
 
-    /// Writes the file if it is due, and enough nodes have answered. If there are more than `MAINLINE_SAVED`
-    /// good nodes, it saves an evenly spaced selection.
+    /// Writes the file if it is due, and enough nodes have answered. If there are more than
+    /// `MAINLINE_SAVED_NODES` good nodes, it saves an evenly spaced selection.
     pub(super) fn update(&mut self, contacts: &Contacts, now: Instant) {
-        if !self.file.is_on_disk()
-            || self.written.is_some_and(|at| now < at + MAINLINE_SAVE)
-            || (contacts.counts().nodes as usize) < 2 * limits::MAINLINE_CLOSEST
-        {
+        if !self.file.is_on_disk() || self.written_at.is_some_and(|at| now < at + MAINLINE_SAVE_INTERVAL) {
             return;
         }
-        self.written = Some(now);
-        let mut text = self.head.clone();
+        let good_nodes = contacts.counts().nodes as usize;
+        if good_nodes < 2 * limits::MAINLINE_CLOSEST {
+            return;
+        }
+        self.written_at = Some(now);
+        let mut text = self.header.clone();
         let good = contacts.good();
-        for (id, addr) in good.iter().step_by(good.len().div_ceil(MAINLINE_SAVED)) {
+        for (id, addr) in good.iter().step_by(good.len().div_ceil(MAINLINE_SAVED_NODES)) {
             text += &format!("{addr} {}\n", base64::encode(id));
         }
         self.file.write(text.into_bytes());
     }
+}
+
+/// Parses the line of a node: its socket address, a space, and its ID in base64.
+fn parse_node(line: &str) -> Option<(Id, SocketAddr)> {
+    let (addr, id) = line.split_once(' ')?;
+    let addr: ServerName = addr.parse().ok()?;
+    let id: Id = base64::decode(id)?.try_into().ok()?;
+    let ip: IpAddr = addr.host.parse().ok()?;
+    Some((id, SocketAddr::new(ip, addr.port)))
 }

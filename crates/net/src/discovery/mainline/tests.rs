@@ -15,7 +15,7 @@ use super::{
     bencode::{Value, put_string},
     contacts::Contacts,
     limits, node_id,
-    saved::Saved,
+    saved::NodeCache,
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -59,7 +59,7 @@ impl Dht {
             match event {
                 Event::Value(_, value) => values.push(value[0]),
                 Event::Done(outcome) => count = Some(outcome.nodes),
-                Event::Seen => {}
+                Event::ExternalAddressChanged => {}
             }
         }
         (count.expect("an end"), values)
@@ -285,7 +285,7 @@ fn nodes_with_chosen_ids_cannot_take_all_places() {
     assert!(
         dht.homes[0].sent.iter().filter(|(_, to, _)| sybils.iter().any(|(_, addr)| addr == to)).count() > 4
     );
-    assert!(dht.nodes.iter().filter(|node| !node.items.is_empty()).count() >= limits::MAINLINE_ENOUGH);
+    assert!(dht.nodes.iter().filter(|node| !node.items.is_empty()).count() >= limits::MAINLINE_QUORUM);
 }
 
 #[test]
@@ -354,7 +354,7 @@ fn saved_nodes_replace_the_same_hosts_only() {
     let now = dht.now;
     let open = |host: &str, contacts: &mut Contacts| {
         let mut saved =
-            Saved::new(Some(&dir.0.join("peers")), &[host.parse().expect("a host")], &Default::default());
+            NodeCache::new(Some(&dir.0.join("peers")), &[host.parse().expect("a host")], &Default::default());
         saved.load(contacts, now);
         saved
     };

@@ -14,7 +14,7 @@ const MAINLINE_VOTERS: usize = 5;
 /// How long a vote counts: the time of several slow polls.
 const MAINLINE_VOTE_AGE: Duration = Duration::from_secs(5 * 60);
 
-/// Where other machines see the QUIC socket.
+/// The external address of the QUIC socket, as other machines see it.
 #[derive(Clone, Copy, PartialEq)]
 #[cfg_attr(test, derive(Debug))]
 pub struct Seen {
@@ -27,9 +27,9 @@ pub struct Seen {
 #[derive(Default)]
 pub(super) struct Votes {
     /// One for each voter, the oldest first.
-    latest: Vec<Vote>,
+    votes: Vec<Vote>,
     /// The current result. It is kept until a vote decides otherwise.
-    pub(super) seen: Option<Seen>,
+    pub(super) result: Option<Seen>,
 }
 
 struct Vote {
@@ -40,39 +40,44 @@ struct Vote {
 }
 
 impl Votes {
-    /// Adds a vote, and returns whether [`Self::seen`] has changed.
+    /// Adds a vote, and returns whether [`Self::result`] has changed.
     pub(super) fn add(&mut self, voter: Prefix, addr: SocketAddr, now: Instant) -> bool {
-        self.latest.retain(|vote| vote.voter != voter && now < vote.at + MAINLINE_VOTE_AGE);
-        if self.latest.len() == MAINLINE_VOTERS {
-            self.latest.remove(0);
+        self.votes.retain(|vote| vote.voter != voter && now < vote.at + MAINLINE_VOTE_AGE);
+        if self.votes.len() == MAINLINE_VOTERS {
+            self.votes.remove(0);
         }
-        self.latest.push(Vote { voter, addr, at: now });
-        // `of_ip` counts the votes for the IP address of `addr`. Among them, `best` is the most frequent
-        // address with port, and `most` is its number of votes.
-        let mut of_ip = 0;
-        let mut most = 0;
-        let mut best = addr;
-        for vote in self.latest.iter().filter(|vote| vote.addr.ip() == addr.ip()) {
-            let equal = self.latest.iter().filter(|other| other.addr == vote.addr).count();
-            of_ip += 1;
-            if equal > most {
-                most = equal;
-                best = vote.addr;
+        self.votes.push(Vote { voter, addr, at: now });
+        let mut votes_for_ip = 0;
+        // Among the votes for the IP address of `addr`: the most frequent socket address, and its votes.
+        let mut leader = addr;
+        let mut votes_for_leader = 0;
+        for vote in self.votes.iter().filter(|vote| vote.addr.ip() == addr.ip()) {
+            votes_for_ip += 1;
+            let equal_votes = self.votes.iter().filter(|other| other.addr == vote.addr).count();
+            if equal_votes > votes_for_leader {
+                votes_for_leader = equal_votes;
+                leader = vote.addr;
             }
         }
-        // The IP address needs a majority. Then three equal ports mean a stable port, and ports that all
-        // differ mean an unstable one. Two equal ports decide nothing: the others may be lies, or from before
-        // a change.
-        if of_ip <= MAINLINE_VOTERS / 2 || most == 2 {
+        if votes_for_ip <= MAINLINE_VOTERS / 2 {
             return false;
         }
-        let new = Seen { addr: best, is_stable: most > 1 };
-        let is_known =
-            |old: Seen| old == new || (!old.is_stable && !new.is_stable && old.addr.ip() == addr.ip());
-        let is_news = !self.seen.is_some_and(is_known);
-        if is_news {
-            self.seen = Some(new);
+        let is_stable = match votes_for_leader {
+            // All ports differ.
+            0 | 1 => false,
+            // Two equal ports decide nothing: the others may be lies, or from before a change.
+            2 => return false,
+            _ => true,
+        };
+        let new = Seen { addr: leader, is_stable };
+        if let Some(old) = self.result {
+            // While the ports are random, another port is no change.
+            let is_still_unstable = !old.is_stable && !is_stable && old.addr.ip() == addr.ip();
+            if old == new || is_still_unstable {
+                return false;
+            }
         }
-        is_news
+        self.result = Some(new);
+        true
     }
 }

@@ -70,7 +70,7 @@ pub(super) struct Core {
     name: String,
     random: fastrand::Rng,
     /// Listen addresses of this node.
-    listen: Vec<Multiaddr>,
+    listen_addrs: Vec<Multiaddr>,
     /// The networks of this machine, each with the number of its interface.
     subnets: Vec<(u32, Subnet)>,
     /// Decides which segments mDNS runs on, if there are more than the limit.
@@ -94,15 +94,15 @@ struct SegmentState {
     /// When to send the next query.
     query_due: Instant,
     /// Delay between the next query and the one after it.
-    interval: Duration,
-    last_query: Option<Instant>,
+    query_interval: Duration,
+    last_query_at: Option<Instant>,
     /// When to send the next answer, if one was requested.
     answer_due: Option<Instant>,
-    last_answer: Option<Instant>,
+    last_answer_at: Option<Instant>,
     /// Whether the next answer also has to answer a query for the list of service types.
-    services: bool,
+    is_services_answer_due: bool,
     /// Limits the unicast answers to plain DNS resolvers.
-    legacy: RateLimit,
+    legacy_answers: RateLimit,
 }
 
 impl Core {
@@ -111,7 +111,7 @@ impl Core {
             peer,
             name: message::peer_name(&mut random),
             random,
-            listen: Vec::new(),
+            listen_addrs: Vec::new(),
             subnets: Vec::new(),
             queue: SegmentQueue::default(),
             uses: Vec::new(),
@@ -126,36 +126,36 @@ impl Core {
     /// Adds a listen address of this node.
     pub(super) fn listen(&mut self, addr: Multiaddr, now: Instant) {
         let ip = subnet::listening_ip(&addr);
-        if !self.listen.contains(&addr) {
-            self.listen.push(addr);
-            self.changed(ip, now);
+        if !self.listen_addrs.contains(&addr) {
+            self.listen_addrs.push(addr);
+            self.on_listen_addr_changed(ip, now);
         }
     }
 
     /// Removes a listen address of this node.
     pub(super) fn stop_listening(&mut self, addr: &Multiaddr, now: Instant) {
-        if let Some(at) = self.listen.iter().position(|listen| listen == addr) {
-            self.listen.swap_remove(at);
-            self.changed(subnet::listening_ip(addr), now);
+        if let Some(at) = self.listen_addrs.iter().position(|known| known == addr) {
+            self.listen_addrs.swap_remove(at);
+            self.on_listen_addr_changed(subnet::listening_ip(addr), now);
         }
     }
 
     /// Adds an address of an interface.
     pub(super) fn subnet_up(&mut self, index: u32, subnet: Subnet, now: Instant) {
         self.subnets.push((index, subnet));
-        self.select(now);
+        self.update_segments(now);
     }
 
     /// Removes an address of an interface.
     pub(super) fn subnet_down(&mut self, index: u32, subnet: Subnet, now: Instant) {
         self.subnets.retain(|known| *known != (index, subnet));
-        self.select(now);
+        self.update_segments(now);
     }
 
     /// Sets what the interfaces are used for.
     pub(super) fn set_uses(&mut self, uses: Vec<(u32, LinkUse)>, now: Instant) {
         self.uses = uses;
-        self.select(now);
+        self.update_segments(now);
     }
 
     /// Returns the number of segments that wait because mDNS already runs on the maximum number.
@@ -167,11 +167,11 @@ impl Core {
     pub(super) fn end_turn(&mut self, now: Instant) {
         let running: Vec<Segment> = self.segments().collect();
         self.queue.end_turn(&running);
-        self.select(now);
+        self.update_segments(now);
     }
 
     /// Starts mDNS on the segments that are selected now, and stops it on the others.
-    fn select(&mut self, now: Instant) {
+    fn update_segments(&mut self, now: Instant) {
         // `has_others` excludes loopback, link-local IPv6 networks and point-to-point links.
         let with_others = self.subnets.iter().filter(|(_, subnet)| subnet.has_others());
         let all = with_others.map(|(index, subnet)| Segment { index: *index, v6: subnet.ip.is_ipv6() });
@@ -191,7 +191,7 @@ impl Core {
     /// Removes all subnets, because the interfaces can no longer be watched.
     pub(super) fn clear_subnets(&mut self, now: Instant) {
         self.subnets.clear();
-        self.select(now);
+        self.update_segments(now);
     }
 
     /// Restarts discovery on an interface that has regained its carrier, since its link may have new peers.
@@ -212,12 +212,13 @@ impl Core {
 
     /// Announces this node on a segment and queries for peers, as on a new one.
     pub(super) fn restart(&mut self, segment: Segment, now: Instant) {
-        let delay = self.delay();
+        let delay = self.random_delay();
         if let Some(state) = self.state(segment) {
-            state.interval = limits::MDNS_QUERY_FIRST;
-            let least = state.last_query.map_or(now, |last_query| last_query + limits::MDNS_QUERY_FIRST);
-            state.query_due = least.max(now + delay);
-            state.answer(now, delay);
+            state.query_interval = limits::MDNS_QUERY_FIRST;
+            let earliest =
+                state.last_query_at.map_or(now, |last_query_at| last_query_at + limits::MDNS_QUERY_FIRST);
+            state.query_due = earliest.max(now + delay);
+            state.schedule_answer(now, delay);
         }
     }
 
@@ -225,14 +226,14 @@ impl Core {
     pub(super) fn handle_datagram(&mut self, segment: Segment, from: SocketAddr, bytes: &[u8], now: Instant) {
         let source = from.ip().to_canonical();
         // Datagrams from other networks are ignored (RFC 6762, section 11).
-        let is_near = needs_zone(source) || self.is_on_link(segment.index, source);
-        if !self.has(segment) || !is_near {
+        let is_from_this_link = needs_zone(source) || self.is_on_link(segment.index, source);
+        if !self.has(segment) || !is_from_this_link {
             return;
         }
         if !self.sources.of(source, now).datagrams.take(now) {
             return;
         }
-        if !self.on(segment.index).any(|own| own.ip == source) {
+        if !self.subnets_of(segment.index).any(|own| own.ip == source) {
             self.queue.on_received(segment);
         }
         if bytes.len() >= limits::MDNS_RECEIVE_BYTES {
@@ -253,20 +254,20 @@ impl Core {
 
     /// Handles expired timers.
     pub(super) fn handle_timeout(&mut self, now: Instant) {
-        // `stale` are the segments with records that expire soon. An early query may renew those.
-        let stale = self.known.expire(now, &mut self.events);
+        // `expiring` are the segments with records that expire soon. An early query may renew those.
+        let expiring = self.known.expire(now, &mut self.events);
         for segment in self.segments().collect::<Vec<_>>() {
-            let delay = self.delay();
+            let delay = self.random_delay();
             let jitter = self.random.f64();
             let Some(state) = self.state(segment) else { continue };
-            if stale.contains(&segment)
-                && state.last_query.is_none_or(|at| at + limits::MDNS_QUERY_SHARED <= now)
+            if expiring.contains(&segment)
+                && state.last_query_at.is_none_or(|at| at + limits::MDNS_QUERY_SHARED <= now)
             {
                 state.query_due = state.query_due.min(now + delay);
             }
             if state.query_due <= now {
-                state.last_query = Some(now);
-                state.wait(now, jitter);
+                state.last_query_at = Some(now);
+                state.schedule_next_query(now, jitter);
                 self.transmit(segment, None, message::peer_query());
             }
             self.answer_if_due(segment, now);
@@ -275,9 +276,9 @@ impl Core {
 
     /// When to call [`Self::handle_timeout`].
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        let of =
+        let next_due =
             |state: &SegmentState| state.answer_due.map_or(state.query_due, |due| due.min(state.query_due));
-        self.segments.iter().map(of).chain(self.known.due()).min()
+        self.segments.iter().map(next_due).chain(self.known.due()).min()
     }
 
     /// The next datagram to send.
@@ -292,43 +293,45 @@ impl Core {
 
     /// Sends a goodbye on all segments on which this node was announced.
     pub(super) fn goodbye(&mut self) {
-        let informed = self.segments.iter().filter(|state| state.last_answer.is_some());
-        for segment in informed.map(|state| state.segment).collect::<Vec<_>>() {
+        let announced = self.segments.iter().filter(|state| state.last_answer_at.is_some());
+        for segment in announced.map(|state| state.segment).collect::<Vec<_>>() {
             let bytes = self.announcement(segment, |own| Announcement { ttl: 0, ..own }.multicast(false));
             self.transmit(segment, None, bytes);
         }
     }
 
     /// Restarts discovery on the segments of `ip`, after a listen address there was added or removed.
-    fn changed(&mut self, ip: Option<IpAddr>, now: Instant) {
-        let touched = self.subnets.iter().filter(|(_, subnet)| Some(subnet.ip) == ip);
-        for index in touched.map(|(index, _)| *index).collect::<Vec<_>>() {
+    fn on_listen_addr_changed(&mut self, ip: Option<IpAddr>, now: Instant) {
+        let affected = self.subnets.iter().filter(|(_, subnet)| Some(subnet.ip) == ip);
+        for index in affected.map(|(index, _)| *index).collect::<Vec<_>>() {
             self.restart(Segment { index, v6: ip.is_some_and(|ip| ip.is_ipv6()) }, now);
         }
     }
 
     fn on_query(&mut self, segment: Segment, from: SocketAddr, query: &Query, now: Instant) {
-        let delay = self.delay();
+        let delay = self.random_delay();
         let jitter = self.random.f64();
         // No answer is needed if the query lists this node with at least half of its lifetime left (RFC 6762,
         // section 7.1).
-        let still = |ttl: u32| u64::from(ttl) * 2 >= limits::MDNS_TTL.as_secs();
-        let is_known = query.known.iter().any(|(name, ttl)| *name == self.name && still(*ttl));
+        let is_fresh = |ttl: u32| u64::from(ttl) * 2 >= limits::MDNS_TTL.as_secs();
+        let is_known = query.known.iter().any(|(name, ttl)| *name == self.name && is_fresh(*ttl));
         let Some(state) = self.state(segment) else { return };
         // If another node asks for all peers, this node receives the answers too (section 7.3), so it skips
         // its own next query. A query that arrives just after this node's own is taken to be that one.
-        let is_other = state.last_query.is_none_or(|last_query| last_query + limits::MDNS_QUERY_FIRST <= now);
-        if is_other && query.peers && query.known.is_empty() && state.interval >= limits::MDNS_QUERY_SHARED {
-            state.wait(now, jitter);
+        let is_from_other_node =
+            state.last_query_at.is_none_or(|last_query_at| last_query_at + limits::MDNS_QUERY_FIRST <= now);
+        let asks_for_all_peers = query.asks_for_peers && query.known.is_empty();
+        if is_from_other_node && asks_for_all_peers && state.query_interval >= limits::MDNS_QUERY_SHARED {
+            state.schedule_next_query(now, jitter);
         }
-        if is_known && !query.services {
+        if is_known && !query.asks_for_services {
             return;
         }
-        state.services |= query.services;
-        state.answer(now, delay);
+        state.is_services_answer_due |= query.asks_for_services;
+        state.schedule_answer(now, delay);
         // A query from another port comes from a resolver that does not listen on 5353 (section 6.7), or from upstream
         // libp2p, which does listen there, but not on the query's port. So the multicast answer is sent in any case.
-        if from.port() != PORT && state.legacy.take(now) {
+        if from.port() != PORT && state.legacy_answers.take(now) {
             let bytes = self.announcement(segment, |own| own.legacy(query));
             self.transmit(segment, Some(from), bytes);
         }
@@ -338,7 +341,7 @@ impl Core {
         let PeerAnswer { peer, mut addrs, ttl } = answer;
         addrs.retain(|addr| {
             let ip = subnet::dialable_ip(addr);
-            ip.is_some_and(|ip| self.is_on_link(segment.index, ip)) && !self.listen.contains(addr)
+            ip.is_some_and(|ip| self.is_on_link(segment.index, ip)) && !self.listen_addrs.contains(addr)
         });
         if addrs.len() > limits::MDNS_PEER_ADDRESSES {
             logs::debug!("only {} addresses of {peer} on this link are used", limits::MDNS_PEER_ADDRESSES);
@@ -354,12 +357,12 @@ impl Core {
             return;
         }
         state.answer_due = None;
-        let services = std::mem::take(&mut state.services);
-        let bytes = self.announcement(segment, |own| own.multicast(services));
+        let with_services = std::mem::take(&mut state.is_services_answer_due);
+        let bytes = self.announcement(segment, |own| own.multicast(with_services));
         if !bytes.is_empty()
             && let Some(state) = self.state(segment)
         {
-            state.last_answer = Some(now);
+            state.last_answer_at = Some(now);
         }
         self.transmit(segment, None, bytes);
     }
@@ -371,21 +374,21 @@ impl Core {
     fn announcement(&self, segment: Segment, write: impl FnOnce(Announcement<'_>) -> Vec<u8>) -> Vec<u8> {
         let is_here = |ip: IpAddr| {
             ip.is_ipv6() == segment.v6
-                && self.on(segment.index).any(|subnet| subnet.ip == ip && subnet.has_others())
+                && self.subnets_of(segment.index).any(|subnet| subnet.ip == ip && subnet.has_others())
         };
         let fits = |addr: &&Multiaddr| subnet::listening_ip(addr).is_some_and(is_here);
-        let addrs: Vec<Multiaddr> = self.listen.iter().filter(fits).cloned().collect();
+        let addrs: Vec<Multiaddr> = self.listen_addrs.iter().filter(fits).cloned().collect();
         let ttl = limits::MDNS_TTL.as_secs() as u32;
         write(Announcement { name: &self.name, peer: self.peer, addrs: &addrs, ttl })
     }
 
     fn is_on_link(&self, index: u32, ip: IpAddr) -> bool {
-        self.on(index).any(|subnet| subnet.contains(ip))
+        self.subnets_of(index).any(|subnet| subnet.contains(ip))
     }
 
     /// The networks of an interface.
-    fn on(&self, index: u32) -> impl Iterator<Item = Subnet> {
-        self.subnets.iter().filter(move |(on, _)| *on == index).map(|(_, subnet)| *subnet)
+    fn subnets_of(&self, index: u32) -> impl Iterator<Item = Subnet> {
+        self.subnets.iter().filter(move |(other, _)| *other == index).map(|(_, subnet)| *subnet)
     }
 
     fn state(&mut self, segment: Segment) -> Option<&mut SegmentState> {
@@ -399,7 +402,7 @@ impl Core {
     }
 
     /// Returns a random delay for a query or an answer, so that nodes do not all send at once.
-    fn delay(&mut self) -> Duration {
+    fn random_delay(&mut self) -> Duration {
         let [least, most] = limits::MDNS_DELAY;
         least + (most - least).mul_f64(self.random.f64())
     }
@@ -416,25 +419,26 @@ impl SegmentState {
         SegmentState {
             segment,
             query_due: now,
-            interval: limits::MDNS_QUERY_FIRST,
-            last_query: None,
+            query_interval: limits::MDNS_QUERY_FIRST,
+            last_query_at: None,
             answer_due: None,
-            last_answer: None,
-            services: false,
-            legacy: RateLimit::new(limits::MDNS_LEGACY_BURST, limits::MDNS_LEGACY_PACE),
+            last_answer_at: None,
+            is_services_answer_due: false,
+            legacy_answers: RateLimit::new(limits::MDNS_LEGACY_BURST, limits::MDNS_LEGACY_PACE),
         }
     }
 
     /// Schedules the next query after the current interval, and increases the interval. The random part keeps nodes
     /// that started together from sending at the same time.
-    fn wait(&mut self, now: Instant, jitter: f64) {
-        self.query_due = now + self.interval.mul_f64(1.0 + 0.1 * jitter);
-        self.interval = (self.interval * limits::MDNS_QUERY_GROWTH).min(limits::MDNS_QUERY_MOST);
+    fn schedule_next_query(&mut self, now: Instant, jitter: f64) {
+        self.query_due = now + self.query_interval.mul_f64(1.0 + 0.1 * jitter);
+        self.query_interval = (self.query_interval * limits::MDNS_QUERY_GROWTH).min(limits::MDNS_QUERY_MOST);
     }
 
     /// Schedules an answer, unless one is scheduled already.
-    fn answer(&mut self, now: Instant, delay: Duration) {
-        let least = self.last_answer.map_or(now, |last_answer| last_answer + limits::MDNS_ANSWER_PACE);
-        self.answer_due.get_or_insert(least.max(now + delay));
+    fn schedule_answer(&mut self, now: Instant, delay: Duration) {
+        let earliest =
+            self.last_answer_at.map_or(now, |last_answer_at| last_answer_at + limits::MDNS_ANSWER_PACE);
+        self.answer_due.get_or_insert(earliest.max(now + delay));
     }
 }

@@ -35,9 +35,9 @@ pub(super) enum Message {
 pub(super) struct Query {
     pub(super) id: u16,
     /// Whether the query asks for libp2p peers.
-    pub(super) peers: bool,
+    pub(super) asks_for_peers: bool,
     /// Whether the query asks for the list of services.
-    pub(super) services: bool,
+    pub(super) asks_for_services: bool,
     /// Names of the peers that the sender knows, and their remaining seconds (RFC 6762, section 7.1).
     pub(super) known: Vec<(String, u32)>,
 }
@@ -63,24 +63,29 @@ pub(super) fn read(bytes: &[u8]) -> Option<Message> {
     let bytes = dns::bounded(bytes)?;
     let packet = Packet::parse(&bytes).ok()?;
     if packet.has_flags(PacketFlag::RESPONSE) {
-        answer(&packet).map(Message::Answer)
+        parse_answer(&packet).map(Message::Answer)
     } else {
-        query(&packet).map(Message::Query)
+        parse_query(&packet).map(Message::Query)
     }
 }
 
-fn query(packet: &Packet<'_>) -> Option<Query> {
-    let [peers, services] = [SERVICE, SERVICES].map(Name::new_unchecked).map(|name| {
+fn parse_query(packet: &Packet<'_>) -> Option<Query> {
+    let [asks_for_peers, asks_for_services] = [SERVICE, SERVICES].map(Name::new_unchecked).map(|name| {
         let is_pointer = |kind| matches!(kind, QTYPE::TYPE(TYPE::PTR) | QTYPE::ANY);
         packet.questions.iter().any(|question| question.qname == name && is_pointer(question.qtype))
     });
     let label = |name: &Name<'_>| String::from_utf8(name.as_bytes().next()?.to_ascii_lowercase()).ok();
     let known = pointed_peers(packet).filter_map(|(name, ttl)| Some((label(name)?, ttl))).collect();
-    (peers || services).then_some(Query { id: packet.id(), peers, services, known })
+    (asks_for_peers || asks_for_services).then_some(Query {
+        id: packet.id(),
+        asks_for_peers,
+        asks_for_services,
+        known,
+    })
 }
 
 /// Parses an answer. It describes only one peer, since each peer answers for itself.
-fn answer(packet: &Packet<'_>) -> Option<PeerAnswer> {
+fn parse_answer(packet: &Packet<'_>) -> Option<PeerAnswer> {
     let (target, ttl) = pointed_peers(packet).next()?;
     // Addresses belong into the additional section; js-libp2p puts them into the answer section.
     let texts =
@@ -88,17 +93,18 @@ fn answer(packet: &Packet<'_>) -> Option<PeerAnswer> {
             RData::TXT(text) if record.name == *target => Some(text),
             _ => None,
         });
-    let mut found = None;
+    // The peer of the first address. Addresses of other peers are ignored.
+    let mut first_peer = None;
     let mut addrs = Vec::new();
     for (_, value) in
         texts.flat_map(TXT::iter_raw).filter(|(key, _)| key.eq_ignore_ascii_case(KEY.as_bytes()))
     {
         let Some((peer, addr)) = value.and_then(dnsaddr) else { continue };
-        if *found.get_or_insert(peer) == peer {
+        if *first_peer.get_or_insert(peer) == peer {
             addrs.push(addr);
         }
     }
-    Some(PeerAnswer { peer: found?, addrs, ttl })
+    Some(PeerAnswer { peer: first_peer?, addrs, ttl })
 }
 
 /// The names of the peers to which the answers point, with their lifetimes.
@@ -141,17 +147,17 @@ pub(super) struct Announcement<'a> {
 }
 
 impl Announcement<'_> {
-    /// Encodes the announcement for the multicast group. With `services`, it also answers a query for
-    /// services.
-    pub(super) fn multicast(&self, services: bool) -> Vec<u8> {
-        self.write(&Query { services, ..Query::default() }, self.ttl, true)
+    /// Encodes the announcement for the multicast group. If `with_services` is set, it also answers a query
+    /// for services.
+    pub(super) fn multicast(&self, with_services: bool) -> Vec<u8> {
+        self.write(&Query { asks_for_services: with_services, ..Query::default() }, self.ttl, true)
     }
 
     /// Encodes the answer to a query from a port other than 5353, whose sender is a resolver without mDNS. It
     /// needs its question repeated, no cache-flush bit, and a short lifetime (RFC 6762, section 6.7).
     pub(super) fn legacy(&self, query: &Query) -> Vec<u8> {
-        const SHORT: u32 = 10;
-        self.write(query, self.ttl.min(SHORT), false)
+        const LEGACY_TTL_SECONDS: u32 = 10;
+        self.write(query, self.ttl.min(LEGACY_TTL_SECONDS), false)
     }
 
     /// Encodes as many addresses as fit into [`limits::MDNS_DATAGRAM_BYTES`]. The result is empty if there
@@ -173,31 +179,34 @@ impl Announcement<'_> {
     /// Encodes the message with this TXT record, if it fits. With `flush`, its records replace cached ones
     /// (RFC 6762, section 10.2). Without `flush`, it is a legacy answer, which repeats the questions.
     fn datagram(&self, query: &Query, ttl: u32, flush: bool, text: TXT<'_>) -> Option<Vec<u8>> {
-        let own = format!("{}.{SERVICE}", self.name);
+        let instance = format!("{}.{SERVICE}", self.name);
         let host = format!("{}.local", self.name);
         let record = |name, data| ResourceRecord::new(Name::new_unchecked(name), CLASS::IN, ttl, data);
         let mut packet = Packet::new_reply(query.id);
         packet.set_flags(PacketFlag::AUTHORITATIVE_ANSWER);
-        for (name, is_asked) in [(SERVICE, query.peers), (SERVICES, query.services)] {
+        for (name, is_asked) in [(SERVICE, query.asks_for_peers), (SERVICES, query.asks_for_services)] {
             if is_asked && !flush {
                 packet.questions.push(question(name));
             }
         }
-        if query.services {
+        if query.asks_for_services {
             // This record comes first, since js-libp2p reads only the last PTR record.
             packet.answers.push(record(SERVICES, RData::PTR(PTR(Name::new_unchecked(SERVICE)))));
         }
-        packet.answers.push(record(SERVICE, RData::PTR(PTR(Name::new_unchecked(&own)))));
+        packet.answers.push(record(SERVICE, RData::PTR(PTR(Name::new_unchecked(&instance)))));
         let mut add = |name, data| packet.additional_records.push(record(name, data).with_cache_flush(flush));
         if let Some((ip, port)) = self.addrs.iter().find_map(ip_and_port) {
             // Priority and weight are zero (RFC 6763, section 5).
-            add(&own, RData::SRV(SRV { priority: 0, weight: 0, port, target: Name::new_unchecked(&host) }));
+            add(
+                &instance,
+                RData::SRV(SRV { priority: 0, weight: 0, port, target: Name::new_unchecked(&host) }),
+            );
             match ip {
                 IpAddr::V4(ip) => add(&host, RData::A(ip.into())),
                 IpAddr::V6(ip) => add(&host, RData::AAAA(ip.into())),
             }
         }
-        add(&own, RData::TXT(text));
+        add(&instance, RData::TXT(text));
         packet.build_bytes_vec_compressed().ok().filter(|bytes| bytes.len() <= limits::MDNS_DATAGRAM_BYTES)
     }
 }
@@ -242,7 +251,7 @@ mod tests {
     fn a_query_looks_like_this() {
         let bytes = b"\0\0\0\0\0\x01\0\0\0\0\0\0\x04_p2p\x04_udp\x05local\0\0\x0c\0\x01";
         assert_eq!(peer_query(), bytes);
-        assert_eq!(read(bytes), Some(Message::Query(Query { peers: true, ..Query::default() })));
+        assert_eq!(read(bytes), Some(Message::Query(Query { asks_for_peers: true, ..Query::default() })));
         assert_eq!(read(&bytes.to_ascii_uppercase()), read(bytes), "names have no case");
     }
 
@@ -293,7 +302,7 @@ mod tests {
     #[test]
     fn a_plain_resolver_gets_a_plain_answer() {
         let (peer, addrs) = (PeerId::random(), addrs(1));
-        let query = Query { id: 7, peers: true, ..Query::default() };
+        let query = Query { id: 7, asks_for_peers: true, ..Query::default() };
         let bytes = Announcement { name: NAME, peer, addrs: &addrs, ttl: 360 }.legacy(&query);
         let packet = Packet::parse(&bytes).expect("a message");
         assert_eq!((packet.id(), packet.questions.len()), (7, 1));
@@ -306,7 +315,7 @@ mod tests {
         let mut packet = Packet::new_query(0);
         packet.questions.push(question("_services._dns-sd._udp.local"));
         let bytes = packet.build_bytes_vec().expect("a message");
-        assert_eq!(read(&bytes), Some(Message::Query(Query { services: true, ..Query::default() })));
+        assert_eq!(read(&bytes), Some(Message::Query(Query { asks_for_services: true, ..Query::default() })));
         let (peer, addrs) = (PeerId::random(), addrs(1));
         let bytes = Announcement { name: NAME, peer, addrs: &addrs, ttl: 360 }.multicast(true);
         assert_eq!(Packet::parse(&bytes).expect("a message").answers.len(), 2);
@@ -344,7 +353,7 @@ mod tests {
         packet.answers.push(pointer(&own, 200));
         let known = vec![(NAME.to_owned(), 200)];
         let read = read(&packet.build_bytes_vec().expect("a message"));
-        assert_eq!(read, Some(Message::Query(Query { peers: true, known, ..Query::default() })));
+        assert_eq!(read, Some(Message::Query(Query { asks_for_peers: true, known, ..Query::default() })));
     }
 
     #[test]

@@ -135,7 +135,7 @@ fn a_put_that_stays_far_from_its_slot_says_so() {
         dht.wait(60 * SECOND);
         let end = dht.homes[0].events.pop();
         assert!(
-            matches!(end, Some(Event::Done(Outcome { nodes: 1.., is_near, .. })) if is_near == expected),
+            matches!(end, Some(Event::Done(Outcome { nodes: 1.., has_reached_slot, .. })) if has_reached_slot == expected),
             "{end:?}"
         );
     }
@@ -178,7 +178,7 @@ fn polls_stay_near_the_slot_although_some_are_lost() {
         }
         dht.put(1, seed, 1);
         let glance = |_| {
-            dht.homes[0].client.glance(&slot(seed), dht.now);
+            dht.homes[0].client.get_from_one(&slot(seed), dht.now);
             dht.finish(0).1
         };
         assert_eq!((0..3).flat_map(glance).collect::<Vec<_>>(), [1], "seed {seed}");

@@ -33,7 +33,10 @@ fn a_value_goes_through_the_socket_of_quic_and_back() {
     let mut mainline = Mainline::new(built.side.as_ref(), &[host], None, &Default::default());
     let client = async {
         mainline.put(&signer(), &[1], value(9), Urgency::Now, Instant::now());
-        assert_eq!(mainline.next().await, Event::Done(Outcome { key: slot(1).key, nodes: 1, is_near: true }));
+        assert_eq!(
+            mainline.next().await,
+            Event::Done(Outcome { key: slot(1).key, nodes: 1, has_reached_slot: true })
+        );
         mainline.stop();
         mainline.get(&slot(1), Urgency::Now, Instant::now());
         assert_eq!(mainline.next().await, Event::Value(slot(1), value(9)));

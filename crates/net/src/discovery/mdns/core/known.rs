@@ -14,6 +14,9 @@ use warren_base::logs;
 use super::{Segment, rate::RateLimit};
 use crate::discovery::{limits, mdns::Event};
 
+/// The share of a record's lifetime after which a query asks for it again, so that it is renewed in time.
+const REQUERY_SHARE: f64 = 0.9;
+
 /// All peers whose announcements have not expired. They are few, and announcements are rare: lists are fast enough, and
 /// each kind of map would add some kB to the program.
 #[derive(Debug, Default)]
@@ -38,7 +41,7 @@ struct CachedAddress {
     segment: Segment,
     expires: Instant,
     /// When to query for it again, unless it is announced before.
-    ask: Option<Instant>,
+    requery_at: Option<Instant>,
 }
 
 /// An announcement, with only its valid addresses.
@@ -90,43 +93,49 @@ impl Known {
         let Some(at) = self.position(update.peer) else { return };
         for record in self.peers[at].addrs.iter_mut().filter(|record| update.addrs.contains(&record.addr)) {
             record.expires = record.expires.min(now + limits::MDNS_ANSWER_PACE);
-            record.ask = None;
+            record.requery_at = None;
         }
     }
 
-    /// Whether there is room for one more peer from `source`. The source with the most peers gives up its oldest one
-    /// for a source with fewer, so that a flood from some sources leaves room for the peers of others.
+    /// Whether there is space for one more peer from `source`. The source with the most peers gives up its
+    /// oldest one for a source with fewer, so that a flood from some sources leaves space for the peers of
+    /// others.
     fn make_space(&mut self, source: IpAddr, events: &mut impl Extend<Event>) -> bool {
         let count = |source: IpAddr| self.peers.iter().filter(|peer| peer.source == source).count();
-        let own = count(source);
-        if own >= limits::MDNS_PEERS_PER_SOURCE {
+        let of_this_source = count(source);
+        if of_this_source >= limits::MDNS_PEERS_PER_SOURCE {
             return false;
         }
         if self.peers.len() < limits::MDNS_PEERS {
             return true;
         }
-        let largest = self.peers.iter().map(|peer| peer.source).max_by_key(|source| count(*source));
-        let Some(largest) = largest.filter(|largest| count(*largest) > own + 1) else { return false };
-        let of_largest = self.peers.iter().enumerate().filter(|(_, peer)| peer.source == largest);
-        let Some((oldest, _)) = of_largest.min_by_key(|(_, peer)| peer.expires()) else { return false };
+        let busiest_source = self.peers.iter().map(|peer| peer.source).max_by_key(|source| count(*source));
+        let Some(busiest_source) = busiest_source.filter(|ip| count(*ip) > of_this_source + 1) else {
+            return false;
+        };
+        let of_busiest_source =
+            self.peers.iter().enumerate().filter(|(_, peer)| peer.source == busiest_source);
+        let Some((oldest, _)) = of_busiest_source.min_by_key(|(_, peer)| peer.expires()) else {
+            return false;
+        };
         events.extend([Event::Gone { peer: self.peers.swap_remove(oldest).id }]);
         true
     }
 
     /// Removes expired records. Returns the segments of records that expire soon, where a query may help.
     pub(super) fn expire(&mut self, now: Instant, events: &mut impl Extend<Event>) -> Vec<Segment> {
-        let mut ask = Vec::new();
+        let mut to_requery = Vec::new();
         if self.due.is_none_or(|due| due > now) {
-            return ask;
+            return to_requery;
         }
         for record in self.peers.iter_mut().flat_map(|peer| &mut peer.addrs) {
-            if record.ask.is_some_and(|at| at <= now) {
-                record.ask = None;
-                ask.push(record.segment);
+            if record.requery_at.is_some_and(|at| at <= now) {
+                record.requery_at = None;
+                to_requery.push(record.segment);
             }
         }
         self.retain(|record| record.expires > now, events);
-        ask
+        to_requery
     }
 
     /// Removes the records of a segment that no longer exists.
@@ -147,7 +156,8 @@ impl Known {
 
     fn update_due(&mut self) {
         let records = self.peers.iter().flat_map(|peer| &peer.addrs);
-        let due = |record: &CachedAddress| record.ask.map_or(record.expires, |ask| ask.min(record.expires));
+        let due =
+            |record: &CachedAddress| record.requery_at.map_or(record.expires, |at| at.min(record.expires));
         self.due = records.map(due).min();
     }
 
@@ -170,7 +180,7 @@ impl LanPeer {
     ) -> Option<Event> {
         let ttl = Duration::from_secs(update.ttl.into()).clamp(limits::MDNS_TTL_LEAST, limits::MDNS_TTL_MOST);
         self.source = update.source;
-        let mut found = is_new;
+        let mut has_new_addrs = is_new;
         // All new addresses of one announcement take only one token, since they are dialled together.
         // `is_allowed` is `None` until that token was requested.
         let mut is_allowed = is_new.then_some(true);
@@ -180,15 +190,15 @@ impl LanPeer {
                 self.addrs.swap_remove(at);
             } else if *is_allowed.get_or_insert_with(|| new_peers.take(now)) {
                 self.make_space();
-                found = true;
+                has_new_addrs = true;
             } else {
                 continue;
             }
             let expires = now + ttl;
-            let ask = Some(now + ttl.mul_f64(0.9));
-            self.addrs.push(CachedAddress { addr, segment: update.segment, expires, ask });
+            let requery_at = Some(now + ttl.mul_f64(REQUERY_SHARE));
+            self.addrs.push(CachedAddress { addr, segment: update.segment, expires, requery_at });
         }
-        found.then(|| Event::Found {
+        has_new_addrs.then(|| Event::Found {
             peer: self.id,
             addrs: self.addrs.iter().map(|record| record.addr.clone()).collect(),
         })

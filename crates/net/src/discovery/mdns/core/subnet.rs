@@ -38,8 +38,10 @@ impl Subnet {
         let host = theirs & host_mask;
         // A host part of all zeros, or in IPv4 of all ones, is a broadcast or router address, unless this
         // machine itself has that address.
-        let is_one = self.ip == ip || (host != 0 && (width == 128 || host != host_mask));
-        ours & !host_mask == theirs & !host_mask && is_one
+        let is_broadcast = self.ip.is_ipv4() && host == host_mask;
+        let is_single_machine = self.ip == ip || (host != 0 && !is_broadcast);
+        let is_in_network = (ours & !host_mask) == (theirs & !host_mask);
+        is_in_network && is_single_machine
     }
 }
 

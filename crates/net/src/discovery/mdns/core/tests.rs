@@ -201,7 +201,7 @@ fn a_query_that_lists_our_name_is_not_answered() {
         ada.core.on_query(
             SEGMENT,
             source([10, 0, 0, 9]),
-            &Query { peers: true, known, ..Query::default() },
+            &Query { asks_for_peers: true, known, ..Query::default() },
             now,
         );
         run(&mut [&mut ada], now, now + SECOND, never);
