@@ -137,7 +137,7 @@ impl Book {
             addrs.sort_by_key(|addr| self.networks.rank(addr) != usize::MAX);
             addrs.truncate(limits::BOOK_ADDRESSES);
         }
-        let before = self.saved_hash(&peer);
+        let hash_before = self.saved_hash(&peer);
         let is_reported_by_peer = matches!(source, Source::Identify | Source::Member);
         if is_reported_by_peer && let Some(known) = self.peers.get_mut(&peer) {
             known.retract(source, |addr| !addrs.contains(addr));
@@ -151,21 +151,21 @@ impl Book {
                 known.learn(addr, source, now);
             }
         }
-        self.shrink(peer);
-        self.note_change(&peer, before);
+        self.enforce_quotas(peer);
+        self.note_change(&peer, hash_before);
     }
 
     /// Withdraws the report of `source` for one address of `peer`, as after an mDNS goodbye, or for all if
     /// `addr` is `None`.
     pub fn forget_source(&mut self, peer: PeerId, addr: Option<&Multiaddr>, source: Source) {
-        let before = self.saved_hash(&peer);
+        let hash_before = self.saved_hash(&peer);
         let addr = addr.map(|addr| without_peer(addr.clone(), peer));
         if let Some(known) = self.peers.get_mut(&peer) {
             known.retract(source, |known| addr.as_ref().is_none_or(|addr| addr == known));
         }
         self.drop_if_empty(&peer);
-        self.shrink(peer);
-        self.note_change(&peer, before);
+        self.enforce_quotas(peer);
+        self.note_change(&peer, hash_before);
     }
 
     /// The addresses to dial now, the best first, at most [`limits::DIAL_ADDRESSES`], each with `/p2p/PEER` at its end.
@@ -176,7 +176,7 @@ impl Book {
     pub fn due(&self, peer: PeerId, now: Instant) -> Option<Vec<Multiaddr>> {
         self.next_due(peer).filter(|at| *at <= now)?;
         let with_peer = |entry: &AddressEntry| entry.addr.clone().with_p2p(peer).ok();
-        let best = self.peers.get(&peer)?.best(&self.networks);
+        let best = self.peers.get(&peer)?.dialable_entries(&self.networks);
         Some(best.into_iter().filter_map(with_peer).take(limits::DIAL_ADDRESSES).collect())
     }
 
@@ -184,7 +184,8 @@ impl Book {
     /// the peer.
     pub fn dialable(&self, peer: PeerId) -> Vec<Multiaddr> {
         let with_peer = |entry: &AddressEntry| entry.addr.clone().with_p2p(peer).ok();
-        let best = self.peers.get(&peer).map(|known| known.best(&self.networks)).unwrap_or_default();
+        let best =
+            self.peers.get(&peer).map(|known| known.dialable_entries(&self.networks)).unwrap_or_default();
         best.into_iter().filter_map(with_peer).collect()
     }
 
@@ -221,15 +222,15 @@ impl Book {
         if peer == self.local {
             return;
         }
-        let before = self.saved_hash(&peer);
+        let hash_before = self.saved_hash(&peer);
         let known = self.peers.get_or_insert(peer, KnownPeer::new(now));
         known.connected(now);
         if let Some(addr) = dialled.map(|addr| without_peer(addr.clone(), peer)) {
             let keep = is_storable(&addr);
             known.reached(addr, keep, now);
         }
-        self.shrink(peer);
-        self.note_change(&peer, before);
+        self.enforce_quotas(peer);
+        self.note_change(&peer, hash_before);
         self.evict_beyond(limits::SAVED_PEERS, &|known| known.is_long_gone(now));
     }
 
@@ -248,19 +249,20 @@ impl Book {
         now: Instant,
         jitter: f64,
     ) -> Option<Duration> {
-        let before = self.saved_hash(&peer);
+        let hash_before = self.saved_hash(&peer);
         let known = self.peers.get_mut(&peer)?;
         for addr in tried {
-            known.missed_at(&without_peer(addr.clone(), peer));
+            known.on_address_failed(&without_peer(addr.clone(), peer));
         }
         // An absent peer is dialled rarely if dials cost money, or if it will find this node by itself when
         // it returns (see `on_shared_relay`).
-        if self.is_metered || self.is_findable && known.calls_back {
+        let will_find_this_node = self.is_findable && known.calls_back;
+        if self.is_metered || will_find_this_node {
             known.slow_down();
         }
         let delay = known.failed(now, jitter);
-        self.shrink(peer);
-        self.note_change(&peer, before);
+        self.enforce_quotas(peer);
+        self.note_change(&peer, hash_before);
         delay
     }
 
@@ -309,14 +311,14 @@ impl Book {
     /// Records that a dial of `peer` at `addr` reached a different peer. The address is forgotten unless the
     /// operator named it. Also call [`Self::failed`].
     pub fn on_wrong_peer(&mut self, peer: PeerId, addr: &Multiaddr) {
-        let before = self.saved_hash(&peer);
+        let hash_before = self.saved_hash(&peer);
         let addr = without_peer(addr.clone(), peer);
         if let Some(known) = self.peers.get_mut(&peer) {
             known.entries.retain(|entry| entry.addr != addr || entry.sources.has(Source::Operator));
         }
         self.drop_if_empty(&peer);
-        self.shrink(peer);
-        self.note_change(&peer, before);
+        self.enforce_quotas(peer);
+        self.note_change(&peer, hash_before);
     }
 
     /// Records that the last connection to `peer` has closed, and schedules the next dial. The back-off is
@@ -331,11 +333,11 @@ impl Book {
     /// Marks `peer` as sharing a topic with this node, which makes it worth keeping. Unknown peers are
     /// ignored.
     pub fn on_room_member(&mut self, peer: PeerId) {
-        let before = self.saved_hash(&peer);
+        let hash_before = self.saved_hash(&peer);
         if let Some(known) = self.peers.get_mut(&peer) {
             known.is_member = true;
         }
-        self.note_change(&peer, before);
+        self.note_change(&peer, hash_before);
     }
 
     #[doc(hidden)]
@@ -364,10 +366,11 @@ impl Book {
     /// The peers to save, the most valuable first: at most [`limits::SAVED_PEERS`] that this node reached in this run
     /// or an earlier one, or that were in one of its rooms and reported addresses themselves.
     pub fn saved(&self) -> Vec<SavedPeer> {
-        let mut worth: Vec<_> = self.peers.iter().filter(|(_, known)| known.is_worth_saving()).collect();
+        let mut worth_saving: Vec<_> =
+            self.peers.iter().filter(|(_, known)| known.is_worth_saving()).collect();
         // First come the peers that were connected in the most recent run. Ties go to the latest successful
         // dial, then to room members, then to the peer of which this node last learnt a new address.
-        worth.sort_by_key(|(peer, known)| {
+        worth_saving.sort_by_key(|(peer, known)| {
             (
                 known.missed,
                 Reverse(known.last_reached()),
@@ -378,8 +381,8 @@ impl Book {
         });
         // Peers beyond their owner's quota go last, so they are saved only if there is space left.
         let mut counts_by_owner: FlatMap<Prefix, usize> = FlatMap::default();
-        let (first, rest): (Vec<_>, Vec<_>) =
-            worth.into_iter().partition(|(_, known)| match known.owner(&self.networks) {
+        let (within_quota, beyond_quota): (Vec<_>, Vec<_>) =
+            worth_saving.into_iter().partition(|(_, known)| match known.owner(&self.networks) {
                 Some(owner) => {
                     let count = counts_by_owner.get_or_insert(owner, 0);
                     *count += 1;
@@ -392,7 +395,7 @@ impl Book {
             addrs: known.saved_addrs(*peer),
             missed: known.missed,
         };
-        first.into_iter().chain(rest).take(limits::SAVED_PEERS).map(save).collect()
+        within_quota.into_iter().chain(beyond_quota).take(limits::SAVED_PEERS).map(save).collect()
     }
 
     /// Returns a counter that changes whenever the data to save changes.
@@ -411,7 +414,7 @@ impl Book {
 
     /// The peers with an address, and their best source.
     pub fn iter(&self) -> impl Iterator<Item = (PeerId, Source)> {
-        self.peers.iter().filter_map(|(peer, known)| Some((*peer, known.source()?)))
+        self.peers.iter().filter_map(|(peer, known)| Some((*peer, known.best_source()?)))
     }
 
     /// All addresses of a peer, whether they may be dialled or not, and their best sources.
@@ -450,31 +453,32 @@ impl Book {
 
     /// Evicts peers beyond the limits after the addresses of `peer` have changed. A peer that has lost its best address counts
     /// towards the quota of a lesser source.
-    fn shrink(&mut self, peer: PeerId) {
-        let Some(source) = self.peers.get(&peer).and_then(KnownPeer::source) else {
+    fn enforce_quotas(&mut self, peer: PeerId) {
+        let Some(source) = self.peers.get(&peer).and_then(KnownPeer::best_source) else {
             return self.evict_beyond(limits::BOOK_PEERS, &|_| true);
         };
         if source == Source::Dht
             && let Some(owner) = self.peers.get(&peer).and_then(|known| known.owner(&self.networks))
         {
-            self.shrink_owner(owner);
+            self.enforce_owner_quota(owner);
         }
         if let Some(quota) = quota(source) {
-            self.evict_beyond(quota, &|known| known.source() == Some(source));
+            self.evict_beyond(quota, &|known| known.best_source() == Some(source));
         }
         self.evict_beyond(limits::BOOK_PEERS, &|_| true);
     }
 
     /// Limits the peers in one network that only the DHT reported. The earliest stay unless their dials have
     /// failed, so a flood of later reports changes nothing.
-    fn shrink_owner(&mut self, owner: Prefix) {
-        let is_there = |known: &KnownPeer| {
-            known.source() == Some(Source::Dht) && known.owner(&self.networks) == Some(owner)
+    fn enforce_owner_quota(&mut self, owner: Prefix) {
+        let is_hearsay_in_network = |known: &KnownPeer| {
+            known.best_source() == Some(Source::Dht) && known.owner(&self.networks) == Some(owner)
         };
-        let there: Vec<_> = self.peers.iter().filter(|(_, known)| is_there(known)).collect();
-        if there.len() > limits::BOOK_PREFIX_PEERS {
+        let in_network: Vec<_> =
+            self.peers.iter().filter(|(_, known)| is_hearsay_in_network(known)).collect();
+        if in_network.len() > limits::BOOK_PREFIX_PEERS {
             // A *pinned* peer is connected or being dialled, and is never evicted.
-            let worst = there
+            let worst = in_network
                 .into_iter()
                 .filter(|(_, known)| !known.is_pinned())
                 .max_by_key(|(peer, known)| (known.failures, known.latest_news, **peer))
@@ -485,22 +489,28 @@ impl Book {
         }
     }
 
-    /// Evicts the worst peers for which `counts` is true until at most `most` are left.
-    fn evict_beyond(&mut self, most: usize, counts: &dyn Fn(&KnownPeer) -> bool) {
-        while self.peers.len() > most && self.peers.values().filter(|known| counts(known)).count() > most {
-            let Some(worst) = self.worst(counts) else { return };
-            let before = self.saved_hash(&worst);
+    /// Evicts the worst peers for which `is_counted` is true until at most `limit` are left.
+    fn evict_beyond(&mut self, limit: usize, is_counted: &dyn Fn(&KnownPeer) -> bool) {
+        while self.peers.len() > limit
+            && self.peers.values().filter(|known| is_counted(known)).count() > limit
+        {
+            let Some(worst) = self.peer_to_evict(is_counted) else { return };
+            let hash_before = self.saved_hash(&worst);
             self.peers.remove(&worst);
-            self.note_change(&worst, before);
+            self.note_change(&worst, hash_before);
         }
     }
 
     /// Selects the peer to evict: by least credible source, then most failures, then the network with the
     /// most peers, then non-members, then the oldest update.
-    fn worst(&self, counts: &dyn Fn(&KnownPeer) -> bool) -> Option<PeerId> {
-        let may_go = |known: &KnownPeer| counts(known) && !known.is_pinned();
-        let least = self.peers.values().filter(|known| may_go(known)).map(KnownPeer::source).min()?;
-        let candidates = self.peers.iter().filter(|(_, known)| known.source() == least && may_go(known));
+    fn peer_to_evict(&self, is_counted: &dyn Fn(&KnownPeer) -> bool) -> Option<PeerId> {
+        let is_evictable = |known: &KnownPeer| is_counted(known) && !known.is_pinned();
+        let least_credible =
+            self.peers.values().filter(|known| is_evictable(known)).map(KnownPeer::best_source).min()?;
+        let candidates = self
+            .peers
+            .iter()
+            .filter(|(_, known)| known.best_source() == least_credible && is_evictable(known));
         let mut counts_by_owner: FlatMap<Prefix, usize> = FlatMap::default();
         for owner in candidates.clone().filter_map(|(_, known)| known.owner(&self.networks)) {
             *counts_by_owner.get_or_insert(owner, 0) += 1;
@@ -520,7 +530,7 @@ impl Book {
     /// the order of peers, which changes all the time.
     fn saved_hash(&self, peer: &PeerId) -> Option<u64> {
         let known = self.peers.get(peer).filter(|known| known.is_worth_saving())?;
-        let worth = known.entries.iter().filter(|entry| entry.is_worth_saving());
+        let worth_saving = known.entries.iter().filter(|entry| entry.is_worth_saving());
         let hash = |entry: &AddressEntry| {
             let mut hasher = DefaultHasher::new();
             (&entry.addr, entry.has_been_reached()).hash(&mut hasher);
@@ -528,12 +538,12 @@ impl Book {
         };
         // The hash also covers whether saving would reset `missed` in the file. `restore` has added one to
         // it, so 1 means that the file has 0. A connection sets it to 0, which is a change only from above 1.
-        Some(worth.map(hash).fold(u64::from(known.missed > 1), u64::wrapping_add))
+        Some(worth_saving.map(hash).fold(u64::from(known.missed > 1), u64::wrapping_add))
     }
 
-    /// Increments the generation if the peer's data to save no longer has the hash `before`.
-    fn note_change(&mut self, peer: &PeerId, before: Option<u64>) {
-        if self.saved_hash(peer) != before {
+    /// Increments the generation if the peer's data to save no longer has the hash `hash_before`.
+    fn note_change(&mut self, peer: &PeerId, hash_before: Option<u64>) {
+        if self.saved_hash(peer) != hash_before {
             self.generation = self.generation.wrapping_add(1);
         }
     }

@@ -46,9 +46,9 @@ pub struct Admission {
     /// Peers with a reservation or a circuit at this relay, each with its exempt connection.
     served: HashMap<PeerId, Option<ConnectionId>>,
     /// Maximum number of established connections.
-    most: usize,
+    max_established: usize,
     /// The connected *leaves*: small devices that exchange their messages only with this node, their *hub*.
-    /// Each has one exempt connection in addition to `most`.
+    /// Each has one exempt connection in addition to `max_established`.
     leaves: FlatSet<PeerId>,
     access: AccessLists,
 }
@@ -91,14 +91,14 @@ impl Admission {
             handshakes,
             connections: FlatMap::default(),
             served: HashMap::new(),
-            most,
+            max_established: most,
             leaves: FlatSet::default(),
             access: AccessLists::default(),
         }
     }
 
     pub fn set_most(&mut self, most: usize) {
-        self.most = most;
+        self.max_established = most;
     }
 
     /// Replaces the access lists. Existing connections stay open, and the peers that were found at bootstrap
@@ -115,7 +115,7 @@ impl Admission {
     /// Returns the number of established connections above the limit, which the connection manager has to
     /// close.
     pub fn excess(&self) -> usize {
-        self.established().count().saturating_sub(self.most + self.leaves.len())
+        self.established().count().saturating_sub(self.max_established + self.leaves.len())
     }
 
     /// Sets the networks of this machine. Peers in them are exempt from eviction.
@@ -149,8 +149,9 @@ impl Admission {
     /// Exempts one connection of a peer in `served`, unless one is exempt already.
     fn exempt(&mut self, peer: PeerId) {
         let Some(exempted @ None) = self.served.get_mut(&peer) else { return };
-        let is_of_peer = |stage: &Stage| matches!(stage, Stage::Established(of) if *of == peer);
-        *exempted = self.connections.iter().find(|(_, it)| is_of_peer(&it.stage)).map(|(id, _)| *id);
+        let is_of_peer = |stage: &Stage| matches!(stage, Stage::Established(other) if *other == peer);
+        *exempted =
+            self.connections.iter().find(|(_, connection)| is_of_peer(&connection.stage)).map(|(id, _)| *id);
     }
 
     fn closed(&mut self, id: ConnectionId, peer: PeerId) {
@@ -164,11 +165,11 @@ impl Admission {
     }
 
     /// Decides whether an inbound handshake may begin, and evicts another one if the limit is reached.
-    fn admit(&mut self, ip: IpAddr, origin: Origin) -> Result<(), Denied> {
+    fn admit_handshake(&mut self, ip: IpAddr, origin: Origin) -> Result<(), Denied> {
         let network = Prefix::of_owner(ip);
         // The new connection counts as one towards the share of its network.
         let newcomer = (origin, 1);
-        if self.established().count() >= self.most + self.leaves.len() {
+        if self.established().count() >= self.max_established + self.leaves.len() {
             // The connection manager evicts a connection once the new one is established.
             shares::displaced(newcomer, self.evictable()).ok_or(Denied::Share(network))?;
         }
@@ -185,22 +186,23 @@ impl Admission {
 
     /// The handshakes, each with its origin and a size of 1, as [`shares::displaced`] takes them.
     fn pending(&self) -> impl Iterator<Item = (ConnectionId, Origin, usize)> + Clone {
-        let pending = self.connections.iter().filter(|(_, it)| matches!(it.stage, Stage::Handshake(_)));
-        pending.map(|(id, it)| (*id, it.origin, 1))
+        let pending =
+            self.connections.iter().filter(|(_, connection)| matches!(connection.stage, Stage::Handshake(_)));
+        pending.map(|(id, connection)| (*id, connection.origin, 1))
     }
 
     fn established(&self) -> impl Iterator<Item = (ConnectionId, PeerId, Origin)> + Clone {
-        self.connections.iter().filter_map(|(id, it)| match it.stage {
-            Stage::Established(peer) => Some((*id, peer, it.origin)),
+        self.connections.iter().filter_map(|(id, connection)| match connection.stage {
+            Stage::Established(peer) => Some((*id, peer, connection.origin)),
             _ => None,
         })
     }
 
     /// The established connections that can be evicted.
     fn evictable(&self) -> impl Iterator<Item = (ConnectionId, Origin, usize)> + Clone {
-        let may_go =
+        let is_evictable =
             |(id, peer, _): &(ConnectionId, PeerId, Origin)| self.served.get(peer) != Some(&Some(*id));
-        self.established().filter(may_go).map(|(id, _, origin)| (id, origin, 1))
+        self.established().filter(is_evictable).map(|(id, _, origin)| (id, origin, 1))
     }
 
     /// Checks whether a connection that has completed its handshake may stay. The limit can be exceeded
@@ -209,7 +211,7 @@ impl Admission {
         if !self.admits(&peer) {
             return Err(ConnectionDenied::new(Denied::Access));
         }
-        let of_peer = self.established().filter(|(_, of, _)| *of == peer).count();
+        let of_peer = self.established().filter(|(_, other, _)| *other == peer).count();
         if of_peer >= limits::CONNECTIONS_PER_PEER as usize {
             return Err(ConnectionDenied::new(Denied::Peer));
         }
@@ -239,7 +241,7 @@ impl NetworkBehaviour for Admission {
         // A direct peer in one of this machine's networks gets no origin, which exempts it from eviction. A
         // relayed peer always gets one, since anybody may come through a relay, even a local one.
         let origin = direct.map_or(Some(ip), |ip| self.handshakes.origin(ip));
-        self.admit(ip, origin).map_err(ConnectionDenied::new)?;
+        self.admit_handshake(ip, origin).map_err(ConnectionDenied::new)?;
         self.connections.insert(id, Connection { origin, stage: Stage::Handshake(abort) });
         Ok(())
     }
@@ -254,7 +256,8 @@ impl NetworkBehaviour for Admission {
         if peer.is_some_and(|peer| !self.admits(&peer)) {
             return Err(ConnectionDenied::new(Denied::Access));
         }
-        let dials = self.connections.values().filter(|it| matches!(it.stage, Stage::Dialing)).count();
+        let dials =
+            self.connections.values().filter(|connection| matches!(connection.stage, Stage::Dialing)).count();
         if dials >= PENDING_OUTBOUND as usize {
             return Err(ConnectionDenied::new(Denied::Dials));
         }
@@ -366,7 +369,7 @@ mod tests {
             let (handle, registration) = AbortHandle::new_pair();
             let from = from.parse().expect("an IP address");
             let origin = self.admission.handshakes.origin(from);
-            self.admission.admit(from, origin)?;
+            self.admission.admit_handshake(from, origin)?;
             let inbound = Connection { origin, stage: Stage::Handshake(Some(handle)) };
             self.admission.connections.insert(ConnectionId::new_unchecked(n), inbound);
             self.handshakes.push((n, Abortable::new(futures::future::pending(), registration)));

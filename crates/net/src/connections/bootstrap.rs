@@ -97,7 +97,9 @@ impl BootstrapPeers {
 
     /// Sets whether the node has found the peers that it needs. While it has, the back-off may grow longer.
     pub fn set_steady(&mut self, is_steady: bool, now: Instant) {
-        if std::mem::replace(&mut self.is_steady, is_steady) && !is_steady {
+        let was_steady = std::mem::replace(&mut self.is_steady, is_steady);
+        if was_steady && !is_steady {
+            // Cut the long delays back to the ordinary maximum.
             let soon = now + REDIAL_MOST;
             for target in &mut self.targets {
                 target.delay = target.delay.min(REDIAL_MOST);
@@ -135,22 +137,22 @@ impl BootstrapPeers {
     /// Returns the index and addresses of a target whose dial is due. The caller must then call
     /// [`Self::dialing`], [`Self::connected`] or [`Self::failed_at_once`].
     pub fn due(&self, now: Instant) -> Option<(usize, &[Multiaddr])> {
-        let due = |t: &BootstrapPeer| matches!(t.state, DialState::Waiting(at) if at <= now);
-        self.targets.iter().position(due).map(|i| (i, self.targets[i].addrs.as_slice()))
+        let due = |target: &BootstrapPeer| matches!(target.state, DialState::Waiting(at) if at <= now);
+        self.targets.iter().position(due).map(|index| (index, self.targets[index].addrs.as_slice()))
     }
 
     /// When the next dial is due.
     pub fn next_due(&self) -> Option<Instant> {
-        let at = |t: &BootstrapPeer| match t.state {
+        let at = |target: &BootstrapPeer| match target.state {
             DialState::Waiting(at) => Some(at),
             _ => None,
         };
         self.targets.iter().filter_map(at).min()
     }
 
-    /// Records that the dial of target `i` has started.
-    pub fn dialing(&mut self, i: usize, id: ConnectionId) {
-        if let Some(target) = self.targets.get_mut(i) {
+    /// Records that the dial of target `index` has started.
+    pub fn dialing(&mut self, index: usize, id: ConnectionId) {
+        if let Some(target) = self.targets.get_mut(index) {
             target.state = DialState::Dialing(id);
         }
     }
@@ -174,7 +176,7 @@ impl BootstrapPeers {
 
     /// Records why dial `id` failed. Call it before [`Self::failed`] or [`Self::failed_at_once`].
     pub fn on_error(&mut self, id: ConnectionId, cause: &dyn Fn() -> HostError, now: Instant) {
-        if let Some(target) = self.targets.iter_mut().find(|t| t.state == DialState::Dialing(id)) {
+        if let Some(target) = self.targets.iter_mut().find(|target| target.state == DialState::Dialing(id)) {
             target.health.on_failure(cause(), now);
         }
     }
@@ -183,27 +185,26 @@ impl BootstrapPeers {
     /// since warnings interrupt the user's chat. Call it before [`Self::failed`] or [`Self::failed_at_once`].
     #[doc(hidden)]
     pub fn report_failure(&mut self, id: ConnectionId) -> log::Level {
-        let target = self.targets.iter_mut().find(|t| t.state == DialState::Dialing(id));
-        let is_reported = target.is_some_and(|target| {
-            std::mem::replace(&mut target.is_reported, true)
-                || target.addrs.iter().all(|addr| self.friends.contains(addr))
-        });
-        if is_reported { log::Level::Info } else { log::Level::Warn }
+        let target = self.targets.iter_mut().find(|target| target.state == DialState::Dialing(id));
+        let Some(target) = target else { return log::Level::Warn };
+        let was_reported = std::mem::replace(&mut target.is_reported, true);
+        let is_from_invitation = target.addrs.iter().all(|addr| self.friends.contains(addr));
+        if was_reported || is_from_invitation { log::Level::Info } else { log::Level::Warn }
     }
 
     /// Records that dial `id` reached this node itself. This is not a fault: all nodes of a group may share
     /// one list of host names, and this name may lead to another node later. Call it instead of
     /// [`Self::on_error`].
     pub fn on_itself(&mut self, id: ConnectionId, cause: HostError, now: Instant) {
-        if let Some(target) = self.targets.iter_mut().find(|t| t.state == DialState::Dialing(id)) {
+        if let Some(target) = self.targets.iter_mut().find(|target| target.state == DialState::Dialing(id)) {
             target.health.on_itself(cause, now);
         }
     }
 
-    /// Backs off target `i`, whose dial could not be started. `jitter` is random in 0..1.
-    pub fn failed_at_once(&mut self, i: usize, now: Instant, jitter: f64) {
+    /// Backs off target `index`, whose dial could not be started. `jitter` is random in 0..1.
+    pub fn failed_at_once(&mut self, index: usize, now: Instant, jitter: f64) {
         let max_delay = self.max_delay();
-        if let Some(target) = self.targets.get_mut(i) {
+        if let Some(target) = self.targets.get_mut(index) {
             target.back_off(max_delay, now, jitter);
         }
     }
@@ -217,7 +218,7 @@ impl BootstrapPeers {
         jitter: f64,
     ) -> Option<(&[Multiaddr], Duration)> {
         let max_delay = self.max_delay();
-        let target = self.targets.iter_mut().find(|t| t.state == DialState::Dialing(id))?;
+        let target = self.targets.iter_mut().find(|target| target.state == DialState::Dialing(id))?;
         let delay = target.back_off(max_delay, now, jitter);
         Some((&target.addrs, delay))
     }
@@ -355,8 +356,8 @@ mod tests {
         let mut peers = one(now);
         let mut delays = Vec::new();
         for n in 0..12 {
-            let (i, _) = peers.due(now).expect("due");
-            peers.dialing(i, id(n));
+            let (index, _) = peers.due(now).expect("due");
+            peers.dialing(index, id(n));
             assert!(peers.due(now).is_none());
             let (_, delay) = peers.failed(id(n), now, 0.0).expect("a bootstrap peer");
             delays.push(delay.as_secs());
@@ -437,9 +438,9 @@ mod tests {
         .into();
         let mut peers = BootstrapPeers::new(addrs.clone(), now);
         let mut dialled = Vec::new();
-        while let Some((i, addrs)) = peers.due(now) {
+        while let Some((index, addrs)) = peers.due(now) {
             dialled.push(addrs.to_vec());
-            peers.dialing(i, id(i));
+            peers.dialing(index, id(index));
         }
         assert_eq!(
             dialled,

@@ -67,7 +67,7 @@ impl BrowserAddresses {
         if is_for_browsers(addr) {
             return Some(addr.clone());
         }
-        let addr = native(addr);
+        let addr = native_part(addr);
         match addr.iter().last()? {
             Protocol::Tcp(_) if features::WEB => Some(addr.with(Protocol::Ws("/".into()))),
             Protocol::QuicV1 => Some(self.webtransport.as_ref()?.iter().fold(addr, Multiaddr::with)),
@@ -92,11 +92,12 @@ impl BrowserAddresses {
     ) {
         self.forget(&relay);
         let name = dialled.filter(|addr| !scope::is_circuit(addr)).and_then(name_of);
-        let is_fit = |addr: &&Multiaddr| {
-            let is_allowed = networks.may_dial(&native(addr)) || name.is_some() && name_of(addr) == name;
+        let is_acceptable = |addr: &&Multiaddr| {
+            let has_dialled_name = || name.is_some() && name_of(addr) == name;
+            let is_allowed = networks.may_dial(&native_part(addr)) || has_dialled_name();
             is_for_browsers(addr) && addr.len() <= ADDRESS_BYTES && is_allowed
         };
-        for addr in addrs.iter().filter(is_fit).take(limits::BROWSER_ADDRESSES) {
+        for addr in addrs.iter().filter(is_acceptable).take(limits::BROWSER_ADDRESSES) {
             self.relays.push((relay, addr.clone()));
         }
     }
@@ -130,7 +131,7 @@ fn name_of(addr: &Multiaddr) -> Option<String> {
 }
 
 /// Returns the TCP or QUIC address at the start of `addr`.
-fn native(addr: &Multiaddr) -> Multiaddr {
+fn native_part(addr: &Multiaddr) -> Multiaddr {
     addr.iter().take_while(|part| !is_browser_suffix(part) && !matches!(part, Protocol::P2p(_))).collect()
 }
 

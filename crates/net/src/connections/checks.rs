@@ -35,10 +35,10 @@ pub struct NetworkWatch {
     /// `None` if the kernel does not report changes.
     changes: Option<Changes>,
     /// The state that was read last.
-    known: NetworkState,
+    current: NetworkState,
     /// The state at the latest call of `has_moved`, without the [inner](crate::outward) addresses. An inner
     /// address is a private one that does not lead to the Internet, such as that of a container bridge.
-    outer: NetworkState,
+    outer_state: NetworkState,
 }
 
 /// The gateways of this machine, and its addresses with their prefix lengths. Each is `None` if it could not
@@ -50,8 +50,9 @@ impl NetworkWatch {
         let changes = Changes::new();
         let changes =
             changes.inspect_err(|e| logs::debug!("changes of the network are not noticed: {e}")).ok();
-        let mut watch = NetworkWatch { changes, known: network_state(), outer: NetworkState::default() };
-        // This call only initialises `outer`.
+        let mut watch =
+            NetworkWatch { changes, current: network_state(), outer_state: NetworkState::default() };
+        // This call only initialises `outer_state`.
         watch.has_moved();
         watch
     }
@@ -70,20 +71,20 @@ impl NetworkWatch {
 
     /// Rereads the addresses and gateways, and returns whether they changed since the last call.
     pub fn is_different(&mut self) -> bool {
-        let before = std::mem::replace(&mut self.known, network_state());
-        before != self.known
+        let before = std::mem::replace(&mut self.current, network_state());
+        before != self.current
     }
 
     /// Returns whether the changes that [`Self::is_different`] has read since the last call affect peers in
     /// other networks.
     #[doc(hidden)]
     pub fn has_moved(&mut self) -> bool {
-        let mut outer = self.known.clone();
+        let mut outer_state = self.current.clone();
         let outward = Outward::now();
-        if let (_, Some(addrs)) = &mut outer {
+        if let (_, Some(addrs)) = &mut outer_state {
             addrs.retain(|(ip, _)| !outward.is_inner(*ip));
         }
-        std::mem::replace(&mut self.outer, outer) != self.outer
+        std::mem::replace(&mut self.outer_state, outer_state) != self.outer_state
     }
 }
 
@@ -119,8 +120,9 @@ impl Checks {
     /// Queues a check of a connection, unless one is queued already. `rtt` is its round-trip time, if known.
     pub fn request(&mut self, peer: PeerId, connection: ConnectionId, rtt: Option<Duration>) {
         if !self.queue.iter().any(|(_, other, _)| *other == connection) {
-            let time = limits::CHECK_TIMEOUT + (4 * rtt.unwrap_or_default()).min(limits::CHECK_TIMEOUT);
-            self.queue.push_back((peer, connection, time));
+            // A slow link gets four round trips more, but at most twice the usual time.
+            let time_limit = limits::CHECK_TIMEOUT + (4 * rtt.unwrap_or_default()).min(limits::CHECK_TIMEOUT);
+            self.queue.push_back((peer, connection, time_limit));
         }
     }
 
@@ -136,10 +138,10 @@ impl Checks {
     /// already left another request unanswered.
     #[doc(hidden)]
     pub fn request_late(&mut self, peer: PeerId, entry: &ConnectedPeer, spent: Duration) {
-        let earlier = self.queue.len();
+        let queued_before = self.queue.len();
         self.request_all(peer, entry);
-        for (.., time) in self.queue.iter_mut().skip(earlier) {
-            *time = time.saturating_sub(spent);
+        for (.., time_limit) in self.queue.iter_mut().skip(queued_before) {
+            *time_limit = time_limit.saturating_sub(spent);
         }
     }
 
@@ -159,13 +161,13 @@ impl Checks {
     /// Starts queued checks, up to the concurrency limit.
     pub fn poll(&mut self) {
         while self.protocol.has_room()
-            && let Some((peer, connection, time)) = self.queue.pop_front()
+            && let Some((peer, connection, time_limit)) = self.queue.pop_front()
         {
             let stream = self.protocol.open_on(peer, connection);
             self.protocol.spawn(async move {
                 // Any answer will do, also that the peer does not support pings.
                 let exchange = async { ping_once(stream.await?).await };
-                let answer = timeout(time, exchange).await;
+                let answer = timeout(time_limit, exchange).await;
                 Checked {
                     peer,
                     connection,

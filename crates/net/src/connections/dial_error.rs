@@ -64,13 +64,13 @@ pub fn detail(error: &TransportError<io::Error>) -> String {
 pub fn describe(error: &DialError) -> String {
     match error {
         DialError::Transport(attempts) => {
-            let mut each = Vec::new();
+            let mut reasons = Vec::new();
             for why in attempts.iter().map(|(_, e)| detail(e)) {
-                if !each.contains(&why) {
-                    each.push(why);
+                if !reasons.contains(&why) {
+                    reasons.push(why);
                 }
             }
-            if each.is_empty() { "no address to dial".into() } else { each.join("; ") }
+            if reasons.is_empty() { "no address to dial".into() } else { reasons.join("; ") }
         }
         DialError::WrongPeerId { obtained, .. } => format!("the peer there is {obtained}"),
         DialError::LocalPeerId { .. } => "that is this node itself".into(),
@@ -96,20 +96,20 @@ pub fn outcome(error: &DialError) -> DialOutcome {
         DialError::Denied { .. } => return DialOutcome::Denied,
         _ => return DialOutcome::Failed,
     };
-    let any = |kinds: &[io::ErrorKind]| {
-        let is_so = |error: &TransportError<io::Error>| match error {
+    let any_has_kind = |kinds: &[io::ErrorKind]| {
+        let has_such_kind = |error: &TransportError<io::Error>| match error {
             TransportError::Other(e) => has_kind(e, kinds),
             TransportError::MultiaddrNotSupported(_) => false,
         };
-        attempts.iter().any(|(_, error)| is_so(error))
+        attempts.iter().any(|(_, error)| has_such_kind(error))
     };
     if attempts.iter().any(|(_, error)| other_peer(error).is_some()) {
         DialOutcome::WrongPeer
-    } else if any(&[io::ErrorKind::ConnectionRefused]) {
+    } else if any_has_kind(&[io::ErrorKind::ConnectionRefused]) {
         DialOutcome::Refused
-    } else if any(&[io::ErrorKind::TimedOut]) {
+    } else if any_has_kind(&[io::ErrorKind::TimedOut]) {
         DialOutcome::NoAnswer
-    } else if any(&[io::ErrorKind::HostUnreachable, io::ErrorKind::NetworkUnreachable]) {
+    } else if any_has_kind(&[io::ErrorKind::HostUnreachable, io::ErrorKind::NetworkUnreachable]) {
         DialOutcome::Unreachable
     } else if attempts.iter().any(|(_, error)| is_unknown_name(error)) {
         DialOutcome::UnknownName

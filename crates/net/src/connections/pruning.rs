@@ -71,32 +71,33 @@ pub fn verdict(links: &[Link], networks: &Networks, now: Instant) -> PruneVerdic
     // `is_neighbour` is about IP networks, not rooms: this machine, or one in a private network of it.
     let owner = |link: &Link| link.ip.filter(|ip| !networks.is_neighbour(*ip)).map(Prefix::of_owner);
     let age = |link: &Link| now.saturating_duration_since(link.since);
-    let mut left: Vec<&Link> = links.iter().collect();
-    while left.len() > limits::CONNECTIONS_LOW {
+    let mut remaining: Vec<&Link> = links.iter().collect();
+    while remaining.len() > limits::CONNECTIONS_LOW {
         let mut counts: FlatMap<Prefix, usize> = FlatMap::default();
-        for network in left.iter().filter_map(|link| owner(link)) {
+        for network in remaining.iter().filter_map(|link| owner(link)) {
             *counts.get_or_insert(network, 0) += 1;
         }
         let count_of = |link: &Link| owner(link).and_then(|owner| counts.get(&owner).copied()).unwrap_or(1);
-        let may_go = |peer: PeerId| {
-            let mut all = links.iter().filter(|link| link.peer == peer);
-            all.all(|link| link.worth < PeerValue::Mesh && age(link) >= limits::CONNECTION_YOUNG)
+        let may_close = |peer: PeerId| {
+            let mut of_peer = links.iter().filter(|link| link.peer == peer);
+            of_peer.all(|link| link.worth < PeerValue::Mesh && age(link) >= limits::CONNECTION_YOUNG)
         };
-        let worst = left
+        let worst = remaining
             .iter()
-            .filter(|link| may_go(link.peer))
+            .filter(|link| may_close(link.peer))
             .max_by_key(|link| {
                 let worth = Reverse(link.worth);
                 (count_of(link), worth, link.is_inbound, link.since, link.peer)
             })
             .map(|link| link.peer);
         let Some(worst) = worst else { break };
-        left.retain(|link| link.peer != worst);
+        remaining.retain(|link| link.peer != worst);
         verdict.go.push(worst);
     }
-    if left.len() > limits::CONNECTIONS_HIGH {
+    if remaining.len() > limits::CONNECTIONS_HIGH {
         let is_young = |link: &&&Link| link.worth < PeerValue::Mesh && age(link) < limits::CONNECTION_YOUNG;
-        verdict.again = left.iter().filter(is_young).map(|link| link.since + limits::CONNECTION_YOUNG).min();
+        verdict.again =
+            remaining.iter().filter(is_young).map(|link| link.since + limits::CONNECTION_YOUNG).min();
     }
     verdict
 }
@@ -108,16 +109,16 @@ pub fn displaced(newcomer: &Link, links: &[Link], networks: &Networks) -> Option
     // Returns the IP address whose network is charged for a link: the peer's, or else its relay's. Protected
     // peers, and direct peers in this machine's private networks, are exempt.
     let origin = |link: &Link| {
-        let is_near = |ip: IpAddr| link.ip.is_some() && networks.is_neighbour(ip);
-        let counts = |ip: &IpAddr| link.worth < PeerValue::Protected && !is_near(*ip);
-        link.hop.filter(counts)
+        let is_local = |ip: IpAddr| link.ip.is_some() && networks.is_neighbour(ip);
+        let is_charged = |ip: &IpAddr| link.worth < PeerValue::Protected && !is_local(*ip);
+        link.hop.filter(is_charged)
     };
-    let mut taken: Vec<&Link> = links.iter().filter(|link| link.count > 0).collect();
+    let mut holders: Vec<&Link> = links.iter().filter(|link| link.count > 0).collect();
     // Sort the best candidate for eviction last.
-    taken.sort_by_key(|link| (Reverse(link.worth), link.is_inbound, link.since, link.peer));
+    holders.sort_by_key(|link| (Reverse(link.worth), link.is_inbound, link.since, link.peer));
     // A peer that this node dialled is wanted, so its network is not charged.
     let of_newcomer = if newcomer.is_inbound { origin(newcomer) } else { None };
-    shares::displaced((of_newcomer, 1), taken.iter().map(|link| (link.peer, origin(link), link.count)))
+    shares::displaced((of_newcomer, 1), holders.iter().map(|link| (link.peer, origin(link), link.count)))
 }
 
 /// Selects connections to close even below the limits: those to peers whose shared topics all have more than
@@ -129,13 +130,13 @@ pub fn displaced(newcomer: &Link, links: &[Link], networks: &Networks) -> Option
 /// since its connections are never closed.
 pub fn surplus(links: &[Link], rooms: &[FlatSet<PeerId>], now: Instant) -> PruneVerdict {
     let mut counts: Vec<usize> = rooms.iter().map(FlatSet::len).collect();
-    let may_go_at = |link: &Link| link.since + limits::CONNECTION_YOUNG;
-    let mut own: Vec<&Link> =
+    let closable_at = |link: &Link| link.since + limits::CONNECTION_YOUNG;
+    let mut outbound: Vec<&Link> =
         links.iter().filter(|link| !link.is_inbound && link.worth == PeerValue::Room).collect();
     let is_relayed = |link: &Link| link.ip.is_none();
-    own.sort_by_key(|link| (may_go_at(link) > now, !is_relayed(link), Reverse(link.since), link.peer));
+    outbound.sort_by_key(|link| (closable_at(link) > now, !is_relayed(link), Reverse(link.since), link.peer));
     let mut verdict = PruneVerdict::default();
-    for link in own {
+    for link in outbound {
         let shared: Vec<usize> = (0..rooms.len()).filter(|room| rooms[*room].contains(&link.peer)).collect();
         if shared.iter().any(|room| counts[*room] <= limits::ROOM_LINKS) {
             continue;
@@ -143,7 +144,7 @@ pub fn surplus(links: &[Link], rooms: &[FlatSet<PeerId>], now: Instant) -> Prune
         for room in shared {
             counts[room] -= 1;
         }
-        let at = may_go_at(link);
+        let at = closable_at(link);
         if at > now {
             verdict.again = Some(verdict.again.map_or(at, |again| again.min(at)));
         } else {
@@ -248,8 +249,12 @@ mod tests {
             "all of them were closed"
         );
         let some = surplus(&links, std::slice::from_ref(&full), old(links[13].since));
-        let (gone, left) = ([5, 13, 11, 9, 7, 3, 1].map(peer).to_vec(), Some(old(links[15].since)));
-        assert_eq!(some, PruneVerdict { go: gone, again: left }, "those that are old enough, and one later");
+        let (gone, remaining) = ([5, 13, 11, 9, 7, 3, 1].map(peer).to_vec(), Some(old(links[15].since)));
+        assert_eq!(
+            some,
+            PruneVerdict { go: gone, again: remaining },
+            "those that are old enough, and one later"
+        );
         let small: FlatSet<_> = FlatSet::from_iter([peer(15), peer(3)]);
         let but_two: Vec<_> = [5, 13, 11, 9, 7, 1].map(peer).to_vec();
         assert_eq!(spare_of(&[full, small], later), but_two, "the others are needed in another room");
@@ -334,9 +339,9 @@ mod tests {
             let PruneVerdict { go, .. } = verdict(&links, &Networks::default(), now);
             prop_assert_eq!(&go, &verdict(&links, &Networks::default(), now).go);
             let stays = |link: &&Link| !go.contains(&link.peer);
-            let left = links.iter().filter(stays).count();
+            let remaining = links.iter().filter(stays).count();
             // A peer may have several connections, which are all closed: so there may be fewer than the low mark.
-            prop_assert!(go.is_empty() || left + kinds.len() / 2 >= limits::CONNECTIONS_LOW);
+            prop_assert!(go.is_empty() || remaining + kinds.len() / 2 >= limits::CONNECTIONS_LOW);
             prop_assert!(links.len() > limits::CONNECTIONS_HIGH || go.is_empty());
             for link in links.iter().filter(|link| !stays(link)) {
                 prop_assert!(link.worth != PeerValue::Protected && now - link.since >= limits::CONNECTION_YOUNG);

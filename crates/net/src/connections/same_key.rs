@@ -49,9 +49,9 @@ pub type Event = StreamEvent<Received>;
 pub struct SameKey {
     protocol: Protocol<Received>,
     /// Peers that were already logged, the latest last.
-    known: heapless::Deque<PeerId, { limits::SAME_KEY_PEERS }>,
+    logged_peers: heapless::Deque<PeerId, { limits::SAME_KEY_PEERS }>,
     /// When a peer last reported that another node has the key of this one.
-    warned: Option<Instant>,
+    warned_at: Option<Instant>,
     /// The node's list of current problems, to which a received report is added.
     faults: FaultList,
     /// The latest peer that was found to be two nodes, with their addresses, until [`Self::take_found`] is
@@ -68,7 +68,13 @@ impl SameKey {
     pub fn with_faults(streams: &Streams, faults: &FaultList) -> Self {
         // `true` makes the protocol accept inbound streams from the start.
         let protocol = Protocol::new(streams, PROTOCOL, limits::SAME_KEY_REPORTS, true);
-        SameKey { protocol, known: heapless::Deque::new(), warned: None, faults: faults.clone(), found: None }
+        SameKey {
+            protocol,
+            logged_peers: heapless::Deque::new(),
+            warned_at: None,
+            faults: faults.clone(),
+            found: None,
+        }
     }
 
     /// Returns the peer that was found to be two nodes since the last call, with their addresses.
@@ -79,29 +85,29 @@ impl SameKey {
 
     /// Logs that two connections to `peer` lead to different nodes, and sends each node the other's address.
     pub fn on_found(&mut self, peer: PeerId, ends: [(ConnectionId, &Multiaddr); 2]) {
-        let [(one, first), (other, second)] = ends;
-        if !self.known.iter().any(|known| *known == peer) {
+        let [(first_id, first), (second_id, second)] = ends;
+        if !self.logged_peers.iter().any(|logged| *logged == peer) {
             logs::warn!(
                 "two running nodes have the same key, and so the peer ID {peer}: one is at {first}, one at {second}. Each \
                  misses messages. {REMEDY}"
             );
-            if self.known.is_full() {
-                self.known.pop_front();
+            if self.logged_peers.is_full() {
+                self.logged_peers.pop_front();
             }
-            // There is room now.
-            let _ = self.known.push_back(peer);
+            // This cannot fail, since the list is not full.
+            let _ = self.logged_peers.push_back(peer);
         }
         self.found = Some((peer, [first.clone(), second.clone()]));
-        self.report(peer, one, second);
-        self.report(peer, other, first);
+        self.report(peer, first_id, second);
+        self.report(peer, second_id, first);
     }
 
-    fn report(&mut self, peer: PeerId, connection: ConnectionId, other: &Multiaddr) {
+    fn report(&mut self, peer: PeerId, connection: ConnectionId, other_addr: &Multiaddr) {
         if !self.protocol.has_room() {
             return;
         }
         let stream = self.protocol.open_on(peer, connection);
-        let report = Report { addr: other.to_vec() };
+        let report = Report { addr: other_addr.to_vec() };
         self.protocol.spawn(async move {
             let sent = async {
                 let mut stream = stream.await?;
@@ -123,17 +129,17 @@ impl SameKey {
 
     pub fn on_event(&mut self, event: Event) {
         // Any peer can send reports, so further ones are ignored while the fault is active.
-        let is_warned = self.warned.is_some_and(|warned| warned.elapsed() < FAULT_LAPSE);
+        let is_fault_active = self.warned_at.is_some_and(|warned_at| warned_at.elapsed() < FAULT_LAPSE);
         match event {
-            StreamEvent::Inbound(caller, stream) if !is_warned => {
+            StreamEvent::Inbound(caller, stream) if !is_fault_active => {
                 let receive = async move {
                     let report = timeout(limits::CHECK_TIMEOUT, read(*stream)).await?.ok()?;
                     Some((caller.peer, Multiaddr::try_from(report.addr).ok()?))
                 };
                 self.protocol.serve(caller, receive, None);
             }
-            StreamEvent::Done(Some((from, addr))) if !is_warned => {
-                self.warned = Some(Instant::now());
+            StreamEvent::Done(Some((from, addr))) if !is_fault_active => {
+                self.warned_at = Some(Instant::now());
                 let message = format!(
                     "another running node has the same key as this one, and so the same peer ID: {from} sees it at {addr}. \
                      Each of the two misses messages. {REMEDY}"

@@ -54,7 +54,7 @@ use crate::{
 /// Runs identify and ping, and reports their results as [`Event`]s.
 pub struct Behaviour {
     /// The best addresses of this node, as many as fit into an identify message.
-    own: OwnAddresses,
+    own_addresses: OwnAddresses,
     /// The *outer* listen addresses: those that matter to other networks. Only their changes are pushed at
     /// once.
     outer: OuterAddresses,
@@ -65,7 +65,7 @@ pub struct Behaviour {
     /// Used to report the IP address at which a peer is seen when it was dialled by name.
     resolved: ResolvedNames,
     /// The encoded fields of this node's identify message that never change.
-    name: Vec<u8>,
+    identity_fields: Vec<u8>,
     shared: Shared,
     /// The connections of each peer, and the preferred one, on which a push is sent.
     connections: Preferred,
@@ -76,7 +76,7 @@ pub struct Behaviour {
     /// Candidates for this node's external address, waiting to be reported to the swarm.
     candidates: Vec<Multiaddr>,
     /// The peers that have not been notified of new addresses yet.
-    uninformed: Vec<PeerId>,
+    peers_to_notify: Vec<PeerId>,
 }
 
 /// A result of identify or ping on one connection.
@@ -113,16 +113,16 @@ struct SharedState {
 
 impl Behaviour {
     pub fn new(key: &PublicKey, agent: &str, handshakes: Handshakes) -> Self {
-        let mut name = info::name(key, agent);
+        let mut identity_fields = info::identity_fields(key, agent);
         // Add warren's extension field, which tells peers whether this node's link is metered.
-        info::add_line(&mut name, handshakes.is_metered());
+        info::add_metered_flag(&mut identity_fields, handshakes.is_metered());
         let mut behaviour = Behaviour {
-            own: OwnAddresses::new(usize::MAX, limits::IDENTIFY_ADDRESS_BYTES),
+            own_addresses: OwnAddresses::new(usize::MAX, limits::IDENTIFY_ADDRESS_BYTES),
             browsers: BrowserAddresses::default(),
             external_names: ExternalNames::default(),
             resolved: ResolvedNames::default(),
             outer: OuterAddresses::default(),
-            name,
+            identity_fields,
             shared: Arc::new(Mutex::new(SharedState {
                 handshakes: handshakes.clone(),
                 ..SharedState::default()
@@ -131,9 +131,9 @@ impl Behaviour {
             handshakes,
             events: VecDeque::new(),
             candidates: Vec::new(),
-            uninformed: Vec::new(),
+            peers_to_notify: Vec::new(),
         };
-        behaviour.on_addresses();
+        behaviour.on_addresses_changed();
         behaviour
     }
 
@@ -153,25 +153,26 @@ impl Behaviour {
     pub fn set_webtransport(&mut self, suffix: Option<Multiaddr>) {
         if self.browsers.webtransport != suffix {
             self.browsers.webtransport = suffix;
-            self.on_addresses();
+            self.on_addresses_changed();
         }
     }
 
     /// Pings are rare on a metered link, and over direct QUIC, whose keep-alive already detects a hung
     /// program.
     fn ping_interval(&self, addr: &Multiaddr) -> Duration {
-        let is_rare = self.handshakes.is_metered() || is_quic(addr) && !is_circuit(addr);
+        let is_direct_quic = is_quic(addr) && !is_circuit(addr);
+        let is_rare = self.handshakes.is_metered() || is_direct_quic;
         if is_rare { limits::RARE_PING_INTERVAL } else { limits::PING_INTERVAL }
     }
 
     /// Rebuilds the identify message after an address change, and schedules pushes if the outer addresses
     /// changed.
-    fn on_addresses(&mut self) {
+    fn on_addresses_changed(&mut self) {
         if features::WEB {
-            self.browsers.update(&self.own, &mut |_| ());
+            self.browsers.update(&self.own_addresses, &mut |_| ());
         }
-        let mut message = self.name.clone();
-        let native = self.own.iter().filter(|addr| !self.browsers.own.contains(addr));
+        let mut message = self.identity_fields.clone();
+        let native = self.own_addresses.iter().filter(|addr| !self.browsers.own.contains(addr));
         for addr in native.chain(&self.browsers.own) {
             info::add_address(&mut message, addr);
         }
@@ -180,8 +181,8 @@ impl Behaviour {
             shared.version = shared.version.wrapping_add(1);
         }
         shared.message = message;
-        if self.outer.update(&mut self.own.listeners().chain(&self.browsers.own)) {
-            self.uninformed = self.connections.peers().copied().collect();
+        if self.outer.update(&mut self.own_addresses.listeners().chain(&self.browsers.own)) {
+            self.peers_to_notify = self.connections.peers().copied().collect();
         }
     }
 
@@ -189,14 +190,16 @@ impl Behaviour {
     /// does not listen on the observed port, a NAT or an outbound dial chose it, and the candidates use the
     /// listeners' ports instead.
     fn on_observed(&mut self, observed: Multiaddr) {
-        let listeners = || self.own.listeners().chain(&self.browsers.own);
+        let listeners = || self.own_addresses.listeners().chain(&self.browsers.own);
         let mut candidates = Vec::new();
-        if port(&observed).is_some() && listeners().any(|listener| port(listener) == port(&observed)) {
-            if self.own.is_external(&observed) {
+        let is_listen_port =
+            port(&observed).is_some() && listeners().any(|listener| port(listener) == port(&observed));
+        if is_listen_port {
+            if self.own_addresses.is_external(&observed) {
                 return;
             }
-        } else if let Some(kind) = is_tcp(&observed) {
-            for listener in listeners().filter(|listener| is_tcp(listener) == Some(kind)) {
+        } else if let Some(is_over_tcp) = is_tcp(&observed) {
+            for listener in listeners().filter(|listener| is_tcp(listener) == Some(is_over_tcp)) {
                 let candidate = listener.replace(0, |_| observed.iter().next());
                 candidates.extend(candidate.filter(|candidate| !candidates.contains(candidate)));
             }
@@ -277,11 +280,11 @@ impl NetworkBehaviour for Behaviour {
             | FromSwarm::ExpiredListenAddr(_)
             | FromSwarm::ExternalAddrConfirmed(_)
             | FromSwarm::ExternalAddrExpired(_) => {
-                let was_complete = self.own.is_complete();
-                self.own.on_swarm_event(event, |_| ());
-                self.on_addresses();
-                if was_complete && !self.own.is_complete() {
-                    let count = self.own.iter().count();
+                let was_complete = self.own_addresses.is_complete();
+                self.own_addresses.on_swarm_event(event, |_| ());
+                self.on_addresses_changed();
+                if was_complete && !self.own_addresses.is_complete() {
+                    let count = self.own_addresses.iter().count();
                     logs::info!("this node has many addresses: peers learn the {count} best of them");
                 }
             }
@@ -313,7 +316,7 @@ impl NetworkBehaviour for Behaviour {
                 Change::Withdraw(addr) => ToSwarm::ExternalAddrExpired(addr),
             });
         }
-        while let Some(peer_id) = self.uninformed.pop() {
+        while let Some(peer_id) = self.peers_to_notify.pop() {
             if let Some(id) = self.connections.get(&peer_id) {
                 let handler = NotifyHandler::One(id);
                 return Poll::Ready(ToSwarm::NotifyHandler { peer_id, handler, event: Push });

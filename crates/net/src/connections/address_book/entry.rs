@@ -115,7 +115,7 @@ impl AddressEntry {
     /// hearsay. Addresses with `BOOK_DEMOTE_AFTER` or more failures come even after hearsay, since a peer may
     /// have moved. Names precede IP addresses, so that they are among the few that are saved. If all else is
     /// equal, QUIC precedes TCP, as in the transport.
-    pub(super) fn order(&self) -> impl Ord + use<> {
+    pub(super) fn dial_order(&self) -> impl Ord + use<> {
         let is_in_doubt = self.failures >= limits::BOOK_DEMOTE_AFTER;
         let rank = match self.sources.best() {
             Some(Source::Operator | Source::Dialled) => 0,
@@ -124,23 +124,27 @@ impl AddressEntry {
         };
         let is_quic = scope::is_quic(&self.addr);
         let is_relayed = scope::is_circuit(&self.addr);
-        let age = (Reverse(self.reached), Reverse(self.learnt));
-        (is_in_doubt, rank, self.failures, is_relayed, !scope::has_name(&self.addr), age, !is_quic)
+        let newest_first = (Reverse(self.reached), Reverse(self.learnt));
+        (is_in_doubt, rank, self.failures, is_relayed, !scope::has_name(&self.addr), newest_first, !is_quic)
     }
 
     /// Returns the sort key for replacement in a full table; the lowest is replaced first.
-    pub(super) fn value(&self) -> impl Ord + use<> {
-        (self.class(), Reverse(self.failures), scope::has_name(&self.addr), self.reached, self.learnt)
+    pub(super) fn retention_key(&self) -> impl Ord + use<> {
+        (self.credibility(), Reverse(self.failures), scope::has_name(&self.addr), self.reached, self.learnt)
     }
 
     /// Whether `new` may replace this entry in a full table. Hearsay does not replace hearsay without failures, so a
     /// flood of it changes nothing. What a peer reports now replaces what it reported before.
     pub(super) fn is_replaced_by(&self, new: &AddressEntry) -> bool {
-        if new.is_hearsay() { self.is_hearsay() && self.failures > 0 } else { self.class() <= new.class() }
+        if new.is_hearsay() {
+            self.is_hearsay() && self.failures > 0
+        } else {
+            self.credibility() <= new.credibility()
+        }
     }
 
     /// Ranks the entry's best source, in ascending order: third parties, the peer, this node, the operator.
-    fn class(&self) -> u8 {
+    fn credibility(&self) -> u8 {
         match self.sources.best() {
             None => 0,
             Some(Source::Dht | Source::Mdns) => 1,

@@ -160,13 +160,11 @@ impl KnownPeer {
         }
         let new = AddressEntry::new(addr, source, now);
         let is_hearsay = new.is_hearsay();
-        let hearsay = self.entries.iter().filter(|entry| entry.is_hearsay()).count();
-        let is_full = self.entries.len() >= limits::BOOK_ADDRESSES
-            || is_hearsay && hearsay >= limits::BOOK_THIRD_PARTY_ADDRESSES;
-        if is_full {
-            let worst = self.entries.iter().enumerate().filter(|(_, entry)| entry.is_replaced_by(&new));
-            let worst = worst.min_by_key(|(_, entry)| entry.value()).map(|(i, _)| i);
-            let Some(worst) = worst else { return };
+        let hearsay_count = self.entries.iter().filter(|entry| entry.is_hearsay()).count();
+        let exceeds_hearsay_quota = is_hearsay && hearsay_count >= limits::BOOK_THIRD_PARTY_ADDRESSES;
+        if self.entries.len() >= limits::BOOK_ADDRESSES || exceeds_hearsay_quota {
+            let replaceable = self.entries.iter().enumerate().filter(|(_, entry)| entry.is_replaced_by(&new));
+            let Some((worst, _)) = replaceable.min_by_key(|(_, entry)| entry.retention_key()) else { return };
             self.entries.swap_remove(worst);
         }
         self.entries.push(new);
@@ -184,32 +182,32 @@ impl KnownPeer {
 
     /// Limits the number of addresses at which the peer has been reached. Those reached the longest ago lose
     /// that status, and are forgotten unless another source reports them. Otherwise, a peer that moves often
-    /// would have no room for new addresses.
+    /// would have no space for new addresses.
     fn limit_reached(&mut self) {
         while self.entries.iter().filter(|entry| entry.has_been_reached()).count()
             > limits::BOOK_REACHED_ADDRESSES
         {
             let reached = self.entries.iter_mut().filter(|entry| entry.has_been_reached());
-            let Some(oldest) = reached.min_by_key(|entry| entry.value()) else { return };
+            let Some(oldest) = reached.min_by_key(|entry| entry.retention_key()) else { return };
             oldest.sources.remove(Source::Saved);
             oldest.sources.remove(Source::Dialled);
             self.entries.retain(|entry| !entry.sources.is_empty());
         }
     }
 
-    /// Withdraws the report of `source` for the addresses for which `gone` is true.
-    pub(super) fn retract(&mut self, source: Source, gone: impl Fn(&Multiaddr) -> bool) {
+    /// Withdraws the report of `source` for the addresses for which `is_withdrawn` is true.
+    pub(super) fn retract(&mut self, source: Source, is_withdrawn: impl Fn(&Multiaddr) -> bool) {
         self.entries.retain_mut(|entry| {
-            if gone(&entry.addr) {
+            if is_withdrawn(&entry.addr) {
                 entry.sources.remove(source);
             }
             !entry.sources.is_empty()
         });
     }
 
-    /// Records that a dial reached the peer at `addr`. A new address is added only if `keep` is set.
-    pub(super) fn reached(&mut self, addr: Multiaddr, keep: bool, now: Instant) {
-        if keep {
+    /// Records that a dial reached the peer at `addr`. A new address is added only if `may_add` is set.
+    pub(super) fn reached(&mut self, addr: Multiaddr, may_add: bool, now: Instant) {
+        if may_add {
             self.learn(addr.clone(), Source::Dialled, now);
         }
         if let Some(entry) = self.entries.iter_mut().find(|entry| entry.addr == addr) {
@@ -221,7 +219,7 @@ impl KnownPeer {
 
     /// Counts a failed dial of `addr`, and forgets the address after too many failures unless it has worked
     /// before or comes from the operator.
-    pub(super) fn missed_at(&mut self, addr: &Multiaddr) {
+    pub(super) fn on_address_failed(&mut self, addr: &Multiaddr) {
         self.entries.retain_mut(|entry| {
             if entry.addr == *addr {
                 entry.failures = entry.failures.saturating_add(1);
@@ -246,19 +244,19 @@ impl KnownPeer {
     }
 
     /// The addresses that may be dialled, best first.
-    pub(super) fn best(&self, networks: &Networks) -> Vec<&AddressEntry> {
+    pub(super) fn dialable_entries(&self, networks: &Networks) -> Vec<&AddressEntry> {
         self.ranked(&|entry| entry.may_dial(networks))
     }
 
     /// Returns the addresses for which `is_wanted` is true, in the order in which they are dialled.
     fn ranked(&self, is_wanted: &dyn Fn(&AddressEntry) -> bool) -> Vec<&AddressEntry> {
         let mut entries: Vec<_> = self.entries.iter().filter(|entry| is_wanted(entry)).collect();
-        entries.sort_by_key(|entry| entry.order());
+        entries.sort_by_key(|entry| entry.dial_order());
         entries
     }
 
     /// The most credible source of any of its addresses.
-    pub(super) fn source(&self) -> Option<Source> {
+    pub(super) fn best_source(&self) -> Option<Source> {
         self.entries.iter().filter_map(|entry| entry.sources.best()).max()
     }
 
@@ -281,7 +279,7 @@ impl KnownPeer {
     pub(super) fn is_long_gone(&self, now: Instant) -> bool {
         now > self.left.max(self.latest_news) + BOOK_AGE
             && !self.is_pinned()
-            && self.source() != Some(Source::Operator)
+            && self.best_source() != Some(Source::Operator)
     }
 
     pub(super) fn last_reached(&self) -> Option<Instant> {
@@ -289,8 +287,8 @@ impl KnownPeer {
     }
 
     pub(super) fn is_worth_saving(&self) -> bool {
-        let reached = self.entries.iter().any(AddressEntry::has_been_reached);
-        reached || self.is_member && self.entries.iter().any(AddressEntry::is_worth_saving)
+        let has_been_reached = self.entries.iter().any(AddressEntry::has_been_reached);
+        has_been_reached || (self.is_member && self.entries.iter().any(AddressEntry::is_worth_saving))
     }
 
     pub(super) fn saved_addrs(&self, peer: PeerId) -> Vec<Multiaddr> {

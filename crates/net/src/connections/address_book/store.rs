@@ -16,7 +16,7 @@ pub struct Store {
     file: StateFile,
     schedule: SaveSchedule,
     /// Whether [`Self::saved`] has not been called since the latest write began.
-    is_unwatched: bool,
+    has_unawaited_write: bool,
 }
 
 impl Store {
@@ -32,7 +32,7 @@ impl Store {
         let peers = Self::read(&file, bytes, book, now);
         let mut schedule = SaveSchedule::default();
         schedule.note(book.generation(), now);
-        (Store { file, schedule, is_unwatched: false }, peers)
+        (Store { file, schedule, has_unawaited_write: false }, peers)
     }
 
     /// Fills the book like `load`, if the file was unreadable at the start and has just become readable.
@@ -69,7 +69,7 @@ impl Store {
 
     /// Waits for the result of the latest write. Never completes if that write was waited for already.
     pub async fn saved(&mut self) -> io::Result<()> {
-        if !std::mem::take(&mut self.is_unwatched) {
+        if !std::mem::take(&mut self.has_unawaited_write) {
             return std::future::pending().await;
         }
         self.file.written().await.unwrap_or(Ok(()))
@@ -91,7 +91,7 @@ impl Store {
         self.schedule.saved(Instant::now());
         if self.file.is_on_disk() {
             self.file.write(file::to_text(&book.saved()).into_bytes());
-            self.is_unwatched = true;
+            self.has_unawaited_write = true;
         }
     }
 }

@@ -40,8 +40,8 @@ pub fn stream(input: &[u8]) -> bool {
 }
 
 pub fn samples() -> Vec<Vec<u8>> {
-    let mut message = info::name(&key(1).public(), "warren");
-    info::add_line(&mut message, true);
+    let mut message = info::identity_fields(&key(1).public(), "warren");
+    info::add_metered_flag(&mut message, true);
     for addr in ["/ip4/198.51.100.1/tcp/1", &format!("/ip6/::1/udp/1/quic-v1/p2p/{}", peer(1))] {
         info::add_address(&mut message, &parsed(addr));
     }

@@ -85,22 +85,22 @@ pub struct Handler {
     protocols: Vec<StreamProtocol>,
     /// Whether the peer has requested this node's identify message, and must therefore be notified of
     /// changes.
-    has_answered: bool,
+    has_peer_asked: bool,
     /// The version of this node's message that the peer has. `None` if it may have missed a push.
     sent_version: Option<u32>,
     is_relayed: bool,
     /// The peer's merged information, kept because a push may omit unchanged fields. `None` before its first
     /// response. Its `is_metered` is `Some` only if the peer runs warren 0.4 or later.
-    known: Option<Info>,
+    peer_info: Option<Info>,
     ping_interval: Duration,
     /// Whether the last ping failed.
-    has_failed: bool,
+    has_last_ping_failed: bool,
     /// The outbound streams to request.
-    wanted: Vec<Kind>,
+    streams_to_open: Vec<Kind>,
     /// Whether a stream for a push is queued or being opened.
     is_pushing: bool,
     /// The events that wait to be reported to the behaviour.
-    news: Vec<EventKind>,
+    events: Vec<EventKind>,
     /// The running tasks, the oldest first. A task has a kind if the peer can cause any number of such tasks,
     /// so that `start` has to limit them.
     tasks: Vec<(Option<Kind>, BoxFuture<'static, Outcome>)>,
@@ -142,15 +142,15 @@ impl Handler {
             peer,
             remote,
             protocols: Vec::new(),
-            has_answered: false,
+            has_peer_asked: false,
             sent_version: None,
             is_relayed,
-            known: None,
+            peer_info: None,
             ping_interval,
-            has_failed: false,
-            wanted: vec![Kind::Ping, Kind::Identify],
+            has_last_ping_failed: false,
+            streams_to_open: vec![Kind::Ping, Kind::Identify],
             is_pushing: false,
-            news: Vec::new(),
+            events: Vec::new(),
             tasks: Vec::new(),
             bell: Bell::new(),
         }
@@ -159,9 +159,9 @@ impl Handler {
     /// Starts a task. If there are too many of this `kind`, the oldest is dropped: the peer would not open a
     /// new stream if the old one still worked.
     fn start(&mut self, kind: Option<Kind>, task: BoxFuture<'static, Outcome>) {
-        let mut same = (0..self.tasks.len()).filter(|at| kind.is_some() && self.tasks[*at].0 == kind);
-        if let Some(oldest) = same.next()
-            && same.count() + 1 == UPKEEP_STREAMS
+        let mut of_same_kind = (0..self.tasks.len()).filter(|at| kind.is_some() && self.tasks[*at].0 == kind);
+        if let Some(oldest) = of_same_kind.next()
+            && of_same_kind.count() + 1 == UPKEEP_STREAMS
         {
             logs::debug!("{} has too many streams of identify or ping: the oldest is dropped", self.peer);
             drop(self.tasks.remove(oldest));
@@ -177,7 +177,7 @@ impl Handler {
     fn push(&mut self) {
         self.sent_version = None;
         if !std::mem::replace(&mut self.is_pushing, true) {
-            self.wanted.push(Kind::Push);
+            self.streams_to_open.push(Kind::Push);
         }
     }
 
@@ -185,7 +185,7 @@ impl Handler {
         match (kind, is_inbound) {
             (Kind::Identify, true) | (Kind::Push, false) => {
                 if is_inbound {
-                    self.has_answered = true;
+                    self.has_peer_asked = true;
                 } else {
                     self.is_pushing = false;
                 }
@@ -214,7 +214,8 @@ impl Handler {
     }
 
     fn read(&mut self, mut reading: Box<Reading>) {
-        let kind = Some(reading.kind).filter(|kind| *kind == Kind::Push);
+        // Only pushes need a limit, since the peer decides how many there are.
+        let kind = (reading.kind == Kind::Push).then_some(Kind::Push);
         let task = async move {
             let message = frame::read_bytes(&mut reading.stream, limits::IDENTIFY_READ_BYTES);
             let message = io_timeout(IDENTIFY_TIMEOUT, message).await;
@@ -236,14 +237,15 @@ impl Handler {
             return Err(io::Error::other("the peer sent too many messages"));
         }
         let added = reading.info.add(&message, &self.peer, &self.shared.lock().networks);
-        let has_news = added.ok_or_else(frame::malformed)?;
+        let has_known_field = added.ok_or_else(frame::malformed)?;
         let starts_answer = reading.kind == Kind::Identify && reading.messages == 1;
+        // An answer is complete, so it replaces what is known. A push only updates the fields that it has.
         if starts_answer {
-            let observed = self.known.take().and_then(|known| known.observed);
-            self.known = Some(Info { observed, ..Info::default() });
+            let observed = self.peer_info.take().and_then(|known| known.observed);
+            self.peer_info = Some(Info { observed, ..Info::default() });
         }
-        if let Some(known) = &mut self.known
-            && (has_news || starts_answer)
+        if let Some(known) = &mut self.peer_info
+            && (has_known_field || starts_answer)
         {
             known.update(&reading.info);
             let is_metered = known.is_metered == Some(true);
@@ -254,16 +256,16 @@ impl Handler {
                 // Decide whether QUIC dials of the peer offer to send keep-alives only rarely. They do if the
                 // peer is metered. They also do if it runs 0.4 or later, which supports that, and is relayed,
                 // since the next dial is then a hole punch.
-                let is_patient = is_metered || self.is_relayed && known.is_metered.is_some();
-                self.shared.lock().handshakes.set_offers_rare_keep_alives(self.peer, is_patient);
+                let offers_rare_keep_alives = is_metered || (self.is_relayed && known.is_metered.is_some());
+                self.shared.lock().handshakes.set_offers_rare_keep_alives(self.peer, offers_rare_keep_alives);
             }
             if let Some(addr) =
                 reading.info.observed.take().filter(|addr| known.observed.as_ref() != Some(addr))
             {
                 known.observed = Some(addr.clone());
-                self.news.push(EventKind::Observed(addr));
+                self.events.push(EventKind::Observed(addr));
             }
-            self.news.push(EventKind::Identified(known.introduction.clone()));
+            self.events.push(EventKind::Identified(known.introduction.clone()));
         }
         self.read(reading);
         Ok(())
@@ -283,8 +285,8 @@ impl Handler {
     /// Handles a failed ping. The first failure is not reported, since some peers answer only one ping per
     /// stream.
     fn on_ping_failure(&mut self, error: io::Error, pause: Duration) {
-        if std::mem::replace(&mut self.has_failed, true) {
-            self.news.push(EventKind::Pinged(Err(match error.kind() {
+        if std::mem::replace(&mut self.has_last_ping_failed, true) {
+            self.events.push(EventKind::Pinged(Err(match error.kind() {
                 io::ErrorKind::TimedOut => Failure::Timeout,
                 _ => Failure::Other { error: Box::new(error) },
             })));
@@ -293,10 +295,10 @@ impl Handler {
     }
 
     /// Handles a failure to open a stream.
-    fn on_refusal(&mut self, kind: Kind, error: StreamUpgradeError<Infallible>) {
+    fn on_open_failure(&mut self, kind: Kind, error: StreamUpgradeError<Infallible>) {
         let error = match error {
             StreamUpgradeError::NegotiationFailed if kind == Kind::Ping => {
-                return self.news.push(EventKind::Pinged(Err(Failure::Unsupported)));
+                return self.events.push(EventKind::Pinged(Err(Failure::Unsupported)));
             }
             StreamUpgradeError::NegotiationFailed => {
                 io::Error::other("the peer does not support this protocol")
@@ -323,17 +325,17 @@ impl Handler {
             // A peer with warren 0.4 or later pushes its changes, so it is not asked again. This node pushes
             // its own message instead, if the peer lacks the current version.
             Outcome::Due(Kind::Identify)
-                if self.known.as_ref().is_some_and(|known| known.is_metered.is_some()) =>
+                if self.peer_info.as_ref().is_some_and(|known| known.is_metered.is_some()) =>
             {
                 self.open_later(Kind::Identify, limits::IDENTIFY_INTERVAL);
                 if self.sent_version != Some(self.shared.lock().version) {
                     self.push();
                 }
             }
-            Outcome::Due(kind) => self.wanted.push(kind),
+            Outcome::Due(kind) => self.streams_to_open.push(kind),
             Outcome::Pinged(stream, Ok(rtt)) => {
-                self.has_failed = false;
-                self.news.push(EventKind::Pinged(Ok(rtt)));
+                self.has_last_ping_failed = false;
+                self.events.push(EventKind::Pinged(Ok(rtt)));
                 self.ping_after(self.ping_interval, stream);
             }
             Outcome::Pinged(_, Err(error)) => self.on_ping_failure(error, self.ping_interval),
@@ -376,10 +378,10 @@ impl ConnectionHandler for Handler {
         cx: &mut Context<'_>,
     ) -> Poll<ConnectionHandlerEvent<Self::OutboundProtocol, Kind, EventKind>> {
         loop {
-            if let Some(news) = self.news.pop() {
-                return Poll::Ready(ConnectionHandlerEvent::NotifyBehaviour(news));
+            if let Some(event) = self.events.pop() {
+                return Poll::Ready(ConnectionHandlerEvent::NotifyBehaviour(event));
             }
-            if let Some(kind) = self.wanted.pop() {
+            if let Some(kind) = self.streams_to_open.pop() {
                 if kind == Kind::Identify {
                     self.open_later(kind, limits::IDENTIFY_INTERVAL);
                 }
@@ -409,7 +411,7 @@ impl ConnectionHandler for Handler {
                 self.on_stream(info, protocol, false);
             }
             ConnectionEvent::DialUpgradeError(DialUpgradeError { info, error }) => {
-                self.on_refusal(info, error)
+                self.on_open_failure(info, error)
             }
             ConnectionEvent::LocalProtocolsChange(change) => {
                 match change {
@@ -420,7 +422,7 @@ impl ConnectionHandler for Handler {
                         }
                     }
                 }
-                if self.has_answered {
+                if self.has_peer_asked {
                     self.push();
                 }
             }

@@ -236,7 +236,7 @@ fn a_peer_without_pings_is_reported_as_such() {
 fn a_peer_with_many_addresses_is_identified_here_and_not_by_upstream() {
     let peer_with = |addresses: usize| {
         by_hand(|key| {
-            let mut answer = info::name(key, "go");
+            let mut answer = info::identity_fields(key, "go");
             (0..addresses)
                 .for_each(|n| info::add_address(&mut answer, &addr(&format!("/ip6/2001:db8::{n}/tcp/1"))));
             framed(&[answer])
