@@ -1,8 +1,8 @@
 //! Selects which of its own addresses a node advertises.
 //!
 //! A container host has hundreds of addresses, most of them unreachable from other machines, and a message
-//! has room for only a few. [`OwnAddresses`] filters the swarm's address events, so that a protocol sees only
-//! the best addresses.
+//! has space for only a few. [`OwnAddresses`] filters the swarm's address events, so that a protocol sees
+//! only the best addresses.
 
 use libp2p::{
     Multiaddr,
@@ -18,10 +18,10 @@ use super::{outward::Outward, scope};
 /// The addresses of this node, ranked and limited for one protocol.
 pub struct OwnAddresses {
     /// Maximum number of advertised addresses.
-    most: usize,
+    max_count: usize,
     /// Maximum total size of the advertised addresses. Each counts three extra bytes for its encoding in a
     /// message.
-    most_bytes: usize,
+    max_bytes: usize,
     /// All addresses, the best first.
     known: Vec<OwnAddress>,
 }
@@ -43,7 +43,7 @@ struct OwnAddress {
 /// Returns a sort key for an address of this node. Addresses that more peers can reach sort first.
 pub fn rank(addr: &Multiaddr) -> u8 {
     // The circuit address at which this node made a reservation ends with this node's peer ID.
-    let is_whole = || matches!(addr.iter().last(), Some(Protocol::P2p(_)));
+    let ends_with_peer_id = || matches!(addr.iter().last(), Some(Protocol::P2p(_)));
     // `ip_of` returns `None` for DNS names and for circuit addresses.
     match scope::ip_of(addr) {
         Some(ip) if scope::is_public(ip) => 0,
@@ -51,7 +51,7 @@ pub fn rank(addr: &Multiaddr) -> u8 {
         Some(_) => 4,
         // A DNS name, which the user has configured.
         None if !scope::is_circuit(addr) => 0,
-        None if is_whole() => 1,
+        None if ends_with_peer_id() => 1,
         // A circuit address that a relay lists in addition to the one at which this node made its
         // reservation.
         None => 3,
@@ -61,25 +61,25 @@ pub fn rank(addr: &Multiaddr) -> u8 {
 /// Returns a circuit address by which other networks can reach a `reservation` that was made at a non-public
 /// address of the relay. Returns `None` for other reservations, or if `listeners` has no such address.
 pub(crate) fn from_outside(reservation: &Multiaddr, listeners: &[Multiaddr]) -> Option<Multiaddr> {
-    let is_inside = |addr: &Multiaddr| scope::next_hop(addr).is_some_and(|ip| !scope::is_public(ip));
+    let is_non_public = |addr: &Multiaddr| scope::next_hop(addr).is_some_and(|ip| !scope::is_public(ip));
     let relay = scope::relay_of(reservation)?;
-    if !is_inside(reservation) {
+    if !is_non_public(reservation) {
         return None;
     }
     let Protocol::P2p(local) = reservation.iter().last()? else { return None };
     let listed = listeners.iter().filter(|addr| scope::relay_of(addr) == Some(relay));
-    let mut outside = listed.filter(|addr| !is_inside(addr) && !scope::is_for_browsers(addr));
+    let mut outside = listed.filter(|addr| !is_non_public(addr) && !scope::is_for_browsers(addr));
     outside.next()?.clone().with_p2p(local).ok()
 }
 
 impl OwnAddresses {
-    pub fn new(most: usize, most_bytes: usize) -> Self {
-        OwnAddresses { most, most_bytes, known: Vec::new() }
+    pub fn new(max_count: usize, max_bytes: usize) -> Self {
+        OwnAddresses { max_count, max_bytes, known: Vec::new() }
     }
 
     /// Returns the best addresses, as many as fit the limits.
     pub fn iter(&self) -> impl Iterator<Item = &Multiaddr> {
-        self.known.iter().take(self.room()).map(|own| &own.addr)
+        self.known.iter().take(self.fitting_count()).map(|own| &own.addr)
     }
 
     /// Returns the advertised addresses at which the node listens.
@@ -94,27 +94,27 @@ impl OwnAddresses {
 
     /// Whether all addresses fit the limits.
     pub fn is_complete(&self) -> bool {
-        self.room() == self.known.len()
+        self.fitting_count() == self.known.len()
     }
 
     /// Returns how many of the known addresses fit the limits.
-    fn room(&self) -> usize {
+    fn fitting_count(&self) -> usize {
         let mut bytes = 0;
         let fits = |own: &&OwnAddress| {
             bytes += own.addr.len() + 3;
-            bytes <= self.most_bytes
+            bytes <= self.max_bytes
         };
-        self.known.iter().take(self.most).take_while(fits).count()
+        self.known.iter().take(self.max_count).take_while(fits).count()
     }
 
     /// Filters a swarm event for the protocol. Events about this node's addresses are replaced by events
     /// about the selected addresses; all others are passed to `tell` unchanged.
     pub fn on_swarm_event(&mut self, event: FromSwarm<'_>, mut tell: impl FnMut(FromSwarm<'_>)) {
-        let (addr, is_listener, is_new) = match &event {
-            FromSwarm::NewListenAddr(new) => (new.addr, true, true),
-            FromSwarm::ExpiredListenAddr(old) => (old.addr, true, false),
-            FromSwarm::ExternalAddrConfirmed(new) => (new.addr, false, true),
-            FromSwarm::ExternalAddrExpired(old) => (old.addr, false, false),
+        let addr = match &event {
+            FromSwarm::NewListenAddr(new) => new.addr,
+            FromSwarm::ExpiredListenAddr(old) => old.addr,
+            FromSwarm::ExternalAddrConfirmed(new) => new.addr,
+            FromSwarm::ExternalAddrExpired(old) => old.addr,
             _ => return tell(event),
         };
         let at = self.known.iter().position(|own| own.addr == *addr).unwrap_or_else(|| {
@@ -128,35 +128,36 @@ impl OwnAddresses {
             at
         });
         let Some(own) = self.known.get_mut(at) else { return };
-        if is_listener {
-            own.is_listener = is_new;
-        } else {
-            own.is_external = is_new;
+        match &event {
+            FromSwarm::NewListenAddr(_) => own.is_listener = true,
+            FromSwarm::ExpiredListenAddr(_) => own.is_listener = false,
+            FromSwarm::ExternalAddrConfirmed(_) => own.is_external = true,
+            _ => own.is_external = false,
         }
         if own.is_advertised {
             tell(event);
         }
         self.known.retain(|own| own.is_listener || own.is_external);
-        self.choose(&mut tell);
+        self.update_advertised(&mut tell);
     }
 
     /// Withdraws the addresses that no longer fit, and advertises those that fit now.
-    fn choose(&mut self, tell: &mut impl FnMut(FromSwarm<'_>)) {
-        let room = self.room();
-        for own in self.known.iter_mut().skip(room).filter(|own| own.is_advertised) {
+    fn update_advertised(&mut self, tell: &mut impl FnMut(FromSwarm<'_>)) {
+        let fitting = self.fitting_count();
+        for own in self.known.iter_mut().skip(fitting).filter(|own| own.is_advertised) {
             own.is_advertised = false;
-            own.tell(tell);
+            own.emit_events(tell);
         }
-        for own in self.known.iter_mut().take(room).filter(|own| !own.is_advertised) {
+        for own in self.known.iter_mut().take(fitting).filter(|own| !own.is_advertised) {
             own.is_advertised = true;
-            own.tell(tell);
+            own.emit_events(tell);
         }
     }
 }
 
 impl OwnAddress {
     /// Emits the events that advertise or withdraw this address.
-    fn tell(&self, tell: &mut impl FnMut(FromSwarm<'_>)) {
+    fn emit_events(&self, tell: &mut impl FnMut(FromSwarm<'_>)) {
         // Protocols do not distinguish listeners, so any new ID will do for the events.
         let addr = &self.addr;
         let listener_id = ListenerId::next();

@@ -118,8 +118,8 @@ struct Runner {
     sender: Sender<(Option<SlotId>, Erased)>,
     results: Receiver<(Option<SlotId>, Erased)>,
     /// Number of running tasks that this node started itself.
-    running: usize,
-    /// Maximum for `running`, and separately for the tasks that serve peers.
+    own_tasks: usize,
+    /// Maximum for `own_tasks`, and separately for the tasks that serve peers.
     limit: usize,
     /// The tasks that serve peers. Each ends when its sender is dropped.
     serving: Slots<Sender<()>>,
@@ -175,7 +175,7 @@ impl<T: Send + 'static> Protocol<T> {
 
     /// Whether this node may begin one more task.
     pub fn has_room(&self) -> bool {
-        self.0.running < self.0.limit
+        self.0.own_tasks < self.0.limit
     }
 
     pub(crate) fn is_idle(&self) -> bool {
@@ -246,27 +246,29 @@ impl Runner {
         let serving = Slots::new(limit);
         let bell = Bell::new();
         let mut runner =
-            Runner { name, streams, is_offered: false, bell, sender, results, running: 0, limit, serving };
+            Runner { name, streams, is_offered: false, bell, sender, results, own_tasks: 0, limit, serving };
         runner.offer(is_offered);
         runner
     }
 
     fn offer(&mut self, is_offered: bool) {
-        match (std::mem::replace(&mut self.is_offered, is_offered), is_offered) {
-            (false, true) => {
-                self.streams.control.offer(self.name.clone(), self.bell.waker.clone(), self.serving.share)
-            }
-            (true, false) => self.streams.control.withdraw(&self.name),
-            _ => {}
+        if self.is_offered == is_offered {
+            return;
+        }
+        self.is_offered = is_offered;
+        if is_offered {
+            self.streams.control.offer(self.name.clone(), self.bell.waker.clone(), self.serving.share);
+        } else {
+            self.streams.control.withdraw(&self.name);
         }
     }
 
     fn is_idle(&self) -> bool {
-        self.running == 0 && self.serving.is_empty()
+        self.own_tasks == 0 && self.serving.is_empty()
     }
 
     fn spawn(&mut self, task: BoxFuture<'static, Erased>) {
-        self.running += 1;
+        self.own_tasks += 1;
         self.start(None, task);
     }
 
@@ -290,16 +292,16 @@ impl Runner {
         task: BoxFuture<'static, Erased>,
         displaced: Erased,
     ) {
-        let (slot, end) = async_channel::bounded::<()>(1);
-        let Some(id) = self.serving.take(caller, slot, patience, Instant::now()) else {
+        let (keep_alive, evicted) = async_channel::bounded::<()>(1);
+        let Some(id) = self.serving.take(caller, keep_alive, patience, Instant::now()) else {
             return logs::debug!("too many streams of {} are served to serve {}", self.name, caller.peer);
         };
-        let end = async move {
+        let on_eviction = async move {
             // Nothing is ever sent: this returns when the slot's sender is dropped, which evicts the task.
-            let _ = end.recv().await;
+            let _ = evicted.recv().await;
             displaced
         };
-        self.start(Some(id), Box::pin(future::or(task, end)));
+        self.start(Some(id), Box::pin(future::or(task, on_eviction)));
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<StreamEvent<Erased>> {
@@ -308,7 +310,7 @@ impl Runner {
             match id {
                 // An evicted task has lost its slot already.
                 Some(id) => drop(self.serving.free(id)),
-                None => self.running -= 1,
+                None => self.own_tasks -= 1,
             }
             StreamEvent::Done(result)
         } else if self.is_offered

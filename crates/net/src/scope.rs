@@ -73,14 +73,14 @@ impl Networks {
     /// address on a container bridge, and peers report theirs.
     pub fn with_listeners<'a>(self, addrs: impl IntoIterator<Item = &'a Multiaddr>) -> Self {
         let listeners = addrs.into_iter().filter(|addr| !is_circuit(addr)).filter_map(TransportAddress::read);
-        Self { listeners: listeners.map(|shape| shape.target).collect(), ..self }
+        Self { listeners: listeners.map(|parsed| parsed.target).collect(), ..self }
     }
 
     /// Removes this machine's addresses from those that a peer reports, if the peer is evidently on another
     /// machine: it also reports a different address in one of our local networks.
     pub fn remove_own(&self, reported: &mut Vec<Multiaddr>) {
         let is_own = |ip: IpAddr| self.own.contains(&ip);
-        let is_elsewhere = |ip: IpAddr| is_local(ip) && self.is_ours(ip) && !is_own(ip);
+        let is_elsewhere = |ip: IpAddr| is_local(ip) && self.is_host_in_own_network(ip) && !is_own(ip);
         if reported.iter().filter_map(ip_of).any(is_elsewhere) {
             reported.retain(|addr| !ip_of(addr).is_some_and(is_own));
         }
@@ -92,15 +92,16 @@ impl Networks {
     /// circuit (`.../p2p/RELAY/p2p-circuit`) the relay's address is checked; whether there is a transport for it is
     /// another question. Names are never dialled: a lookup sends packets to the name's owner.
     pub fn may_dial(&self, addr: &Multiaddr) -> bool {
-        let Some(TransportAddress { target, zone }) = TransportAddress::read(addr) else { return false };
+        let Some(TransportAddress { target, has_zone }) = TransportAddress::read(addr) else { return false };
         // A link-local IPv6 address needs a zone, and any other address must not have one.
         let ip = target.ip;
-        if zone != matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local()) {
+        let needs_zone = matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
+        if has_zone != needs_zone {
             return false;
         }
         match kind(ip) {
             AddressKind::Public => !self.prefixes.iter().any(|prefix| prefix.is_network_or_broadcast(ip)),
-            AddressKind::Local => self.is_ours(ip),
+            AddressKind::Local => self.is_host_in_own_network(ip),
             AddressKind::Loopback => self.is_loopback,
             AddressKind::Unusable => false,
         }
@@ -109,9 +110,9 @@ impl Networks {
     /// Whether an address reported for another peer may be dialled: it passes [`Self::may_dial`], and this
     /// node does not listen there itself.
     pub fn may_dial_peer(&self, addr: &Multiaddr) -> bool {
-        let is_here =
-            || TransportAddress::read(addr).is_some_and(|shape| self.listeners.contains(&shape.target));
-        self.may_dial(addr) && !is_here()
+        let is_own_listener =
+            || TransportAddress::read(addr).is_some_and(|parsed| self.listeners.contains(&parsed.target));
+        self.may_dial(addr) && !is_own_listener()
     }
 
     /// Returns the position of the address's IP in the list given to [`Self::new`], or `usize::MAX` if it is
@@ -127,7 +128,7 @@ impl Networks {
         let ip = ip.to_canonical();
         match kind(ip) {
             AddressKind::Loopback => true,
-            AddressKind::Local => self.is_ours(ip),
+            AddressKind::Local => self.is_host_in_own_network(ip),
             AddressKind::Public | AddressKind::Unusable => false,
         }
     }
@@ -140,7 +141,7 @@ impl Networks {
 
     /// Whether `ip` is a host address in one of this machine's networks, and not a network or broadcast
     /// address.
-    fn is_ours(&self, ip: IpAddr) -> bool {
+    fn is_host_in_own_network(&self, ip: IpAddr) -> bool {
         self.prefixes.iter().any(|prefix| prefix.contains(ip))
             && !self.prefixes.iter().any(|prefix| prefix.is_network_or_broadcast(ip))
     }
@@ -149,7 +150,7 @@ impl Networks {
 /// Whether an address has the form of one of our transports: the requirements of [`Networks::may_dial`], for an address
 /// in any network.
 pub fn is_transport_address(addr: &Multiaddr) -> bool {
-    TransportAddress::read(addr).is_some_and(|shape| kind(shape.target.ip) != AddressKind::Unusable)
+    TransportAddress::read(addr).is_some_and(|parsed| kind(parsed.target.ip) != AddressKind::Unusable)
 }
 
 /// Whether an address begins with a DNS name.
@@ -160,6 +161,8 @@ pub fn has_name(addr: &Multiaddr) -> bool {
 
 /// Whether an address has a well-formed name where [`is_transport_address`] requires an IP address.
 pub(crate) fn is_named_transport_address(addr: &Multiaddr) -> bool {
+    // The name is replaced by an arbitrary IP address, and the result is checked. A `/dnsaddr` has no port
+    // either, so it also gets an arbitrary one.
     let any_host = Multiaddr::from(Ipv4Addr::LOCALHOST);
     let (name, resolved) = match addr.iter().next() {
         Some(Protocol::Dns(name) | Protocol::Dns4(name) | Protocol::Dns6(name)) => (name, any_host),
@@ -222,7 +225,7 @@ pub fn relay_of(addr: &Multiaddr) -> Option<PeerId> {
 struct TransportAddress {
     target: DialTarget,
     /// Whether the address has an IPv6 zone, which names an interface.
-    zone: bool,
+    has_zone: bool,
 }
 
 impl TransportAddress {
@@ -234,14 +237,14 @@ impl TransportAddress {
             Protocol::Udp(port) if parts.next() == Some(Protocol::QuicV1) => (port, true),
             _ => return None,
         };
-        let is_whole = match [parts.next(), parts.next(), parts.next(), parts.next()] {
+        let has_valid_suffix = match [parts.next(), parts.next(), parts.next(), parts.next()] {
             [None | Some(Protocol::P2p(_)), None, ..] => true,
             // A circuit must name its relay.
             [Some(Protocol::P2p(_)), Some(Protocol::P2pCircuit), None | Some(Protocol::P2p(_)), None] => true,
             _ => false,
         };
         let target = DialTarget { ip: ip.to_canonical(), port, is_udp };
-        (is_whole && port != 0).then_some(Self { target, zone: zone.is_some() })
+        (has_valid_suffix && port != 0).then_some(Self { target, has_zone: zone.is_some() })
     }
 }
 

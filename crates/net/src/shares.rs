@@ -75,7 +75,8 @@ struct Shares {
 struct Share {
     /// The total size of the network's holders.
     sum: usize,
-    /// The size and index of the holder that would be evicted.
+    /// The size and index of the holder that would be evicted. Among equal sizes, the greater index wins,
+    /// which is the younger holder.
     largest: (usize, usize),
 }
 
@@ -95,9 +96,12 @@ impl Shares {
 
     /// Returns the index of the holder to evict for a newcomer.
     fn displaced(&self, (origin, size): (Origin, usize)) -> Option<usize> {
-        let (_, most) = self.greatest()?;
-        let own = |ip| self.networks.get(&Prefix::of_owner(ip)).map_or(0, |share| share.sum);
-        origin.is_none_or(|ip| most.sum > own(ip).saturating_add(size)).then_some(most.largest.1)
+        let (_, greatest) = self.greatest()?;
+        let (_, victim) = greatest.largest;
+        // An exempt newcomer always displaces.
+        let Some(ip) = origin else { return Some(victim) };
+        let newcomers_usage = self.networks.get(&Prefix::of_owner(ip)).map_or(0, |share| share.sum);
+        (greatest.sum > newcomers_usage.saturating_add(size)).then_some(victim)
     }
 }
 

@@ -55,15 +55,15 @@ impl Share {
     /// much data. It is half of what the other connections leave of the budget, and at most `memory::window`,
     /// the largest window that the free memory of the process allows.
     pub(crate) fn bulk_room(&self) -> usize {
-        let others = self.budget.sum.load(Ordering::Relaxed).saturating_sub(self.get());
-        (self.budget.most.load(Ordering::Relaxed).saturating_sub(others) / 2).min(memory::window())
+        let others = self.budget.total.load(Ordering::Relaxed).saturating_sub(self.get());
+        (self.budget.limit.load(Ordering::Relaxed).saturating_sub(others) / 2).min(memory::window())
     }
 
     /// Sets the number of unread bytes on this connection, and updates the budget's total.
     pub(crate) fn set(&self, bytes: usize) {
         let before = self.bytes.swap(bytes, Ordering::Relaxed);
         // Addition wraps, so this also subtracts.
-        self.budget.sum.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
+        self.budget.total.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
     }
 }
 
@@ -76,28 +76,28 @@ impl Drop for Share {
 /// The limit on unread bytes, and the connections that share it.
 pub struct Budget {
     /// The limit while this node relays no circuits.
-    least: usize,
+    base_limit: usize,
     /// The current limit.
-    most: AtomicUsize,
+    limit: AtomicUsize,
     /// Unread bytes on all connections.
-    sum: AtomicUsize,
+    total: AtomicUsize,
     holders: Mutex<Vec<Weak<dyn Holder>>>,
 }
 
 impl Budget {
-    pub(crate) fn new(most: usize) -> Arc<Self> {
+    pub(crate) fn new(limit: usize) -> Arc<Self> {
         Arc::new(Budget {
-            least: most,
-            most: AtomicUsize::new(most),
-            sum: AtomicUsize::new(0),
+            base_limit: limit,
+            limit: AtomicUsize::new(limit),
+            total: AtomicUsize::new(0),
             holders: Mutex::default(),
         })
     }
 
     /// Adjusts the limit to the number of circuits that this node relays.
     pub(crate) fn set_circuits(&self, circuits: usize) {
-        let most = self.least.saturating_add(circuits.saturating_mul(limits::UNREAD_BYTES_OF_CIRCUIT));
-        self.most.store(most, Ordering::Relaxed);
+        let limit = self.base_limit.saturating_add(circuits.saturating_mul(limits::UNREAD_BYTES_OF_CIRCUIT));
+        self.limit.store(limit, Ordering::Relaxed);
     }
 
     /// Adds a connection. It is forgotten when it is dropped.
@@ -109,23 +109,24 @@ impl Budget {
 
     /// Whether more than half of the budget is used. Peers then get smaller windows.
     pub(crate) fn is_crowded(&self) -> bool {
-        self.sum.load(Ordering::Relaxed) > self.most.load(Ordering::Relaxed) / 2
+        self.total.load(Ordering::Relaxed) > self.limit.load(Ordering::Relaxed) / 2
     }
 
     /// Whether the budget is crowded, or the unread bytes exceed twice `memory::window`.
     pub(crate) fn is_tight(&self) -> bool {
-        self.is_crowded() || self.sum.load(Ordering::Relaxed) / 2 > memory::window()
+        self.is_crowded() || self.total.load(Ordering::Relaxed) / 2 > memory::window()
     }
 
     /// Ends streams until the total is within the budget. The caller must not hold the lock of a connection.
     pub(crate) fn enforce(&self) {
-        while self.sum.load(Ordering::Relaxed) > self.most.load(Ordering::Relaxed) {
+        while self.total.load(Ordering::Relaxed) > self.limit.load(Ordering::Relaxed) {
             let holders = self.holders();
             let sizes = holders.iter().map(|holder| (holder, Some(holder.origin()), holder.unread()));
             // `displaced` picks the largest holder in the network that uses the most. It can also weigh a
             // newcomer against the holders, and `(None, 0)` says that there is none.
-            let ended = shares::displaced((None, 0), sizes).is_some_and(|holder| holder.end_largest_stream());
-            if !ended {
+            let has_ended_stream =
+                shares::displaced((None, 0), sizes).is_some_and(|holder| holder.end_largest_stream());
+            if !has_ended_stream {
                 return;
             }
         }

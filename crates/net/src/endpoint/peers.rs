@@ -58,7 +58,7 @@ struct Circuits {
     /// Each stream on these connections has a clone.
     hold: CircuitHold,
     /// Whether the previous sweep found the peer direct, and no stream on these connections.
-    was_spare: bool,
+    was_unused: bool,
 }
 
 impl Peers {
@@ -84,7 +84,8 @@ impl Peers {
     /// The connection for a new stream: one that is not being checked, then a direct one, then the youngest.
     pub(super) fn best_connection(&self, peer: PeerId) -> Option<ConnectionId> {
         let entry = self.table.peers.get(&peer)?;
-        let ranked = entry.connections.iter().map(|(id, it)| (it.is_alive, entry.is_direct(*id), *id));
+        let ranked =
+            entry.connections.iter().map(|(id, connection)| (connection.is_alive, entry.is_direct(*id), *id));
         ranked.max().map(|(.., id)| id)
     }
 
@@ -134,7 +135,7 @@ impl Peers {
             self.table.peers.entry(peer).or_insert_with(|| ConnectedPeer::new(endpoint.is_listener(), now));
         entry.is_wanted |= self.table.asked.remove(&id).is_some();
         if endpoint.is_relayed() {
-            self.circuits.entry(peer).or_default().was_spare = false;
+            self.circuits.entry(peer).or_default().was_unused = false;
             // A new circuit suggests that the peer has restarted or moved, which the transports take half a
             // minute to notice. So its direct connections count as dead until they pass a check.
             for (older, connection) in entry.connections.iter_mut() {
@@ -201,22 +202,23 @@ impl Peers {
     /// Begins the requested checks, and returns the relayed connections that are no longer needed.
     pub(super) fn poll(&mut self, now: Instant) -> Vec<ConnectionId> {
         self.checks.poll();
-        let mut spare = Vec::new();
+        let mut to_close = Vec::new();
         if self.next_sweep.take_if(|due| *due <= now).is_none() {
-            return spare;
+            return to_close;
         }
         for (peer, circuits) in &mut self.circuits {
             let Some(entry) = self.table.peers.get(peer) else { continue };
-            let is_spare = !entry.is_relayed() && Arc::strong_count(&circuits.hold) == 1;
-            if is_spare && circuits.was_spare {
-                spare.extend(relayed(entry));
+            // If the only reference to the hold is the one in `circuits`, no stream has a clone.
+            let is_unused = !entry.is_relayed() && Arc::strong_count(&circuits.hold) == 1;
+            if is_unused && circuits.was_unused {
+                to_close.extend(relayed(entry));
             }
-            circuits.was_spare = is_spare;
+            circuits.was_unused = is_unused;
             if !entry.is_relayed() {
                 self.next_sweep = Some(now + SWEEP_INTERVAL);
             }
         }
-        spare
+        to_close
     }
 }
 

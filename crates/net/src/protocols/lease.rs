@@ -43,7 +43,7 @@ pub struct LeaseTable {
     /// Whether there is a change that the connection manager has not seen yet.
     is_changed: bool,
     /// Wakes the connection manager after a change.
-    manager: Option<Waker>,
+    manager_waker: Option<Waker>,
 }
 
 /// A peer with at least one lease.
@@ -59,8 +59,8 @@ pub struct Leased {
     /// The tasks that wait for another connection.
     wakers: Vec<Waker>,
     /// When the peer was last dialled, or the lease began.
-    dialled: Instant,
-    /// Delay from `dialled` to the next dial.
+    last_dialled_at: Instant,
+    /// Delay from `last_dialled_at` to the next dial.
     pause: Duration,
 }
 
@@ -125,8 +125,8 @@ impl Lease {
         let mut table = self.leases.lock();
         table.entry(self.peer).hurry();
         table.is_changed = true;
-        if let Some(manager) = table.manager.take() {
-            manager.wake();
+        if let Some(manager_waker) = table.manager_waker.take() {
+            manager_waker.wake();
         }
     }
 }
@@ -149,7 +149,7 @@ impl Leases {
     /// Returns `Ready` when the connection manager has to process the table.
     pub fn poll_changed(&self, cx: &Context<'_>) -> Poll<()> {
         let mut table = self.lock();
-        table.manager = Some(cx.waker().clone());
+        table.manager_waker = Some(cx.waker().clone());
         if std::mem::take(&mut table.is_changed) { Poll::Ready(()) } else { Poll::Pending }
     }
 }
@@ -169,7 +169,7 @@ impl LeaseTable {
                 connection: None,
                 circuit_limit: CircuitLimit::Ample,
                 wakers: Vec::new(),
-                dialled: Instant::now(),
+                last_dialled_at: Instant::now(),
                 pause: Duration::ZERO,
             });
         }
@@ -187,7 +187,7 @@ impl Leased {
 
     /// When to dial the peer if it is not connected.
     pub fn due(&self) -> Option<Instant> {
-        (self.dialing_leases > 0).then(|| self.dialled + self.pause)
+        (self.dialing_leases > 0).then(|| self.last_dialled_at + self.pause)
     }
 
     /// Whether the back-off is at zero: the peer has not been dialled since the lease began, or since
@@ -197,7 +197,7 @@ impl Leased {
     }
 
     pub fn on_dialled(&mut self, now: Instant) {
-        self.dialled = now;
+        self.last_dialled_at = now;
         self.pause = REDIAL.after(self.pause);
     }
 

@@ -23,27 +23,34 @@ pub struct Caller {
 /// Identifies one use of a slot. The counter wraps around.
 pub(super) type SlotId = u32;
 
-/// Up to `most` slots. Each holds a `T`, which is dropped on eviction to stop the slot's user.
+/// Up to `capacity` slots. Each holds a `T`, which is dropped on eviction to stop the slot's user.
 pub(super) struct Slots<T> {
-    most: usize,
+    capacity: usize,
     /// Maximum number of slots for one peer.
     pub(super) share: usize,
     /// The oldest first.
     taken: Vec<Taken<T>>,
-    next: SlotId,
+    next_id: SlotId,
 }
 
 struct Taken<T> {
     id: SlotId,
     caller: Caller,
     /// From this time on, the slot can be evicted for any other stream when none is free.
-    due: Instant,
+    slow_at: Instant,
     content: T,
 }
 
+/// How a new stream gets its slot.
+enum Vacancy {
+    Free,
+    /// The stream with this index in `taken` has to be evicted.
+    Evict(usize),
+}
+
 impl<T> Slots<T> {
-    pub(super) fn new(most: usize) -> Self {
-        Slots { most, share: limits::STREAMS_PER_PEER, taken: Vec::new(), next: 0 }
+    pub(super) fn new(capacity: usize) -> Self {
+        Slots { capacity, share: limits::STREAMS_PER_PEER, taken: Vec::new(), next_id: 0 }
     }
 
     /// Takes a slot. Returns `None`, and drops `content`, if there is no slot for this peer. After the
@@ -57,12 +64,12 @@ impl<T> Slots<T> {
         patience: Duration,
         now: Instant,
     ) -> Option<SlotId> {
-        if let Some(at) = self.find_slot(caller, now)? {
+        if let Vacancy::Evict(at) = self.find_slot(caller, now)? {
             self.taken.remove(at);
         }
-        let id = self.next;
-        self.next = id.wrapping_add(1);
-        self.taken.push(Taken { id, caller, due: now + patience, content });
+        let id = self.next_id;
+        self.next_id = id.wrapping_add(1);
+        self.taken.push(Taken { id, caller, slow_at: now + patience, content });
         Some(id)
     }
 
@@ -71,27 +78,28 @@ impl<T> Slots<T> {
         self.find_slot(caller, now).is_some()
     }
 
-    /// Decides how a new stream of `caller` gets a slot. Returns `Some(Some(index))` to evict that slot,
-    /// `Some(None)` if a slot is free, and `None` to refuse the stream.
+    /// Decides how a new stream of `caller` gets a slot. Returns `None` to refuse the stream.
     ///
     /// A peer at its own limit loses its oldest slot, which may belong to a dead connection. When all slots
     /// are taken, the IP network that holds the most loses one, if it holds more than the caller's network
     /// then would, or the caller is exempt. Failing that, a slow stream loses its slot.
-    fn find_slot(&self, caller: Caller, now: Instant) -> Option<Option<usize>> {
-        let mut own = self.taken.iter().enumerate().filter(|(_, taken)| taken.caller.peer == caller.peer);
-        let oldest = own.next();
+    fn find_slot(&self, caller: Caller, now: Instant) -> Option<Vacancy> {
+        let mut of_peer = self.taken.iter().enumerate().filter(|(_, taken)| taken.caller.peer == caller.peer);
+        let oldest = of_peer.next();
         if let Some((at, _)) = oldest
-            && 1 + own.count() >= self.share
+            && 1 + of_peer.count() >= self.share
         {
-            return Some(Some(at));
+            return Some(Vacancy::Evict(at));
         }
-        if self.taken.len() < self.most {
-            return Some(None);
+        if self.taken.len() < self.capacity {
+            return Some(Vacancy::Free);
         }
         // `displaced` picks a stream of the network that has the most. Each stream counts with size 1.
         let taken = self.taken.iter().enumerate().map(|(at, taken)| (at, taken.caller.origin, 1));
-        let is_slow = |taken: &Taken<T>| now >= taken.due;
-        displaced((caller.origin, 1), taken).or_else(|| self.taken.iter().position(is_slow)).map(Some)
+        let is_slow = |taken: &Taken<T>| now >= taken.slow_at;
+        displaced((caller.origin, 1), taken)
+            .or_else(|| self.taken.iter().position(is_slow))
+            .map(Vacancy::Evict)
     }
 
     /// Frees a slot and returns its content, or `None` if it is free already.
