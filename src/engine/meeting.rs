@@ -61,16 +61,16 @@ pub(crate) struct Meeting {
     mainline: Option<Mainline>,
     /// `None` while the DHT is off.
     schedule: Option<Schedule>,
-    /// When to poll next.
-    due: Option<Instant>,
+    /// When [`Self::poll`] is due. `None` while the DHT is off or has nothing to do.
+    next_poll_at: Option<Instant>,
     /// The earliest time at which the relations may be reviewed again.
-    next_review: Instant,
+    next_review_at: Instant,
     /// The relations of the private rooms. They are cached, since they are costly to derive.
     room_relations: Vec<(Room, Relation)>,
     /// Identifies the state of the rooms from which `room_relations` were derived, to detect changes.
     relations_stamp: u64,
     /// The peers that invitations to public rooms lead to, the latest first. This node may be among them.
-    hosts: Vec<(Room, PeerId)>,
+    invitation_targets: Vec<(Room, PeerId)>,
     /// Whether an invitation has asked for the DHT, or the node has used the DHT before its restart.
     is_needed: bool,
     /// Whether the uplink is metered, so that the DHT is polled less often.
@@ -97,11 +97,11 @@ impl Meeting {
             key: key.clone(),
             mainline,
             schedule: None,
-            due: None,
-            next_review: now,
+            next_poll_at: None,
+            next_review_at: now,
             room_relations: Vec::new(),
             relations_stamp: 0,
-            hosts: Vec::new(),
+            invitation_targets: Vec::new(),
             is_needed: false,
             is_metered: false,
             probe: None,
@@ -114,13 +114,13 @@ impl Meeting {
     pub(crate) fn set_on(&mut self, is_on: bool) {
         match &mut self.mainline {
             Some(_) if is_on => {
-                let new = || Schedule::new(self.key.clone(), Instant::now());
-                self.schedule.get_or_insert_with(new).is_metered = self.is_metered;
+                let new_schedule = || Schedule::new(self.key.clone(), Instant::now());
+                self.schedule.get_or_insert_with(new_schedule).is_metered = self.is_metered;
             }
             Some(mainline) => {
                 mainline.stop();
                 self.schedule = None;
-                self.due = None;
+                self.next_poll_at = None;
                 self.probe = None;
                 self.reported_obstacle = None;
             }
@@ -163,7 +163,7 @@ impl Meeting {
             Event::Value(slot, value) => schedule.on_value(&slot.key, &value, now),
             Event::Done(outcome) => {
                 // Whether the operation has reached the DHT nodes that other peers find, too.
-                let is_reached = outcome.nodes > 0 && outcome.is_near;
+                let is_reached = outcome.nodes > 0 && outcome.has_reached_slot;
                 schedule.on_done(&outcome.key, is_reached, now);
                 // After a failure, the DHT may be unreachable, or our record may need republishing. So only a
                 // success skips the immediate review below.
@@ -171,21 +171,20 @@ impl Meeting {
                     return;
                 }
             }
-            // This node's external address has changed.
-            Event::Seen => {}
+            Event::ExternalAddressChanged => {}
         }
-        self.next_review = now;
+        self.next_review_at = now;
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
-        self.due
+        self.next_poll_at
     }
 
     /// Returns whether to call [`Self::poll`] now. Any event of the node may have changed the relations, so
     /// if the poll is not due yet, this schedules it for the next review.
     pub(crate) fn schedule_and_check_due(&mut self, now: Instant) -> bool {
-        self.due = self.is_on().then_some(self.next_review);
-        self.due.is_some_and(|due| due <= now)
+        self.next_poll_at = self.is_on().then_some(self.next_review_at);
+        self.next_poll_at.is_some_and(|next_poll_at| next_poll_at <= now)
     }
 
     /// Updates [`Self::room_relations`] if the private rooms have changed.
@@ -204,28 +203,31 @@ impl Meeting {
 
     /// Notes that this node has created or accepted an invitation to a public room, which leads to `peer`.
     pub(crate) fn on_invitation(&mut self, room: &Room, peer: PeerId) {
-        self.hosts.retain(|(other, host)| (other, *host) != (room, peer));
-        self.hosts.insert(0, (room.clone(), peer));
-        self.hosts.truncate(RELATIONS);
+        self.invitation_targets.retain(|(other, known_peer)| (other, *known_peer) != (room, peer));
+        self.invitation_targets.insert(0, (room.clone(), peer));
+        self.invitation_targets.truncate(RELATIONS);
     }
 
     /// Returns the peers that invitations to public rooms lead to, the latest first.
     pub(crate) fn hosts(&self) -> &[(Room, PeerId)] {
-        &self.hosts
+        &self.invitation_targets
     }
 
     /// Returns the NAT and the external IPv6 address of this node, as the DHT's nodes observe them.
     pub(crate) fn observed_addresses(&self) -> (Option<Nat>, Option<SocketAddr>) {
-        let seen = |is_ipv6| self.mainline()?.seen(is_ipv6);
-        // `knows_blocks` is false only for a node of version 0.1, and this describes our own node.
-        let nat = seen(false).and_then(|seen| match seen.addr {
+        let Some(mainline) = self.mainline() else { return (None, None) };
+        let seen_ipv4 = mainline.seen(false);
+        let seen_ipv6 = mainline.seen(true);
+        // `knows_blocks` says whether a node understands a peer's NAT that takes its ports from a small
+        // block. Only nodes of version 0.1 do not, and this describes our own node.
+        let nat = seen_ipv4.and_then(|seen| match seen.addr {
             SocketAddr::V4(addr) if seen.is_stable => {
                 Some(Nat::EndpointIndependent { addr, knows_blocks: true })
             }
             SocketAddr::V4(addr) => Some(Nat::Random { ip: *addr.ip() }),
             SocketAddr::V6(_) => None,
         });
-        (nat, seen(true).filter(|seen| seen.is_stable).map(|seen| seen.addr))
+        (nat, seen_ipv6.filter(|seen| seen.is_stable).map(|seen| seen.addr))
     }
 
     /// Updates the relations and this node's addresses, and starts the DHT operations that are due.
@@ -249,21 +251,21 @@ impl Meeting {
         if let Some(address_info) = address_info {
             schedule.set_address_info(address_info, now);
         }
-        let seconds = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() as u32;
-        self.due = schedule.poll(Time { now, seconds }, &mut actions);
+        let unix_seconds = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() as u32;
+        self.next_poll_at = schedule.poll(Time { now, unix_seconds }, &mut actions);
         if mainline.is_silent(now) {
             let probe = self.probe.get_or_insert_with(|| Probe::begin(mainline.hosts(), now));
-            self.due = self.due.into_iter().chain(probe.poll(now)).min();
+            self.next_poll_at = self.next_poll_at.into_iter().chain(probe.poll(now)).min();
         } else {
             self.probe = None;
         }
-        self.next_review = now + REVIEW_INTERVAL;
+        self.next_review_at = now + REVIEW_INTERVAL;
         for action in actions {
             match action {
                 Action::Get(key, urgency) => mainline.get(&Slot { key, salt: Vec::new() }, urgency, now),
-                Action::GetFromOne(key) => mainline.glance(&Slot { key, salt: Vec::new() }, now),
+                Action::GetFromOne(key) => mainline.get_from_one(&Slot { key, salt: Vec::new() }, now),
                 Action::Put(signer, value, urgency) => mainline.put(&signer, &[], value, urgency, now),
-                Action::PunchRequest(reach) => requests.peers_to_reach.push(reach),
+                Action::PunchRequest(request) => requests.peers_to_reach.push(request),
                 Action::Check(peer) => requests.peers_to_check.push(peer),
             }
         }
@@ -282,6 +284,7 @@ impl Meeting {
     pub(crate) fn trouble(&self, has_udp: bool, is_alone: bool, now: Instant) -> Option<Trouble> {
         // A DHT that has answered before may be silent because the uplink is congested.
         let has_udp = has_udp || self.mainline()?.counts().answers > 0;
+        // A probe exists only while the DHT is silent. Nothing is reported until it has its result.
         match &self.probe {
             Some(probe) if probe.is_udp_blocked()? && !has_udp => Some((Obstacle::UdpBlocked, None)),
             Some(_) => Some((Obstacle::Silence, None)),

@@ -11,7 +11,7 @@ pub(crate) type Trouble = (Obstacle, Option<PeerId>);
 /// A reason why a meeting fails. The variants are ordered by certainty, the most certain first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Obstacle {
-    /// The hosts of the DHT answer by TCP, but not by UDP.
+    /// The hosts (bootstrap nodes) of the DHT answer by TCP, but not by UDP.
     UdpBlocked,
     /// No node of the DHT answers, for another reason or an unknown one.
     Silence,

@@ -73,14 +73,14 @@ pub(super) struct PeerRecord {
     /// The writer.
     pub(super) peer: PeerId,
     /// The time of expiry by the writer's clock, in seconds since 1970.
-    pub(super) expires: u32,
+    pub(super) expires_at: u32,
     /// How the writer can be reached.
     pub(super) address_info: AddressInfo,
-    /// A random number that changes with the writer's external addresses. It is never 0.
-    pub(super) number: u32,
-    /// The `number` of the reader's own record, if the writer has opened its NAT towards the address in that
-    /// record. Otherwise 0.
-    pub(super) opened: u32,
+    /// A random number that stands for the writer's external addresses, and changes with them. It is never 0.
+    pub(super) address_id: u32,
+    /// The `address_id` of the reader's own record, if the writer has opened its NAT towards the address in
+    /// that record. Otherwise 0.
+    pub(super) opened_towards: u32,
     /// Identifies the writer's signalling slot.
     pub(super) signal_seed: SignalSeed,
 }
@@ -89,16 +89,18 @@ pub(super) struct PeerRecord {
 #[derive(Clone, PartialEq, prost::Message)]
 #[prost(skip_debug)]
 struct Wire {
+    /// The position of the variant in [`Purpose`].
     #[prost(uint32, tag = "1")]
     purpose: u32,
+    /// The writer's public key, in libp2p's encoding.
     #[prost(bytes = "vec", tag = "2")]
     key: Vec<u8>,
     #[prost(uint32, tag = "3")]
-    expires: u32,
+    expires_at: u32,
     #[prost(uint32, tag = "4")]
-    number: u32,
+    address_id: u32,
     #[prost(uint32, tag = "5")]
-    opened: u32,
+    opened_towards: u32,
     #[prost(bytes = "vec", tag = "6")]
     signal_seed: Vec<u8>,
     #[prost(bytes = "vec", tag = "7")]
@@ -121,9 +123,9 @@ impl PeerRecord {
         let mut wire = Wire {
             purpose: self.purpose as u32,
             key: key.public().encode_protobuf(),
-            expires: self.expires,
-            number: self.number,
-            opened: self.opened,
+            expires_at: self.expires_at,
+            address_id: self.address_id,
+            opened_towards: self.opened_towards,
             signal_seed: self.signal_seed.to_vec(),
             nat: self.address_info.nat.map(|nat| nat.to_bytes().to_vec()).unwrap_or_default(),
             ipv6: self.address_info.ipv6.as_ref().map(Multiaddr::to_vec).unwrap_or_default(),
@@ -156,12 +158,12 @@ impl PeerRecord {
         let mut bytes = sealed.to_vec();
         let nonce = Nonce::assume_unique_for_key(*nonce);
         let mut rest = &*cipher.open_in_place(nonce, Aad::from(slot), &mut bytes).ok()?;
-        let mut part = || {
+        let mut next_part = || {
             let length = prost::decode_length_delimiter(&mut rest).ok()?;
             rest.split_off(..length)
         };
-        let signature = part()?;
-        let body = part()?;
+        let signature = next_part()?;
+        let body = next_part()?;
         let wire = Wire::decode(body).ok()?;
         let key = PublicKey::try_decode_protobuf(&wire.key).ok()?;
         if !key.verify(&bytes_to_sign(slot, body), signature) {
@@ -177,18 +179,18 @@ impl PeerRecord {
         Some(PeerRecord {
             purpose: *[Purpose::Listing, Purpose::Call, Purpose::Answer].get(wire.purpose as usize)?,
             peer: key.to_peer_id(),
-            expires: wire.expires,
+            expires_at: wire.expires_at,
             address_info,
-            number: wire.number,
-            opened: wire.opened,
+            address_id: wire.address_id,
+            opened_towards: wire.opened_towards,
             signal_seed: wire.signal_seed.try_into().ok()?,
         })
     }
 
-    /// Whether the addresses may still be valid at `time`, in seconds since 1970: the record has not expired,
+    /// Whether the addresses may still be valid at the time `unix_seconds`: the record has not expired,
     /// and expires within twice its lifetime. Otherwise the record is old, or a clock is wrong.
-    pub(super) fn is_fresh(&self, time: u32) -> bool {
-        let seconds_left = self.expires.saturating_sub(time);
+    pub(super) fn is_fresh(&self, unix_seconds: u32) -> bool {
+        let seconds_left = self.expires_at.saturating_sub(unix_seconds);
         (1..=2 * limits::RECORD_LIFETIME.as_secs() as u32).contains(&seconds_left)
     }
 }
@@ -219,10 +221,12 @@ impl SlotKey {
     }
 }
 
-/// Derives the token that identifies the hole punch between two nodes from the `number`s of their records. It
-/// does not depend on the relation through which they have met.
-pub(super) fn token(numbers: [u32; 2]) -> Option<[u8; 16]> {
-    derivation(&(numbers[0] ^ numbers[1]).to_be_bytes()).secret(b"punch", &[]).ok()?.first_chunk().copied()
+/// Derives the token that identifies the hole punch between two nodes from the `address_id`s of their
+/// records. It does not depend on the relation through which they have met.
+pub(super) fn punch_token(address_ids: [u32; 2]) -> Option<[u8; 16]> {
+    // XOR gives both nodes the same result, whichever ID each lists first.
+    let combined = address_ids[0] ^ address_ids[1];
+    derivation(&combined.to_be_bytes()).secret(b"punch", &[]).ok()?.first_chunk().copied()
 }
 
 /// Derives the secret of a peer's *open* relation, through which anyone who knows the peer's ID can find it.
@@ -261,10 +265,10 @@ mod tests {
         PeerRecord {
             purpose: Purpose::Call,
             peer,
-            expires: u32::MAX,
+            expires_at: u32::MAX,
             address_info,
-            number: u32::MAX,
-            opened: u32::MAX,
+            address_id: u32::MAX,
+            opened_towards: u32::MAX,
             signal_seed: [3; 16],
         }
     }
@@ -277,7 +281,7 @@ mod tests {
             let read = PeerRecord::open(&value, &SECRET, &SLOT).expect("opens");
             assert!(read.address_info == written.address_info && read.purpose == Purpose::Call);
             assert_eq!(
-                (read.peer, read.expires, read.number, read.signal_seed),
+                (read.peer, read.expires_at, read.address_id, read.signal_seed),
                 (written.peer, u32::MAX, u32::MAX, [3; 16])
             );
             for clear in [&written.peer.to_bytes()[8..16], &[203, 0, 113, 7], &[3; 16]] {

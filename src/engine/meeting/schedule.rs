@@ -6,6 +6,10 @@
 //! The schedule has one [`Entry`] for each *relation*, which is a secret shared with a peer or a group. An
 //! entry publishes this node's record, reads the other end's record, and calls that end.
 //!
+//! A relation is *open* if its secret is derived from a peer ID, so that anybody can know it, and *trusted*
+//! otherwise. The slot of a record is derived from the secret and the date, so it changes daily. The members
+//! of a room also write their records to one *shared slot*, whose latest writer is likely online.
+//!
 //! The schedule does no I/O except for drawing random numbers. It takes the time as an argument, and returns
 //! [`Action`]s.
 
@@ -17,7 +21,7 @@ use std::time::{Duration, Instant};
 
 use libp2p::{PeerId, identity::Keypair};
 
-use self::call::{Remote, Step};
+use self::call::{Remote, Signal, Step};
 use super::{
     Obstacle, Trouble, limits,
     peer_record::{self, AddressInfo, PeerRecord, Purpose, SignalSeed, SlotKey},
@@ -94,6 +98,12 @@ const OTHER_DAYS_PERIOD: u32 = 8;
 /// lookup.
 const OTHER_DAYS_PERIOD_SLOW: u32 = 64;
 
+/// The read of each such period that also tries yesterday's slot, counted from 1.
+const YESTERDAY_READ: u32 = 3;
+
+/// The read of each such period that also tries tomorrow's slot.
+const TOMORROW_READ: u32 = 4;
+
 /// How long to look for a peer's record before reporting to the user that the DHT has none.
 const RECORD_PATIENCE: Duration = Duration::from_secs(20);
 
@@ -108,7 +118,7 @@ const _: () = assert!(
 const SECONDS_PER_DAY: u32 = 24 * 60 * 60;
 
 /// Pauses between the puts of a record that do not reach its slot.
-const RETRIES: Backoff = Backoff { first: RECORD_RETRY, most: RECORD_REFRESH };
+const PUT_BACKOFF: Backoff = Backoff { first: RECORD_RETRY, most: RECORD_REFRESH };
 
 /// Rate limit for republishing all records after a change. The same rate applies separately to rewriting the
 /// shared slots after a member has left.
@@ -144,7 +154,7 @@ pub(crate) enum Want {
 pub(super) struct Time {
     pub(super) now: Instant,
     /// Seconds since 1970.
-    pub(super) seconds: u32,
+    pub(super) unix_seconds: u32,
 }
 
 /// An operation that the schedule asks its owner to perform.
@@ -173,27 +183,28 @@ pub(crate) struct PunchRequest {
     pub(crate) is_trusted: bool,
 }
 
+/// The state of all relations, and the times of the next DHT operations.
 pub(super) struct Schedule {
-    own: LocalNode,
+    local: LocalNode,
     entries: Vec<Entry>,
     /// When all records are republished. `None` until the external address is known.
-    next_refresh: Option<Instant>,
+    next_refresh_at: Option<Instant>,
     /// The day for which the records were published, counted from 1970.
-    day: u32,
+    published_day: u32,
     /// The token bucket for republishing after a change.
     republish_bucket: Option<Bucket>,
     /// Whether the published records are out of date.
-    is_outdated: bool,
+    are_records_outdated: bool,
     /// The token bucket for rewriting the shared slots.
-    departure_bucket: Option<Bucket>,
+    shared_slot_bucket: Option<Bucket>,
     /// Whether a member has left. Its record may be the one in a shared slot.
-    has_departure: bool,
+    has_member_left: bool,
     /// Whether the signalling slots must be replaced, because a peer that knew one has lost its relation.
     needs_new_signal_slots: bool,
     /// Until when a call is likely, so that the signalling slots are polled quickly.
-    quick_until: Instant,
+    poll_quickly_until: Instant,
     /// Whether the DHT does not answer.
-    is_silent: bool,
+    is_dht_silent: bool,
     /// Whether the uplink is metered, so that the signalling slots are polled less often.
     pub(super) is_metered: bool,
 }
@@ -205,8 +216,8 @@ struct LocalNode {
     /// This node's addresses and its NAT. `None` until the external address is known.
     address_info: Option<AddressInfo>,
     /// A random number that changes with the external address. Both ends derive the token of a hole punch
-    /// from their two numbers. See [`PeerRecord::number`].
-    number: u32,
+    /// from their two IDs. See [`PeerRecord::address_id`].
+    address_id: u32,
     /// The signalling slots for trusted and for open relations, indexed by `is_open`. They are separate so
     /// that a stranger cannot jam the first.
     signal_slots: [SignalSlot; 2],
@@ -231,6 +242,15 @@ struct TrackedSlot {
     is_reached: bool,
 }
 
+/// Where a record of the other end of a relation was found.
+#[derive(Clone, Copy, PartialEq)]
+enum RecordSource {
+    /// In the relation's own slot, or in a signalling slot.
+    Relation,
+    /// In the slot that all members of a room write.
+    SharedSlot,
+}
+
 /// The state of one relation.
 struct Entry {
     /// The relation, and whether this node looks for its other end.
@@ -238,9 +258,9 @@ struct Entry {
     /// Since when this node has been looking for the other end.
     searching_since: Instant,
     /// Whether the relation is an invitation or a pairing code that was created a moment ago.
-    is_new: bool,
+    is_new_invitation: bool,
     /// When this node's record is published next, apart from the refresh of all records.
-    next_put: Option<Instant>,
+    next_put_at: Option<Instant>,
     /// The pause after the latest failure to publish.
     retry_pause: Duration,
     /// The slot in which this node's record was last published.
@@ -250,11 +270,11 @@ struct Entry {
     /// The other end's signalling slot.
     called_slot: TrackedSlot,
     /// When the other end's record is read next.
-    next_read: Instant,
-    /// The pause before that read.
-    pause: Duration,
+    next_read_at: Instant,
+    /// The pause before that read, which doubles with each read.
+    read_pause: Duration,
     /// The number of reads since `searching_since`.
-    reads: u32,
+    read_count: u32,
     /// The other end, once its record is known.
     remote: Option<Remote>,
     /// Whether the writer of that record is connected.
@@ -265,20 +285,20 @@ impl Schedule {
     pub(super) fn new(key: Keypair, now: Instant) -> Self {
         let peer = key.public().to_peer_id();
         let signal_slots = Default::default();
-        let mut own = LocalNode { key, peer, address_info: None, number: 0, signal_slots };
-        own.renew_signal_slots();
+        let mut local = LocalNode { key, peer, address_info: None, address_id: 0, signal_slots };
+        local.renew_signal_slots();
         Schedule {
-            own,
+            local,
             entries: Vec::new(),
-            next_refresh: None,
-            day: 0,
+            next_refresh_at: None,
+            published_day: 0,
             republish_bucket: None,
-            is_outdated: false,
-            departure_bucket: None,
-            has_departure: false,
+            are_records_outdated: false,
+            shared_slot_bucket: None,
+            has_member_left: false,
             needs_new_signal_slots: false,
-            quick_until: now,
-            is_silent: false,
+            poll_quickly_until: now,
+            is_dht_silent: false,
             is_metered: false,
         }
     }
@@ -292,23 +312,26 @@ impl Schedule {
         now: Instant,
     ) {
         let mut former = std::mem::take(&mut self.entries);
-        let is_running = !former.is_empty();
+        // The first relations are those that the node has started with, so none of them is a new invitation.
+        let are_first_relations = former.is_empty();
         for target in targets {
             let mut entry = match former.iter().position(|entry| entry.target.relation == target.relation) {
                 Some(at) => former.swap_remove(at),
                 None => {
-                    self.quick_until = now + QUICK_PERIOD;
-                    Entry::new(*target, is_running && target.relation.with == With::Guests, now)
+                    self.poll_quickly_until = now + QUICK_PERIOD;
+                    let is_new_invitation = !are_first_relations && target.relation.with == With::Guests;
+                    Entry::new(*target, is_new_invitation, now)
                 }
             };
             entry.is_connected =
                 entry.remote.as_ref().is_some_and(|remote| is_connected(&remote.record.peer));
             let want = if entry.is_connected { Want::No } else { target.want };
             entry.target.has_shared_slot = target.has_shared_slot;
-            if target.has_shared_slot && entry.target.want == Want::No && want == Want::Missing {
-                self.has_departure = true;
-            }
             let former_want = std::mem::replace(&mut entry.target.want, want);
+            let has_gone_missing = former_want == Want::No && want == Want::Missing;
+            if target.has_shared_slot && has_gone_missing {
+                self.has_member_left = true;
+            }
             if want != former_want && want != Want::No {
                 entry.restart(now);
             }
@@ -318,31 +341,31 @@ impl Schedule {
         // slot from this node's records.
         self.needs_new_signal_slots |=
             former.iter().any(|entry| entry.publishes_record() && !entry.target.is_open);
-        self.is_outdated |= self.needs_new_signal_slots;
+        self.are_records_outdated |= self.needs_new_signal_slots;
     }
 
     /// Returns the addresses that this node publishes.
     pub(super) fn address_info(&self) -> Option<&AddressInfo> {
-        self.own.address_info.as_ref()
+        self.local.address_info.as_ref()
     }
 
     /// Sets the addresses that this node publishes. A new external address restarts all searches.
     pub(super) fn set_address_info(&mut self, address_info: AddressInfo, now: Instant) {
-        let former = self.own.address_info.as_ref();
-        self.is_outdated |= former != Some(&address_info);
+        let former = self.local.address_info.as_ref();
+        self.are_records_outdated |= former != Some(&address_info);
         if former.is_none_or(|former| former.nat != address_info.nat || former.ipv6 != address_info.ipv6) {
-            self.own.number = fastrand::u32(1..);
+            self.local.address_id = fastrand::u32(1..);
             self.restart_all(now);
         }
-        self.own.address_info = Some(address_info);
+        self.local.address_info = Some(address_info);
     }
 
     /// Sets whether the DHT is silent. When it answers again, everything that was asked meanwhile is asked
     /// again.
-    pub(super) fn set_silent(&mut self, is_silent: bool, now: Instant) {
-        let was_silent = std::mem::replace(&mut self.is_silent, is_silent);
-        if was_silent && !is_silent {
-            self.is_outdated = true;
+    pub(super) fn set_silent(&mut self, is_dht_silent: bool, now: Instant) {
+        let was_silent = std::mem::replace(&mut self.is_dht_silent, is_dht_silent);
+        if was_silent && !is_dht_silent {
+            self.are_records_outdated = true;
             self.restart_all(now);
         }
     }
@@ -355,8 +378,11 @@ impl Schedule {
 
     /// Handles a new value of a slot. Call [`Self::review`] before the next poll.
     pub(super) fn on_value(&mut self, slot: &[u8; 32], value: &[u8], now: Instant) {
-        let signal_index = self.own.signal_slots.iter().position(|signal_slot| signal_slot.slot.key == *slot);
+        // `None` if the value is from the slot of a record instead of a signalling slot.
+        let signal_index =
+            self.local.signal_slots.iter().position(|signal_slot| signal_slot.slot.key == *slot);
         let mut shared_record = None;
+        // The value belongs to the relations whose secret decrypts it.
         for entry in &mut self.entries {
             let Relation { secret, with } = entry.target.relation;
             let Some(record) = PeerRecord::open(value, &secret, slot) else { continue };
@@ -365,11 +391,13 @@ impl Schedule {
                 Purpose::Call | Purpose::Answer => signal_index == Some(entry.target.is_open.into()),
             };
             let has_wrong_writer = with.peer().is_some_and(|peer| peer != record.peer);
-            if is_in_right_slot && !has_wrong_writer && record.peer != self.own.peer {
-                match with {
-                    With::Members => shared_record = signal_index.is_none().then_some(record),
-                    _ => entry.on_record(record, false, now),
-                }
+            let is_own_record = record.peer == self.local.peer;
+            if !is_in_right_slot || has_wrong_writer || is_own_record {
+                continue;
+            }
+            match with {
+                With::Members => shared_record = signal_index.is_none().then_some(record),
+                _ => entry.on_record(record, RecordSource::Relation, now),
             }
         }
         // A record in a room's shared slot is passed to the relation with its writer. The call uses the
@@ -378,7 +406,7 @@ impl Schedule {
         if let Some(record) = shared_record {
             for entry in &mut self.entries {
                 if entry.target.has_shared_slot && entry.target.relation.with == With::Peer(record.peer) {
-                    entry.on_record(record.clone(), true, now);
+                    entry.on_record(record.clone(), RecordSource::SharedSlot, now);
                 }
             }
         }
@@ -387,21 +415,25 @@ impl Schedule {
     /// Handles the end of an operation on a slot, and schedules a retry if a put has failed. `is_reached` is
     /// whether the operation has reached the DHT nodes that other peers find, too.
     pub(super) fn on_done(&mut self, slot: &[u8; 32], is_reached: bool, now: Instant) {
-        let note = |tracked: &mut TrackedSlot| {
+        let record_result = |tracked: &mut TrackedSlot| {
             if tracked.key == *slot {
                 tracked.is_reached = is_reached;
             }
         };
-        for signal_slot in &mut self.own.signal_slots {
-            note(&mut signal_slot.slot);
+        for signal_slot in &mut self.local.signal_slots {
+            record_result(&mut signal_slot.slot);
         }
         for entry in &mut self.entries {
-            note(&mut entry.read_slot);
-            note(&mut entry.called_slot);
-            if entry.published_slot == *slot && entry.next_put.is_none() {
-                entry.retry_pause =
-                    if is_reached { Duration::ZERO } else { RETRIES.after(entry.retry_pause) };
-                entry.next_put = (!is_reached).then_some(now + entry.retry_pause);
+            record_result(&mut entry.read_slot);
+            record_result(&mut entry.called_slot);
+            if entry.published_slot != *slot || entry.next_put_at.is_some() {
+                continue;
+            }
+            if is_reached {
+                entry.retry_pause = Duration::ZERO;
+            } else {
+                entry.retry_pause = PUT_BACKOFF.after(entry.retry_pause);
+                entry.next_put_at = Some(now + entry.retry_pause);
             }
         }
     }
@@ -410,113 +442,150 @@ impl Schedule {
     pub(super) fn poll(&mut self, time: Time, actions: &mut Vec<Action>) -> Option<Instant> {
         let has_few_relations = self.entries.len() <= FEW_RELATIONS;
         let mut due = self.publish(has_few_relations, time, actions);
-        let mut wake = |at: Option<Instant>| due = due.into_iter().chain(at).min();
-        let missing = self.entries.iter().filter(|entry| entry.target.want == Want::Missing).count() as u32;
-        let writer = |entry: &Entry| entry.remote.as_ref().map(|remote| remote.record.peer);
-        let is_sought = |entry: &&Entry| !entry.target.is_open && entry.target.want != Want::No;
-        let trusted: Vec<_> = self.entries.iter().filter(is_sought).map(writer).collect();
+        let mut wake_by = |at: Option<Instant>| due = due.into_iter().chain(at).min();
+        let missing_count =
+            self.entries.iter().filter(|entry| entry.target.want == Want::Missing).count() as u32;
+        let is_trusted_and_sought = |entry: &&Entry| !entry.target.is_open && entry.target.want != Want::No;
+        let trusted_peers: Vec<_> =
+            self.entries.iter().filter(is_trusted_and_sought).map(Entry::remote_peer).collect();
+        let can_write = self.can_write();
         for entry in &mut self.entries {
             // Prefer a trusted relation with the same peer: its call achieves more, and shows strangers
             // nothing.
-            let is_redundant = entry.target.is_open && trusted.contains(&writer(entry));
-            if self.own.address_info.is_some() && !self.is_silent && !is_redundant {
-                wake(entry.call(&mut self.own, has_few_relations, time, actions));
+            let is_redundant = entry.target.is_open && trusted_peers.contains(&entry.remote_peer());
+            if can_write && !is_redundant {
+                wake_by(entry.call(&mut self.local, has_few_relations, time, actions));
             }
-            wake(entry.read(missing, has_few_relations, time, actions));
+            wake_by(entry.read(missing_count, has_few_relations, time, actions));
         }
-        let has_contacts = self.entries.iter().any(|entry| entry.target.is_contact);
-        let has_ipv6 = self.address_info().is_some_and(|address_info| address_info.ipv6.is_some());
-        for (is_open, signal_slot) in [false, true].into_iter().zip(&mut self.own.signal_slots) {
-            let is_published =
-                self.entries.iter().any(|entry| entry.target.is_open == is_open && entry.publishes_record());
-            let pause = match signal_slot.called_at {
-                Some(called_at) if time.now < called_at + limits::CALL_PATIENCE => POLL_CALLING,
-                _ if !is_published => continue,
-                _ if self.is_metered && time.now < self.quick_until => POLL_METERED_QUICK,
-                _ if self.is_metered => POLL_METERED_SLOW,
-                _ if time.now < self.quick_until => POLL_QUICK,
-                _ if has_contacts && !is_open && has_ipv6 => POLL_CONTACTS_IPV6,
-                _ if has_contacts && !is_open => POLL_CONTACTS,
-                _ => POLL_SLOW,
-            };
-            if signal_slot.polled_at.is_none_or(|polled_at| polled_at + pause <= time.now) {
-                signal_slot.polled_at = Some(time.now);
-                let slot = signal_slot.slot.key;
-                actions.push(if pause > POLL_QUICK {
-                    Action::GetFromOne(slot)
-                } else {
-                    Action::Get(slot, Urgency::Now)
-                });
-            }
-            wake(signal_slot.polled_at.map(|polled_at| polled_at + pause));
+        for is_open in [false, true] {
+            wake_by(self.poll_signal_slot(is_open, time.now, actions));
         }
         due
     }
 
-    /// Publishes the records that are due, and returns when the next one is.
-    fn publish(
+    /// Whether this node can write its record: it knows its external address, and the DHT answers.
+    fn can_write(&self) -> bool {
+        self.local.address_info.is_some() && !self.is_dht_silent
+    }
+
+    /// Polls the signalling slot of the open or the trusted relations if that is due, and returns when its
+    /// next poll is.
+    fn poll_signal_slot(
         &mut self,
-        has_few_relations: bool,
-        Time { now, seconds }: Time,
+        is_open: bool,
+        now: Instant,
         actions: &mut Vec<Action>,
     ) -> Option<Instant> {
-        if self.own.address_info.is_none() || self.is_silent {
+        let interval = self.signal_poll_interval(is_open, now)?;
+        let signal_slot = &mut self.local.signal_slots[usize::from(is_open)];
+        if signal_slot.polled_at.is_none_or(|polled_at| polled_at + interval <= now) {
+            signal_slot.polled_at = Some(now);
+            let slot = signal_slot.slot.key;
+            let is_slow = interval > POLL_QUICK;
+            actions.push(if is_slow { Action::GetFromOne(slot) } else { Action::Get(slot, Urgency::Now) });
+        }
+        signal_slot.polled_at.map(|polled_at| polled_at + interval)
+    }
+
+    /// Returns the interval between the polls of a signalling slot, or `None` if no signal can be expected in
+    /// that slot.
+    fn signal_poll_interval(&self, is_open: bool, now: Instant) -> Option<Duration> {
+        let called_at = self.local.signal_slots[usize::from(is_open)].called_at;
+        if called_at.is_some_and(|called_at| now < called_at + limits::CALL_PATIENCE) {
+            return Some(POLL_CALLING);
+        }
+        // Callers learn of the slot from a published record.
+        let is_published =
+            self.entries.iter().any(|entry| entry.target.is_open == is_open && entry.publishes_record());
+        if !is_published {
             return None;
         }
-        // The bucket after taking a token, if the records are outdated and the rate limit allows
-        // republishing.
-        let bucket_after_republish =
-            if self.is_outdated { REPUBLISH_RATE.take(self.republish_bucket, now) } else { None };
-        let today = seconds / SECONDS_PER_DAY;
-        let is_new_day = self.day != today;
-        self.day = today;
-        if bucket_after_republish.is_some()
-            || is_new_day
-            || self.next_refresh.is_none_or(|next_refresh| next_refresh <= now)
-        {
-            // Replace the signalling slots daily, or the DHT could track this node for as long as it runs.
-            if self.needs_new_signal_slots || (is_new_day && self.next_refresh.is_some()) {
-                self.needs_new_signal_slots = false;
-                self.own.renew_signal_slots();
-            }
-            self.republish_bucket = bucket_after_republish.or(self.republish_bucket);
-            self.is_outdated = false;
-            self.next_refresh = Some(now + RECORD_REFRESH);
-            for entry in &mut self.entries {
-                entry.next_put = Some(now);
-            }
+        let is_call_likely = now < self.poll_quickly_until;
+        if self.is_metered {
+            return Some(if is_call_likely { POLL_METERED_QUICK } else { POLL_METERED_SLOW });
         }
-        let is_shared_slot_due = self.has_departure && REPUBLISH_RATE.admit(&mut self.departure_bucket, now);
+        if is_call_likely {
+            return Some(POLL_QUICK);
+        }
+        let may_contact_call = !is_open && self.entries.iter().any(|entry| entry.target.is_contact);
+        if !may_contact_call {
+            return Some(POLL_SLOW);
+        }
+        let has_ipv6 = self.address_info().is_some_and(|address_info| address_info.ipv6.is_some());
+        Some(if has_ipv6 { POLL_CONTACTS_IPV6 } else { POLL_CONTACTS })
+    }
+
+    /// Publishes the records that are due, and returns when the next one is.
+    fn publish(&mut self, has_few_relations: bool, time: Time, actions: &mut Vec<Action>) -> Option<Instant> {
+        if !self.can_write() {
+            return None;
+        }
+        let now = time.now;
+        let is_publishing_change = self.refresh_all_if_due(time);
+        let is_shared_slot_due =
+            self.has_member_left && REPUBLISH_RATE.admit(&mut self.shared_slot_bucket, now);
         if is_shared_slot_due {
-            self.has_departure = false;
+            self.has_member_left = false;
         }
         // Polling the signalling slots wakes the node often enough to notice a new day, or that the rate
         // limit allows rewriting a shared slot.
-        let mut due = self.next_refresh?;
+        let mut due = self.next_refresh_at?;
         for entry in self.entries.iter_mut().filter(|entry| entry.publishes_record()) {
             let Relation { secret, with } = entry.target.relation;
-            let is_due = entry.next_put.take_if(|at| *at <= now).is_some();
-            if (is_due || (is_shared_slot_due && with == With::Members))
-                && let Some(slot) = SlotKey::of_record(&secret, with.peer().map(|_| self.own.peer), self.day)
+            let is_put_due = entry.next_put_at.take_if(|at| *at <= now).is_some();
+            let is_rewrite_due = is_shared_slot_due && with == With::Members;
+            // In a relation between two peers, each of them has a slot of its own.
+            let writer = with.peer().map(|_| self.local.peer);
+            if (is_put_due || is_rewrite_due)
+                && let Some(slot) = SlotKey::of_record(&secret, writer, self.published_day)
             {
-                let is_new = std::mem::take(&mut entry.is_new);
-                // A record that is only repeated is not urgent. `Urgency::Now` is the least value, so the
-                // `max` below makes such a put no more urgent than `Soon`.
-                let is_first = std::mem::replace(&mut entry.published_slot, slot.public) != slot.public;
-                let urgency = if has_few_relations || is_first || bucket_after_republish.is_some() {
-                    entry.urgency(has_few_relations || is_new)
+                let is_new_invitation = std::mem::take(&mut entry.is_new_invitation);
+                let is_repetition = entry.published_slot == slot.public && !is_publishing_change;
+                entry.published_slot = slot.public;
+                let urgency = if is_repetition && !has_few_relations {
+                    // `Urgency::Now` is the least value, so this put is no more urgent than `Soon`.
+                    entry.urgency().max(Urgency::Soon)
+                } else if has_few_relations || is_new_invitation {
+                    Urgency::Now
                 } else {
-                    entry.urgency(false).max(Urgency::Soon)
+                    entry.urgency()
                 };
-                actions.extend(self.own.put(&entry.target, (Purpose::Listing, 0), slot, urgency, seconds));
+                actions.extend(self.local.put_record(&entry.target, None, slot, urgency, time.unix_seconds));
             }
-            due = entry.next_put.map_or(due, |at| at.min(due));
+            if let Some(next_put_at) = entry.next_put_at {
+                due = due.min(next_put_at);
+            }
         }
-        Some(if self.is_outdated {
-            due.min(REPUBLISH_RATE.next_token(self.republish_bucket, now))
-        } else {
-            due
-        })
+        if self.are_records_outdated {
+            due = due.min(REPUBLISH_RATE.next_token(self.republish_bucket, now));
+        }
+        Some(due)
+    }
+
+    /// Marks all records as due if they are outdated, if a new day has begun, or if [`RECORD_REFRESH`] has
+    /// passed. Returns whether they were outdated and the rate limit has allowed republishing them.
+    fn refresh_all_if_due(&mut self, Time { now, unix_seconds }: Time) -> bool {
+        let is_publishing_change =
+            self.are_records_outdated && REPUBLISH_RATE.admit(&mut self.republish_bucket, now);
+        let today = unix_seconds / SECONDS_PER_DAY;
+        let is_new_day = self.published_day != today;
+        self.published_day = today;
+        let is_refresh_due = self.next_refresh_at.is_none_or(|at| at <= now);
+        if is_publishing_change || is_new_day || is_refresh_due {
+            // Replace the signalling slots daily, or the DHT could track this node for as long as it runs.
+            let has_published_before = self.next_refresh_at.is_some();
+            if self.needs_new_signal_slots || (is_new_day && has_published_before) {
+                self.needs_new_signal_slots = false;
+                self.local.renew_signal_slots();
+            }
+            self.are_records_outdated = false;
+            self.next_refresh_at = Some(now + RECORD_REFRESH);
+            for entry in &mut self.entries {
+                entry.next_put_at = Some(now);
+            }
+        }
+        is_publishing_change
     }
 
     /// Returns the most certain obstacle between this node and a peer, and that peer if it is known.
@@ -524,30 +593,38 @@ impl Schedule {
     /// `is_alone` is whether no member is connected. Unless it is set, nothing is reported about a peer that
     /// is just offline, or that this node does not look for.
     pub(super) fn obstacle(&self, is_alone: bool, now: Instant) -> Option<Trouble> {
-        let obstacle_of = |entry: &Entry| {
-            let MeetingTarget { relation, is_open, want, .. } = entry.target;
-            let is_awaited = is_alone && want == Want::Awaited;
-            let (obstacle, peer) = match &entry.remote {
-                _ if entry.is_connected || want == Want::No && (is_open || !is_alone) => None,
-                Some(remote) => Some((
-                    remote.obstacle(self.own.address_info.as_ref()?, is_awaited, now)?,
-                    Some(remote.record.peer),
-                )),
-                None => (is_awaited && now >= entry.searching_since + RECORD_PATIENCE)
-                    .then_some((Obstacle::NoRecord, relation.with.peer())),
-            }?;
-            // A missing record or answer proves something only if this node has reached the slots involved.
-            let is_proven = match obstacle {
-                Obstacle::NoRecord => entry.read_slot.is_reached,
-                Obstacle::NoAnswer => {
-                    entry.called_slot.is_reached
-                        && self.own.signal_slots[usize::from(is_open)].slot.is_reached
-                }
-                _ => true,
-            };
-            Some((if is_proven { obstacle } else { Obstacle::OutOfReach }, peer))
+        let obstacles = self.entries.iter().filter_map(|entry| self.obstacle_of(entry, is_alone, now));
+        obstacles.min_by_key(|(obstacle, _)| *obstacle)
+    }
+
+    /// Like [`Self::obstacle`], for the other end of one relation.
+    fn obstacle_of(&self, entry: &Entry, is_alone: bool, now: Instant) -> Option<Trouble> {
+        let MeetingTarget { relation, is_open, want, .. } = entry.target;
+        // A peer that this node does not look for may have called. That matters only if the relation is
+        // trusted, and this node is alone.
+        let is_of_interest = want != Want::No || (!is_open && is_alone);
+        if entry.is_connected || !is_of_interest {
+            return None;
+        }
+        let is_awaited = is_alone && want == Want::Awaited;
+        let (obstacle, peer) = match &entry.remote {
+            Some(remote) => {
+                let obstacle = remote.obstacle(self.local.address_info.as_ref()?, is_awaited, now)?;
+                (obstacle, Some(remote.record.peer))
+            }
+            None if is_awaited && now >= entry.searching_since + RECORD_PATIENCE => {
+                (Obstacle::NoRecord, relation.with.peer())
+            }
+            None => return None,
         };
-        self.entries.iter().filter_map(obstacle_of).min_by_key(|(obstacle, _)| *obstacle)
+        // A missing record or answer proves something only if this node has reached the slots involved.
+        let answer_slot = &self.local.signal_slots[usize::from(is_open)].slot;
+        let is_proven = match obstacle {
+            Obstacle::NoRecord => entry.read_slot.is_reached,
+            Obstacle::NoAnswer => entry.called_slot.is_reached && answer_slot.is_reached,
+            _ => true,
+        };
+        Some((if is_proven { obstacle } else { Obstacle::OutOfReach }, peer))
     }
 }
 
@@ -557,40 +634,38 @@ impl LocalNode {
         for signal_slot in &mut self.signal_slots {
             // Without random numbers no record can be sealed, so nobody learns of this predictable slot.
             signal_slot.seed = random::bytes().unwrap_or_default();
-            signal_slot
-                .slot
-                .track(SlotKey::of_signal_slot(&signal_slot.seed).map(|key| key.public).unwrap_or_default());
+            let key = SlotKey::of_signal_slot(&signal_slot.seed).map(|key| key.public);
+            signal_slot.slot.track(key.unwrap_or_default());
             signal_slot.polled_at = None;
         }
     }
 
-    /// Returns the action that writes this node's record to `slot`. See [`PeerRecord`] for `purpose` and
-    /// `opened`.
-    fn put(
+    /// Returns the action that writes this node's record to `slot`. With a `signal`, the record is a call or
+    /// an answer. Otherwise it is merely published.
+    fn put_record(
         &self,
         target: &MeetingTarget,
-        (purpose, opened): (Purpose, u32),
+        signal: Option<Signal>,
         slot: SlotKey,
         urgency: Urgency,
-        seconds: u32,
+        unix_seconds: u32,
     ) -> Option<Action> {
+        let Signal { purpose, opened_towards } =
+            signal.unwrap_or(Signal { purpose: Purpose::Listing, opened_towards: 0 });
         let address_info = self.address_info.clone()?;
         let signal_seed = self.signal_slots[usize::from(target.is_open)].seed;
-        let expires = seconds.saturating_add(limits::RECORD_LIFETIME.as_secs() as u32);
+        let expires_at = unix_seconds.saturating_add(limits::RECORD_LIFETIME.as_secs() as u32);
         let record = PeerRecord {
             purpose,
             peer: self.peer,
-            expires,
+            expires_at,
             address_info,
-            number: self.number,
-            opened,
+            address_id: self.address_id,
+            opened_towards,
             signal_seed,
         };
-        Some(Action::Put(
-            slot.signer,
-            record.seal(&self.key, &target.relation.secret, &slot.public)?,
-            urgency,
-        ))
+        let value = record.seal(&self.key, &target.relation.secret, &slot.public)?;
+        Some(Action::Put(slot.signer, value, urgency))
     }
 }
 
@@ -605,19 +680,19 @@ impl TrackedSlot {
 }
 
 impl Entry {
-    fn new(target: MeetingTarget, is_new: bool, now: Instant) -> Self {
+    fn new(target: MeetingTarget, is_new_invitation: bool, now: Instant) -> Self {
         Entry {
             target,
             searching_since: now,
-            is_new,
-            next_put: Some(now),
+            is_new_invitation,
+            next_put_at: Some(now),
             retry_pause: Duration::ZERO,
             published_slot: [0; 32],
             read_slot: TrackedSlot::default(),
             called_slot: TrackedSlot::default(),
-            next_read: now,
-            pause: Duration::ZERO,
-            reads: 0,
+            next_read_at: now,
+            read_pause: Duration::ZERO,
+            read_count: 0,
             remote: None,
             is_connected: false,
         }
@@ -633,12 +708,16 @@ impl Entry {
         }
     }
 
-    /// Returns the urgency of publishing and reading the relation's records. `is_pressing` forces the
-    /// highest.
-    fn urgency(&self, is_pressing: bool) -> Urgency {
+    /// Returns the peer whose record this node has, if any.
+    fn remote_peer(&self) -> Option<PeerId> {
+        self.remote.as_ref().map(|remote| remote.record.peer)
+    }
+
+    /// Returns the usual urgency of publishing and reading the relation's records.
+    fn urgency(&self) -> Urgency {
         match (self.target.want, self.target.relation.with) {
-            _ if is_pressing => Urgency::Now,
             (Want::Awaited, _) | (Want::Missing, With::Members) => Urgency::Now,
+            // Members can also find each other through the shared slot.
             _ if self.target.has_shared_slot => Urgency::Later,
             _ => Urgency::Soon,
         }
@@ -646,81 +725,89 @@ impl Entry {
 
     /// Handles a record of the other end. A member's records are in two slots, its own and the shared one,
     /// and one of them may date from before the member's restart.
-    fn on_record(&mut self, record: PeerRecord, is_from_shared_slot: bool, now: Instant) {
+    fn on_record(&mut self, record: PeerRecord, source: RecordSource, now: Instant) {
         if self.target.has_shared_slot
             && self.remote.as_ref().is_some_and(|remote| remote.outdates(&record, now))
         {
             return;
         }
-        let mut remote = Remote::after(self.remote.take(), record, now);
-        remote.is_from_shared_slot |= is_from_shared_slot;
+        let mut remote = Remote::from_record(self.remote.take(), record, now);
+        remote.is_from_shared_slot |= source == RecordSource::SharedSlot;
         self.remote = Some(remote);
     }
 
     /// Restarts the search for the other end, and forgets earlier failures.
     fn restart(&mut self, now: Instant) {
         self.searching_since = now;
-        self.next_read = now;
-        self.pause = Duration::ZERO;
-        self.reads = 0;
+        self.next_read_at = now;
+        self.read_pause = Duration::ZERO;
+        self.read_count = 0;
         if let Some(remote) = &mut self.remote {
             remote.restart();
         }
     }
 
-    /// Reads the other end's record if that is due, and returns when the next read is. `missing` is the
+    /// Reads the other end's record if that is due, and returns when the next read is. `missing_count` is the
     /// number of relations with [`Want::Missing`].
     fn read(
         &mut self,
-        missing: u32,
+        missing_count: u32,
         has_few_relations: bool,
-        Time { now, seconds }: Time,
+        Time { now, unix_seconds }: Time,
         actions: &mut Vec<Action>,
     ) -> Option<Instant> {
         let max_pause = match self.target.want {
             Want::No => return None,
-            Want::Missing => MISSING_READ_MAX_PAUSE * missing,
+            Want::Missing => MISSING_READ_MAX_PAUSE * missing_count,
             Want::Awaited if now < self.searching_since + QUICK_PERIOD => limits::QUICK_READ_MAX_PAUSE,
             Want::Awaited => SLOW_READ_MAX_PAUSE,
         };
-        if self.next_read <= now {
-            self.pause = Backoff { first: FIRST_READ_PAUSE, most: max_pause }.after(self.pause);
-            self.next_read = now + self.pause;
-            self.reads = self.reads.wrapping_add(1);
-            let Relation { secret, with } = self.target.relation;
-            let writer = if self.target.is_open { None } else { with.peer() };
-            // The other end's clock may show another day. So the third read of each period also tries
-            // yesterday's slot, and the fourth tomorrow's.
-            let today = seconds / SECONDS_PER_DAY;
-            let period =
-                if max_pause == SLOW_READ_MAX_PAUSE { OTHER_DAYS_PERIOD_SLOW } else { OTHER_DAYS_PERIOD };
-            let other_day = match self.reads % period {
-                _ if self.remote.as_ref().is_some_and(|remote| remote.record.is_fresh(seconds)) => None,
-                _ if with == With::Members => None,
-                3 => Some(today.wrapping_sub(1)),
-                4 => Some(today + 1),
-                _ => None,
-            };
-            for day in [today].into_iter().chain(other_day) {
-                let Some(slot) = SlotKey::of_record(&secret, writer, day) else { continue };
-                let urgency = match self.target.want {
-                    _ if day == today => {
-                        self.read_slot.track(slot.public);
-                        self.urgency(has_few_relations)
-                    }
-                    Want::Awaited => Urgency::Soon,
-                    _ => Urgency::Last,
-                };
-                actions.push(Action::Get(slot.public, urgency));
-            }
+        if now < self.next_read_at {
+            return Some(self.next_read_at);
         }
-        Some(self.next_read)
+        self.read_pause = Backoff { first: FIRST_READ_PAUSE, most: max_pause }.after(self.read_pause);
+        self.next_read_at = now + self.read_pause;
+        self.read_count = self.read_count.wrapping_add(1);
+        let Relation { secret, with } = self.target.relation;
+        // An open relation has only one slot, since only one end publishes.
+        let writer = if self.target.is_open { None } else { with.peer() };
+        if let Some(slot) = SlotKey::of_record(&secret, writer, unix_seconds / SECONDS_PER_DAY) {
+            self.read_slot.track(slot.public);
+            let urgency = if has_few_relations { Urgency::Now } else { self.urgency() };
+            actions.push(Action::Get(slot.public, urgency));
+        }
+        let period =
+            if max_pause == SLOW_READ_MAX_PAUSE { OTHER_DAYS_PERIOD_SLOW } else { OTHER_DAYS_PERIOD };
+        if let Some(day) = self.other_day_to_read(period, unix_seconds)
+            && let Some(slot) = SlotKey::of_record(&secret, writer, day)
+        {
+            let urgency = if self.target.want == Want::Awaited { Urgency::Soon } else { Urgency::Last };
+            actions.push(Action::Get(slot.public, urgency));
+        }
+        Some(self.next_read_at)
+    }
+
+    /// Returns yesterday or tomorrow if the current read should also try that day's slot, since the other
+    /// end's clock may show another day. Each of the two days is tried once in `period` reads.
+    fn other_day_to_read(&self, period: u32, unix_seconds: u32) -> Option<u32> {
+        let has_fresh_record =
+            self.remote.as_ref().is_some_and(|remote| remote.record.is_fresh(unix_seconds));
+        let is_shared_slot = self.target.relation.with == With::Members;
+        if has_fresh_record || is_shared_slot {
+            return None;
+        }
+        let today = unix_seconds / SECONDS_PER_DAY;
+        match self.read_count % period {
+            YESTERDAY_READ => Some(today.wrapping_sub(1)),
+            TOMORROW_READ => Some(today + 1),
+            _ => None,
+        }
     }
 
     /// Calls or answers the other end if that is due, and returns when the next call is.
     fn call(
         &mut self,
-        own: &mut LocalNode,
+        local: &mut LocalNode,
         has_few_relations: bool,
         time: Time,
         actions: &mut Vec<Action>,
@@ -735,9 +822,9 @@ impl Entry {
             return None;
         }
         // `stage` is the step of a hole punch that is due, and `signal` the call or answer to write, if any.
-        let Step { stage, signal, is_likely_online } = remote.step(target, own.number, time);
-        let PeerRecord { peer, address_info, number, signal_seed, .. } = &remote.record;
-        if let Some((stage, token)) = stage.zip(peer_record::token([own.number, *number])) {
+        let Step { stage, signal, is_likely_online } = remote.step(target, local.address_id, time);
+        let PeerRecord { peer, address_info, address_id, signal_seed, .. } = &remote.record;
+        if let Some((stage, token)) = stage.zip(peer_record::punch_token([local.address_id, *address_id])) {
             let is_trusted = !target.is_open;
             actions.push(Action::PunchRequest(PunchRequest {
                 peer: *peer,
@@ -747,18 +834,20 @@ impl Entry {
                 is_trusted,
             }));
         }
-        if let Some((purpose, opened)) = signal
+        if let Some(signal) = signal
             && let Some(slot) = SlotKey::of_signal_slot(signal_seed)
         {
             let is_pressing = has_few_relations || is_likely_online || target.want == Want::Awaited;
             let urgency = if is_pressing { Urgency::Now } else { Urgency::Soon };
             self.called_slot.track(slot.public);
-            actions.extend(own.put(target, (purpose, opened), slot, urgency, time.seconds));
+            let is_call = signal.purpose == Purpose::Call;
+            actions.extend(local.put_record(target, Some(signal), slot, urgency, time.unix_seconds));
             // A stranger's calls must not keep this node polling quickly.
-            if purpose == Purpose::Call && (!target.is_open || target.want != Want::No) {
-                own.signal_slots[usize::from(target.is_open)].called_at = Some(time.now);
+            let is_stranger = target.is_open && target.want == Want::No;
+            if is_call && !is_stranger {
+                local.signal_slots[usize::from(target.is_open)].called_at = Some(time.now);
             }
         }
-        remote.due(target.want)
+        remote.next_call_due(target.want)
     }
 }

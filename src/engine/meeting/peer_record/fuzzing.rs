@@ -36,7 +36,7 @@ pub(crate) fn card(input: &[u8]) -> bool {
         plaintext.extend(part);
     }
     let Some(card) = PeerRecord::open(&encrypted(plaintext), SECRET, SLOT) else { return false };
-    assert!(card.address_info.addrs.len() <= limits::PRESENCE_ADDRESSES && !card.is_fresh(card.expires));
+    assert!(card.address_info.addrs.len() <= limits::PRESENCE_ADDRESSES && !card.is_fresh(card.expires_at));
     assert!(card.address_info.nat.is_none_or(|nat| Nat::from_bytes(nat.to_bytes()) == Some(nat)));
     // Only addresses are left out of one that is too long.
     if let Some(value) = card.seal(&WRITER, SECRET, SLOT) {
@@ -46,7 +46,8 @@ pub(crate) fn card(input: &[u8]) -> bool {
                 && card.address_info.ipv6 == again.address_info.ipv6
         );
         assert!(
-            (card.purpose, card.number, card.signal_seed) == (again.purpose, again.number, again.signal_seed)
+            (card.purpose, card.address_id, card.signal_seed)
+                == (again.purpose, again.address_id, again.signal_seed)
         );
     }
     true
@@ -65,9 +66,9 @@ pub(crate) fn samples() -> Vec<Vec<u8>> {
     let sample = |purpose: u8| Wire {
         purpose: purpose.into(),
         key: WRITER.public().encode_protobuf(),
-        expires: 1_800_000_000,
-        number: 7,
-        opened: 8,
+        expires_at: 1_800_000_000,
+        address_id: 7,
+        opened_towards: 8,
         signal_seed: vec![3; 16],
         nat: vec![1 + purpose, 198, 51, 100, 1, 4, 0, 0, 63],
         ipv6: addr("/ip6/2001:db8::1/udp/1/quic-v1"),

@@ -11,10 +11,13 @@
 //!           ── call, to the callee's signalling slot ──▶    opens its NAT, and dials
 //!   dials   ◀── answer, to the caller's signalling slot ──
 //! ```
-//! No packet may reach the far NAT before that NAT is open. So a node dials only after a signal whose field
-//! `opened` has the number of this node's present record. It replies to any other signal with a call of its
-//! own. A node has a new signalling slot at each start, so a signal proves that its writer is online whatever
-//! the clocks say. If a peer's record has expired, the peer is still called, but no packet is sent to its
+//! A node *opens* its NAT by sending packets that create a mapping, but expire before they reach the peer's
+//! NAT. No packet may reach the peer's NAT before that NAT is open. So a node dials only after a signal whose
+//! field `opened_towards` has the `address_id` of this node's present record. It replies to any other signal
+//! with a call of its own.
+//!
+//! A node has a new signalling slot at each start, so a signal proves that its writer is online whatever the
+//! clocks say. If a peer's record has expired, the peer is still called, but no packet is sent to its
 //! address.
 
 use std::time::{Duration, Instant};
@@ -55,9 +58,9 @@ pub(super) struct Remote {
     /// Whether the record is a signal to which this node has not replied.
     has_unanswered_signal: bool,
     /// Whether the connections to the peer have been checked since that signal.
-    is_checked: bool,
+    are_connections_checked: bool,
     /// When this node last opened its NAT towards the record's address.
-    opened: Option<Instant>,
+    nat_opened_at: Option<Instant>,
     /// When this node first tried to reach the peer at that address.
     first_tried_at: Option<Instant>,
     /// Whether the peer has sent a signal since then.
@@ -66,9 +69,9 @@ pub(super) struct Remote {
     /// been called yet.
     pub(super) is_from_shared_slot: bool,
     /// When to call again. `None` means at once.
-    next_call: Option<Instant>,
+    next_call_at: Option<Instant>,
     /// The pause between calls, which grows with each call.
-    pause: Duration,
+    call_pause: Duration,
 }
 
 /// The next step of the exchange.
@@ -76,63 +79,73 @@ pub(super) struct Remote {
 pub(super) struct Step {
     /// The stage of the hole punch to perform, if any.
     pub(super) stage: Option<Stage>,
-    /// The signal to send, if any: its purpose, and its value for [`PeerRecord::opened`].
-    pub(super) signal: Option<(Purpose, u32)>,
+    /// The call or answer to write to the peer's signalling slot, if any.
+    pub(super) signal: Option<Signal>,
     /// Whether the peer is likely online.
     pub(super) is_likely_online: bool,
+}
+
+/// The fields of this node's record that make it a call or an answer.
+pub(super) struct Signal {
+    pub(super) purpose: Purpose,
+    /// The value for [`PeerRecord::opened_towards`].
+    pub(super) opened_towards: u32,
 }
 
 impl Remote {
     /// Returns the state after a record has been read. The `former` state is kept if the peer's addresses and
     /// its signalling slot are unchanged.
-    pub(super) fn after(former: Option<Remote>, record: PeerRecord, now: Instant) -> Self {
-        let has_unanswered_signal = record.purpose != Purpose::Listing;
-        let is_same = |former: &Remote| {
-            let PeerRecord { peer, number, signal_seed, address_info, .. } = &former.record;
-            (peer, number, signal_seed, address_info)
-                == (&record.peer, &record.number, &record.signal_seed, &record.address_info)
-        };
-        match former.filter(is_same) {
-            Some(former) if has_unanswered_signal => {
-                // The time before the peer's first signal says nothing about the NATs.
-                let first_tried_at = if former.has_signalled { former.first_tried_at } else { None };
-                Remote {
-                    record,
-                    read_at: now,
-                    has_unanswered_signal,
-                    is_checked: false,
-                    has_signalled: true,
-                    first_tried_at,
-                    ..former
-                }
-            }
-            Some(former) if former.has_unanswered_signal => former,
-            // The peer has republished the record, so it is still online.
-            Some(former) if !former.has_signalled && record.expires != former.record.expires => {
-                Remote { record, read_at: now, next_call: None, pause: Duration::ZERO, ..former }
-            }
-            Some(former) => Remote { record, read_at: now, ..former },
-            None => Remote {
+    pub(super) fn from_record(former: Option<Remote>, record: PeerRecord, now: Instant) -> Self {
+        let is_signal = record.purpose != Purpose::Listing;
+        let Some(mut remote) = former.filter(|former| former.has_same_addresses_and_slot(&record)) else {
+            return Remote {
                 record,
                 read_at: now,
-                has_unanswered_signal,
-                is_checked: false,
-                opened: None,
+                has_unanswered_signal: is_signal,
+                are_connections_checked: false,
+                nat_opened_at: None,
                 first_tried_at: None,
-                has_signalled: has_unanswered_signal,
+                has_signalled: is_signal,
                 is_from_shared_slot: false,
-                next_call: None,
-                pause: Duration::ZERO,
-            },
+                next_call_at: None,
+                call_pause: Duration::ZERO,
+            };
+        };
+        if is_signal {
+            // The time before the peer's first signal says nothing about the NATs.
+            if !remote.has_signalled {
+                remote.first_tried_at = None;
+            }
+            remote.has_signalled = true;
+            remote.has_unanswered_signal = true;
+            remote.are_connections_checked = false;
+        } else if remote.has_unanswered_signal {
+            // A listing must not replace a signal that still needs a reply.
+            return remote;
+        } else if !remote.has_signalled && record.expires_at != remote.record.expires_at {
+            // The peer has republished the record, so it is still online, and is called again at once.
+            remote.next_call_at = None;
+            remote.call_pause = Duration::ZERO;
         }
+        remote.record = record;
+        remote.read_at = now;
+        remote
+    }
+
+    /// Whether `record` has the same writer, addresses and signalling slot as the stored record.
+    fn has_same_addresses_and_slot(&self, record: &PeerRecord) -> bool {
+        self.record.peer == record.peer
+            && self.record.address_id == record.address_id
+            && self.record.signal_seed == record.signal_seed
+            && self.record.address_info == record.address_info
     }
 
     /// Forgets earlier attempts, because the peer is wanted anew or this node's address has changed.
     pub(super) fn restart(&mut self) {
-        self.opened = None;
+        self.nat_opened_at = None;
         self.first_tried_at = None;
-        self.next_call = None;
-        self.pause = Duration::ZERO;
+        self.next_call_at = None;
+        self.call_pause = Duration::ZERO;
         self.has_signalled = self.has_unanswered_signal;
     }
 
@@ -141,7 +154,7 @@ impl Remote {
     /// back.
     pub(super) fn outdates(&self, record: &PeerRecord, now: Instant) -> bool {
         record.purpose == Purpose::Listing
-            && record.expires < self.record.expires
+            && record.expires_at < self.record.expires_at
             && now < self.read_at + limits::CALL_PATIENCE
     }
 
@@ -157,9 +170,9 @@ impl Remote {
             self.has_unanswered_signal = false;
         }
         self.restart();
-        let needs_check = self.has_unanswered_signal && !self.is_checked;
+        let needs_check = self.has_unanswered_signal && !self.are_connections_checked;
         if needs_check {
-            self.is_checked = true;
+            self.are_connections_checked = true;
         }
         needs_check
     }
@@ -168,62 +181,78 @@ impl Remote {
     /// always called. A `Missing` one is an absent member of a room, which calls by itself when it returns,
     /// so this node gives up unless that peer has signalled.
     fn should_call(&self, want: Want) -> bool {
-        want == Want::Awaited || want == Want::Missing && (self.has_signalled || self.pause < GIVE_UP_PAUSE)
+        match want {
+            Want::Awaited => true,
+            Want::Missing => self.has_signalled || self.call_pause < GIVE_UP_PAUSE,
+            Want::No => false,
+        }
     }
 
     /// Returns when the next call is due.
-    pub(super) fn due(&self, want: Want) -> Option<Instant> {
-        if self.should_call(want) { self.next_call } else { None }
+    pub(super) fn next_call_due(&self, want: Want) -> Option<Instant> {
+        if self.should_call(want) { self.next_call_at } else { None }
     }
 
-    /// Advances the exchange, and returns what to send now. `number` is that of this node's record.
-    pub(super) fn step(&mut self, target: &MeetingTarget, number: u32, Time { now, seconds }: Time) -> Step {
+    /// Advances the exchange, and returns what to send now. `own_address_id` is that of this node's record.
+    pub(super) fn step(&mut self, target: &MeetingTarget, own_address_id: u32, time: Time) -> Step {
+        let Time { now, unix_seconds } = time;
         let is_recent = |at: Instant| now < at + limits::CALL_PATIENCE;
-        let has_fresh_signal = std::mem::take(&mut self.has_unanswered_signal) && is_recent(self.read_at);
-        let stage = match self.next_call {
-            // The signal names this node's present record, so the peer's NAT is open and this node may dial.
-            _ if has_fresh_signal && self.record.opened == number => Some(Stage::Go),
-            _ if has_fresh_signal => Some(Stage::Open),
-            _ if !self.should_call(target.want) => return Step::default(),
-            Some(next_call) if now < next_call => return Step::default(),
-            // A repeated call only writes to the DHT, and sends no packet to the peer's address. So a record
-            // whose node is gone causes only one dial to its network.
-            Some(_) => None,
-            None => self.record.is_fresh(seconds).then_some(Stage::Open),
+        let is_replying = std::mem::take(&mut self.has_unanswered_signal) && is_recent(self.read_at);
+        let is_call_due = self.should_call(target.want) && self.next_call_at.is_none_or(|at| at <= now);
+        if !is_replying && !is_call_due {
+            return Step::default();
+        }
+        let stage = if is_replying {
+            // If the signal names this node's present record, the peer's NAT is open and this node may dial.
+            let is_peer_nat_open = self.record.opened_towards == own_address_id;
+            Some(if is_peer_nat_open { Stage::Go } else { Stage::Open })
+        } else if self.next_call_at.is_none() && self.record.is_fresh(unix_seconds) {
+            Some(Stage::Open)
+        } else {
+            // A repeated call, or a call to an expired record, only writes to the DHT and sends no packet to
+            // the peer's address. So a record whose node is gone causes only one dial to its network.
+            None
         };
-        let is_first = self.first_tried_at.is_none();
-        self.first_tried_at.get_or_insert(now);
         if stage.is_some() {
-            self.opened = Some(now);
+            self.nat_opened_at = Some(now);
         }
-        if !has_fresh_signal || is_first {
-            self.pause = CALL_BACKOFF.after(self.pause);
-        }
-        self.next_call =
-            Some(now + self.pause.max(if has_fresh_signal { PAUSE_AFTER_SIGNAL } else { Duration::ZERO }));
-        let purpose = match (stage, self.record.purpose) {
-            (Some(Stage::Go), Purpose::Call) => Some(Purpose::Answer),
-            (Some(Stage::Go), _) => None,
+        self.schedule_next_call(is_replying, now);
+        let purpose = match stage {
+            // This node dials. The peer needs an answer only if it has called.
+            Some(Stage::Go) if self.record.purpose == Purpose::Call => Some(Purpose::Answer),
+            Some(Stage::Go) => None,
             // If the relation is open, anybody can know its secret and read a call. The peer is dialable, so
             // a dial is enough.
-            (Some(_), _) if target.is_open && self.record.address_info.is_dialable && !has_fresh_signal => {
-                None
-            }
+            Some(_) if target.is_open && self.record.address_info.is_dialable && !is_replying => None,
             _ => Some(Purpose::Call),
         };
-        let opened = if self.opened.is_some_and(is_recent) { self.record.number } else { 0 };
+        let is_own_nat_open = self.nat_opened_at.is_some_and(is_recent);
+        let opened_towards = if is_own_nat_open { self.record.address_id } else { 0 };
         let is_likely_online = std::mem::take(&mut self.is_from_shared_slot) || self.has_signalled;
-        Step { stage, signal: purpose.map(|purpose| (purpose, opened)), is_likely_online }
+        Step { stage, signal: purpose.map(|purpose| Signal { purpose, opened_towards }), is_likely_online }
+    }
+
+    /// Records an attempt to reach the peer, and sets the time of the next call. `is_replying` is whether the
+    /// attempt replies to a signal, which lengthens the back-off only if it is the first attempt.
+    fn schedule_next_call(&mut self, is_replying: bool, now: Instant) {
+        let is_first_attempt = self.first_tried_at.is_none();
+        self.first_tried_at.get_or_insert(now);
+        if !is_replying || is_first_attempt {
+            self.call_pause = CALL_BACKOFF.after(self.call_pause);
+        }
+        let pause = if is_replying { self.call_pause.max(PAUSE_AFTER_SIGNAL) } else { self.call_pause };
+        self.next_call_at = Some(now + pause);
     }
 
     /// Returns why the peer is not connected. The mere lack of an answer is reported only if `is_awaited`.
     pub(super) fn obstacle(&self, own: &AddressInfo, is_awaited: bool, now: Instant) -> Option<Obstacle> {
         let waited = now.saturating_duration_since(self.first_tried_at?);
         let remote = &self.record.address_info;
-        let has_possible_path = own.is_dialable
-            || remote.is_dialable
-            || (own.ipv6.is_some() && remote.ipv6.is_some())
-            || Nat::can_punch(own.nat, remote.nat) != Some(false);
+        let is_either_dialable = own.is_dialable || remote.is_dialable;
+        let have_both_ipv6 = own.ipv6.is_some() && remote.ipv6.is_some();
+        // `can_punch` returns `None` if the result depends on an unknown NAT.
+        let may_punch = Nat::can_punch(own.nat, remote.nat) != Some(false);
+        let has_possible_path = is_either_dialable || have_both_ipv6 || may_punch;
         if self.has_signalled && !has_possible_path && waited >= limits::QUICK_READ_MAX_PAUSE {
             Some(Obstacle::RandomPorts)
         } else if waited < limits::CALL_PATIENCE {

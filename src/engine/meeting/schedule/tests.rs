@@ -152,7 +152,7 @@ impl World {
         let seconds = (NOON + (now - self.start).as_secs() as u32).wrapping_add_signed(node.skew);
         node.schedule.review(&node.targets, &|peer| self.met.contains(&(node.peer, *peer)), now);
         node.schedule.set_address_info(node.address_info.clone(), now);
-        let due = node.schedule.poll(Time { now, seconds }, &mut actions);
+        let due = node.schedule.poll(Time { now, unix_seconds: seconds }, &mut actions);
         assert!(due.is_none_or(|due| due > now), "the node would spin");
         actions.into_iter().for_each(|action| self.act(at, action));
     }
