@@ -1,11 +1,12 @@
-//! Schedules the Kademlia queries by which the members of a room find each other: lookups of the members, and
-//! announcements of this node as a provider of the room's key.
+//! Schedules the Kademlia queries by which the members of a room find each other. Each room has a key in the
+//! DHT. An *announcement* registers this node as a provider of that key, and a *lookup* asks for the key's
+//! providers, which are the members. Both repeat at growing intervals.
 //!
-//! A room is *satisfied* while enough of its members are neighbours, and is then queried less often. This
-//! module does no I/O and takes the time as an argument. The node runs the queries that [`Rendezvous::next`]
-//! returns.
+//! A room is *satisfied* while enough of its members are neighbours, which means connected to this node, and
+//! is then queried less often.
 //!
-//! A *neighbour* is a member of a room to which this node is connected.
+//! This module does no I/O and takes the time as an argument. The node runs the queries that
+//! [`Rendezvous::next`] returns, and reports their ends to [`Rendezvous::done`].
 
 use std::time::{Duration, Instant};
 
@@ -39,6 +40,12 @@ const DHT_LOOKUP_RARE: Duration = Duration::from_secs(60 * 60);
 /// a peer accepts.
 const DHT_QUERY_PACE: Duration = STREAM_INTERVAL.saturating_mul(10);
 
+/// Maximum delay before a failed query is repeated.
+const DHT_RETRY_MOST: Duration = limits::DHT_LOOKUP_FIRST.saturating_mul(4);
+
+/// The fraction by which a delay is shortened at most, so that nodes do not query at the same time.
+const JITTER_SHARE: f64 = 0.2;
+
 /// Rate limit for the queries of all rooms together.
 const PACE: Rate = Rate { burst: limits::DHT_QUERY_BURST, interval: DHT_QUERY_PACE };
 
@@ -48,15 +55,15 @@ pub struct Rendezvous {
     /// boxed, since it has 12 kB.
     rooms: Box<LinearMap<Room, RoomTasks, { ROOMS + PAIRINGS }>>,
     /// The number of known DHT nodes. Without any, no query is possible.
-    routes: usize,
+    known_nodes: usize,
     /// Announcements wait until this time, because an address at a relay is expected.
-    held_until: Option<Instant>,
+    announcements_held_until: Option<Instant>,
     /// How long a satisfied room may wait to repeat a query after addresses or the DHT have changed. It is
     /// [`limits::DHT_STEADY`] with a random part, so that nodes that started together do not stay
     /// synchronised.
     steady_interval: Duration,
     /// The token bucket for [`PACE`].
-    pace: Option<Bucket>,
+    pace_bucket: Option<Bucket>,
     /// Whether the Internet connection is paid for by volume.
     pub(crate) is_metered: bool,
     /// Whether this node has a reservation at a relay.
@@ -70,7 +77,7 @@ struct RoomTasks {
     announcement: Task,
     lookup: Task,
     /// Whether enough members of the room are neighbours.
-    satisfied: bool,
+    is_satisfied: bool,
 }
 
 /// The schedule of one kind of query for one room.
@@ -79,26 +86,34 @@ struct Task {
     /// The delay after the next query.
     delay: Duration,
     /// Whether a query is in progress.
-    busy: bool,
+    is_running: bool,
     /// The number of known DHT nodes when the latest query started.
-    routes: usize,
+    known_nodes_at_start: usize,
     /// When the latest query started.
-    last_start: Option<Instant>,
+    last_started_at: Option<Instant>,
     /// Whether the content of the query has changed while it was in progress.
     is_outdated: bool,
 }
 
 impl Task {
     fn new(now: Instant, delay: Duration) -> Self {
-        Task { due: now, delay, busy: false, routes: 0, last_start: None, is_outdated: false }
+        Task {
+            due: now,
+            delay,
+            is_running: false,
+            known_nodes_at_start: 0,
+            last_started_at: None,
+            is_outdated: false,
+        }
     }
 
     /// Schedules the next query after the current delay, shortened by up to a fifth, and doubles the delay up
-    /// to `most`. `min_interval` is for [`Self::repeat`], and `jitter` is a random number in 0..1.
-    fn schedule_next(&mut self, most: Duration, min_interval: Duration, now: Instant, jitter: f64) {
-        self.busy = false;
-        let delay = Backoff { first: self.delay, most }.advance(&mut self.delay);
-        self.due = now + backoff::shorten(delay, 0.2, jitter);
+    /// to `max_delay`. `min_interval` is for [`Self::repeat`], and `jitter` is a random number in 0..1.
+    fn schedule_next(&mut self, max_delay: Duration, min_interval: Duration, now: Instant, jitter: f64) {
+        self.is_running = false;
+        // `advance` returns the current delay, and stores the doubled one.
+        let delay = Backoff { first: self.delay, most: max_delay }.advance(&mut self.delay);
+        self.due = now + backoff::shorten(delay, JITTER_SHARE, jitter);
         if std::mem::take(&mut self.is_outdated) {
             self.repeat(min_interval, now);
         }
@@ -107,14 +122,15 @@ impl Task {
     /// Repeats the query because its content has changed: at once, but no sooner than `min_interval` after
     /// its latest start.
     fn repeat(&mut self, min_interval: Duration, now: Instant) {
-        self.is_outdated = self.busy;
-        let earliest = self.last_start.map_or(now, |last_start| now.max(last_start + min_interval));
+        self.is_outdated = self.is_running;
+        let earliest =
+            self.last_started_at.map_or(now, |last_started_at| now.max(last_started_at + min_interval));
         self.due = self.due.min(earliest);
     }
 
     /// Whether the number of known nodes has doubled, so that other nodes are responsible for the key.
-    fn is_outgrown(&self, routes: usize) -> bool {
-        self.routes * 2 <= routes
+    fn is_outgrown(&self, known_nodes: usize) -> bool {
+        self.known_nodes_at_start * 2 <= known_nodes
     }
 
     /// Repeats the query within `pause`. It is not repeated at once, since more changes may follow.
@@ -126,12 +142,12 @@ impl Task {
 impl RoomTasks {
     /// Returns the delay before queries are repeated because the DHT has grown.
     fn delay_after_growth(&self, steady_interval: Duration) -> Duration {
-        if self.satisfied { steady_interval } else { limits::DHT_LOOKUP_FIRST }
+        if self.is_satisfied { steady_interval } else { limits::DHT_LOOKUP_FIRST }
     }
 
-    /// Returns the minimum interval between two announcements.
-    fn min_interval(&self, steady_interval: Duration) -> Duration {
-        if self.satisfied { steady_interval } else { limits::DHT_PROVIDE_LEAST }
+    /// Returns the minimum interval before a query is repeated because its content has changed.
+    fn min_repeat_interval(&self, steady_interval: Duration) -> Duration {
+        if self.is_satisfied { steady_interval } else { limits::DHT_PROVIDE_LEAST }
     }
 }
 
@@ -141,10 +157,10 @@ impl Rendezvous {
         let steady_interval = limits::DHT_STEADY.mul_f64(0.5 + jitter.clamp(0.0, 1.0));
         Rendezvous {
             rooms: Box::default(),
-            routes: 0,
-            held_until: None,
+            known_nodes: 0,
+            announcements_held_until: None,
             steady_interval,
-            pace: None,
+            pace_bucket: None,
             is_metered: false,
             has_reservation: false,
         }
@@ -152,54 +168,56 @@ impl Rendezvous {
 
     /// Adds a room, whose members find each other under `key`.
     pub fn joined(&mut self, room: &Room, key: RoomKey, now: Instant) {
-        let state = RoomTasks {
+        let tasks = RoomTasks {
             key,
             announcement: Task::new(now, limits::DHT_PROVIDE_FIRST),
             lookup: Task::new(now, limits::DHT_LOOKUP_FIRST),
-            satisfied: false,
+            is_satisfied: false,
         };
         // The table has a slot for each room that the node may be in, and a room is joined once.
-        let _ = self.rooms.insert(room.clone(), state);
+        let _ = self.rooms.insert(room.clone(), tasks);
     }
 
     /// Removes a room, and returns its key.
     pub fn left(&mut self, room: &Room) -> Option<RoomKey> {
-        self.rooms.remove(room).map(|state| state.key)
+        self.rooms.remove(room).map(|tasks| tasks.key)
     }
 
     /// Returns the room that has a key in the DHT, if this node is in that room.
     pub fn room(&self, key: &RoomKey) -> Option<&Room> {
-        self.rooms.iter().find(|(_, state)| state.key == *key).map(|(room, _)| room)
+        self.rooms.iter().find(|(_, tasks)| tasks.key == *key).map(|(room, _)| room)
     }
 
     /// Returns the rooms with enough neighbours: only the room of `key` if that is given, and otherwise all.
     pub(crate) fn satisfied_rooms(&self, key: Option<RoomKey>) -> impl Iterator<Item = &Room> {
-        let is_wanted = move |state: &RoomTasks| state.satisfied && key.is_none_or(|key| key == state.key);
-        self.rooms.iter().filter(move |(_, state)| is_wanted(state)).map(|(room, _)| room)
+        let is_wanted = move |tasks: &RoomTasks| tasks.is_satisfied && key.is_none_or(|key| key == tasks.key);
+        self.rooms.iter().filter(move |(_, tasks)| is_wanted(tasks)).map(|(room, _)| room)
     }
 
     /// Sets whether enough members of a room are neighbours. When they become too few, the room is looked up
     /// again soon.
-    pub fn satisfied(&mut self, room: &Room, satisfied: bool, now: Instant) {
-        if let Some(state) = self.rooms.get_mut(room) {
-            if state.satisfied && !satisfied {
-                state.lookup.delay = limits::DHT_LOOKUP_FIRST;
-                state.lookup.run_soon(now, limits::DHT_LOOKUP_FIRST);
+    pub fn satisfied(&mut self, room: &Room, is_satisfied: bool, now: Instant) {
+        if let Some(tasks) = self.rooms.get_mut(room) {
+            if tasks.is_satisfied && !is_satisfied {
+                tasks.lookup.delay = limits::DHT_LOOKUP_FIRST;
+                tasks.lookup.run_soon(now, limits::DHT_LOOKUP_FIRST);
             }
-            state.satisfied = satisfied;
+            tasks.is_satisfied = is_satisfied;
         }
     }
 
     /// Sets the number of known DHT nodes. A query is repeated if that number has doubled since it started,
     /// since other nodes are responsible for the keys now, and the first ones may have been malicious.
-    pub fn routes(&mut self, routes: usize, now: Instant) {
-        if std::mem::replace(&mut self.routes, routes) >= routes {
+    pub fn routes(&mut self, known_nodes: usize, now: Instant) {
+        let has_grown = known_nodes > self.known_nodes;
+        self.known_nodes = known_nodes;
+        if !has_grown {
             return;
         }
-        for state in self.rooms.values_mut() {
-            let delay_after_growth = state.delay_after_growth(self.steady_interval);
-            for task in [&mut state.announcement, &mut state.lookup] {
-                if !task.busy && task.is_outgrown(routes) {
+        for tasks in self.rooms.values_mut() {
+            let delay_after_growth = tasks.delay_after_growth(self.steady_interval);
+            for task in [&mut tasks.announcement, &mut tasks.lookup] {
+                if !task.is_running && task.is_outgrown(known_nodes) {
                     task.run_soon(now, delay_after_growth);
                 }
             }
@@ -208,9 +226,9 @@ impl Rendezvous {
 
     /// Schedules new announcements, because the addresses of this node have changed.
     pub fn moved(&mut self, now: Instant) {
-        self.held_until = None;
-        for state in self.rooms.values_mut() {
-            state.announcement.repeat(state.min_interval(self.steady_interval), now);
+        self.announcements_held_until = None;
+        for tasks in self.rooms.values_mut() {
+            tasks.announcement.repeat(tasks.min_repeat_interval(self.steady_interval), now);
         }
     }
 
@@ -219,9 +237,9 @@ impl Rendezvous {
     /// `DHT_LOOKUP_RARE`.
     pub(crate) fn set_findable(&mut self, has_reservation: bool, now: Instant) {
         if std::mem::replace(&mut self.has_reservation, has_reservation) != has_reservation {
-            for state in self.rooms.values_mut().filter(|state| !state.satisfied) {
-                state.lookup.delay = state.lookup.delay.min(limits::DHT_LOOKUP_MOST);
-                state.lookup.run_soon(now, limits::DHT_LOOKUP_MOST);
+            for tasks in self.rooms.values_mut().filter(|tasks| !tasks.is_satisfied) {
+                tasks.lookup.delay = tasks.lookup.delay.min(limits::DHT_LOOKUP_MOST);
+                tasks.lookup.run_soon(now, limits::DHT_LOOKUP_MOST);
             }
         }
     }
@@ -229,15 +247,15 @@ impl Rendezvous {
     /// Postpones the due queries of rooms with enough neighbours, because nodes are short of CPU and a query
     /// dials a dozen nodes. No query is postponed beyond its longest regular interval.
     pub(crate) fn on_strain(&mut self, now: Instant) {
-        for state in self.rooms.values_mut().filter(|state| state.satisfied) {
+        for tasks in self.rooms.values_mut().filter(|tasks| tasks.is_satisfied) {
             for (task, max_delay) in [
-                (&mut state.announcement, limits::DHT_PROVIDE_MOST),
-                (&mut state.lookup, limits::DHT_LOOKUP_SATISFIED),
+                (&mut tasks.announcement, limits::DHT_PROVIDE_MOST),
+                (&mut tasks.lookup, limits::DHT_LOOKUP_SATISFIED),
             ] {
-                if let Some(last_start) = task.last_start
+                if let Some(last_started_at) = task.last_started_at
                     && task.due <= now
                 {
-                    task.due = (now + self.steady_interval).min(last_start + max_delay);
+                    task.due = (now + self.steady_interval).min(last_started_at + max_delay);
                 }
             }
         }
@@ -245,34 +263,34 @@ impl Rendezvous {
 
     /// Delays announcements until `until`, since an address that other peers can dial may arrive before then.
     pub fn hold(&mut self, until: Instant) {
-        self.held_until = Some(until);
+        self.announcements_held_until = Some(until);
     }
 
     /// Returns the next query to start, if one is due. It counts as in progress until [`Self::done`].
     pub fn next(&mut self, now: Instant) -> Option<DhtQuery> {
-        let routes = self.routes;
-        if routes == 0 || self.busy() >= DHT_QUERIES {
+        let known_nodes = self.known_nodes;
+        if known_nodes == 0 || self.running_queries() >= DHT_QUERIES {
             return None;
         }
-        let pace = PACE.take(self.pace, now)?;
-        let is_held = self.held_until.is_some_and(|until| now < until);
-        let is_due = |task: &Task| !task.busy && task.due <= now;
-        let is_provide_due = |state: &RoomTasks| is_due(&state.announcement) && !is_held;
+        let pace_bucket = PACE.take(self.pace_bucket, now)?;
+        let is_held = self.announcements_held_until.is_some_and(|until| now < until);
+        let is_due = |task: &Task| !task.is_running && task.due <= now;
+        let is_announcement_due = |tasks: &RoomTasks| is_due(&tasks.announcement) && !is_held;
         // Rooms without enough neighbours go before those that only need renewal.
-        let state = self
+        let tasks = self
             .rooms
             .values_mut()
-            .filter(|state| is_provide_due(state) || is_due(&state.lookup))
-            .min_by_key(|state| (state.satisfied, state.announcement.due.min(state.lookup.due)))?;
-        let (task, query) = if is_due(&state.lookup) {
-            (&mut state.lookup, DhtQuery::Lookup(state.key))
+            .filter(|tasks| is_announcement_due(tasks) || is_due(&tasks.lookup))
+            .min_by_key(|tasks| (tasks.is_satisfied, tasks.announcement.due.min(tasks.lookup.due)))?;
+        let (task, query) = if is_due(&tasks.lookup) {
+            (&mut tasks.lookup, DhtQuery::Lookup(tasks.key))
         } else {
-            (&mut state.announcement, DhtQuery::Provide(state.key))
+            (&mut tasks.announcement, DhtQuery::Provide(tasks.key))
         };
-        task.busy = true;
-        task.routes = routes;
-        task.last_start = Some(now);
-        self.pace = Some(pace);
+        task.is_running = true;
+        task.known_nodes_at_start = known_nodes;
+        task.last_started_at = Some(now);
+        self.pace_bucket = Some(pace_bucket);
         Some(query)
     }
 
@@ -280,68 +298,74 @@ impl Rendezvous {
     /// `jitter` is a random number in 0..1.
     pub fn done(&mut self, query: DhtQuery, succeeded: bool, now: Instant, jitter: f64) {
         let (DhtQuery::Provide(key) | DhtQuery::Lookup(key)) = query;
-        let Some(state) = self.rooms.values_mut().find(|state| state.key == key) else { return };
-        let delay_after_growth = state.delay_after_growth(self.steady_interval);
-        let min_interval = state.min_interval(self.steady_interval);
+        let Some(tasks) = self.rooms.values_mut().find(|tasks| tasks.key == key) else { return };
+        let delay_after_growth = tasks.delay_after_growth(self.steady_interval);
+        let min_interval = tasks.min_repeat_interval(self.steady_interval);
+        let knows_only_its_relay = self.has_reservation && self.known_nodes == 1;
         let (task, max_delay) = match query {
-            DhtQuery::Provide(_) => (&mut state.announcement, limits::DHT_PROVIDE_MOST),
+            DhtQuery::Provide(_) => (&mut tasks.announcement, limits::DHT_PROVIDE_MOST),
             // A room with enough neighbours is still looked up from time to time, since it may be split in
             // two.
-            DhtQuery::Lookup(_) if state.satisfied => {
-                state.lookup.delay = limits::DHT_LOOKUP_SATISFIED;
-                (&mut state.lookup, limits::DHT_LOOKUP_SATISFIED)
+            DhtQuery::Lookup(_) if tasks.is_satisfied => {
+                tasks.lookup.delay = limits::DHT_LOOKUP_SATISFIED;
+                (&mut tasks.lookup, limits::DHT_LOOKUP_SATISFIED)
             }
-            DhtQuery::Lookup(_) if self.is_metered || self.has_reservation && self.routes == 1 => {
-                (&mut state.lookup, DHT_LOOKUP_RARE)
+            DhtQuery::Lookup(_) if self.is_metered || knows_only_its_relay => {
+                (&mut tasks.lookup, DHT_LOOKUP_RARE)
             }
-            DhtQuery::Lookup(_) => (&mut state.lookup, limits::DHT_LOOKUP_MOST),
+            DhtQuery::Lookup(_) => (&mut tasks.lookup, limits::DHT_LOOKUP_MOST),
         };
         // The DHT may have grown in the meantime.
-        let is_outgrown = succeeded && task.is_outgrown(self.routes);
+        let is_outgrown = succeeded && task.is_outgrown(self.known_nodes);
         if !succeeded {
-            task.delay = task.delay.min(limits::DHT_LOOKUP_FIRST * 4);
+            task.delay = task.delay.min(DHT_RETRY_MOST);
         }
+        let is_announcement = matches!(query, DhtQuery::Provide(_));
         // The delay of an announcement still has its initial value only after the first one.
-        let is_first = succeeded && task.delay == limits::DHT_PROVIDE_FIRST;
+        let is_first_announcement = is_announcement && succeeded && task.delay == limits::DHT_PROVIDE_FIRST;
         task.schedule_next(max_delay, min_interval, now, jitter);
         if is_outgrown {
             task.run_soon(now, delay_after_growth);
         }
         // Two members that look up the room before either is announced would both have to wait. So look again
         // after the first announcement: the member that announces later then finds the other one.
-        if let DhtQuery::Provide(_) = query
-            && is_first
-            && !state.satisfied
-            && !state.lookup.busy
-            && state.lookup.last_start < state.announcement.last_start
-        {
-            state.lookup.delay = (state.lookup.delay / 2).max(limits::DHT_LOOKUP_FIRST);
-            state.lookup.repeat(min_interval, now);
+        let is_lookup_older =
+            !tasks.lookup.is_running && tasks.lookup.last_started_at < tasks.announcement.last_started_at;
+        if is_first_announcement && !tasks.is_satisfied && is_lookup_older {
+            tasks.lookup.delay = (tasks.lookup.delay / 2).max(limits::DHT_LOOKUP_FIRST);
+            tasks.lookup.repeat(min_interval, now);
         }
     }
 
     /// Returns when [`Self::next`] will return a query.
     pub fn next_due(&self) -> Option<Instant> {
-        if self.routes == 0 || self.busy() >= DHT_QUERIES {
+        if self.known_nodes == 0 || self.running_queries() >= DHT_QUERIES {
             return None;
         }
-        let announcement = |state: &RoomTasks| {
-            let due = state.announcement.due;
-            (!state.announcement.busy).then(|| self.held_until.map_or(due, |until| due.max(until)))
+        let announcement_due = |tasks: &RoomTasks| {
+            if tasks.announcement.is_running {
+                return None;
+            }
+            let due = tasks.announcement.due;
+            Some(self.announcements_held_until.map_or(due, |until| due.max(until)))
         };
-        let lookup = |state: &RoomTasks| (!state.lookup.busy).then_some(state.lookup.due);
-        let due =
-            self.rooms.values().flat_map(|state| [announcement(state), lookup(state)]).flatten().min()?;
-        Some(PACE.next_token(self.pace, due))
+        let lookup_due = |tasks: &RoomTasks| (!tasks.lookup.is_running).then_some(tasks.lookup.due);
+        let due = self
+            .rooms
+            .values()
+            .flat_map(|tasks| [announcement_due(tasks), lookup_due(tasks)])
+            .flatten()
+            .min()?;
+        Some(PACE.next_token(self.pace_bucket, due))
     }
 
     /// Returns the number of queries in progress.
-    fn busy(&self) -> usize {
-        self.tasks().filter(|task| task.busy).count()
+    fn running_queries(&self) -> usize {
+        self.tasks().filter(|task| task.is_running).count()
     }
 
     fn tasks(&self) -> impl Iterator<Item = &Task> {
-        self.rooms.values().flat_map(|state| [&state.announcement, &state.lookup])
+        self.rooms.values().flat_map(|tasks| [&tasks.announcement, &tasks.lookup])
     }
 }
 
@@ -396,14 +420,14 @@ mod tests {
 
     #[test]
     fn lookups_are_rare_while_newcomers_find_this_node_at_the_only_relay() {
-        for (routes, is_metered, most) in [(1, false, 3600), (2, false, 600), (2, true, 3600)] {
+        for (known_nodes, is_metered, max_delay) in [(1, false, 3600), (2, false, 600), (2, true, 3600)] {
             let (now, day) = (Instant::now(), Duration::from_secs(24 * 3600));
             let mut rendezvous = Rendezvous { is_metered, ..joined(&["one"], now) };
-            rendezvous.routes(routes, now);
+            rendezvous.routes(known_nodes, now);
             rendezvous.set_findable(true, now);
             let mut done = run(&mut rendezvous, now, day);
             done.retain(|(_, query)| matches!(query, DhtQuery::Lookup(_)));
-            assert_eq!(done.windows(2).map(|pair| pair[1].0 - pair[0].0).max(), Some(most));
+            assert_eq!(done.windows(2).map(|pair| pair[1].0 - pair[0].0).max(), Some(max_delay));
             rendezvous.set_findable(false, now + day);
             assert!(rendezvous.rooms[&room("one")].lookup.due <= now + day + limits::DHT_LOOKUP_MOST);
         }
