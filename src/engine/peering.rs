@@ -33,7 +33,7 @@ use smol::future;
 pub(crate) use self::settings::Settings;
 use self::{
     candidates::{Candidates, ConnectionView},
-    expected::{ExpectedPeers, Sign},
+    expected::{ExpectedBecause, ExpectedPeers},
 };
 use crate::{
     base::{features, logs, model::Room, rate_limit::Bucket},
@@ -127,19 +127,19 @@ pub struct Connections {
     /// The peers that are not connected, but probably will be soon.
     expected: ExpectedPeers,
     /// When there may be a candidate to dial.
-    due: Option<Instant>,
+    next_dial_at: Option<Instant>,
     /// When to look for unused connections.
     prune_due: Instant,
     /// The pings that test whether connections are alive.
     checks: Checks,
     /// Reports changes of this machine's addresses and routes.
-    network: NetworkWatch,
+    network_watch: NetworkWatch,
     /// When to check all connections, if the network of this machine has changed.
-    check_due: Option<Instant>,
-    /// Whether the check at `check_due` is needed even without such a change, as after sleep.
-    has_slept: bool,
+    full_check_due: Option<Instant>,
+    /// Whether the check at `full_check_due` is needed even without such a change, as after sleep.
+    is_check_forced: bool,
     /// When all connections were last checked.
-    checked: Option<Instant>,
+    last_full_check_at: Option<Instant>,
     /// When bootstrap peers and relays may be checked again.
     next_host_check: Option<Instant>,
     /// Connections to relays that are being replaced after a change of uplink, at most one for each relay.
@@ -156,6 +156,9 @@ pub struct Connections {
     dead_connections: tcp::DeadConnections,
 }
 
+/// Maximum number of characters that are kept of a peer's agent version, so that it fits on a line.
+const AGENT_CHARS: usize = 64;
+
 /// Whether the build has [`comebacks`]. They do not use STUN: that feature only stands for "not one of the
 /// smallest builds", which omit them to save space.
 const HAS_COMEBACKS: bool = features::STUN.is_built;
@@ -164,13 +167,13 @@ const HAS_COMEBACKS: bool = features::STUN.is_built;
 #[derive(Default)]
 struct MeshCheck {
     /// The number of messages that this node had sent at the last check.
-    sent: u32,
+    sent_count: u32,
     /// When the last check was.
-    checked: Option<Instant>,
+    checked_at: Option<Instant>,
     /// When to check again because there are new messages, or when to look for the answers of asked peers.
     due: Option<Instant>,
     /// Whether peers were asked for a sign of life at the last check.
-    has_asked: bool,
+    awaits_answers: bool,
 }
 
 /// An event that [`Connections::next`] returns and [`Connections::on_event`] handles.
@@ -247,11 +250,14 @@ impl ConnectionView for View<'_> {
     }
 
     fn is_pending_neighbour(&self, room: &Room, peer: &PeerId) -> bool {
-        let mut dials = self.dialing.values().filter(|dial| dial.peer == *peer);
-        let begun = self.table.since(peer).or_else(|| dials.next().map(|dial| dial.since));
+        let dialled_at = || self.dialing.values().find(|dial| dial.peer == *peer).map(|dial| dial.since);
+        let Some(since) = self.table.since(peer).or_else(dialled_at) else { return false };
+        if self.now >= since + limits::PENDING_NEIGHBOUR {
+            return false;
+        }
         let is_neighbour =
-            || self.rooms.membership().members(room).is_some_and(|members| members.is_neighbour(peer));
-        begun.is_some_and(|since| self.now < since + limits::PENDING_NEIGHBOUR) && !is_neighbour()
+            self.rooms.membership().members(room).is_some_and(|members| members.is_neighbour(peer));
+        !is_neighbour
     }
 
     fn is_member(&self, room: &Room, peer: &PeerId) -> bool {
@@ -290,13 +296,13 @@ impl Connections {
             strained_dial_bucket: None,
             dialing: Dialing::new(),
             expected: ExpectedPeers::default(),
-            due: (!settings.is_static).then_some(now),
+            next_dial_at: (!settings.is_static).then_some(now),
             prune_due: now + limits::UNUSED_PEER,
             checks: Checks::new(streams),
-            network: NetworkWatch::start(),
-            check_due: None,
-            has_slept: false,
-            checked: None,
+            network_watch: NetworkWatch::start(),
+            full_check_due: None,
+            is_check_forced: false,
+            last_full_check_at: None,
             next_host_check: None,
             replacements: Vec::new(),
             comebacks: comebacks::Comebacks::default(),
@@ -346,8 +352,9 @@ impl Connections {
     pub fn next_timeout(&self) -> Option<Instant> {
         let always = [Some(self.prune_due), self.store.next_timeout(), self.bootstraps.next_due()];
         let comeback = self.comebacks.next_timeout();
-        let others = [self.table.next_due(), self.check_due, self.mesh_check.due, self.lease_due, comeback];
-        let dials = if self.is_static { None } else { self.due };
+        let others =
+            [self.table.next_due(), self.full_check_due, self.mesh_check.due, self.lease_due, comeback];
+        let dials = if self.is_static { None } else { self.next_dial_at };
         always.into_iter().chain(others).flatten().chain(dials).min()
     }
 
@@ -450,10 +457,9 @@ impl Connections {
         // A connection is *wanted* if a frontend has requested it.
         let is_wanted = self.table.asked.remove(&id).is_some();
         self.bootstraps.connected(id, peer, now);
-        let is_known = self.table.has(&peer);
+        let was_connected = self.table.has(&peer);
         let was_relayed = self.table.is_relayed(&peer);
         let entry = self.table.peers.entry(peer).or_insert_with(|| ConnectedPeer::new(is_inbound, now));
-        // The swarm refuses connections beyond those that the table has room for.
         let connection = Connection {
             addr: addr.clone(),
             resolution: None,
@@ -462,9 +468,11 @@ impl Connections {
             is_alive: true,
             is_closing: false,
         };
+        // This cannot fail: the swarm refuses connections beyond the capacity of the table.
         let _ = entry.connections.insert(id, connection);
         entry.latest = now;
         entry.is_wanted |= is_wanted;
+        // A host name is not replaced, since its IP addresses may change.
         if !is_inbound && !entry.dialled.as_ref().is_some_and(is_direct_name) {
             entry.dialled = Some(addr.clone());
         }
@@ -483,10 +491,12 @@ impl Connections {
         if self.table.len().saturating_sub(network.served()) > CONNECTIONS_HIGH {
             self.prune_to_low_water(rooms, network, now);
         }
-        match (is_known, was_relayed && !scope::is_circuit(&addr)) {
-            (_, true) => Change::Direct,
-            (true, false) => Change::None,
-            (false, false) => Change::Connected,
+        if was_relayed && !scope::is_circuit(&addr) {
+            Change::Direct
+        } else if was_connected {
+            Change::None
+        } else {
+            Change::Connected
         }
     }
 
@@ -527,7 +537,7 @@ impl Connections {
             self.comebacks.on_lost(peer, now);
         }
         if features::PRIVATE.is_built && self.book.is_room_member(peer) {
-            self.expected.add(peer, Sign::LostConnection, now);
+            self.expected.add(peer, ExpectedBecause::LostConnection, now);
         }
         self.table.peers.remove(&peer);
         self.bootstraps.disconnected(peer, now, fastrand::f64());
@@ -537,12 +547,12 @@ impl Connections {
 
     /// Waits for the next event, which must be passed to [`Self::on_event`].
     pub async fn next(&mut self) -> Event {
-        let Self { checks, network, same_key, streams, .. } = self;
+        let Self { checks, network_watch, same_key, streams, .. } = self;
         let leased = future::poll_fn(|cx| streams.leases.poll_changed(cx).map(|()| Event::Lease));
         let checked = async { Event::Checked(checks.next().await) };
         let same_key = async { Event::SameKey(same_key.next().await) };
         let changed = async {
-            network.next().await;
+            network_watch.next().await;
             Event::Network
         };
         future::or(changed, future::or(checked, future::or(same_key, leased))).await
@@ -584,8 +594,10 @@ impl Connections {
 
     /// Reports a peer whose connections lead to two different nodes that run with the same key.
     fn find_same_key(&mut self, peer: PeerId) {
-        if let Some(ends) = self.table.peers.get(&peer).and_then(ConnectedPeer::duplicate_key_connections) {
-            self.same_key.on_found(peer, ends);
+        if let Some(connections_of_both) =
+            self.table.peers.get(&peer).and_then(ConnectedPeer::duplicate_key_connections)
+        {
+            self.same_key.on_found(peer, connections_of_both);
         }
     }
 
@@ -598,24 +610,27 @@ impl Connections {
         now: Instant,
     ) {
         let Some(entry) = self.table.peers.get_mut(&peer) else { return };
-        let mut is_new = false;
+        let mut is_first_introduction = false;
         if let Some(connection) = entry.connections.get_mut(&id) {
             connection.boot_id = boot_id(&info.agent_version);
-            is_new = !connection.is_identified;
+            is_first_introduction = !connection.is_identified;
             connection.is_identified = true;
         }
-        // The peer may have opened this connection because an older one is dead.
-        for (older, connection) in entry.connections.iter_mut().filter(|(other, _)| is_new && **other < id) {
-            connection.is_alive = false;
-            self.checks.request(peer, *older, entry.rtt);
+        // The peer may have opened this connection because an older one is dead. Connection IDs increase.
+        if is_first_introduction {
+            for (older, connection) in entry.connections.iter_mut().filter(|(other, _)| **other < id) {
+                connection.is_alive = false;
+                self.checks.request(peer, *older, entry.rtt);
+            }
         }
         // The peer chose this text, so it is truncated to a line here, and escaped where it is shown.
-        entry.agent = Some(info.agent_version.chars().take(64).collect());
+        entry.agent = Some(info.agent_version.chars().take(AGENT_CHARS).collect());
         entry.is_relay = info.protocols.contains(&relay::HOP);
         // `recalls`: the peer keeps a history, from which messages that a connection has lost arrive later.
         entry.recalls = info.protocols.contains(&history::service::PROTOCOL);
-        let by_name = info.listen_addrs.iter().find(|addr| is_direct_name(addr) && scope::is_quic(addr));
-        entry.named_quic_port = by_name.and_then(ServerName::at).map(|server| server.port);
+        let named_quic_addr =
+            info.listen_addrs.iter().find(|addr| is_direct_name(addr) && scope::is_quic(addr));
+        entry.named_quic_port = named_quic_addr.and_then(ServerName::at).map(|server| server.port);
         let addrs = info.listen_addrs.iter().map(|addr| self.table.without_relay_name(addr.clone()));
         self.book.learn(peer, addrs, Source::Identify, now);
         self.find_same_key(peer);
@@ -642,7 +657,7 @@ impl Connections {
 
     /// Makes the next poll look for candidates to dial.
     fn schedule_dials(&mut self, now: Instant) {
-        self.due = (!self.is_static).then_some(now);
+        self.next_dial_at = (!self.is_static).then_some(now);
     }
 }
 
@@ -657,6 +672,6 @@ fn has_surplus(rooms: &Rooms) -> bool {
 }
 
 /// Returns the peer that these addresses lead to, if they name one. They must all belong to one peer.
-fn target(addrs: &[Multiaddr]) -> Option<PeerId> {
+fn peer_of_addrs(addrs: &[Multiaddr]) -> Option<PeerId> {
     addrs.first().and_then(peer_of)
 }

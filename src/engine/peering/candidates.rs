@@ -62,7 +62,7 @@ impl Candidates {
     /// Adds a room that this node has joined. All peers of the local network are checked again, since they
     /// may be members.
     pub fn joined(&mut self, room: &Room, now: Instant) {
-        // The table has room for all rooms of a node, which joins each one once.
+        // The table has space for all rooms of a node, which joins each one once.
         let _ = self.rooms.insert(room.clone(), FlatMap::default());
         for next_check in self.lan.values_mut() {
             *next_check = now;
@@ -81,8 +81,8 @@ impl Candidates {
             return;
         }
         if candidates.len() >= limits::CANDIDATES {
-            let undialable = |peer: &&PeerId| !view.is_connected(peer) && !view.is_due(peer);
-            let Some(undialable) = candidates.keys().find(undialable).copied() else { return };
+            let is_undialable = |peer: &&PeerId| !view.is_connected(peer) && !view.is_due(peer);
+            let Some(undialable) = candidates.keys().find(is_undialable).copied() else { return };
             candidates.remove(&undialable);
         }
         candidates.insert(peer, now);
@@ -123,9 +123,9 @@ impl Candidates {
         }
     }
 
-    /// Returns the peer to dial now. `pick` is a random number, which decides between equal candidates.
-    pub fn next(&self, view: &impl ConnectionView, now: Instant, pick: usize) -> Option<PeerId> {
-        if let Some(peer) = self.room_candidate(view, now, pick) {
+    /// Returns the peer to dial now. `random` is a random number, which decides between equal candidates.
+    pub fn next(&self, view: &impl ConnectionView, now: Instant, random: usize) -> Option<PeerId> {
+        if let Some(peer) = self.room_candidate(view, now, random) {
             return Some(peer);
         }
         let can_dial = |peer: &PeerId| !view.is_connected(peer) && view.is_due(peer);
@@ -141,17 +141,17 @@ impl Candidates {
 
     /// Returns when [`Self::next`] may have a new result without another event.
     pub fn next_due(&self, view: &impl ConnectionView, now: Instant) -> Option<Instant> {
-        let due_at = |(peer, next_check): (&PeerId, &Instant)| {
+        let lan_peer_due = |(peer, next_check): (&PeerId, &Instant)| {
             let due = view.due(peer)?;
             (!view.is_connected(peer)).then(|| due.max(*next_check))
         };
-        let saved =
-            self.saved.iter().filter(|peer| self.is_under_connected(view) && !view.is_connected(peer));
-        let saved = saved.filter_map(|peer| view.due(peer));
-        let candidates = self.rooms.keys().flat_map(|room| self.candidates_due(room, view, now));
+        let is_wanted = |peer: &&PeerId| self.is_under_connected(view) && !view.is_connected(peer);
+        let saved_peers_due = self.saved.iter().filter(is_wanted).filter_map(|peer| view.due(peer));
+        let members_due = self.rooms.keys().flat_map(|room| self.candidates_due(room, view, now));
         // A candidate that is already due was held back because too many dials are under way, and waits for
         // another event.
-        candidates.chain(saved).chain(self.lan.iter().filter_map(due_at)).filter(|due| *due > now).min()
+        let all_due = members_due.chain(saved_peers_due).chain(self.lan.iter().filter_map(lan_peer_due));
+        all_due.filter(|due| *due > now).min()
     }
 
     /// Whether this node looks for more peers: one of its rooms has no neighbour, or it is in no room and
@@ -166,20 +166,27 @@ impl Candidates {
     }
 
     /// Returns a useful candidate of a room, preferring the room with the fewest neighbours.
-    fn room_candidate(&self, view: &impl ConnectionView, now: Instant, pick: usize) -> Option<PeerId> {
-        let mut rooms: Vec<_> =
-            self.rooms.iter().map(|(room, c)| (neighbours(room, c, view), room, c)).collect();
+    fn room_candidate(&self, view: &impl ConnectionView, now: Instant, random: usize) -> Option<PeerId> {
+        let mut rooms: Vec<_> = self
+            .rooms
+            .iter()
+            .map(|(room, peers)| (expected_neighbours(room, peers, view), room, peers))
+            .collect();
         rooms.sort_by_key(|&(neighbours, room, _)| (neighbours, room));
         for (neighbours, room, candidates) in rooms {
-            let is_useful = |(peer, since): &(&PeerId, &Instant)| {
-                let is_silent = || now >= **since + limits::SILENT_CANDIDATE && !view.is_member(room, peer);
-                !view.is_connected(peer)
-                    && view.is_due(peer)
-                    && (neighbours < limits::ROOM_NEIGHBOURS || is_silent())
+            let is_useful = |(peer, reported_at): &(&PeerId, &Instant)| {
+                if view.is_connected(peer) || !view.is_due(peer) {
+                    return false;
+                }
+                if neighbours < limits::ROOM_NEIGHBOURS {
+                    return true;
+                }
+                // A reported member from which no message arrives may be in another partition of the room.
+                now >= **reported_at + limits::SILENT_CANDIDATE && !view.is_member(room, peer)
             };
             let count = candidates.iter().filter(is_useful).count();
             if count > 0 {
-                return candidates.iter().filter(is_useful).nth(pick % count).map(|(peer, _)| *peer);
+                return candidates.iter().filter(is_useful).nth(random % count).map(|(peer, _)| *peer);
             }
         }
         None
@@ -189,23 +196,20 @@ impl Candidates {
     fn candidates_due(&self, room: &Room, view: &impl ConnectionView, now: Instant) -> Vec<Instant> {
         let Some(candidates) = self.rooms.get(room) else { return Vec::new() };
         let actual_neighbours = view.neighbours(room);
-        let expected_neighbours = neighbours(room, candidates, view);
-        let mut due: Vec<Instant> = candidates
-            .iter()
-            .filter(|(peer, _)| !view.is_connected(peer))
-            .filter(|(peer, _)| actual_neighbours < limits::ROOM_NEIGHBOURS || !view.is_member(room, peer))
-            .filter_map(|(peer, since)| {
-                let due = view.due(peer)?;
-                Some(if actual_neighbours < limits::ROOM_NEIGHBOURS {
-                    due
-                } else {
-                    due.max(*since + limits::SILENT_CANDIDATE)
-                })
-            })
-            .collect();
+        let has_pending_neighbours = expected_neighbours(room, candidates, view) > actual_neighbours;
+        let needs_neighbours = actual_neighbours < limits::ROOM_NEIGHBOURS;
+        let mut due = Vec::new();
+        for (peer, reported_at) in candidates.iter().filter(|(peer, _)| !view.is_connected(peer)) {
+            if needs_neighbours {
+                due.extend(view.due(peer));
+            } else if !view.is_member(room, peer) {
+                // A room with enough neighbours dials only a candidate that has been silent for a while.
+                due.extend(view.due(peer).map(|at| at.max(*reported_at + limits::SILENT_CANDIDATE)));
+            }
+        }
         // A pending dial may fail, or its peer may not become a neighbour: evaluate again after
         // PENDING_NEIGHBOUR.
-        if actual_neighbours < limits::ROOM_NEIGHBOURS && expected_neighbours > actual_neighbours {
+        if needs_neighbours && has_pending_neighbours {
             due.push(now + limits::PENDING_NEIGHBOUR);
         }
         due
@@ -213,7 +217,11 @@ impl Candidates {
 }
 
 /// Returns the number of neighbours in a room, including the peers that may soon be neighbours.
-fn neighbours(room: &Room, candidates: &FlatMap<PeerId, Instant>, view: &impl ConnectionView) -> usize {
+fn expected_neighbours(
+    room: &Room,
+    candidates: &FlatMap<PeerId, Instant>,
+    view: &impl ConnectionView,
+) -> usize {
     view.neighbours(room) + candidates.keys().filter(|peer| view.is_pending_neighbour(room, peer)).count()
 }
 
@@ -272,8 +280,8 @@ mod tests {
 
     /// Dials all peers that are due now, one after the other.
     fn all(candidates: &Candidates, view: &FakeView, now: Instant) -> Vec<PeerId> {
-        let next = |pick| {
-            let peer = candidates.next(view, now, pick)?;
+        let next = |random| {
+            let peer = candidates.next(view, now, random)?;
             view.connected.borrow_mut().insert(peer);
             Some(peer)
         };

@@ -15,7 +15,9 @@ use libp2p::{
     },
 };
 
-use super::{Connections, Dial, Network, View, expected::Sign, limits::STRAINED_DIALS, target};
+use super::{
+    Connections, Dial, Network, View, expected::ExpectedBecause, limits::STRAINED_DIALS, peer_of_addrs,
+};
 use crate::{
     base::{features, flat::FlatSet, logs, model::Room},
     engine::rooms::Rooms,
@@ -46,7 +48,7 @@ impl Connections {
             }
             // The peer is connected already.
             Err(DialError::DialPeerConditionFalse(_)) => {
-                let peer = target(std::slice::from_ref(&addr));
+                let peer = peer_of_addrs(std::slice::from_ref(&addr));
                 if let Some(connected) = peer.and_then(|peer| self.table.peers.get_mut(&peer)) {
                     connected.is_wanted = true;
                 }
@@ -60,9 +62,9 @@ impl Connections {
     /// themselves.
     pub(crate) fn pending_peers(&self, now: Instant) -> Vec<PendingPeer> {
         let mut pending = Vec::new();
-        let named = self.bootstraps.dials().filter_map(|(_, addrs)| target(addrs));
+        let bootstrap_peers = self.bootstraps.dials().filter_map(|(_, addrs)| peer_of_addrs(addrs));
         // A dial may go on although the peer has connected by another way.
-        for peer in named.chain(self.dialing.values().map(|dial| dial.peer)) {
+        for peer in bootstrap_peers.chain(self.dialing.values().map(|dial| dial.peer)) {
             if !self.table.has(&peer) {
                 pending.push(PendingPeer {
                     peer,
@@ -71,9 +73,14 @@ impl Connections {
                 });
             }
         }
-        for peer in self.expected.with_sign(Sign::FailedHandshake, now).filter(|peer| !self.table.has(peer)) {
+        for peer in self
+            .expected
+            .with_reason(ExpectedBecause::FailedHandshake, now)
+            .filter(|peer| !self.table.has(peer))
+        {
             pending.push(PendingPeer { peer, is_online: true, hurried: None });
         }
+        // A peer without an agent version has not identified itself yet.
         for (&peer, _) in self.table.peers.iter().filter(|(_, entry)| entry.agent.is_none()) {
             pending.push(PendingPeer { peer, is_online: true, hurried: None });
         }
@@ -88,7 +95,7 @@ impl Connections {
         if !private.has_keys_to_confirm() {
             return self.expected.end_wait();
         }
-        let lost: Vec<PeerId> = self.expected.with_sign(Sign::LostConnection, now).collect();
+        let lost: Vec<PeerId> = self.expected.with_reason(ExpectedBecause::LostConnection, now).collect();
         for (room, peer) in private.key_holders(&lost) {
             if peer != self.local && !self.table.has(&peer) && self.expected.try_hurry(peer, now) {
                 self.bootstraps.end_back_off(&peer, now);
@@ -131,24 +138,24 @@ impl Connections {
     }
 
     pub(super) fn dial_bootstraps(&mut self, network: &mut dyn Network, now: Instant) {
-        while let Some((i, addrs)) = self.bootstraps.due(now) {
-            let peer = target(addrs);
-            let list = list(addrs);
+        while let Some((index, addrs)) = self.bootstraps.due(now) {
+            let peer = peer_of_addrs(addrs);
+            let addrs_text = format_addrs(addrs);
             let opts = dial_opts(addrs);
             let id = opts.connection_id();
-            self.bootstraps.dialing(i, id);
+            self.bootstraps.dialing(index, id);
             match network.dial(opts) {
-                Ok(()) => logs::debug!("dialling {list}"),
+                Ok(()) => logs::debug!("dialling {addrs_text}"),
                 // The peer is connected already.
                 Err(DialError::DialPeerConditionFalse(_)) => match peer {
                     Some(peer) => self.bootstraps.connected(id, peer, now),
-                    None => self.bootstraps.failed_at_once(i, now, fastrand::f64()),
+                    None => self.bootstraps.failed_at_once(index, now, fastrand::f64()),
                 },
                 Err(e) => {
                     let level = self.bootstraps.report_failure(id);
-                    logs::at!(level, "cannot dial {list}: {}", describe(&e));
+                    logs::at!(level, "cannot dial {addrs_text}: {}", describe(&e));
                     self.bootstraps.on_error(id, &|| host_error(&e), now);
-                    self.bootstraps.failed_at_once(i, now, fastrand::f64());
+                    self.bootstraps.failed_at_once(index, now, fastrand::f64());
                 }
             }
         }
@@ -156,18 +163,16 @@ impl Connections {
 
     /// Dials the candidates that are due, as far as the limit on concurrent dials allows.
     pub(super) fn dial_candidates(&mut self, rooms: &Rooms, network: &mut dyn Network, now: Instant) {
-        if self.due.is_none_or(|due| due > now) {
+        if self.next_dial_at.is_none_or(|due| due > now) {
             return;
         }
         while !self.dialing.is_full() {
             let next = self.candidates.next(&self.view(rooms, now), now, fastrand::usize(..));
             let Some(peer) = next else { break };
             // While nodes are short of CPU, dials are rate-limited, unless this node still looks for members.
-            if self.is_strained
-                && !self.candidates.is_seeking(&self.view(rooms, now))
-                && !STRAINED_DIALS.admit(&mut self.strained_dial_bucket, now)
-            {
-                self.due = Some(STRAINED_DIALS.next_token(self.strained_dial_bucket, now));
+            let is_rate_limited = self.is_strained && !self.candidates.is_seeking(&self.view(rooms, now));
+            if is_rate_limited && !STRAINED_DIALS.admit(&mut self.strained_dial_bucket, now) {
+                self.next_dial_at = Some(STRAINED_DIALS.next_token(self.strained_dial_bucket, now));
                 return;
             }
             let Some(mut addrs) = self.book.due(peer, now) else { break };
@@ -193,7 +198,7 @@ impl Connections {
                     logs::debug!("dialling the candidate {peer} at {addrs:?}");
                     // The swarm reports the dial, too, but only later.
                     self.book.dialing(peer);
-                    // There is room, as was checked above.
+                    // This cannot fail, since `dialing` is not full.
                     let _ = self.dialing.insert(id, Dial { peer, since: now, addrs });
                 }
                 // Another dial is under way, or the swarm refuses this one: try again later.
@@ -203,7 +208,7 @@ impl Connections {
                 }
             }
         }
-        self.due = self.candidates.next_due(&self.view(rooms, now), now);
+        self.next_dial_at = self.candidates.next_due(&self.view(rooms, now), now);
     }
 
     /// Dials the addresses of a peer that were learnt while it is being dialled at others. The earlier
@@ -214,11 +219,11 @@ impl Connections {
             return;
         }
         let mut addrs = self.book.dialable(peer);
-        let relays: Vec<PeerId> =
+        let tried_relays: Vec<PeerId> =
             under_way.iter().flat_map(|dial| dial.addrs.iter().filter_map(scope::relay_of)).collect();
         // All addresses through one connected relay make the same circuit, so trying one has tried them all.
         let is_tried = |addr: &Multiaddr| match scope::relay_of(addr) {
-            Some(relay) if self.table.has(&relay) => relays.contains(&relay),
+            Some(relay) if self.table.has(&relay) => tried_relays.contains(&relay),
             _ => under_way.iter().any(|dial| dial.addrs.contains(addr)),
         };
         addrs.retain(|addr| !is_tried(addr));
@@ -234,7 +239,7 @@ impl Connections {
         match network.dial(opts) {
             Ok(()) => {
                 logs::debug!("dialling {peer} at {addrs:?}, too");
-                // There is room, as was checked above.
+                // This cannot fail, since `dialing` is not full.
                 let _ = self.dialing.insert(id, Dial { peer, since: now, addrs });
             }
             Err(e) => logs::debug!("{peer} is not dialled at {addrs:?}: {e}"),
@@ -256,13 +261,13 @@ impl Connections {
         if let Some(peer) = peer
             && !self.comebacks.has_dial(id)
         {
-            self.note_failure(peer, error, rooms, now);
+            self.record_failure(peer, error, rooms, now);
             // Only private rooms use this sign that the peer is online: see `pending_peers`.
             if features::PRIVATE.is_built && has_failed_in_handshake(error) {
-                self.expected.add(peer, Sign::FailedHandshake, now);
+                self.expected.add(peer, ExpectedBecause::FailedHandshake, now);
             }
         }
-        let why = describe(error);
+        let reason = describe(error);
         let level = if matches!(error, DialError::LocalPeerId { .. }) {
             self.bootstraps.on_itself(id, host_error(error), now);
             log::Level::Debug
@@ -271,19 +276,19 @@ impl Connections {
             self.bootstraps.report_failure(id)
         };
         if let Some((addrs, delay)) = self.bootstraps.failed(id, now, fastrand::f64()) {
-            let list = list(addrs);
+            let addrs_text = format_addrs(addrs);
             let delay = delay.as_secs_f64();
-            logs::at!(level, "no connection to {list}, next try in {delay:.0} s: {why}");
+            logs::at!(level, "no connection to {addrs_text}, next try in {delay:.0} s: {reason}");
         } else if let Some(addr) = self.table.asked.remove(&id) {
-            return Some((addr, why));
+            return Some((addr, reason));
         } else {
-            logs::debug!("a dial failed: {why}");
+            logs::debug!("a dial failed: {reason}");
         }
         None
     }
 
     /// Records a failed dial in the address book and among the candidates.
-    fn note_failure(&mut self, peer: PeerId, error: &DialError, rooms: &Rooms, now: Instant) {
+    fn record_failure(&mut self, peer: PeerId, error: &DialError, rooms: &Rooms, now: Instant) {
         let Self { book, dialing, table, candidates, .. } = self;
         match error {
             DialError::DialPeerConditionFalse(_) => return,
@@ -303,6 +308,7 @@ impl Connections {
                 book.failed(peer, [], now, fastrand::f64());
             }
         }
+        // Another dial of the peer is still under way, so the address book must not offer it for a new one.
         if dialing.values().any(|dial| dial.peer == peer) {
             book.dialing(peer);
         }
@@ -313,9 +319,9 @@ impl Connections {
 
 /// Keeps only the first address through each connected relay, since all of them would make the same circuit.
 pub(super) fn one_circuit_each(addrs: &mut Vec<Multiaddr>, table: &ConnectionTable) {
-    let mut relays = FlatSet::default();
+    let mut seen_relays = FlatSet::default();
     addrs.retain(|addr| match scope::relay_of(addr) {
-        Some(relay) if table.has(&relay) => relays.insert(relay),
+        Some(relay) if table.has(&relay) => seen_relays.insert(relay),
         _ => true,
     });
 }
@@ -326,7 +332,7 @@ pub(super) fn one_circuit_each(addrs: &mut Vec<Multiaddr>, table: &ConnectionTab
 /// The dial starts even if the peer is being dialled at addresses from the address book. Those may take long
 /// to fail, and an address that the user has named should not wait for them.
 pub(super) fn dial_opts(addrs: &[Multiaddr]) -> DialOpts {
-    match (target(addrs), addrs) {
+    match (peer_of_addrs(addrs), addrs) {
         (None, [addr]) => DialOpts::unknown_peer_id().address(addr.clone()).build(),
         (Some(peer), _) => {
             DialOpts::peer_id(peer).addresses(addrs.to_vec()).condition(PeerCondition::Disconnected).build()
@@ -337,7 +343,7 @@ pub(super) fn dial_opts(addrs: &[Multiaddr]) -> DialOpts {
 }
 
 /// Formats the addresses of one peer for a log line. `status` shows them all.
-fn list(addrs: &[Multiaddr]) -> String {
+fn format_addrs(addrs: &[Multiaddr]) -> String {
     match addrs {
         [] => String::new(),
         [only] => only.to_string(),

@@ -10,9 +10,9 @@ use libp2p::PeerId;
 
 use crate::base::flat::FlatMap;
 
-/// How long a peer is expected after its latest `Sign`. The next dial of either end comes within a few
-/// seconds.
-const SIGN_LIFETIME: Duration = Duration::from_secs(10);
+/// How long a peer is expected after the latest reason to expect it. The next dial of either end comes within
+/// a few seconds.
+const EXPECTED_FOR: Duration = Duration::from_secs(10);
 
 /// Maximum number of remembered peers. A node has fewer neighbours than that in a room. The oldest entry is
 /// evicted.
@@ -20,7 +20,7 @@ const MAX_PEERS: usize = 16;
 
 /// The reason why a peer is expected.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Sign {
+pub(super) enum ExpectedBecause {
     /// The peer has answered a dial, although no connection came of it. So it is online.
     FailedHandshake,
     /// The last connection to the peer has closed. If this machine has slept, that does not mean that the
@@ -28,47 +28,59 @@ pub(super) enum Sign {
     LostConnection,
 }
 
+/// A peer that is expected to connect.
+struct Expectation {
+    peer: PeerId,
+    reason: ExpectedBecause,
+    since: Instant,
+}
+
+impl Expectation {
+    fn is_current(&self, now: Instant) -> bool {
+        now < self.since + EXPECTED_FOR
+    }
+}
+
 #[derive(Default)]
 pub(super) struct ExpectedPeers {
-    /// The latest sign of each peer, the oldest first.
-    signs: Vec<(PeerId, Sign, Instant)>,
+    /// The latest expectation of each peer, the oldest first.
+    expectations: Vec<Expectation>,
     /// The peers whose dial back-off was cut short while this node waits to confirm a room's key, and when
     /// that happened.
-    hurried: FlatMap<PeerId, Instant>,
+    hurried_at: FlatMap<PeerId, Instant>,
 }
 
 impl ExpectedPeers {
-    pub(super) fn add(&mut self, peer: PeerId, sign: Sign, now: Instant) {
-        self.signs.retain(|(other, _, time)| *other != peer && now < *time + SIGN_LIFETIME);
-        if self.signs.len() >= MAX_PEERS {
-            self.signs.remove(0);
+    pub(super) fn add(&mut self, peer: PeerId, reason: ExpectedBecause, now: Instant) {
+        self.expectations.retain(|other| other.peer != peer && other.is_current(now));
+        if self.expectations.len() >= MAX_PEERS {
+            self.expectations.remove(0);
         }
-        self.signs.push((peer, sign, now));
+        self.expectations.push(Expectation { peer, reason, since: now });
     }
 
-    /// Returns the peers whose latest sign is recent, and of this kind.
-    pub(super) fn with_sign(&self, wanted: Sign, now: Instant) -> impl Iterator<Item = PeerId> {
-        let recent =
-            self.signs.iter().filter(move |(_, sign, time)| *sign == wanted && now < *time + SIGN_LIFETIME);
-        recent.map(|(peer, ..)| *peer)
+    /// Returns the peers whose latest reason is recent, and of this kind.
+    pub(super) fn with_reason(&self, wanted: ExpectedBecause, now: Instant) -> impl Iterator<Item = PeerId> {
+        let is_wanted = move |expected: &&Expectation| expected.reason == wanted && expected.is_current(now);
+        self.expectations.iter().filter(is_wanted).map(|expected| expected.peer)
     }
 
     /// Returns whether a peer may be dialled without waiting for its back-off. That is allowed only once
     /// during each wait for a key.
     pub(super) fn try_hurry(&mut self, peer: PeerId, now: Instant) -> bool {
-        let is_first = !self.hurried.contains_key(&peer);
+        let is_first = !self.hurried_at.contains_key(&peer);
         if is_first {
-            self.hurried.insert(peer, now);
+            self.hurried_at.insert(peer, now);
         }
         is_first
     }
 
     pub(super) fn hurried_at(&self, peer: &PeerId) -> Option<Instant> {
-        self.hurried.get(peer).copied()
+        self.hurried_at.get(peer).copied()
     }
 
     /// Notes that the wait for a key is over.
     pub(super) fn end_wait(&mut self) {
-        self.hurried = FlatMap::default();
+        self.hurried_at = FlatMap::default();
     }
 }

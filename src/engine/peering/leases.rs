@@ -101,12 +101,14 @@ impl Connections {
         let book_count = addrs.len();
         let max_addrs = addrs.len() + limits::LEASE_RELAYS;
         for (relay, entry) in &self.table.peers {
-            let addr = entry.dialled.as_ref().filter(|addr| entry.is_relay && !scope::is_circuit(addr));
-            if let Some(Ok(addr)) = addr.map(|addr| addr.clone().with_p2p(*relay)) {
-                // Relays that are bootstrap peers go before the others, so that the truncation keeps them.
-                let at = if self.bootstraps.has(relay) { book_count } else { addrs.len() };
-                addrs.insert(at, addr.with(Protocol::P2pCircuit).with(Protocol::P2p(peer)));
+            let Some(relay_addr) = &entry.dialled else { continue };
+            if !entry.is_relay || scope::is_circuit(relay_addr) {
+                continue;
             }
+            let Ok(relay_addr) = relay_addr.clone().with_p2p(*relay) else { continue };
+            // Relays that are bootstrap peers go before the others, so that the truncation keeps them.
+            let at = if self.bootstraps.has(relay) { book_count } else { addrs.len() };
+            addrs.insert(at, relay_addr.with(Protocol::P2pCircuit).with(Protocol::P2p(peer)));
         }
         addrs.truncate(max_addrs);
         one_circuit_each(&mut addrs, &self.table);

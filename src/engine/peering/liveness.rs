@@ -3,8 +3,9 @@
 //!
 //! It also replaces connections when this machine switches to another uplink.
 //!
-//! An *uplink* is a way to the Internet, such as DSL or a mobile network. A *neighbour* is a member of a room
-//! to which this node is connected.
+//! The *mesh* is the set of peers to which gossip sends this node's messages. A *circuit* is a connection
+//! through a relay. An *uplink* is a way to the Internet, such as DSL or a mobile network. A *neighbour* is a
+//! member of a room to which this node is connected.
 
 use std::time::{Duration, Instant};
 
@@ -54,7 +55,7 @@ impl Connections {
     /// Schedules a check of all connections, because this machine has slept or the program was stopped. Peers
     /// may have dropped its connections, and its router the NAT mappings.
     pub fn on_wake(&mut self, now: Instant) {
-        self.has_slept = true;
+        self.is_check_forced = true;
         self.schedule_check(now);
     }
 
@@ -63,23 +64,24 @@ impl Connections {
     /// QUIC connections to relays and public peers migrate with the first ping. The NAT of any other peer
     /// does not admit the new address, so neighbours are dialled again without waiting for the checks.
     pub fn on_other_uplink(&mut self, network: &mut dyn Network, now: Instant) {
-        self.has_slept = true;
-        self.check_due = Some(now);
+        self.is_check_forced = true;
+        self.full_check_due = Some(now);
         self.bootstraps.hurry(now);
         self.replacements.clear();
         // Skip the relays that carry circuits, which survive the migration but would not survive a
         // replacement.
         let relays_with_circuits = self.table.relays_in_use();
         for (relay, entry) in &self.table.peers {
-            if entry.is_relay
-                && (self.bootstraps.has(relay) || network.is_relay_in_use(relay))
-                && !relays_with_circuits.contains(relay)
-                && let Some(old) = entry.best()
-                && let Some(addr) = entry.connections.get(&old).map(|connection| &connection.addr)
-                && scope::is_quic(addr)
-                && scope::next_hop(addr).is_none_or(is_public_ipv4)
-                && let Some(new) = redial(*relay, vec![addr.clone()], network)
-            {
+            let is_own_relay =
+                entry.is_relay && (self.bootstraps.has(relay) || network.is_relay_in_use(relay));
+            if !is_own_relay || relays_with_circuits.contains(relay) {
+                continue;
+            }
+            let Some(old) = entry.best() else { continue };
+            let Some(connection) = entry.connections.get(&old) else { continue };
+            let addr = &connection.addr;
+            let will_migrate = scope::is_quic(addr) && scope::next_hop(addr).is_none_or(is_public_ipv4);
+            if will_migrate && let Some(new) = redial(*relay, vec![addr.clone()], network) {
                 self.replacements.push(Replacement { relay: *relay, old, new: Some(new) });
             }
         }
@@ -97,6 +99,7 @@ impl Connections {
                 }
                 self.replacements.push(replacement);
             } else if replacement.new.is_none() {
+                // The old connection has closed, and with it the circuits that it carried.
                 self.dial_neighbours(Some(replacement.relay), network, now);
                 // These dials have lost their circuits, and would wait until their other addresses time out.
                 for dial in self.dialing.values().filter(|dial| !self.table.has(&dial.peer)) {
@@ -115,12 +118,8 @@ impl Connections {
     fn dial_neighbours(&mut self, relay: Option<PeerId>, network: &mut dyn Network, now: Instant) {
         let mesh = network.mesh();
         for (peer, entry) in &self.table.peers {
-            if !mesh.contains(peer)
-                || !entry
-                    .connections
-                    .values()
-                    .any(|connection| scope::ip_of(&connection.addr).is_some_and(is_public_ipv4))
-            {
+            let is_affected = |addr: &Multiaddr| scope::ip_of(addr).is_some_and(is_public_ipv4);
+            if !mesh.contains(peer) || !entry.addresses().any(is_affected) {
                 continue;
             }
             let mut addrs = self.book.dialable(*peer);
@@ -161,30 +160,28 @@ impl Connections {
     /// Schedules a check of all connections after a short delay, since addresses and routes change one after
     /// the other.
     pub(super) fn schedule_check(&mut self, now: Instant) {
-        let earliest = self.checked.map_or(now, |last_check| last_check + limits::CHECK_PAUSE);
-        self.check_due.get_or_insert(earliest.max(now + limits::CHECK_SETTLE));
+        let earliest = self.last_full_check_at.map_or(now, |last_check| last_check + limits::CHECK_PAUSE);
+        self.full_check_due.get_or_insert(earliest.max(now + limits::CHECK_SETTLE));
     }
 
     /// Checks all connections if that is due and this machine has slept, or has other addresses or gateways
     /// than before. If the change does not affect other networks, only the peers on local networks are
     /// checked.
     pub(super) fn check_all(&mut self, now: Instant) {
-        if self.check_due.take_if(|due| *due <= now).is_none() {
+        if self.full_check_due.take_if(|due| *due <= now).is_none() {
             return;
         }
-        let has_slept = std::mem::take(&mut self.has_slept);
-        if !self.network.is_different() && !has_slept {
+        let is_check_forced = std::mem::take(&mut self.is_check_forced);
+        if !self.network_watch.is_different() && !is_check_forced {
             return;
         }
-        self.checked = Some(now);
-        let has_moved = self.network.has_moved() || has_slept;
+        self.last_full_check_at = Some(now);
+        let affects_other_networks = self.network_watch.has_moved() || is_check_forced;
         let is_on_local_network = |addr: &Multiaddr| scope::next_hop(addr).is_some_and(scope::is_local);
-        for (peer, entry) in self
-            .table
-            .peers
-            .iter_mut()
-            .filter(|(_, entry)| has_moved || entry.addresses().any(is_on_local_network))
-        {
+        for (peer, entry) in &mut self.table.peers {
+            if !affects_other_networks && !entry.addresses().any(is_on_local_network) {
+                continue;
+            }
             for connection in entry.connections.values_mut() {
                 connection.is_alive = false;
             }
@@ -197,34 +194,35 @@ impl Connections {
     pub(super) fn check_mesh(&mut self, sent_count: u32, network: &mut dyn Network, now: Instant) {
         // The check has two steps. Peers are first asked for a sign of life on the gossip stream, at the end
         // of this function. After `MESH_ANSWER_TIMEOUT`, this block pings those that have stayed silent.
-        if link::IS_BUILT && self.mesh_check.has_asked {
+        if link::IS_BUILT && self.mesh_check.awaits_answers {
             if self.mesh_check.due.take_if(|due| *due <= now).is_none() {
                 return;
             }
-            self.mesh_check.has_asked = false;
+            self.mesh_check.awaits_answers = false;
             for peer in network.take_silent() {
                 if let Some(entry) = self.table.peers.get(&peer) {
                     self.checks.request_late(peer, entry, MESH_ANSWER_TIMEOUT);
                 }
             }
         }
-        if sent_count == self.mesh_check.sent {
+        if sent_count == self.mesh_check.sent_count {
             return;
         }
-        let due = self.mesh_check.checked.map_or(now, |last_check| last_check + limits::TALK_CHECK);
-        self.mesh_check.due = (now < due).then_some(due);
-        if self.mesh_check.due.is_some() {
+        let due = self.mesh_check.checked_at.map_or(now, |last_check| last_check + limits::TALK_CHECK);
+        if now < due {
+            self.mesh_check.due = Some(due);
             return;
         }
-        self.mesh_check.sent = sent_count;
-        self.mesh_check.checked = Some(now);
+        self.mesh_check.due = None;
+        self.mesh_check.sent_count = sent_count;
+        self.mesh_check.checked_at = Some(now);
         for peer in network.mesh() {
             if let Some(entry) = self.table.peers.get(&peer)
                 && !network.is_heard(&peer)
             {
                 // An answer does not say which of several connections work.
                 if link::IS_BUILT && entry.connections.len() == 1 && network.ask(peer) {
-                    self.mesh_check.has_asked = true;
+                    self.mesh_check.awaits_answers = true;
                     self.mesh_check.due = Some(now + MESH_ANSWER_TIMEOUT);
                 } else {
                     self.checks.request_all(peer, entry);

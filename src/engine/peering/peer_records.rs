@@ -84,16 +84,17 @@ fn addrs_within_budget(
     now: Instant,
 ) -> Vec<Multiaddr> {
     let is_public = |addr: &&Multiaddr| scope::ip_of(addr).is_some_and(scope::is_public);
-    let mut all: Vec<Multiaddr> = punch_targets.iter().flatten().filter(is_public).cloned().collect();
-    let mut trusted = all.clone();
-    trusted.retain(|addr| is_trusted && scope::ip_of(addr).is_some_and(|ip| hearsay.take_punch(ip, now)));
+    let mut allowed: Vec<Multiaddr> = punch_targets.iter().flatten().filter(is_public).cloned().collect();
+    let mut exempt_punches = allowed.clone();
+    exempt_punches
+        .retain(|addr| is_trusted && scope::ip_of(addr).is_some_and(|ip| hearsay.take_punch(ip, now)));
     // Put a TCP address first: only the first two addresses of a network are kept, and a router may forward
     // only TCP.
-    let at = dial_targets.iter().position(|addr| !scope::is_quic(addr));
-    all.extend(at.into_iter().chain(0..dial_targets.len()).map(|at| dial_targets[at].clone()));
-    all.retain(|addr| book.networks().may_dial_peer(addr));
-    hearsay.limit(&mut all, |addr| trusted.contains(addr) || book.is_confirmed(peer, addr), now);
-    all
+    let first_tcp = dial_targets.iter().find(|addr| !scope::is_quic(addr));
+    allowed.extend(first_tcp.into_iter().chain(dial_targets).cloned());
+    allowed.retain(|addr| book.networks().may_dial_peer(addr));
+    hearsay.limit(&mut allowed, |addr| exempt_punches.contains(addr) || book.is_confirmed(peer, addr), now);
+    allowed
 }
 
 #[cfg(test)]

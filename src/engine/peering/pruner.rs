@@ -107,6 +107,7 @@ impl Connections {
         }
         let Some(newcomer) = newcomer else { return };
         let displaced = pruning::displaced(&newcomer, &links, self.book.networks());
+        // A connection that this node has dialled is wanted, so it stays even if no other one can be closed.
         if displaced.is_none() && !newcomer.is_inbound {
             return;
         }
@@ -114,10 +115,16 @@ impl Connections {
         let Some(entry) = self.table.peers.get_mut(&victim) else { return };
         // Close the victim's newest open connection. If the victim is the newcomer itself, that has to be the
         // new connection `id` if `displaced` is `None`, and an older one if `displaced` names the newcomer.
-        let open = entry.connections.iter_mut().filter(|(other, connection)| {
-            !connection.is_closing && (victim != peer || displaced.is_none() == (**other == id))
-        });
-        if let Some((id, connection)) = open.max_by_key(|(id, _)| **id) {
+        let may_close = |other: ConnectionId| match displaced {
+            None => other == id,
+            Some(displaced) if displaced == peer => other != id,
+            Some(_) => true,
+        };
+        let closable = entry
+            .connections
+            .iter_mut()
+            .filter(|(other, connection)| !connection.is_closing && may_close(**other));
+        if let Some((id, connection)) = closable.max_by_key(|(id, _)| **id) {
             logs::debug!("all connections are taken: closing that to {victim} at {}", connection.addr);
             connection.is_closing = true;
             network.close(*id);
@@ -149,24 +156,25 @@ impl Connections {
         let relays = self.table.relays_in_use();
         // Of the two ends, only the one with the greater peer ID closes connections.
         for (peer, entry) in self.table.peers.iter().filter(|(peer, _)| self.local > **peer) {
-            let mut surplus = entry.surplus();
-            surplus.retain(|id| {
+            let mut redundant = entry.surplus();
+            redundant.retain(|id| {
                 // The relay chooses over which connection an inbound circuit arrives, so any direct
                 // connection to a relay in use may carry one.
                 let is_to_relay = relays.contains(peer) && entry.is_direct(*id);
-                let is_used = is_to_relay || network.has_circuit_over(*peer, *id);
-                has_circuits |= is_used;
-                !is_used
+                let may_carry_circuit = is_to_relay || network.has_circuit_over(*peer, *id);
+                has_circuits |= may_carry_circuit;
+                !may_carry_circuit
             });
             // A better connection that died unnoticed must not replace one that works. So wait until the
             // newest connection has lasted a while, and all are known to work.
             let is_settled = now >= entry.latest + limits::SURPLUS_GRACE && entry.is_checked();
             // `recalls`: the peer keeps a history, so messages that are lost by closing can be recovered.
-            if !is_settled || !(is_quiet || entry.recalls) {
-                has_surplus_left |= !surplus.is_empty();
+            let risks_no_messages = is_quiet || entry.recalls;
+            if !is_settled || !risks_no_messages {
+                has_surplus_left |= !redundant.is_empty();
                 continue;
             }
-            for id in surplus {
+            for id in redundant {
                 if now < entry.latest + SURPLUS_EXCHANGE_GRACE && self.streams.has_exchange_on(id) {
                     has_surplus_left = true;
                     continue;
