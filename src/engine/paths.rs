@@ -71,6 +71,7 @@ const MAX_PRIVATE_ADDRESSES: usize = 4;
 /// stay small.
 pub(crate) const IS_BUILT: bool = features::QUIC.is_built;
 
+/// Starts the additional dials, knocks and trials, and handles their results.
 pub(crate) struct Paths {
     /// Schedules the dials of hosts by the other transport and through the proxy.
     detours: Detours,
@@ -80,9 +81,8 @@ pub(crate) struct Paths {
     replacing: Replacing,
     /// Relayed peers, and their private addresses that were not dialled yet.
     private_addrs: Vec<(PeerId, Vec<Multiaddr>)>,
-    /// The dials under way, whose number the swarm limits. For a dial through the proxy, the second value is
-    /// the host's own address.
-    dials: Vec<(ConnectionId, Option<Multiaddr>)>,
+    /// The dials under way, whose number the swarm limits.
+    dials: Vec<ExtraDial>,
     /// The host and the error of the latest dial through the proxy, if that has failed.
     proxy_failure: Option<(Multiaddr, String)>,
     /// Whether TCP is enabled. Without it there are no knocks, and nothing to compare QUIC with.
@@ -92,11 +92,18 @@ pub(crate) struct Paths {
     /// The IP addresses to which dialled host names have resolved.
     resolved: ResolvedNames,
     streams: Streams,
-    /// The running tasks: one trial, a knock for each lost host, and [nudges](Self::nudge) while there is
-    /// room.
+    /// The running tasks: one trial, a knock for each lost host, and as many [single packets that test a
+    /// direct connection](Self::nudge) as the limit allows.
     tasks: Protocol<Option<Event>>,
     /// The settings for outgoing connections, with the HTTP proxy and the uplinks.
     outbound: Outbound,
+}
+
+/// A dial that this subsystem has started.
+struct ExtraDial {
+    id: ConnectionId,
+    /// The host's own address, if the dial leads through the proxy.
+    proxied_host: Option<Multiaddr>,
 }
 
 pub(crate) enum Event {
@@ -186,8 +193,8 @@ impl Paths {
         while let Some((step, addr)) = self.detours.poll(now) {
             if step == Step::OtherTransport {
                 self.dial(vec![addr], None, network);
-            } else if let Some(proxied) = self.outbound.proxy.address(&addr) {
-                self.dial(vec![proxied], Some(addr), network);
+            } else if let Some(via_proxy) = self.outbound.proxy.address(&addr) {
+                self.dial(vec![via_proxy], Some(addr), network);
             }
         }
         while let Some(due) = self.outages.poll(connections.book.is_metered, now) {
@@ -203,10 +210,11 @@ impl Paths {
                 }
             }
         }
-        while let Some((_, addrs)) = self
-            .private_addrs
-            .iter_mut()
-            .find(|(peer, addrs)| !addrs.is_empty() && rooms.membership().contact_name(peer).is_some())
+        // Dial the private addresses of contacts. The emptied entry stays, so that they are dialled only
+        // once.
+        let is_contact = |peer: &PeerId| rooms.membership().contact_name(peer).is_some();
+        while let Some((_, addrs)) =
+            self.private_addrs.iter_mut().find(|(peer, addrs)| !addrs.is_empty() && is_contact(peer))
         {
             let addrs = std::mem::take(addrs);
             self.dial(addrs, None, network);
@@ -227,11 +235,12 @@ impl Paths {
         connections: &mut Connections,
         now: Instant,
     ) {
-        if let Some(proxied) = self.take_dial(id) {
-            if let Some(own) = proxied {
-                logs::info!("{own} is reached through the HTTP proxy");
-                *addr = own;
+        if let Some(dial) = self.take_dial(id) {
+            if let Some(host_addr) = dial.proxied_host {
+                logs::info!("{host_addr} is reached through the HTTP proxy");
+                *addr = host_addr;
             }
+            // A bootstrap peer may be configured without its ID, and with either transport.
             for named in [Some(&*addr), other_transport(addr).as_ref()].into_iter().flatten() {
                 connections.bootstraps.set_peer_at(named, peer);
             }
@@ -248,10 +257,10 @@ impl Paths {
 
     /// Handles a failed dial, and returns whether this subsystem had started it.
     pub(crate) fn on_dial_failure(&mut self, id: ConnectionId, error: &DialError) -> bool {
-        let Some(proxied) = self.take_dial(id) else { return false };
+        let Some(dial) = self.take_dial(id) else { return false };
         let why = describe(error);
         logs::debug!("another path has failed: {why}");
-        if let Some(addr) = proxied {
+        if let Some(addr) = dial.proxied_host {
             self.proxy_failure = Some((addr, why));
         }
         true
@@ -269,17 +278,19 @@ impl Paths {
     /// if the peer is relayed and is or becomes a contact. A stranger must not be able to direct this node's
     /// dials there.
     pub(crate) fn on_introduced(&mut self, peer: PeerId, addrs: &[Multiaddr], connections: &Connections) {
-        if !connections.table.is_relayed(&peer) || self.private_addrs.iter().any(|(other, _)| *other == peer)
-        {
+        let is_listed = self.private_addrs.iter().any(|(other, _)| *other == peer);
+        if is_listed || !connections.table.is_relayed(&peer) {
             return;
         }
         let mut private_addrs = Vec::new();
         for addr in addrs {
-            if let Some(IpAddr::V4(ip)) = scope::ip_of(addr)
-                && ip.is_private()
-                && !connections.book.networks().is_on_link(ip.into())
-                && scope::is_transport_address(addr)
-                && private_addrs.len() < MAX_PRIVATE_ADDRESSES
+            let Some(IpAddr::V4(ip)) = scope::ip_of(addr) else { continue };
+            let is_in_other_private_network =
+                ip.is_private() && !connections.book.networks().is_on_link(ip.into());
+            if !is_in_other_private_network || !scope::is_transport_address(addr) {
+                continue;
+            }
+            if private_addrs.len() < MAX_PRIVATE_ADDRESSES
                 && let Ok(addr) = addr.clone().with_p2p(peer)
             {
                 private_addrs.push(addr);
@@ -312,21 +323,22 @@ impl Paths {
 
     /// Returns the socket address at which to knock at a connected host, and the address at which to dial it.
     fn host_addresses(&self, peer: PeerId, connections: &Connections) -> Option<(SocketAddr, Multiaddr)> {
-        let (ip, addr) = self.dialled(peer, connections)?;
+        let (ip, addr) = self.direct_dialled_address(peer, connections)?;
         let socket = SocketAddr::new(ip, ServerName::at(&addr)?.port);
         Some((socket, connections.table.dialled(&peer)?.clone()))
     }
 
     /// Returns the address at which this node has directly dialled a connected peer on another machine. A
     /// host name is replaced by its IP address.
-    fn dialled(&self, peer: PeerId, connections: &Connections) -> Option<(IpAddr, Multiaddr)> {
+    fn direct_dialled_address(&self, peer: PeerId, connections: &Connections) -> Option<(IpAddr, Multiaddr)> {
         let addr = connections.table.dialled(&peer)?.clone().with_p2p(peer).ok()?;
         let addr = self.resolved.get(&addr, peer).unwrap_or(addr);
-        Some((scope::ip_of(&addr).filter(|ip| !ip.is_loopback())?, addr))
+        let ip = scope::ip_of(&addr)?;
+        if ip.is_loopback() { None } else { Some((ip, addr)) }
     }
 
-    /// Dials one peer at `addrs`. `proxied` is the host's own address if `addrs` lead through the proxy.
-    fn dial(&mut self, addrs: Vec<Multiaddr>, proxied: Option<Multiaddr>, network: &mut dyn Network) {
+    /// Dials one peer at `addrs`. `proxied_host` is the host's own address if `addrs` lead through the proxy.
+    fn dial(&mut self, addrs: Vec<Multiaddr>, proxied_host: Option<Multiaddr>, network: &mut dyn Network) {
         let Some(first) = addrs.first() else { return };
         logs::debug!("trying another path: {addrs:?}");
         let opts = match scope::peer_of(first) {
@@ -335,15 +347,14 @@ impl Paths {
         };
         let id = opts.connection_id();
         if network.dial(opts).is_ok() {
-            self.dials.push((id, proxied));
+            self.dials.push(ExtraDial { id, proxied_host });
         }
     }
 
-    /// Removes a dial from `dials`. Returns `None` if it was not started here, and otherwise its `proxied`
-    /// address.
-    fn take_dial(&mut self, id: ConnectionId) -> Option<Option<Multiaddr>> {
-        let at = self.dials.iter().position(|(dial, _)| *dial == id)?;
-        Some(self.dials.swap_remove(at).1)
+    /// Removes a dial from `dials`. Returns `None` if it was not started here.
+    fn take_dial(&mut self, id: ConnectionId) -> Option<ExtraDial> {
+        let at = self.dials.iter().position(|dial| dial.id == id)?;
+        Some(self.dials.swap_remove(at))
     }
 
     fn forget_private_addrs(&mut self, peer: PeerId) {

@@ -17,7 +17,7 @@ const DETOUR_PAUSE: Duration = Duration::from_secs(8);
 /// The first 8 rounds all try the other transport. After that only every 8th round does, if that transport is
 /// QUIC, which costs 6 kB where nothing answers. The same holds for TCP while the host does not answer the
 /// *knocks*, the TCP connection attempts of `outages.rs`.
-const QUIC_GUESS_ROUNDS: u32 = 8;
+const FRUITLESS_ROUNDS: u32 = 8;
 
 #[derive(Default)]
 pub(super) struct Detours(Vec<Host>);
@@ -55,25 +55,26 @@ impl Detours {
         now: Instant,
     ) {
         for addr in addrs {
-            let is_over = |host: &Host| host.step.is_none() && host.due <= now;
+            let is_round_over = |host: &Host| host.step.is_none() && host.due <= now;
             let known = self.0.iter().position(|host| host.addr == *addr || host.other_transport == *addr);
-            if known.is_some_and(|at| self.0[at].dial == dial || !is_over(&self.0[at])) {
-                continue;
+            if let Some(at) = known {
+                let host = &self.0[at];
+                if host.dial == dial || !is_round_over(host) {
+                    continue;
+                }
             }
             let Some(other_transport) = other_transport(addr) else { continue };
             let rounds = known.map_or(0, |at| self.0.remove(at).rounds + 1);
             if self.0.len() == limits::ENTRIES {
-                let Some(at) = self.0.iter().position(is_over) else { return };
+                let Some(at) = self.0.iter().position(is_round_over) else { return };
                 self.0.remove(at);
             }
-            let is_worth_trying = !(scope::is_quic(&other_transport) || outages.is_knocking(addr))
-                || rounds < QUIC_GUESS_ROUNDS
-                || rounds.is_multiple_of(QUIC_GUESS_ROUNDS);
-            let step = Some(if is_worth_trying && !addrs.contains(&other_transport) {
-                Step::OtherTransport
-            } else {
-                Step::Proxy
-            });
+            let is_rationed = scope::is_quic(&other_transport) || outages.is_knocking(addr);
+            let is_ration_available = rounds < FRUITLESS_ROUNDS || rounds.is_multiple_of(FRUITLESS_ROUNDS);
+            let is_worth_trying = !is_rationed || is_ration_available;
+            let is_in_regular_dial = addrs.contains(&other_transport);
+            let step =
+                Some(if is_worth_trying && !is_in_regular_dial { Step::OtherTransport } else { Step::Proxy });
             self.0.push(Host {
                 addr: addr.clone(),
                 other_transport,
@@ -122,18 +123,28 @@ impl Detours {
 /// listens. Returns `None` for loopback, where nothing blocks a transport.
 pub(super) fn other_transport(addr: &Multiaddr) -> Option<Multiaddr> {
     let mut parts = addr.iter();
-    let host = Multiaddr::empty().with(parts.next().filter(|host| match host {
+    let first = parts.next()?;
+    let is_remote = match &first {
         Protocol::Dns(name) | Protocol::Dns4(name) | Protocol::Dns6(name) => name != "localhost",
         _ => scope::ip_of(addr).is_some_and(|ip| !ip.is_loopback()),
-    })?);
-    let other_transport = match parts.next()? {
+    };
+    if !is_remote {
+        return None;
+    }
+    let host = Multiaddr::empty().with(first);
+    let mut other = match parts.next()? {
         Protocol::Tcp(port) => host.with(Protocol::Udp(port)).with(Protocol::QuicV1),
         Protocol::Udp(port) if parts.next()? == Protocol::QuicV1 => host.with(Protocol::Tcp(port)),
         _ => return None,
     };
-    parts.try_fold(other_transport, |other_transport, part| {
-        matches!(part, Protocol::P2p(_)).then(|| other_transport.with(part))
-    })
+    // Only a peer ID may follow, so a circuit or a WebSocket address has no counterpart.
+    for part in parts {
+        if !matches!(part, Protocol::P2p(_)) {
+            return None;
+        }
+        other.push(part);
+    }
+    Some(other)
 }
 
 #[cfg(test)]

@@ -64,7 +64,8 @@ impl Outages {
         now: Instant,
     ) {
         if self.0.len() == limits::ENTRIES {
-            self.0.remove(self.0.iter().position(|lost| lost.host_addrs.is_none()).unwrap_or(0));
+            let oldest_neighbour = self.0.iter().position(|lost| lost.host_addrs.is_none());
+            self.0.remove(oldest_neighbour.unwrap_or(0));
         }
         let due = host_addrs.is_some().then(|| now + limits::KNOCK_PAUSE);
         self.0.push(LostPeer { peer, since: now, host_addrs, due, tries: 0 });
@@ -78,19 +79,24 @@ impl Outages {
         if lost.tries <= 1 {
             return None;
         }
-        Some(lost.host_addrs.as_ref()?.1.clone())
+        let (_, dial_addr) = lost.host_addrs.as_ref()?;
+        Some(dial_addr.clone())
     }
 
     /// Forgets a peer that is back. If it is a host, schedules dials of the neighbours that were lost with
     /// it.
     pub(super) fn on_connected(&mut self, peer: PeerId, now: Instant) {
         let Some(at) = self.0.iter().position(|lost| lost.peer == peer) else { return };
-        let back = self.0.remove(at);
+        let returned = self.0.remove(at);
+        let is_host = returned.host_addrs.is_some();
+        if !is_host {
+            return;
+        }
         for lost in &mut self.0 {
             // Different connections notice the same outage up to `DEAD_LINK` apart, so a neighbour that was
             // lost that much before the host still counts.
-            if back.host_addrs.is_some() && lost.host_addrs.is_none() && lost.since + DEAD_LINK >= back.since
-            {
+            let is_neighbour = lost.host_addrs.is_none();
+            if is_neighbour && lost.since + DEAD_LINK >= returned.since {
                 lost.due = Some(now);
                 lost.tries = 0;
             }
@@ -99,9 +105,9 @@ impl Outages {
 
     /// Whether the host at this address is getting knocks, and has answered none of them.
     pub(super) fn is_knocking(&self, addr: &Multiaddr) -> bool {
-        let is_there =
+        let is_at_addr =
             |lost: &LostPeer| lost.host_addrs.as_ref().is_some_and(|(_, dialled)| dialled.starts_with(addr));
-        self.0.iter().any(|lost| lost.due.is_some() && is_there(lost))
+        self.0.iter().any(|lost| lost.due.is_some() && is_at_addr(lost))
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {

@@ -75,10 +75,10 @@ pub(super) struct Witness {
 }
 
 impl Measure for Probes {
-    async fn suspect_rate(&mut self, time: Duration) -> u32 {
+    async fn suspect_rate(&mut self, duration: Duration) -> u32 {
         let (peer, Some(connection)) = self.suspect else { return 0 };
         let stream = self.streams.open_on(peer, connection, PING);
-        let rate = rate(stream.map(|stream| stream.map(Unsecured::new)).boxed(), time).await;
+        let rate = rate(stream.map(|stream| stream.map(Unsecured::new)).boxed(), duration).await;
         logs::debug!("{peer} returns {rate} bytes a second");
         rate
     }
@@ -108,6 +108,7 @@ impl Measure for Probes {
 async fn unless_stalled<T>(measuring: impl Future<Output = T>) -> Option<T> {
     let mut measuring = pin!(measuring);
     loop {
+        // A short timeout that fires much too late shows that this task has not been running.
         let began = Instant::now();
         match timeout(STALL_THRESHOLD / 4, &mut measuring).await {
             _ if began.elapsed() > STALL_THRESHOLD => return None,
@@ -131,24 +132,25 @@ fn measure_new_connection(transport: &mut Authenticated, addr: Multiaddr) -> Box
     })
 }
 
-/// Returns the bytes per second that are echoed within `time`. A peer that does not support pings gets
+/// Returns the bytes per second that are echoed within `duration`. A peer that does not support pings gets
 /// `u32::MAX`, so that it never counts as slow.
-async fn rate(stream: BoxFuture<'static, io::Result<Unsecured>>, time: Duration) -> u32 {
+async fn rate(stream: BoxFuture<'static, io::Result<Unsecured>>, duration: Duration) -> u32 {
     let began = Instant::now();
-    let mut sent = 0;
+    let mut sent_bytes = 0;
     let mut echoed_bytes = 0;
-    let total_bytes = if time == limits::LAST_PROBE_DURATION { LAST_PROBE_BYTES } else { PROBE_BYTES };
+    let total_bytes = if duration == limits::LAST_PROBE_DURATION { LAST_PROBE_BYTES } else { PROBE_BYTES };
     let exchange = async {
         let mut stream = pin!(stream.await?);
         let mut bytes = [0; 1024];
         poll_fn(|cx| {
             while echoed_bytes < total_bytes {
+                // Each echoed byte allows two more to be sent, which doubles the amount with each round trip.
                 let send_limit = total_bytes.min(PROBE_FIRST_BYTES + 2 * echoed_bytes);
-                while sent < send_limit
+                while sent_bytes < send_limit
                     && let Poll::Ready(count @ 1..) =
-                        stream.as_mut().poll_write(cx, &bytes[..bytes.len().min(send_limit - sent)])?
+                        stream.as_mut().poll_write(cx, &bytes[..bytes.len().min(send_limit - sent_bytes)])?
                 {
-                    sent += count;
+                    sent_bytes += count;
                 }
                 // Reading must go on while the flush is pending.
                 let _ = stream.as_mut().poll_flush(cx)?;
@@ -161,7 +163,7 @@ async fn rate(stream: BoxFuture<'static, io::Result<Unsecured>>, time: Duration)
         })
         .await
     };
-    match timeout(time, exchange).await {
+    match timeout(duration, exchange).await {
         Some(Err(e)) if e.kind() == io::ErrorKind::Unsupported => u32::MAX,
         _ => echoed_bytes as u32 * 1000 / (began.elapsed().as_millis() as u32).max(1),
     }

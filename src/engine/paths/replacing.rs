@@ -71,7 +71,7 @@ struct Shun {
     ip: IpAddr,
     until: Instant,
     /// When to check whether the peer is connected.
-    due: Instant,
+    next_check_at: Instant,
 }
 
 impl Paths {
@@ -86,10 +86,9 @@ impl Paths {
     ) {
         let PathReport { peer, ip, symptom, .. } = report;
         let table = &connections.table;
-        if self.replacing.trial.is_some()
-            || connections.book.networks().is_neighbour(ip)
-            || !self.replacing.pauses.allows(symptom, now)
-        {
+        let is_on_local_network = connections.book.networks().is_neighbour(ip);
+        let is_ignored = !self.replacing.pauses.allows(symptom, now);
+        if self.replacing.trial.is_some() || is_on_local_network || is_ignored {
             return;
         }
         // Connection IDs increase, so this is the newest connection.
@@ -98,12 +97,14 @@ impl Paths {
         // new connection.
         let is_host = |peer: &PeerId| connections.bootstraps.has(peer) || network.is_relay_in_use(peer);
         let hosts = std::iter::once(&peer).chain(table.peers.keys()).filter(|peer| is_host(peer));
-        let (host, witness) = hosts.chain([&peer]).find_map(|host| self.witness(*host, connections)).unzip();
+        // The order is: the slow peer if it is a host, the other hosts, and then the slow peer in any case.
+        let (witness_host, witness) =
+            hosts.chain([&peer]).find_map(|host| self.witness(*host, connections)).unzip();
         // `Void` means that packets vanish. Such a connection may have to be closed even without a
         // comparison.
         if witness.is_some() || symptom == Symptom::Void {
             let tcp = witness.as_ref().map(|witness| witness.tcp.clone());
-            self.replacing.trial = Some(Trial { report, connection, witness: host, tcp });
+            self.replacing.trial = Some(Trial { report, connection, witness: witness_host, tcp });
             let probes = Probes {
                 streams: self.streams.clone(),
                 suspect: (peer, connection),
@@ -130,15 +131,19 @@ impl Paths {
     /// result has the peer with its IP address, and its addresses for QUIC and for TCP.
     fn witness(&self, peer: PeerId, connections: &Connections) -> Option<((PeerId, IpAddr), Witness)> {
         let book = &connections.book;
-        let (ip, addr) = self
-            .dialled(peer, connections)
-            .filter(|(ip, _)| self.has_tcp && !book.networks().is_neighbour(*ip))?;
-        let is_quic = scope::is_quic(&addr);
-        let is_other =
-            |other: &Multiaddr| scope::ip_of(other) == Some(ip) && scope::is_quic(other) != is_quic;
-        let other = book.dialable(peer).into_iter().find(is_other).or_else(|| other_transport(&addr))?;
-        let (quic, tcp) = if is_quic { (addr, other) } else { (other, addr) };
-        Some(((peer, ip), Witness { has_quic: is_quic || book.is_confirmed(peer, &quic), quic, tcp }))
+        let (ip, dialled) = self.direct_dialled_address(peer, connections)?;
+        if !self.has_tcp || book.networks().is_neighbour(ip) {
+            return None;
+        }
+        let was_dialled_by_quic = scope::is_quic(&dialled);
+        // For the other transport, prefer a known address of the peer to a guess at the same port.
+        let is_other_transport =
+            |addr: &Multiaddr| scope::ip_of(addr) == Some(ip) && scope::is_quic(addr) != was_dialled_by_quic;
+        let other =
+            book.dialable(peer).into_iter().find(is_other_transport).or_else(|| other_transport(&dialled))?;
+        let (quic, tcp) = if was_dialled_by_quic { (dialled, other) } else { (other, dialled) };
+        let has_quic = was_dialled_by_quic || book.is_confirmed(peer, &quic);
+        Some(((peer, ip), Witness { quic, tcp, has_quic }))
     }
 }
 
@@ -164,7 +169,12 @@ impl Replacing {
                     if self.shuns.len() == limits::ENTRIES {
                         self.shuns.remove(0);
                     }
-                    self.shuns.push(Shun { peer, ip, until: now + SHUN_DURATION, due: now + SHUN_CHECK });
+                    self.shuns.push(Shun {
+                        peer,
+                        ip,
+                        until: now + SHUN_DURATION,
+                        next_check_at: now + SHUN_CHECK,
+                    });
                     for id in quic_connections(table, peer) {
                         network.close(id);
                     }
@@ -191,14 +201,14 @@ impl Replacing {
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
-        self.shuns.iter().map(|shun| shun.due).min()
+        self.shuns.iter().map(|shun| shun.next_check_at).min()
     }
 
     /// Lifts the shuns that have expired, or whose peer is not connected.
     pub(super) fn poll(&mut self, table: &ConnectionTable, now: Instant) {
-        while let Some(at) = self.shuns.iter().position(|shun| shun.due <= now) {
+        while let Some(at) = self.shuns.iter().position(|shun| shun.next_check_at <= now) {
             let shun = &mut self.shuns[at];
-            shun.due = now + SHUN_CHECK;
+            shun.next_check_at = now + SHUN_CHECK;
             let is_lost = !table.has(&shun.peer);
             if is_lost || now >= shun.until {
                 self.shuns.remove(at);
@@ -219,5 +229,6 @@ impl Replacing {
 /// Returns the direct QUIC connections to a peer.
 fn quic_connections(table: &ConnectionTable, peer: PeerId) -> impl Iterator<Item = ConnectionId> {
     let all = table.peers.get(&peer).into_iter().flat_map(|entry| &entry.connections);
-    all.filter(|(_, one)| scope::is_quic(&one.addr) && !scope::is_circuit(&one.addr)).map(|(id, _)| *id)
+    all.filter(|(_, connection)| scope::is_quic(&connection.addr) && !scope::is_circuit(&connection.addr))
+        .map(|(id, _)| *id)
 }

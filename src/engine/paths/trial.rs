@@ -49,25 +49,28 @@ pub(super) async fn judge(mut measure: impl Measure) -> Verdict {
     if rate >= SLOW_RATE {
         return Verdict::Keep;
     }
-    let compared = measure.witness_rates().await;
-    let (quic, tcp) = compared.unwrap_or_default();
+    let witness_rates = measure.witness_rates().await;
+    // Without a comparison, both rates are 0, and TCP beats nothing.
+    let (quic, tcp) = witness_rates.unwrap_or_default();
     // TCP beats a rate if TCP is not slow itself, and the rate is both slow and below `tcp / TCP_ADVANTAGE`.
     let is_beaten = |rate: u32| tcp >= SLOW_RATE && rate < SLOW_RATE.min(tcp / TCP_ADVANTAGE);
     // QUIC is worse only if TCP beats both the connection on trial and the witness's QUIC connection.
-    let is_worse = is_beaten(rate.max(quic));
-    if !is_worse && rate > 0 {
-        return if compared.is_some() { Verdict::Slow } else { Verdict::Keep };
+    let is_quic_worse = is_beaten(rate.max(quic));
+    if !is_quic_worse && rate > 0 {
+        return if witness_rates.is_some() { Verdict::Slow } else { Verdict::Keep };
     }
     // QUIC is worse, or the connection has returned nothing. Measure it again: the cause may have been an
     // outage that ended just before the witness was measured, which would favour TCP.
-    match measure
-        .suspect_rate(if is_worse { limits::PROBE_DURATION } else { limits::LAST_PROBE_DURATION })
-        .await
-    {
-        second_rate if is_worse && is_beaten(second_rate) => Verdict::TcpIsBetter,
-        0 => Verdict::Silent,
-        _ if !is_worse && compared.is_some() => Verdict::Slow,
-        _ => Verdict::Keep,
+    let duration = if is_quic_worse { limits::PROBE_DURATION } else { limits::LAST_PROBE_DURATION };
+    let second_rate = measure.suspect_rate(duration).await;
+    if is_quic_worse && is_beaten(second_rate) {
+        Verdict::TcpIsBetter
+    } else if second_rate == 0 {
+        Verdict::Silent
+    } else if !is_quic_worse && witness_rates.is_some() {
+        Verdict::Slow
+    } else {
+        Verdict::Keep
     }
 }
 
@@ -101,9 +104,9 @@ impl SymptomPauses {
     /// Ignores a symptom for a time that grows while the symptom keeps coming back.
     pub(super) fn pause_symptom(&mut self, symptom: Symptom, now: Instant) {
         let (since, pause) = &mut self.0[symptom as usize];
-        let has_lasted = now < *since + *pause + TRIAL_PAUSE.most;
+        let is_recurring = now < *since + *pause + TRIAL_PAUSE.most;
         *since = now;
-        *pause = TRIAL_PAUSE.after(if has_lasted { *pause } else { Duration::ZERO });
+        *pause = TRIAL_PAUSE.after(if is_recurring { *pause } else { Duration::ZERO });
     }
 }
 
