@@ -84,7 +84,7 @@ pub struct MqttServer {
     /// Origins whose web pages may connect even if the server has no passwords.
     origins: Vec<String>,
     /// The files in which sessions survive a restart.
-    stored: Option<SessionFile>,
+    session_file: Option<SessionFile>,
 }
 
 /// Milliseconds since the server started.
@@ -105,7 +105,7 @@ struct Server {
     /// Origins whose web pages may connect even if the server has no passwords.
     origins: Vec<String>,
     /// The files in which sessions survive a restart.
-    stored: Option<SessionFile>,
+    session_file: Option<SessionFile>,
     /// After a failed accept, the time until which no connection is accepted.
     accept_paused_until: Option<Uptime>,
     /// The connected clients. Paused clients are in the order in which their packets began to wait.
@@ -118,7 +118,7 @@ struct Server {
     started: Instant,
     timer: Delay,
     /// The buffer that all reads share, so that an idle client needs none of its own.
-    buffer: Vec<u8>,
+    read_buffer: Vec<u8>,
 }
 
 /// A client's socket and its protocol state.
@@ -139,7 +139,7 @@ impl MqttServer {
             listener,
             files: MqttFiles::default(),
             origins: Vec::new(),
-            stored: None,
+            session_file: None,
             wants_late: false,
             is_site: false,
         })
@@ -164,25 +164,23 @@ impl MqttServer {
 
     /// Stores the sessions in `file`, so that they survive a restart.
     pub(crate) fn with_session_file(self, file: SessionFile) -> Self {
-        MqttServer { stored: Some(file), ..self }
+        MqttServer { session_file: Some(file), ..self }
     }
 
     /// Serves clients until the node stops. `retained_bytes` is the room's budget for retained messages.
     pub fn serve(self, config: MqttConfig, retained_bytes: usize, node: Handle) -> impl Future<Output = ()> {
-        // The last argument is a random ID for the broker's *series*: the numbered sequence of envelopes that
-        // it sends between its start and its stop. `poll_stored` uses the IDs above this range.
-        let mut broker =
-            Broker::new(config.users, retained_bytes, fastrand::u32(..limits::MQTT_UNQUEUED_SERIES));
+        let mut broker = Broker::new(config.users, retained_bytes, random_series());
         // Unless messages must be on disk before they are acknowledged, they may wait a millisecond for
         // others to share an envelope with.
-        broker.outbox.may_linger = self.stored.as_ref().is_some_and(|stored| !stored.syncs());
-        broker.history = self.stored.as_ref().map(SessionFile::history_kind).unwrap_or_default();
+        broker.outbox.may_linger =
+            self.session_file.as_ref().is_some_and(|session_file| !session_file.syncs());
+        broker.history = self.session_file.as_ref().map(SessionFile::history_kind).unwrap_or_default();
         broker.is_site = self.is_site;
         broker.started_at = boot::BootTime::now();
         // Payloads that are too large for an envelope are stored by the node, as *bodies*.
         broker.bodies.node = Some((node.clone(), config.room.clone()));
         let mut server = Server {
-            stored: self.stored,
+            session_file: self.session_file,
             addr: config.addr,
             listener: Some(self.listener),
             reopening: None,
@@ -196,11 +194,18 @@ impl MqttServer {
             retained_bytes,
             started: Instant::now(),
             timer: Delay::never(),
-            buffer: vec![0; limits::MQTT_CHUNK_BYTES],
+            read_buffer: vec![0; limits::MQTT_CHUNK_BYTES],
         };
-        server.broker.local = server.stored.as_ref().map(|stored| stored.key.public().to_peer_id());
+        server.broker.local_peer =
+            server.session_file.as_ref().map(|session_file| session_file.key.public().to_peer_id());
         server
     }
+}
+
+/// Returns a random ID for a broker's *series*: the numbered sequence of envelopes that the broker sends
+/// between its start and its stop. The IDs from `MQTT_UNQUEUED_SERIES` up are left to `poll_stored`.
+fn random_series() -> u32 {
+    fastrand::u32(..limits::MQTT_UNQUEUED_SERIES)
 }
 
 impl Future for Server {
@@ -230,21 +235,23 @@ impl Future for Server {
         if server.room.poll_events(&mut server.broker, cx).is_ready() {
             return Poll::Ready(());
         }
-        // `work` measures what this turn has done. Reset it, so that the room's messages cannot starve the
-        // clients. If there was any work, it stays at 1, which still causes another turn.
-        server.broker.work = server.broker.work.min(1);
+        // Reset the turn's work, so that the room's messages cannot use up the clients' share of the turn. If
+        // there was any work, it stays at 1, which still causes another turn.
+        server.broker.turn_work = server.broker.turn_work.min(1);
         server.read(cx);
         server.broker.poll_uploads();
         server.room.poll_requests(&mut server.broker, cx);
         server.write(cx);
         server.room.poll_log(&mut server.broker, cx);
-        if let Some(journal) = server.stored.as_mut().and_then(|stored| stored.journal.as_mut()) {
-            journal.commit(&mut server.broker, &mut server.room);
+        if let Some(journal) =
+            server.session_file.as_mut().and_then(|session_file| session_file.journal.as_mut())
+        {
+            journal.commit_if_due(&mut server.broker, &mut server.room);
         }
         if server.poll_end(cx).is_ready() {
             return Poll::Ready(());
         }
-        if server.broker.work > 0 || server.poll_idle_timer(cx).is_ready() {
+        if server.broker.turn_work > 0 || server.poll_idle_timer(cx).is_ready() {
             cx.waker().wake_by_ref();
         }
         Poll::Pending
@@ -254,27 +261,27 @@ impl Future for Server {
 impl Server {
     /// Loads the stored sessions once their files can be read, and polls the journal's pending write.
     fn poll_stored(&mut self, cx: &mut Context<'_>) {
-        let Some(stored) = &mut self.stored else { return };
-        stored.load(&mut self.broker, &mut self.room);
-        let late_files = stored.poll_background_read(cx);
-        let is_missing = stored.is_waiting();
-        if self.broker.lacks_sessions != is_missing {
-            self.broker.lacks_sessions = is_missing;
+        let Some(session_file) = &mut self.session_file else { return };
+        session_file.load(&mut self.broker, &mut self.room);
+        let late_files = session_file.poll_background_read(cx);
+        let lacks_sessions = session_file.is_waiting();
+        if self.broker.lacks_sessions != lacks_sessions {
+            self.broker.lacks_sessions = lacks_sessions;
             let why = || {
                 "MQTT: clients with persistent sessions are refused until the stored sessions can be read"
                     .into()
             };
-            faults!(self.room.faults, Kind::Unavailable).set(&"MQTT sessions", is_missing.then(why));
+            faults!(self.room.faults, Kind::Unavailable).set(&"MQTT sessions", lacks_sessions.then(why));
         }
-        if is_missing {
+        if lacks_sessions {
             // The stored sessions cannot get what clients publish now. An ID from `MQTT_UNQUEUED_SERIES` up
             // marks the series, so that those sessions later get these messages from the room.
             self.broker.outbox.position.series |= limits::MQTT_UNQUEUED_SERIES;
         }
         if let Some(files) = late_files {
             self.load_late(files, cx);
-        } else if !is_missing {
-            stored.poll_written(&mut self.broker, cx);
+        } else if !lacks_sessions {
+            session_file.poll_written(&mut self.broker, cx);
         }
     }
 
@@ -285,14 +292,15 @@ impl Server {
     /// therefore disconnects all clients, and continues with a new broker. It also does so if clients have
     /// published meanwhile, because the series that `poll_stored` has marked must end.
     fn load_late(&mut self, files: stored::Files, cx: &mut Context<'_>) {
-        let Some(stored) = &mut self.stored else { return };
+        let Some(session_file) = &mut self.session_file else { return };
         let Some((node, room)) = self.broker.bodies.node.clone() else { return };
-        let mut broker =
-            self.broker.successor(self.retained_bytes, fastrand::u32(..limits::MQTT_UNQUEUED_SERIES));
+        let mut broker = self.broker.successor(self.retained_bytes, random_series());
         let mut room = RoomLink::new(node, room, self.room.wants_late);
-        stored.restore(files, &mut broker, &mut room);
-        self.broker.commits.is_on = broker.commits.is_on;
-        if room.cursor.is_none() && self.broker.outbox.is_empty() && self.broker.outbox.position.number == 0 {
+        session_file.restore(files, &mut broker, &mut room);
+        self.broker.commits.is_enabled = broker.commits.is_enabled;
+        let has_published = !self.broker.outbox.is_empty() || self.broker.outbox.position.number != 0;
+        if room.cursor.is_none() && !has_published {
+            // The current broker can stay. It only takes the new series, which is not marked.
             self.broker.outbox.position = broker.outbox.position;
         } else {
             while !self.clients.is_empty() {
@@ -314,9 +322,9 @@ impl Server {
         {
             self.await_certificate(files);
         }
-        let before = self.broker.set_access(access.users, access.acl);
+        let previous_users = self.broker.set_access(access.users, access.acl);
         for at in (0..self.clients.len()).rev() {
-            if self.broker.is_revoked(&self.clients[at].connection, &before) {
+            if self.broker.is_revoked(&self.clients[at].connection, &previous_users) {
                 self.close(at, Reason::Revoked, cx);
             }
         }
@@ -331,16 +339,16 @@ impl Server {
         }
         let Some(listener) = &mut self.listener else { return };
         let accepted = listener.poll_read(cx, |listener| {
-            let (socket, from) = listener.accept()?;
+            let (socket, address) = listener.accept()?;
             // This fails if the socket has taken a file descriptor that must stay free for other uses.
             Caller::Mqtt.admit(&socket)?;
-            let connection = Connection::new(from.as_socket().map(|from| from.ip()), now);
+            let connection = Connection::new(address.as_socket().map(|address| address.ip()), now);
             let link = Link::new(socket)?.secured(self.tls.as_ref())?;
             self.clients.push(Client { link, connection });
             Ok(0)
         });
         let Poll::Ready(accepted) = accepted else { return };
-        self.broker.work += 1;
+        self.broker.turn_work += 1;
         if let Err(e) = accepted {
             self.broker.report(format_args!("clients are refused for now: {e}"));
             self.accept_paused_until = Some(now.after(limits::MQTT_RETRY));
@@ -348,7 +356,7 @@ impl Server {
         self.broker.check_room_again();
         // At the limit, close the oldest connection that has no session. That may be the new one.
         if self.clients.len() > limits::MQTT_CONNECTIONS
-            && let Some(at) = self.clients.iter().position(|client| client.connection.session.is_none())
+            && let Some(at) = self.clients.iter().position(|client| client.connection.slot.is_none())
         {
             self.close(at, Reason::Quota, cx);
         }
@@ -357,37 +365,43 @@ impl Server {
     /// Reads from each client, and handles its packets. Paused clients come first, so that a later connection
     /// cannot overtake their packets.
     fn read(&mut self, cx: &mut Context<'_>) {
-        // The total bytes of incomplete packets, from the clients that are not paused.
-        let mut incomplete = 0;
+        // The total size of incomplete packets, from the clients that are not paused.
+        let mut incomplete_bytes = 0;
         // The size of the largest incomplete input, and the index of its client.
-        let mut largest = (0, 0);
+        let mut largest_input = (0, 0);
+        // A client is *paused* while the broker cannot handle its next packet. The first pass serves the
+        // paused clients, and the second pass the others.
         for was_paused in [true, false] {
             let mut at = 0;
             for _ in 0..self.clients.len() {
                 let client = &mut self.clients[at];
                 let before = client.connection.input.len();
                 if client.connection.is_paused == was_paused {
-                    if let Err(reason) = client.read(&mut self.broker, &mut self.buffer, &self.origins, cx) {
+                    if let Err(reason) =
+                        client.read(&mut self.broker, &mut self.read_buffer, &self.origins, cx)
+                    {
                         self.close(at, reason, cx);
                         continue;
                     }
                     let after = client.connection.input.len();
-                    if client.connection.is_paused && (!was_paused || after < before) {
-                        // A different packet is waiting now, so the client goes to the back of the line.
+                    let has_handled_packets = after < before;
+                    if client.connection.is_paused && (!was_paused || has_handled_packets) {
+                        // A different packet is waiting now, so the client moves behind all others.
                         let client = self.clients.remove(at);
                         self.clients.push(client);
                         continue;
                     }
                     if !was_paused {
-                        incomplete += after;
-                        largest = largest.max((after, at));
+                        incomplete_bytes += after;
+                        largest_input = largest_input.max((after, at));
                     }
                 }
                 at += 1;
             }
         }
-        if incomplete > limits::MQTT_INPUT_BYTES {
-            self.close(largest.1, Reason::Quota, cx);
+        if incomplete_bytes > limits::MQTT_INPUT_BYTES {
+            let (_, at) = largest_input;
+            self.close(at, Reason::Quota, cx);
         }
     }
 
@@ -396,7 +410,7 @@ impl Server {
     fn write_committed_output(&mut self, cx: &mut Context<'_>) {
         let released_commit = self.broker.commits.latest_released();
         for client in &mut self.clients {
-            if client.connection.commit.take_if(|commit| *commit <= released_commit).is_some() {
+            if client.connection.awaited_commit.take_if(|commit| *commit <= released_commit).is_some() {
                 let before = client.connection.unwritten().len();
                 while client.write(cx) {}
                 let written = before.saturating_sub(client.connection.unwritten().len());
@@ -405,7 +419,8 @@ impl Server {
         }
     }
 
-    /// Fills each client's output from its session, and writes as much as the socket accepts.
+    /// Fills each client's output from its session, and writes as much as the socket accepts. Then tells the
+    /// broker whether a subscriber is *congested*: its queue is so long that publishers have to wait.
     fn write(&mut self, cx: &mut Context<'_>) {
         let mut congested_until = None;
         for client in &mut self.clients {
@@ -419,12 +434,12 @@ impl Server {
                 self.broker
                     .counts
                     .add(Count::BytesOut, before.saturating_sub(client.connection.unwritten().len()));
-                self.broker.work += 1;
+                self.broker.turn_work += 1;
             }
             congested_until = congested_until.or(client.connection.congested_until);
         }
         if self.broker.congested_until != congested_until {
-            self.broker.work += 1;
+            self.broker.turn_work += 1;
         }
         self.broker.congested_until = congested_until;
     }
@@ -436,7 +451,10 @@ impl Server {
             self.accept_paused_until,
             Uptime::earliest(self.broker.prepare_sleep(), self.room.due(&self.broker)),
         );
-        due = Uptime::earliest(due, self.stored.as_ref().and_then(|stored| stored.journal.as_ref()?.due));
+        due = Uptime::earliest(
+            due,
+            self.session_file.as_ref().and_then(|session_file| session_file.journal.as_ref()?.due),
+        );
         for Client { connection, .. } in &mut self.clients {
             due = Uptime::earliest(due, Uptime::earliest(connection.deadline(), connection.congested_until));
             due = Uptime::earliest(
@@ -460,7 +478,7 @@ impl Server {
         let mut client = self.clients.remove(at);
         self.broker.close(&mut client.connection, reason);
         while client.write(cx) {}
-        client.link.close(cx, &mut self.buffer);
+        client.link.close(cx, &mut self.read_buffer);
     }
 }
 
@@ -481,14 +499,14 @@ impl Client {
             && let Poll::Ready(read) = self.link.poll_read(cx, buffer, origins)
         {
             if let Err(e) = &read
-                && let Some(from) = self.connection.from
+                && let Some(ip) = self.connection.ip
                 && e.kind() == io::ErrorKind::InvalidData
             {
-                broker.report(format_args!("a client at {from} is disconnected: {e}"));
+                broker.report(format_args!("a client at {ip} is disconnected: {e}"));
             }
             let Ok(count @ 1..) = read else { return Err(Reason::Closed) };
             self.connection.input.extend_from_slice(&buffer[..count]);
-            broker.work += 1;
+            broker.turn_work += 1;
         }
         broker.receive(&mut self.connection)
     }
@@ -496,7 +514,7 @@ impl Client {
     /// Writes pending output, unless it waits for a journal commit. Returns whether the output has become
     /// shorter.
     fn write(&mut self, cx: &mut Context<'_>) -> bool {
-        self.connection.commit.is_none() && self.link.write(cx, self.connection.unwritten())
+        self.connection.awaited_commit.is_none() && self.link.write(cx, self.connection.unwritten())
     }
 }
 

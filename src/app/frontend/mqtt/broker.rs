@@ -9,6 +9,9 @@
 //!   envelope's *position* is its series and its number.
 //! - The *log* is the room's messages in the order in which this node delivers them.
 //! - Of two retained messages on one topic, the one with the higher *rank* wins. The room assigns the ranks.
+//! - A *persistent* session outlives its connection. A *restored* one was read from disk after a restart.
+//! - A connection is *paused* while its next packet cannot be handled. It is *congested* while its queue is
+//!   so long that publishers wait for it, and *slow* once they have given up waiting.
 
 mod catching_up;
 mod commits;
@@ -89,7 +92,7 @@ pub(super) struct Broker {
     /// broker sends an envelope again if it cannot tell whether it has sent it already.
     recent_qos2_envelopes: VecDeque<(Option<PeerId>, Position)>,
     pub(super) losses: Losses,
-    pub(super) room: RoomState,
+    pub(super) room_state: RoomState,
     /// Whether the stored sessions cannot be read yet. Persistent clients are refused meanwhile.
     pub(super) lacks_sessions: bool,
     /// Set if this node is a *leaf*, which takes part in the room only through one member, its *hub*. Clients
@@ -107,9 +110,9 @@ pub(super) struct Broker {
     no_waiting_until: Uptime,
     /// The work done in this turn, roughly in bytes that were queued or compared. It bounds the turn. If it
     /// is not zero, the server runs another turn, which may have more to do.
-    pub(super) work: usize,
+    pub(super) turn_work: usize,
     /// The number of the latest connection.
-    latest_connection: u32,
+    latest_connection_number: u32,
     /// The time of this turn.
     pub(super) now: Uptime,
     /// The time of this turn in milliseconds since 1970.
@@ -120,18 +123,26 @@ pub(super) struct Broker {
     /// time, but the ages of messages do.
     suspended: Duration,
     /// The earliest time at which [`Self::report`] logs another warning.
-    next_warning: Uptime,
+    next_warning_at: Uptime,
     /// The state behind the topics under `$SYS`.
     system: SystemTopics,
     /// Whether the node has reported a *gap*, which means that some envelopes of the room have been missed.
     pub(super) has_gap: bool,
     pub(super) counts: Counts,
     /// The peer ID of this node.
-    pub(super) local: Option<PeerId>,
-    /// Set while the server is stopping, and accepts no more messages. It has the deadline for the stop, and
-    /// the number of the first envelope in the outbox. The deadline is extended if the room accepts that
+    pub(super) local_peer: Option<PeerId>,
+    /// Set while the server is stopping, and accepts no more messages.
+    pub(super) stopping: Option<Stopping>,
+}
+
+/// The progress of the server's shutdown.
+#[derive(Clone, Copy)]
+pub(super) struct Stopping {
+    /// When the server stops waiting for the room and for its clients.
+    pub(super) deadline: Uptime,
+    /// The number of the first envelope in the outbox. The deadline is extended if the room accepts that
     /// envelope.
-    pub(super) stop: Option<(Uptime, u32)>,
+    pub(super) first_envelope: u32,
 }
 
 /// Whether the room is usable, which decides how a CONNECT is handled.
@@ -178,34 +189,34 @@ impl Broker {
             log: LogReading::default(),
             recent_qos2_envelopes: VecDeque::new(),
             losses: Losses::default(),
-            room: RoomState::Unknown,
+            room_state: RoomState::Unknown,
             lacks_sessions: false,
             leaf: None,
             is_site: false,
             may_lack_own_messages: false,
             congested_until: None,
             no_waiting_until: Uptime(0),
-            work: 0,
-            latest_connection: 0,
+            turn_work: 0,
+            latest_connection_number: 0,
             now: Uptime(0),
             wall_ms: 0,
             started_at: BootTime::default(),
             suspended: Duration::ZERO,
-            next_warning: Uptime(0),
+            next_warning_at: Uptime(0),
             system: SystemTopics::default(),
             has_gap: false,
             counts: Counts::default(),
-            local: None,
-            stop: None,
+            local_peer: None,
+            stopping: None,
         }
     }
 
     /// Returns a new broker without sessions, which has the users, settings and clock of this one.
     pub(super) fn successor(&self, retained_bytes: usize, series: u32) -> Self {
-        let Broker { now, wall_ms, started_at, suspended, local, .. } = *self;
+        let Broker { now, wall_ms, started_at, suspended, local_peer, .. } = *self;
         let new = Broker::new(self.users.known.clone(), retained_bytes, series);
         let mut new =
-            Broker { now, wall_ms, started_at, suspended, local, bodies: self.bodies.clone(), ..new };
+            Broker { now, wall_ms, started_at, suspended, local_peer, bodies: self.bodies.clone(), ..new };
         new.history = self.history;
         new.is_site = self.is_site;
         new.system = self.system.successor();
@@ -216,7 +227,8 @@ impl Broker {
     /// Returns whether the wall clock has jumped ahead since the last turn, as it does while the machine is
     /// suspended.
     pub(super) fn may_have_been_suspended(&self, now: Uptime, wall_ms: u64) -> bool {
-        wall_ms > self.wall_ms + now.after(BootTime::RESOLUTION).0.saturating_sub(self.now.0)
+        let max_elapsed_ms = now.after(BootTime::RESOLUTION).0.saturating_sub(self.now.0);
+        wall_ms > self.wall_ms + max_elapsed_ms
     }
 
     /// Measures for how long the machine has been suspended. `boot_time` counts that time, but `now` does not.
@@ -235,28 +247,29 @@ impl Broker {
     pub(super) fn begin_turn(&mut self, now: Uptime, wall_ms: u64) {
         self.now = now;
         self.wall_ms = wall_ms;
-        self.work = 0;
+        self.turn_work = 0;
         self.users.poll(now);
         self.outbox.begin_turn(now);
         self.losses.report(now);
         for slot in 0..self.sessions.len() {
             self.report_dropped(slot);
+            // A session with a will is due twice: first the will is published, and later the session expires.
             while self.sessions[slot].due().is_some_and(|due| due <= now) {
                 if !self.publish_will(slot) {
                     self.end_session(slot);
                 }
             }
         }
-        if self.system.due <= now && self.sessions.iter().any(Session::reads_statistics) {
+        if self.system.statistics_due <= now && self.sessions.iter().any(Session::reads_statistics) {
             self.update_statistics();
         }
     }
 
     /// Begins to stop the server, and publishes the wills. If the sessions are going to be stored
     /// (`is_stored`), wills with a delay stay in their sessions instead.
-    pub(super) fn begin_stop(&mut self, stop: (Uptime, u32), is_stored: bool) {
-        self.stop = Some(stop);
-        self.work += 1;
+    pub(super) fn begin_stop(&mut self, stopping: Stopping, is_stored: bool) {
+        self.stopping = Some(stopping);
+        self.turn_work += 1;
         for slot in 0..self.sessions.len() {
             let Session { will_delay, expiry, .. } = self.sessions[slot];
             if !is_stored || will_delay.min(expiry) == 0 {
@@ -277,12 +290,12 @@ impl Broker {
     /// Frees spare memory before the server sleeps. Returns when [`Self::begin_turn`] next has something to do.
     pub(super) fn prepare_sleep(&mut self) -> Option<Uptime> {
         let mut due = Uptime::earliest(self.users.blocked_until, self.losses.report(self.now));
-        due = Uptime::earliest(due, self.stop.map(|(until, _)| until));
+        due = Uptime::earliest(due, self.stopping.map(|stopping| stopping.deadline));
         due = Uptime::earliest(due, self.outbox.lingers_until());
         for session in &mut self.sessions {
             session.queue.shrink();
             due = Uptime::earliest(due, session.due());
-            due = Uptime::earliest(due, session.reads_statistics().then_some(self.system.due));
+            due = Uptime::earliest(due, session.reads_statistics().then_some(self.system.statistics_due));
         }
         due
     }
@@ -291,150 +304,169 @@ impl Broker {
     ///
     /// A connection without a session is read even while it is paused, if its password may not be checked
     /// yet. The server thus notices if the client has gone, and spends no check on it.
-    pub(super) fn wants_input(&self, from: &Connection) -> bool {
+    pub(super) fn wants_input(&self, connection: &Connection) -> bool {
         // Reading the end of the stream would discard output that waits for a commit.
-        !from.is_paused && from.commit.is_none()
-            || from.session.is_none()
-                && !self.users.may_try(from.from)
-                && from.input.len() < limits::MQTT_CHUNK_BYTES
+        if !connection.is_paused && connection.awaited_commit.is_none() {
+            return true;
+        }
+        let awaits_password_check = connection.slot.is_none() && !self.users.may_try(connection.ip);
+        awaits_password_check && connection.input.len() < limits::MQTT_CHUNK_BYTES
     }
 
     /// Handles the complete packets of a connection, up to the first one that has to wait. After an error,
     /// the caller must pass the connection to [`Self::close`].
-    pub(super) fn receive(&mut self, from: &mut Connection) -> Result<(), Reason> {
-        if from.session.is_some() && self.slot(from).is_none() {
+    pub(super) fn receive(&mut self, connection: &mut Connection) -> Result<(), Reason> {
+        if connection.slot.is_some() && self.slot(connection).is_none() {
             return Err(Reason::TakenOver);
         }
-        let input = std::mem::take(&mut from.input);
+        let input = std::mem::take(&mut connection.input);
         let mut rest = &input[..];
-        let was_paused = std::mem::take(&mut from.is_paused);
+        let was_paused = std::mem::take(&mut connection.is_paused);
         while let Some(&first_byte) = rest.first() {
-            if self.on_payload(&mut rest, from)? {
+            if self.on_payload(&mut rest, connection)? {
                 continue;
             }
             // The first packet must be a CONNECT, and no later one may be.
-            if from.session.is_none() != (first_byte == CONNECT) {
+            if connection.slot.is_none() != (first_byte == CONNECT) {
                 return Err(Reason::Protocol);
             }
             // `missing` counts the bytes of the packet that follow the first `length` ones.
             let Some((body, length, missing)) = packet::frame(rest)? else { break };
-            from.is_paused = from.is_not_reading() || self.must_wait(first_byte, from);
-            if !from.is_paused {
-                if let Some(slot) = from.session {
+            connection.is_paused = connection.is_not_reading() || self.must_wait(first_byte, connection);
+            if !connection.is_paused {
+                if let Some(slot) = connection.slot {
                     self.on_client_packet(slot);
                     // The high four bits are the packet's type, and the low four are the flags of a PUBLISH.
                     if first_byte & 0xf0 == PUBLISH {
-                        self.on_publish(first_byte, body, missing, slot, from)?;
+                        self.on_publish(first_byte, body, missing, slot, connection)?;
                     } else {
-                        self.on_packet(first_byte, body, slot, from)?;
+                        self.on_packet(first_byte, body, slot, connection)?;
                     }
                 } else {
-                    self.on_connect(body, from)?;
+                    self.on_connect(body, connection)?;
                 }
             }
-            if from.session.is_some() && !from.is_not_reading() {
-                from.last_packet_at = self.now;
+            if connection.slot.is_some() && !connection.is_not_reading() {
+                connection.last_packet_at = self.now;
             }
-            if from.is_paused {
+            if connection.is_paused {
                 break;
             }
-            self.work += length;
+            self.turn_work += length;
             self.counts.on_packet(first_byte, length + missing);
             rest = &rest[length..];
         }
-        if let Some(slot) = from.session {
-            // Note whether the client's packets pile up, since a takeover has to wait for those packets.
-            let had_input_backlog = self.sessions[slot].has_input_backlog;
-            let catches_up = (was_paused || had_input_backlog) && rest.len() < input.len();
-            let has_input_backlog =
-                catches_up || from.commit.is_some() || from.is_paused && !from.is_not_reading();
-            self.sessions[slot].has_input_backlog = has_input_backlog;
-            if has_input_backlog != had_input_backlog {
-                self.work += 1;
-            }
+        if let Some(slot) = connection.slot {
+            let has_handled_packets = rest.len() < input.len();
+            self.update_input_backlog(slot, connection, was_paused, has_handled_packets);
         }
-        from.input = if rest.len() == input.len() { input } else { rest.to_vec() };
-        if from.commit.is_some() {
+        connection.input = if rest.len() == input.len() { input } else { rest.to_vec() };
+        if connection.awaited_commit.is_some() {
             // The connection is not read while it waits for a commit, so its silence does not count.
-            from.last_packet_at = self.now;
+            connection.last_packet_at = self.now;
         }
-        if from.deadline().is_some_and(|deadline| deadline <= self.now) {
+        if connection.deadline().is_some_and(|deadline| deadline <= self.now) {
             Err(Reason::Silent)
-        } else if from.unstored_disconnect_at.is_some_and(|until| until <= self.now) {
+        } else if connection.unstored_disconnect_at.is_some_and(|until| until <= self.now) {
             Err(Reason::NotStored)
         } else {
             Ok(())
         }
     }
 
+    /// Notes whether a client's packets pile up. A new connection that takes the session over has to wait for
+    /// those packets.
+    fn update_input_backlog(
+        &mut self,
+        slot: usize,
+        connection: &Connection,
+        was_paused: bool,
+        has_handled_packets: bool,
+    ) {
+        let had_input_backlog = self.sessions[slot].has_input_backlog;
+        let is_catching_up = (was_paused || had_input_backlog) && has_handled_packets;
+        let is_held_by_broker = connection.is_paused && !connection.is_not_reading();
+        let has_input_backlog = is_catching_up || connection.awaited_commit.is_some() || is_held_by_broker;
+        self.sessions[slot].has_input_backlog = has_input_backlog;
+        if has_input_backlog != had_input_backlog {
+            self.turn_work += 1;
+        }
+    }
+
     /// Fills a connection's output with acknowledgements and queued messages, and updates whether publishers
     /// have to wait for the connection.
-    pub(super) fn send(&mut self, to: &mut Connection) {
-        let Some(slot) = self.slot(to) else { return };
-        self.send_receipts(to);
+    pub(super) fn send(&mut self, connection: &mut Connection) {
+        let Some(slot) = self.slot(connection) else { return };
+        self.send_receipts(connection);
         // Reading a large payload counts as work too, so that other tasks get to run.
-        if self.work < 2 * limits::MQTT_TURN_BYTES
-            && let Some(download) = to.download.as_mut().filter(|download| download.piece.is_empty())
+        if self.turn_work < 2 * limits::MQTT_TURN_BYTES
+            && let Some(download) = connection.download.as_mut().filter(|download| download.piece.is_empty())
             && let Poll::Ready(has_more) = download.refill(&self.bodies.waker, self.now)
         {
-            self.work += BODY_PIECE_BYTES;
+            self.turn_work += BODY_PIECE_BYTES;
             if !has_more {
-                to.download = None;
+                connection.download = None;
             }
         }
-        let before = to.output.len();
+        let before = connection.output.len();
         let is_journaled = self.is_journaled(slot);
-        let Broker { retained, bodies, losses, work, .. } = self;
-        let context = SendContext { retained, bodies, losses, work };
-        if !self.commits.blocks_output_of(to)
-            && self.sessions[slot].queue.send(to, self.now, &mut self.counts, context, is_journaled)
+        let Broker { retained, bodies, losses, turn_work, .. } = self;
+        let context = SendContext { retained, bodies, losses, turn_work };
+        if !self.commits.blocks_output_of(connection)
+            && self.sessions[slot].queue.send(connection, self.now, &mut self.counts, context, is_journaled)
         {
-            self.hold_output(slot, to);
+            self.hold_output(slot, connection);
         }
         let queue = &self.sessions[slot].queue;
-        to.gathering.on_messages(
+        connection.gathering.on_messages(
             before,
-            to.output.len(),
-            queue.has_backlog() || to.commit.is_some() || to.download.is_some(),
+            connection.output.len(),
+            queue.has_backlog() || connection.awaited_commit.is_some() || connection.download.is_some(),
         );
+        self.update_congestion(slot, connection);
+    }
+
+    /// Updates whether publishers have to wait for a connection. They begin to wait when its queue is long,
+    /// and continue when the queue is empty. If the deadline passes first, the connection counts as slow, and
+    /// is not waited for.
+    fn update_congestion(&mut self, slot: usize, connection: &mut Connection) {
+        let queue = &self.sessions[slot].queue;
         let is_long = queue.bytes > limits::MQTT_CONGESTED_BYTES;
-        to.is_slow &= is_long || self.now < self.no_waiting_until;
+        connection.is_slow &= is_long || self.now < self.no_waiting_until;
         // A session that has yet to catch up with the log gets further messages from there, so nobody has to
         // wait for it.
-        if queue.bytes == 0 || queue.deferred.is_behind() || queue.deferred.awaits_own() {
-            to.congested_until = None;
-        } else if to.congested_until.take_if(|until| *until <= self.now).is_some() {
-            to.is_slow = true;
+        if queue.bytes == 0 || queue.deferred.is_behind() || queue.deferred.awaits_own_clients() {
+            connection.congested_until = None;
+        } else if connection.congested_until.take_if(|until| *until <= self.now).is_some() {
+            connection.is_slow = true;
             self.no_waiting_until = self.now.after(limits::MQTT_IMPATIENT);
-        } else if is_long && !to.is_slow {
+        } else if is_long && !connection.is_slow {
             // All connections share one deadline, so that they cannot take turns in holding up the
             // publishers.
             let until = self.congested_until.unwrap_or(self.now.after(limits::MQTT_CONGESTED));
-            to.congested_until = (self.now < until).then_some(until);
+            connection.congested_until = (self.now < until).then_some(until);
         }
     }
 
     /// Whether the broker accepts more messages from the room in this turn.
     pub(super) fn is_ready(&self) -> bool {
-        self.stop.is_none() && self.congested_until.is_none() && self.work < limits::MQTT_TURN_BYTES
+        self.stopping.is_none() && self.congested_until.is_none() && self.turn_work < limits::MQTT_TURN_BYTES
     }
 
     /// Handles an envelope that the room delivers in order.
     pub(super) fn on_envelope(&mut self, envelope: &WholeEnvelope) {
         // `is_earlier`: the message is from before this node joined the room, or from long ago.
         // `is_outdated`: it is a retained message whose replacement is in the log already.
-        // `position`: a step of the reader's cursor, or `None` if the message came too late to be in order.
-        // It is unrelated to `data.position()`, which is the position in a series.
-        // The last argument of `on_retained` is `true` to update only the broker's copy of the retained
-        // messages, and `false` to tell the subscribers of a change, too.
-        let WholeEnvelope { message, rank, position, age, is_earlier, is_outdated, .. } = envelope;
+        // `cursor_step` is `None` if the message came too late to be in order.
+        let WholeEnvelope { message, rank, position: cursor_step, age, is_earlier, is_outdated, .. } =
+            envelope;
         let Some(data) = message.content.data() else { return };
         if message.content.is_chat() {
             return;
         }
-        self.work += 1;
+        self.turn_work += 1;
         if let Some(in_series) = data.position() {
-            if self.local.is_some() && message.author == self.local {
+            if self.is_from_this_node(message) {
                 // Messages of this node's clients are usually in the sessions' queues already, even those
                 // from before a restart. A series from `MQTT_UNQUEUED_SERIES` up is an exception: it was sent
                 // while the stored sessions could not be loaded.
@@ -442,27 +474,28 @@ impl Broker {
                 let is_queued =
                     !self.may_lack_own_messages && in_series.series < limits::MQTT_UNQUEUED_SERIES;
                 if is_queued || in_series.series == self.outbox.position.series {
-                    return self.on_retained(message, *rank, *age, false);
+                    return self.on_retained(message, *rank, *age);
                 }
             } else if data.values().any(|value| value.qos == 2)
                 && self.record_and_check_duplicate(message.author, in_series)
             {
-                return self.on_retained(message, *rank, *age, true);
+                return self.load_retained(message, *rank, *age);
             }
         }
         // Subscribers already have the retained message that replaced this one, and that must remain their
         // last.
         if *is_outdated {
-            self.on_retained(message, *rank, *age, true);
+            self.load_retained(message, *rank, *age);
         } else if !is_earlier {
             self.on_message(message, *rank, *age);
-        } else if position.is_some() || data.is_retained {
+        } else if cursor_step.is_some() || data.is_retained {
             let changes_retained = self.changes_retained(message, *rank);
-            self.on_retained(message, *rank, *age, false);
+            self.on_retained(message, *rank, *age);
+            // After a gap, `on_retained` has given the change to all sessions (see `Provenance::Mirrored`).
             if changes_retained && self.has_gap {
                 return;
             }
-            self.accept(message, *rank, Provenance::Missed, *age);
+            self.retain_and_distribute(message, *rank, Provenance::Missed, *age);
         }
     }
 
@@ -488,13 +521,13 @@ impl Broker {
     /// topic, the one with the higher `rank` wins.
     pub(super) fn on_message(&mut self, message: &Message, rank: u64, age: Duration) {
         let Some(data) = message.content.data() else { return };
-        self.work += data.bytes.len();
+        self.turn_work += data.bytes.len();
         if let Some(own) = data.position().filter(|position| position.series == self.outbox.position.series) {
             self.on_own_stored(data, own.number, version(message, rank));
         } else {
             let provenance =
                 if data.position().is_some() { Provenance::InOrder } else { Provenance::Unordered };
-            self.accept(message, rank, provenance, age);
+            self.retain_and_distribute(message, rank, provenance, age);
         }
     }
 
@@ -510,25 +543,31 @@ impl Broker {
         message: &Arc<Publication>,
         data: &Data,
         version: Version,
-        is_own: bool,
+        is_from_this_node: bool,
     ) -> Option<RetainedEntry> {
-        let later = self.retained.insert(message, version, is_own);
-        if later.is_none() {
+        let newer_retained = self.retained.insert(message, version, is_from_this_node);
+        if newer_retained.is_none() {
             self.retained.set_subject(&message.topic, &data.subject);
         }
-        later
+        newer_retained
+    }
+
+    fn is_from_this_node(&self, envelope: &Message) -> bool {
+        self.local_peer.is_some() && envelope.author == self.local_peer
     }
 
     /// Whether an envelope has messages of this node's MQTT clients.
     fn is_of_own_client(&self, envelope: &Message) -> bool {
         let has_position = envelope.content.data().is_some_and(|data| data.position().is_some());
-        has_position && self.local.is_some() && envelope.author == self.local
+        has_position && self.is_from_this_node(envelope)
     }
 
     /// Returns whether an envelope has been seen before, and records it as seen.
     fn record_and_check_duplicate(&mut self, author: Option<PeerId>, position: Position) -> bool {
-        let is_known =
-            self.recent_qos2_envelopes.iter().any(|known| known.1 == position && known.0 == author);
+        let is_known = self
+            .recent_qos2_envelopes
+            .iter()
+            .any(|(known_author, known_position)| *known_position == position && *known_author == author);
         if !is_known {
             self.recent_qos2_envelopes.truncate(limits::MQTT_KNOWN_ENVELOPES - 1);
             self.recent_qos2_envelopes.push_front((author, position));
@@ -541,43 +580,43 @@ impl Broker {
         let mut level = log::Level::Info;
         if self.may_warn() {
             level = log::Level::Warn;
-            self.next_warning = self.now.after(limits::MQTT_REPORT);
+            self.next_warning_at = self.now.after(limits::MQTT_REPORT);
         }
         logs::at!(level, "MQTT: {text}");
     }
 
     /// Whether the next [`Self::report`] is logged as a warning.
     pub(super) fn may_warn(&self) -> bool {
-        self.next_warning <= self.now
+        self.next_warning_at <= self.now
     }
 
     /// Lets CONNECT packets wait for another attempt to use a closed room, which may have been opened since.
     pub(super) fn check_room_again(&mut self) {
-        if self.room == RoomState::Closed {
-            self.room = RoomState::Unknown;
+        if self.room_state == RoomState::Closed {
+            self.room_state = RoomState::Unknown;
         }
     }
 
     /// Whether the packet that begins with `first_byte` cannot be handled yet.
-    fn must_wait(&self, first_byte: u8, from: &Connection) -> bool {
-        let is_turn_used_up = self.work >= limits::MQTT_TURN_BYTES;
+    fn must_wait(&self, first_byte: u8, connection: &Connection) -> bool {
+        let is_turn_used_up = self.turn_work >= limits::MQTT_TURN_BYTES;
         match first_byte {
-            _ if self.commits.blocks_output_of(from) => true,
-            DISCONNECT => from.commit.is_some(),
-            _ if self.stop.is_some() => matches!(first_byte & 0xf0, CONNECT | PUBLISH),
+            _ if self.commits.blocks_output_of(connection) => true,
+            DISCONNECT => connection.awaited_commit.is_some(),
+            _ if self.stopping.is_some() => matches!(first_byte & 0xf0, CONNECT | PUBLISH),
             // A CONNECT may bring a will, which cannot wait for space in the outbox when it is due.
-            CONNECT if self.room == RoomState::Open => {
-                self.outbox.is_full() || !self.users.may_try(from.from)
+            CONNECT if self.room_state == RoomState::Open => {
+                self.outbox.is_full() || !self.users.may_try(connection.ip)
             }
-            CONNECT => self.room == RoomState::Unknown,
+            CONNECT => self.room_state == RoomState::Unknown,
             SUBSCRIBE => is_turn_used_up,
             _ if first_byte & 0xf0 == PUBLISH => {
                 // A congested client is not paused, because its acknowledgements may be behind this packet.
-                let is_held = self.congested_until.is_some() && from.congested_until.is_none();
+                let is_held = self.congested_until.is_some() && connection.congested_until.is_none();
                 is_turn_used_up
                     || is_held
                     || self.outbox.is_full()
-                    || from.receipts.len() >= limits::MQTT_IN_FLIGHT
+                    || connection.receipts.len() >= limits::MQTT_IN_FLIGHT
             }
             _ => false,
         }
@@ -585,16 +624,18 @@ impl Broker {
 
     /// Returns the slot of a connection's session, unless another connection has taken the session over.
     fn slot(&self, connection: &Connection) -> Option<usize> {
-        connection.session.filter(|slot| self.sessions[*slot].connection == connection.number)
+        connection.slot.filter(|slot| self.sessions[*slot].connection_number == connection.number)
     }
 
     /// Retains the messages of an envelope as needed, and distributes them to the sessions that are to get
     /// them.
-    ///
-    /// A subscriber's last message on a topic must be the retained one, so it must not get a message that a
-    /// later retained message (`later`) has replaced. The exception is an ordered message whose replacement,
-    /// by the same author, is still to come.
-    fn accept(&mut self, envelope: &Message, rank: u64, provenance: Provenance, age: Duration) {
+    fn retain_and_distribute(
+        &mut self,
+        envelope: &Message,
+        rank: u64,
+        provenance: Provenance,
+        age: Duration,
+    ) {
         let Some(data) = envelope.content.data() else { return };
         if let Some(author) = envelope.author
             && let Some(nick) = &envelope.nick
@@ -613,7 +654,8 @@ impl Broker {
             let is_old_command = provenance == Provenance::Missed
                 && envelope.taken_ms.is_some()
                 && leaf::is_downward(value.subject);
-            if value.qos == 0 && !data.is_retained && (age >= limits::MQTT_STALE_AGE || is_old_command) {
+            let is_old = age >= limits::MQTT_STALE_AGE || is_old_command;
+            if value.qos == 0 && !data.is_retained && is_old {
                 self.losses.add(Loss::Stale, usize::from(provenance != Provenance::Missed), value.subject);
                 continue;
             }
@@ -622,54 +664,72 @@ impl Broker {
                 continue;
             }
             let version = version(envelope, rank);
-            let is_own = self.local.is_some() && envelope.author == self.local;
-            let later = match provenance {
-                _ if data.is_retained => self.retain(&message, data, version, is_own),
+            let is_from_this_node = self.is_from_this_node(envelope);
+            let newer_retained = match provenance {
+                _ if data.is_retained => self.retain(&message, data, version, is_from_this_node),
                 // A missed message has lost its retain flag if the topic has a later retained message.
                 Provenance::Missed => {
                     self.retained.get(topic).filter(|known| known.version.rank() > rank).cloned()
                 }
                 _ => None,
             };
-            // `on_mark` is true for the will of a device that has moved from another broker to this one.
-            if provenance == Provenance::Loaded || !is_own && self.on_mark(&message, age, later.is_some()) {
+            if provenance == Provenance::Loaded {
                 continue;
             }
-            let has_gap = self.has_gap;
-            let now = self.elapsed();
-            // A message that is not retained has the rank `u64::MAX`.
-            let is_missed = provenance == Provenance::Missed && rank == u64::MAX;
-            let was_subscribed_then = |session: &Session| {
-                is_missed && session.first_subscribed_at.is_some_and(|since| since.after(age) <= now)
-            };
-            let misses_message = |session: &Session| {
-                was_subscribed_then(session) && !session.is_persistent() && session.matches(topic)
-            };
-            if is_missed && self.sessions.iter().any(misses_message) {
-                self.losses.add(Loss::Late, 1, topic);
+            // `on_mark` is true for the will of a device that has moved from another broker to this one.
+            if !is_from_this_node && self.on_mark(&message, age, newer_retained.is_some()) {
+                continue;
             }
-            let is_for = &|session: &Session| match provenance {
-                // Sessions that were not restored get retained messages from the `Mirror`, which reads the
-                // room's retained messages.
-                Provenance::Mirrored => has_gap || !session.is_restored,
-                Provenance::Missed => {
-                    session.is_restored || was_subscribed_then(session) && session.is_persistent()
-                }
-                _ => true,
-            };
-            let is_ordered = matches!(provenance, Provenance::InOrder | Provenance::Missed);
-            match later.filter(|later| !(is_ordered && later.version.has_author_of(version))) {
-                None => self.distribute_to(is_for, &message, None, self.log.source(at)),
-                // A restored session may not have the later message yet. If its payload was freed to save
-                // memory, it is scheduled to be fetched, and is sent then.
-                Some(later)
-                    if provenance == Provenance::Missed
-                        && !self.retained.schedule_for_restored_sessions(topic) =>
-                {
-                    self.distribute_to(is_for, &later.message, None, Source::Unlogged)
-                }
-                Some(_) => {}
+            self.distribute_from_room(&message, at, provenance, version, age, newer_retained);
+        }
+    }
+
+    /// Distributes the message at `index` of an envelope to the sessions that its provenance selects.
+    ///
+    /// A subscriber's last message on a topic must be the retained one, so it must not get a message that a
+    /// newer retained message (`newer_retained`) has replaced. The exception is an ordered message whose
+    /// replacement, by the same author, is still to come.
+    fn distribute_from_room(
+        &mut self,
+        message: &Arc<Publication>,
+        index: usize,
+        provenance: Provenance,
+        version: Version,
+        age: Duration,
+        newer_retained: Option<RetainedEntry>,
+    ) {
+        let topic = message.topic.as_str();
+        let has_gap = self.has_gap;
+        let now = self.elapsed();
+        // A message that is not retained has the rank `u64::MAX`.
+        let is_missed = provenance == Provenance::Missed && version.rank() == u64::MAX;
+        let was_subscribed_then = |session: &Session| {
+            is_missed && session.first_subscribed_at.is_some_and(|since| since.after(age) <= now)
+        };
+        let misses_message = |session: &Session| {
+            was_subscribed_then(session) && !session.is_persistent() && session.matches(topic)
+        };
+        if is_missed && self.sessions.iter().any(misses_message) {
+            self.losses.add(Loss::Late, 1, topic);
+        }
+        let is_for = &|session: &Session| match provenance {
+            // A restored session gets the change when its envelope arrives, unless a gap may hide that
+            // envelope.
+            Provenance::Mirrored => has_gap || !session.is_restored,
+            Provenance::Missed => {
+                session.is_restored || was_subscribed_then(session) && session.is_persistent()
             }
+            _ => true,
+        };
+        let is_ordered = matches!(provenance, Provenance::InOrder | Provenance::Missed);
+        let will_follow = |entry: &RetainedEntry| is_ordered && entry.version.has_author_of(version);
+        let Some(replacement) = newer_retained.filter(|entry| !will_follow(entry)) else {
+            return self.distribute_to(is_for, message, None, self.log.source(index));
+        };
+        // A restored session may not have the replacement yet. If its payload was freed to save memory, it is
+        // scheduled to be fetched, and is sent then.
+        if provenance == Provenance::Missed && !self.retained.schedule_for_restored_sessions(topic) {
+            self.distribute_to(is_for, &replacement.message, None, Source::Unlogged);
         }
     }
 
@@ -697,23 +757,25 @@ impl Broker {
             self.refuse_too_large(&message);
             return false;
         }
+        // Make space by deleting expired messages. If that is not enough, the message loses its retain flag,
+        // and the topic's outdated retained message is deleted.
         while message.is_retained && !self.retained.admits(&message, added_retained_bytes) {
             if let Some(expired) = self.retained.expired(self.now) {
                 self.delete_retained(&expired.topic);
                 continue;
             }
             self.delete_retained(&message.topic);
-            self.retained.may_lack_delivered = true;
+            self.retained.may_lack_delivered_messages = true;
             self.losses.add(Loss::NotRetained, 1, &message.topic);
             message = Publication::new(&message.value(), false, Duration::ZERO, self.now);
         }
-        self.store(&message);
+        self.queue_for_room(&message);
         self.distribute(&message, Some(slot), Source::Client(self.outbox.latest_position()));
         message.is_retained == is_retained
     }
 
     /// Adds a message to the outbox, and to the retained messages if it has the retain flag.
-    fn store(&mut self, message: &Arc<Publication>) {
+    fn queue_for_room(&mut self, message: &Arc<Publication>) {
         self.send_to_room(message);
         if message.is_retained {
             self.retained.insert(message, Version::Pending(self.outbox.latest_number()), true);
@@ -724,11 +786,12 @@ impl Broker {
     /// gets it as a message.
     fn delete_retained(&mut self, subject: &str) {
         if self.retained.may_have(subject) {
+            // A deletion has an empty payload. Its only property is an expiry of 0 seconds, in four bytes.
             let deletion =
                 Value { subject, properties: &[packet::MESSAGE_EXPIRY, 0, 0, 0, 0], ..Value::default() };
             let message = Publication::new(&deletion, true, Duration::ZERO, self.now);
             if self.fits_envelope(&deletion) {
-                self.store(&message);
+                self.queue_for_room(&message);
             } else if let Some(known) = self.retained.get(subject) {
                 // A leaf has received this topic under `all/`, which addresses all leaves. With the leaf's
                 // name it is too long for an envelope, so it is deleted only in the broker's copy.
@@ -757,11 +820,11 @@ impl Broker {
             // The acknowledgement promises the publisher that persistent sessions have the message, so it
             // needs a commit.
             let is_queued = session.queue.bytes > before && session.queue.is_changed;
-            if (is_queued || is_deferred) && session.is_persistent() && publisher.is_some() && message.qos > 0
-            {
-                self.commits.demand();
+            let needs_acknowledgement = publisher.is_some() && message.qos > 0;
+            if needs_acknowledgement && session.is_persistent() && (is_queued || is_deferred) {
+                self.commits.request();
             }
-            self.work += 1 + session.subscriptions.wildcards() + session.queue.bytes - before;
+            self.turn_work += 1 + session.subscriptions.wildcards() + session.queue.bytes - before;
         }
         self.trim();
     }
@@ -777,7 +840,7 @@ impl Broker {
         let dropped = std::mem::take(&mut self.sessions[slot].queue.dropped);
         if dropped > 0 {
             self.counts.add(Count::Dropped, dropped);
-            self.losses.add(Loss::QueueFull, dropped, &self.sessions[slot].name);
+            self.losses.add(Loss::QueueFull, dropped, &self.sessions[slot].client_id);
         }
     }
 }

@@ -14,11 +14,11 @@ use crate::app::frontend::limits;
 #[derive(Default)]
 pub(super) struct Connection {
     /// The client's IP address.
-    pub(super) from: Option<IpAddr>,
+    pub(super) ip: Option<IpAddr>,
     /// Distinguishes this connection from other connections of the same session.
     pub(super) number: u32,
     /// The slot (the broker's index) of the session. `None` until the CONNECT is accepted.
-    pub(super) session: Option<usize>,
+    pub(super) slot: Option<usize>,
     pub(super) is_v5: bool,
     /// Whether the client speaks MQTT 3.1.
     pub(super) is_v31: bool,
@@ -36,7 +36,7 @@ pub(super) struct Connection {
     /// Bytes that are not written yet.
     pub(super) output: Vec<u8>,
     /// The journal commit that has to finish before any output is written.
-    pub(super) commit: Option<u64>,
+    pub(super) awaited_commit: Option<u64>,
     /// When to disconnect a client whose message could not be stored. Before MQTT 5, the protocol cannot
     /// report that failure.
     pub(super) unstored_disconnect_at: Option<Uptime>,
@@ -95,9 +95,9 @@ pub(super) struct Receipt {
 }
 
 impl Connection {
-    pub(super) fn new(from: Option<IpAddr>, now: Uptime) -> Self {
+    pub(super) fn new(ip: Option<IpAddr>, now: Uptime) -> Self {
         let max_silence_ms = limits::MQTT_CONNECT.as_millis() as u32;
-        Connection { from, last_packet_at: now, max_silence_ms, ..Connection::default() }
+        Connection { ip, last_packet_at: now, max_silence_ms, ..Connection::default() }
     }
 
     /// Writes a packet whose body is only a packet identifier.

@@ -21,11 +21,11 @@ pub(super) struct Device {
     /// they are two different devices.
     pub(super) published_elsewhere_at: Option<Uptime>,
     /// Whether the room has got a message with the device's *mark*, a property that carries `id`.
-    pub(super) is_announced: bool,
+    pub(super) has_sent_mark: bool,
     /// The device's latest message on the topic of its will.
     pub(super) state: Option<Arc<Publication>>,
     /// Whether another broker has published the device's will after `state`.
-    pub(super) is_overwritten: bool,
+    pub(super) is_state_overwritten: bool,
 }
 
 impl Device {

@@ -9,7 +9,11 @@ use std::{
     time::Duration,
 };
 
-use super::{Server, SessionFile, packet::Reason};
+use super::{
+    Server, SessionFile,
+    broker::{Broker, Stopping},
+    packet::Reason,
+};
 use crate::base::logs;
 
 /// How long a stopping server waits for its clients' acknowledgements, and for the room to accept the next
@@ -23,15 +27,22 @@ impl Server {
         let broker = &mut self.broker;
         // A router takes seconds to sign a few hundred wills, so each envelope that the room accepts extends
         // the deadline.
-        let next = (broker.now.after(STOP_TIMEOUT), broker.outbox.position.number);
-        // `stop` is `None` until the shutdown begins. It then has the deadline, and the number of the
-        // envelope that the room has to accept next. `is_awaited` is whether the node wants to stop.
-        match broker.stop {
+        let extended = Stopping {
+            deadline: broker.now.after(STOP_TIMEOUT),
+            first_envelope: broker.outbox.position.number,
+        };
+        let is_busy = |broker: &Broker| broker.turn_work > 0 || !broker.is_drained();
+        match broker.stopping {
+            // `is_awaited` becomes true when the node wants to stop, and waits for the server.
             None if !self.room.events.is_awaited() => return Poll::Pending,
-            None => broker.begin_stop(next, self.stored.as_ref().is_some_and(SessionFile::is_on_disk)),
-            Some((_, number)) if number != next.1 => broker.stop = Some(next),
-            // Wait until the deadline while the broker has just done some `work`, or has more to send.
-            Some((until, _)) if broker.now < until && (broker.work > 0 || !broker.is_drained()) => {}
+            None => {
+                broker.begin_stop(extended, self.session_file.as_ref().is_some_and(SessionFile::is_on_disk))
+            }
+            // The room has accepted an envelope since the deadline was set.
+            Some(stopping) if stopping.first_envelope != extended.first_envelope => {
+                broker.stopping = Some(extended)
+            }
+            Some(stopping) if broker.now < stopping.deadline && is_busy(broker) => {}
             Some(_) => {
                 if !broker.outbox.is_empty() {
                     logs::warn!("MQTT: the room accepts no messages; the last ones reach no other node");
@@ -39,8 +50,8 @@ impl Server {
                 while !self.clients.is_empty() {
                     self.close(0, Reason::Stopping, cx);
                 }
-                if let Some(stored) = &mut self.stored {
-                    stored.save(&mut self.broker, &self.room);
+                if let Some(session_file) = &mut self.session_file {
+                    session_file.save(&mut self.broker, &self.room);
                 }
                 // This lets the node, which has been waiting for the server, continue its shutdown.
                 self.room.events.release();

@@ -83,7 +83,7 @@ fn play(script: &[u8]) -> (Broker, bool) {
 
 fn start() -> (Broker, [Connection; 4]) {
     let mut broker = Broker::new(Vec::new(), 16 * 1024, 1);
-    broker.room = RoomState::Open;
+    broker.room_state = RoomState::Open;
     (broker, std::array::from_fn(|_| Connection::new(None, Uptime(0))))
 }
 

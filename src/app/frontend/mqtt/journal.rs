@@ -38,8 +38,8 @@ const COMMIT_DELAY: Duration = Duration::from_millis(250);
 /// Delay of a commit if only the cursor has moved. Such a commit merely saves some reading at the next start.
 const CURSOR_COMMIT_DELAY: Duration = Duration::from_secs(10);
 
-/// The pauses between commits while writes fail.
-const PAUSES: Backoff = Backoff { first: limits::MQTT_RETRY, most: limits::MQTT_STORE_FAILURE_TIMEOUT };
+/// The delays between commits while writes fail.
+const RETRY_DELAYS: Backoff = Backoff { first: limits::MQTT_RETRY, most: limits::MQTT_STORE_FAILURE_TIMEOUT };
 
 pub(super) struct Journal {
     pub(super) file: StateFile,
@@ -53,11 +53,11 @@ pub(super) struct Journal {
     /// Whether the file has no commit.
     is_empty: bool,
     /// Receives the result of the commit that is being written.
-    write: Option<Written>,
+    pending_write: Option<Written>,
     /// When the next commit is made, unless something requests it earlier.
     pub(super) due: Option<Uptime>,
-    /// The current pause between failing commits, or zero after a success.
-    pause: Duration,
+    /// The current delay between failing commits, or zero after a success.
+    retry_delay: Duration,
 }
 
 impl Journal {
@@ -75,7 +75,7 @@ impl Journal {
         }
         let key = key.clone();
         let is_empty = commits.is_empty() && !is_damaged;
-        let pause = Duration::ZERO;
+        let retry_delay = Duration::ZERO;
         (
             Journal {
                 file,
@@ -84,9 +84,9 @@ impl Journal {
                 frames: None,
                 max_bytes: 0,
                 is_empty,
-                write: None,
+                pending_write: None,
                 due: None,
-                pause,
+                retry_delay,
             },
             commits,
         )
@@ -94,27 +94,28 @@ impl Journal {
 
     /// Notifies the broker if the pending write has finished. Returns whether that write has stored a commit.
     pub(super) fn poll_written(&mut self, broker: &mut Broker, cx: &mut Context<'_>) -> bool {
-        let Some(Poll::Ready(result)) = self.write.as_mut().map(|write| Pin::new(write).poll(cx)) else {
+        let Some(Poll::Ready(result)) = self.pending_write.as_mut().map(|write| Pin::new(write).poll(cx))
+        else {
             return false;
         };
-        self.write = None;
+        self.pending_write = None;
         let is_stored = matches!(result, Ok(Ok(())));
         self.on_written(is_stored, broker);
         is_stored
     }
 
     /// Begins to write a commit, if one is due.
-    pub(super) fn commit(&mut self, broker: &mut Broker, room: &mut RoomLink) {
-        if !broker.commits.is_on || self.write.is_some() || room.cursor.is_none() {
+    pub(super) fn commit_if_due(&mut self, broker: &mut Broker, room: &mut RoomLink) {
+        if !broker.commits.is_enabled || self.pending_write.is_some() || room.cursor.is_none() {
             return;
         }
-        let delay = if !self.pause.is_zero() {
-            self.pause
-        } else if broker.commits.is_demanded() {
+        let delay = if !self.retry_delay.is_zero() {
+            self.retry_delay
+        } else if broker.commits.is_requested() {
             Duration::ZERO
         } else if broker.has_changes() {
             COMMIT_DELAY
-        } else if room.has_advanced && broker.commits.has_sessions() {
+        } else if room.has_cursor_advanced && broker.commits.has_sessions() {
             CURSOR_COMMIT_DELAY
         } else {
             self.due = None;
@@ -122,13 +123,13 @@ impl Journal {
         };
         self.due = Uptime::earliest(self.due, Some(broker.now.after(delay)));
         if self.due.take_if(|due| *due <= broker.now).is_some() {
-            room.has_advanced = false;
-            match self.begin(broker, room) {
-                Some(()) => self.write = Some(self.file.written()),
+            room.has_cursor_advanced = false;
+            match self.start_commit(broker, room) {
+                Some(()) => self.pending_write = Some(self.file.written()),
                 None => self.on_written(false, broker),
             }
-            // Nonzero `work` makes the server run another turn, in which the broker sees the new state.
-            broker.work += 1;
+            // Nonzero `turn_work` makes the server run another turn, in which the broker sees the new state.
+            broker.turn_work += 1;
         }
     }
 
@@ -136,8 +137,8 @@ impl Journal {
     /// are stored.
     pub(super) fn write_now(&mut self, broker: &mut Broker, room: &RoomLink) -> bool {
         self.frames = None;
-        self.write = None;
-        let is_stored = self.begin(broker, room).is_some() && wait_until_written(&self.file);
+        self.pending_write = None;
+        let is_stored = self.start_commit(broker, room).is_some() && wait_until_written(&self.file);
         self.on_written(is_stored, broker);
         is_stored
     }
@@ -152,7 +153,7 @@ impl Journal {
     }
 
     /// Encodes and encrypts the next commit, and starts writing it. Returns `None` if no write was started.
-    fn begin(&mut self, broker: &mut Broker, room: &RoomLink) -> Option<()> {
+    fn start_commit(&mut self, broker: &mut Broker, room: &RoomLink) -> Option<()> {
         let frames = self.frames.take().filter(|frames| frames.bytes <= self.max_bytes);
         let mut frames = frames.or_else(|| Frames::new(&self.key, random::bytes().ok()?))?;
         // New `Frames` begin a new file. Its first commit has all sessions, and replaces the old file.
@@ -174,9 +175,9 @@ impl Journal {
         if !is_stored {
             self.frames = None;
         }
-        self.pause = if is_stored { Duration::ZERO } else { PAUSES.after(self.pause) };
+        self.retry_delay = if is_stored { Duration::ZERO } else { RETRY_DELAYS.after(self.retry_delay) };
         broker.commits.on_written(is_stored);
-        broker.work += 1;
+        broker.turn_work += 1;
     }
 }
 

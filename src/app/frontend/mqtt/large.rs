@@ -58,7 +58,7 @@ impl Bodies {
     }
 
     /// Returns the maximum size of a payload in bytes.
-    pub(super) fn largest(&self) -> usize {
+    pub(super) fn max_payload_bytes(&self) -> usize {
         self.node.as_ref().map_or(0, |(node, _)| node.largest_value())
     }
 
@@ -74,7 +74,7 @@ impl Bodies {
     }
 
     /// Asks the node to store the bytes of `data` as a body.
-    pub(super) fn stow(&self, data: Data) -> Request {
+    pub(super) fn store(&self, data: Data) -> Request {
         let node = self.node.clone();
         Box::pin(async {
             let (node, room) = node.ok_or(Refusal::Ended)?;

@@ -54,6 +54,7 @@ impl Link {
         loop {
             let Some(io) = &mut self.io else { return Poll::Ready(Ok(0)) };
             let count = ready!(Pin::new(io).poll_read(cx, buffer))?;
+            // At the end of the stream, or if the first byte is not the `G` of `GET`, there is no handshake.
             if let Some(head) = &self.head
                 && (count == 0 || head.is_empty() && buffer[0] != b'G')
             {

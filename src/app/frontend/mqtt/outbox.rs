@@ -107,9 +107,9 @@ impl Outbox {
         // The space for records: an envelope's text less the header and the subject of a batch.
         let max = TEXT_BYTES - HEADER_BYTES - crate::engine::rooms::series::BATCH.len();
         let fits = |batch: &Batch| batch.is_open && batch.records.len() + value.size() <= max;
-        let is_single = is_retained || reference_in(value.bytes).is_some();
-        if is_single || !self.batches.last().is_some_and(fits) {
-            self.batches.push(Batch { is_retained, is_open: !is_single, ..Batch::default() });
+        let needs_own_batch = is_retained || reference_in(value.bytes).is_some();
+        if needs_own_batch || !self.batches.last().is_some_and(fits) {
+            self.batches.push(Batch { is_retained, is_open: !needs_own_batch, ..Batch::default() });
         }
         if let Some(batch) = self.batches.last_mut() {
             value.write(&mut batch.records);
@@ -165,10 +165,12 @@ impl Outbox {
     pub(super) fn next(&mut self, released_commit: u64) -> Option<Data> {
         // An open batch keeps gathering messages if it is the last and the node is busy with earlier ones, or
         // if it lingers.
-        let is_gathering = self.unanswered_batches > 0 && self.unanswered_batches + 1 == self.batches.len()
-            || self.lingers_until().is_some();
+        let is_node_busy = self.unanswered_batches > 0;
+        let is_last = self.unanswered_batches + 1 == self.batches.len();
+        let is_gathering = is_node_busy && is_last || self.lingers_until().is_some();
         let batch = self.batches.get(self.unanswered_batches)?;
-        if batch.is_open && is_gathering || batch.commit > Some(released_commit) {
+        let awaits_commit = batch.commit.is_some_and(|commit| commit > released_commit);
+        if batch.is_open && is_gathering || awaits_commit {
             return None;
         }
         let data = self.close(self.unanswered_batches)?;
@@ -195,11 +197,17 @@ impl Outbox {
         self.unanswered_batches = 0;
     }
 
-    /// Closes and returns the envelopes that belong in the given journal commit or a later one.
-    pub(super) fn for_journal(&mut self, commit: u64) -> Vec<Data> {
-        (0..self.batches.len())
-            .filter_map(|at| if self.batches[at].commit >= Some(commit) { self.close(at) } else { None })
-            .collect()
+    /// Closes and returns the envelopes that belong in the journal commit `first_commit` or a later one.
+    pub(super) fn for_journal(&mut self, first_commit: u64) -> Vec<Data> {
+        let mut envelopes = Vec::new();
+        for at in 0..self.batches.len() {
+            if self.batches[at].commit.is_some_and(|commit| commit >= first_commit)
+                && let Some(envelope) = self.close(at)
+            {
+                envelopes.push(envelope);
+            }
+        }
+        envelopes
     }
 
     /// Whether the envelope at `position` is journaled, and was given to the node, which has not answered

@@ -46,9 +46,9 @@ pub(super) struct Retained {
     /// request or a subscription.
     pub(super) serial: u64,
     /// A lower bound on the time at which the next message expires.
-    expiry: Option<Uptime>,
+    earliest_expiry: Option<Uptime>,
     /// Whether subscribers may have got retained messages that are missing from this copy.
-    pub(super) may_lack_delivered: bool,
+    pub(super) may_lack_delivered_messages: bool,
     /// Whether other members may have retained messages that are missing from this copy.
     has_evicted: bool,
     /// Topics whose shed payloads are to be fetched for sessions that were restored after a restart.
@@ -152,36 +152,39 @@ impl Retained {
             if message.payload.is_empty() { 0 } else { self.cost(message, shed) }
         };
         let known = self.get(&message.topic);
-        let before = known.map_or(0, |entry| cost(&entry.message, entry.shed));
-        let after = cost(message, None);
-        let total = (*added_retained_bytes + after).saturating_sub(before);
+        let old_cost = known.map_or(0, |entry| cost(&entry.message, entry.shed));
+        let new_cost = cost(message, None);
+        let added_by_connection = (*added_retained_bytes + new_cost).saturating_sub(old_cost);
         // A full room evicts this many bytes at once. At least as many are kept free of messages, so that a
         // room that has filled up with deletions can evict those, and loses no message.
         let eviction_bytes = self.budget / EVICTION_DIVISOR;
         // `reserve_bytes` is the end of the budget that this message may not use. A connection that has added
         // little may use more of it than the others.
-        let reserve_bytes = if total <= limits::MQTT_RETAINED_MODEST_BYTES.max(eviction_bytes) {
+        let reserve_bytes = if added_by_connection <= limits::MQTT_RETAINED_MODEST_BYTES.max(eviction_bytes) {
             eviction_bytes
-        } else if before > 0 {
+        } else if old_cost > 0 {
             // Existing topics can still grow when new topics are refused.
             2 * eviction_bytes
         } else {
             3 * eviction_bytes
         };
-        let [own, foreign, _] = self.bytes;
-        let replaced = if known.is_some_and(|entry| entry.kind == Kind::Own) { before } else { 0 };
-        let fits = after <= before
-            || own + foreign + after - before + reserve_bytes <= self.budget
-            || own + after - replaced <= self.budget / OWN_BUDGET_DIVISOR;
+        let [own_bytes, foreign_bytes, _] = self.bytes;
+        let replaced_own_bytes =
+            if known.is_some_and(|entry| entry.kind == Kind::Own) { old_cost } else { 0 };
+        // The message fits if it needs no more space than the one that it replaces, if the room's budget has
+        // space for it, or if this node stays within its guaranteed part of the budget.
+        let fits = new_cost <= old_cost
+            || own_bytes + foreign_bytes + new_cost - old_cost + reserve_bytes <= self.budget
+            || own_bytes + new_cost - replaced_own_bytes <= self.budget / OWN_BUDGET_DIVISOR;
         if fits {
-            *added_retained_bytes = total;
+            *added_retained_bytes = added_by_connection;
         }
         fits
     }
 
     /// Returns a message that has expired, but still uses the budget.
     pub(super) fn expired(&mut self, now: Uptime) -> Option<Arc<Publication>> {
-        if self.expiry.is_none_or(|expiry| expiry > now) {
+        if self.earliest_expiry.is_none_or(|earliest_expiry| earliest_expiry > now) {
             return None;
         }
         let mut next = None;
@@ -193,7 +196,7 @@ impl Retained {
             }
             next = Uptime::earliest(next, message.expires);
         }
-        self.expiry = next;
+        self.earliest_expiry = next;
         None
     }
 
@@ -231,7 +234,7 @@ impl Retained {
         }
         self.bytes[kind as usize] += self.cost(message, None);
         if !message.payload.is_empty() {
-            self.expiry = Uptime::earliest(self.expiry, message.expires);
+            self.earliest_expiry = Uptime::earliest(self.earliest_expiry, message.expires);
         }
         self.serial += 1;
         None
@@ -277,13 +280,14 @@ impl Retained {
         let mut entries = std::mem::take(&mut self.entries);
         entries.retain(|entry| {
             let RetainedEntry { message, version, serial: entry_serial, kind, shed, .. } = entry;
-            let stays = *entry_serial >= serial
-                || matches!(version, Version::Pending(_))
-                || entry.subject_hash().is_some_and(|hash| subjects.binary_search(&hash).is_ok());
+            // `subjects` says nothing about an entry that the room could not have had then.
+            let is_too_new = *entry_serial >= serial || matches!(version, Version::Pending(_));
+            let stays =
+                is_too_new || entry.subject_hash().is_some_and(|hash| subjects.binary_search(&hash).is_ok());
             if !stays {
                 self.bytes[*kind as usize] -= self.cost(message, *shed);
                 if !message.payload.is_empty() {
-                    self.may_lack_delivered = true;
+                    self.may_lack_delivered_messages = true;
                     self.has_evicted = true;
                     evicted(&message.topic);
                 }
@@ -354,38 +358,45 @@ impl Replays {
             let prefix = filter.bytes().position(|byte| matches!(byte, b'+' | b'#'));
             let prefix = prefix.map(|at| &filter[..at.saturating_sub(1)]);
             let at = match &self.last_examined {
-                Some(last_examined) => retained.find(&last_examined.topic).map_or_else(|at| at, |at| at + 1),
+                Some(last_examined) => match retained.find(&last_examined.topic) {
+                    Ok(at) => at + 1,
+                    // The entry was removed, so its successor has taken its index.
+                    Err(at) => at,
+                },
                 None => retained.find(prefix.unwrap_or(filter)).unwrap_or_else(|at| at),
             };
             let has_filter_prefix =
                 |topic: &str| prefix.map_or(topic == filter, |prefix| topic.starts_with(prefix));
             let entry = retained.entries.get(at).filter(|entry| has_filter_prefix(&entry.message.topic));
-            let before = std::mem::replace(&mut self.last_examined, entry.map(|entry| entry.message.clone()));
+            let previously_examined =
+                std::mem::replace(&mut self.last_examined, entry.map(|entry| entry.message.clone()));
             let Some(RetainedEntry { message, serial: entry_serial, shed, .. }) = entry else {
+                // No further topic can match, so this subscription's replay is complete.
                 self.waiting.pop_front();
                 if self.waiting.is_empty() {
                     self.waiting = VecDeque::new();
                 }
                 continue;
             };
-            if entry_serial < serial
-                && !message.payload.is_empty()
-                && subscription.matches(&message.topic)
-                && permissions.may_read(&message.topic)
-                && shed.is_none_or(|shed| !shed.is_gone)
-            {
-                if shed.is_none() {
-                    return Some(message.clone());
-                }
-                // The payload is shed, so step back, and examine this entry again when it has been fetched.
-                self.last_examined = before;
-                // Checking again while the payload is being fetched does not count as work, which would cause
-                // another turn.
-                if self.awaited_topic.replace(message.topic.clone()).is_some() {
-                    *work -= limits::MQTT_ITEM_BYTES;
-                }
-                return None;
+            let predates_subscription = entry_serial < serial;
+            let has_payload = !message.payload.is_empty() && shed.is_none_or(|shed| !shed.is_gone);
+            if !predates_subscription || !has_payload {
+                continue;
             }
+            if !subscription.matches(&message.topic) || !permissions.may_read(&message.topic) {
+                continue;
+            }
+            if shed.is_none() {
+                return Some(message.clone());
+            }
+            // The payload is shed, so step back, and examine this entry again when it has been fetched.
+            self.last_examined = previously_examined;
+            // Checking again while the payload is being fetched does not count as work, which would cause
+            // another turn.
+            if self.awaited_topic.replace(message.topic.clone()).is_some() {
+                *work -= limits::MQTT_ITEM_BYTES;
+            }
+            return None;
         }
         None
     }

@@ -16,6 +16,8 @@ impl Permissions {
         let Some(acl) = acl else { return Permissions(None) };
         let mut rules = Vec::new();
         // A user's own topics come before the patterns for all users. Within each group, denials come first.
+        // Each round selects the lines of one owner, where `None` is all users, and either the denials or the
+        // grants.
         'rounds: for (owner, denies) in [(Some(user), true), (Some(user), false), (None, true), (None, false)]
         {
             for line in

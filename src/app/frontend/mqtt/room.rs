@@ -50,7 +50,7 @@ pub(super) struct RoomLink {
     /// `--mqtt-late`: whether persistent sessions get messages that arrive out of order.
     pub(super) wants_late: bool,
     /// Whether the cursor has moved since the latest *commit*, which is one write to the journal.
-    pub(super) has_advanced: bool,
+    pub(super) has_cursor_advanced: bool,
     /// A journaled envelope that has come back as an event before the node's answer for it. It is held back,
     /// because if the cursor passed the envelope now, a restart after a crash would not find it in the log.
     held_event: Option<Arc<Event>>,
@@ -62,8 +62,8 @@ pub(super) struct RoomLink {
     /// Fetches the retained payloads that the broker has freed to save memory.
     restorer: Restorer,
     /// The pending read of a log page for a session. It yields `None` if the node has dropped the request.
-    page: Option<BoxFuture<'static, Option<LogPage>>>,
-    step: NextCommand,
+    page_request: Option<BoxFuture<'static, Option<LogPage>>>,
+    phase: Phase,
     /// The pending request to join or follow the room. Only the latter yields a cursor.
     request: Option<Reply<Option<Cursor>>>,
     /// The envelope that is waiting for space in the node's command queue. There is only one at a time, so
@@ -78,9 +78,9 @@ pub(super) struct RoomLink {
     pub(super) faults: FaultList,
 }
 
-/// The next step in setting up the link. The last one, `Send`, is normal operation.
+/// The steps of setting up the link, in order. The last one, `Send`, is normal operation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum NextCommand {
+enum Phase {
     Join,
     Follow,
     LoadRetained,
@@ -96,15 +96,15 @@ impl RoomLink {
         RoomLink {
             mirror,
             restorer,
-            page: None,
+            page_request: None,
             events: client.envelopes(),
             client,
             cursor: None,
             wants_late,
-            has_advanced: false,
+            has_cursor_advanced: false,
             held_event: None,
             resend_recovered_at: Uptime(0),
-            step: NextCommand::Join,
+            phase: Phase::Join,
             request: None,
             enqueuing: None,
             answers: VecDeque::new(),
@@ -125,7 +125,7 @@ impl RoomLink {
         }
         // While the request to follow is pending, envelopes wait: they must not overtake the cursor that they
         // advance.
-        while broker.is_ready() && !(self.step == NextCommand::Follow && self.request.is_some()) {
+        while broker.is_ready() && !(self.phase == Phase::Follow && self.request.is_some()) {
             let item = match self.held_event.take() {
                 Some(event) => Some(Item::Event(event)),
                 None => std::task::ready!(pin!(self.events.recv()).poll(cx)),
@@ -153,7 +153,7 @@ impl RoomLink {
     }
 
     fn on_event(&mut self, event: &Event, broker: &mut Broker) {
-        let own = &self.client.room;
+        let own_room = &self.client.room;
         match event {
             Event::Envelope(envelope) => {
                 // Old messages are still arriving, and the journal's envelopes may be among them.
@@ -176,19 +176,21 @@ impl RoomLink {
                 if let Event::Gap { count, .. } = **gap {
                     // A *gap* reports messages that are missing and could not be fetched. If their number is
                     // unknown, `count` is 0.
-                    broker.losses.add(Loss::Gap, count.max(1) as usize, own.as_str());
+                    broker.losses.add(Loss::Gap, count.max(1) as usize, own_room.as_str());
                     self.mirror.is_stale = true;
                     broker.has_gap = true;
                 }
                 self.advance(position.as_ref(), broker);
             }
-            Event::RoomFounded(room) | Event::RoomOpened(room) if room == own => broker.check_room_again(),
+            Event::RoomFounded(room) | Event::RoomOpened(room) if room == own_room => {
+                broker.check_room_again()
+            }
             Event::Broker(peer, Some(nick)) => broker.on_other_broker(*peer, nick, true),
             Event::PeerConnected { peer, .. } => broker.on_presence(peer, true),
             Event::Broker(peer, None) | Event::PeerDisconnected { peer, .. } => {
                 broker.on_presence(peer, false)
             }
-            Event::MemberLeft { room, peer, .. } if room == own => broker.on_presence(peer, false),
+            Event::MemberLeft { room, peer, .. } if room == own_room => broker.on_presence(peer, false),
             _ => {}
         }
     }
@@ -199,7 +201,7 @@ impl RoomLink {
             && let Some(position) = position
         {
             cursor.take(position, Timestamp::from_ms(broker.wall_ms));
-            self.has_advanced = true;
+            self.has_cursor_advanced = true;
         }
     }
 
@@ -212,11 +214,11 @@ impl RoomLink {
         if self.events.take_earlier() {
             self.mirror.is_stale = true;
         }
-        if self.step >= NextCommand::LoadRetained && self.may_send_command(broker) {
+        if self.phase >= Phase::LoadRetained && self.may_send_command(broker) {
             if let Err(refusal) = self.mirror.poll(broker, cx) {
-                self.step = NextCommand::LoadRetained;
+                self.phase = Phase::LoadRetained;
                 self.on_answer(Err(refusal), broker);
-            } else if self.step == NextCommand::LoadRetained && self.mirror.is_loaded() {
+            } else if self.phase == Phase::LoadRetained && self.mirror.is_loaded() {
                 self.on_open(broker);
             }
         }
@@ -235,41 +237,43 @@ impl RoomLink {
     /// Passes the log page that the node has read for a session to the broker, or requests the next page.
     pub(super) fn poll_log(&mut self, broker: &mut Broker, cx: &mut Context<'_>) {
         loop {
-            if let Some(request) = &mut self.page {
+            if let Some(request) = &mut self.page_request {
                 let Poll::Ready(page) = request.as_mut().poll(cx) else { return };
-                self.page = None;
-                // Any `work` above zero makes the server run another turn.
-                broker.work += 1;
+                self.page_request = None;
+                // Any `turn_work` above zero makes the server run another turn.
+                broker.turn_work += 1;
                 if let Some(page) = page {
                     broker.on_log_page(&page);
                 }
                 return;
             }
-            if self.step != NextCommand::Send || broker.room != RoomState::Open {
+            if self.phase != Phase::Send || broker.room_state != RoomState::Open {
                 return;
             }
             let Some(offsets) = broker.next_log_request() else { return };
             let page = self.events.read_log(self.client.room.clone(), offsets);
-            self.page = Some(Box::pin(async move { page.recv().await.ok() }));
+            self.page_request = Some(Box::pin(async move { page.recv().await.ok() }));
         }
     }
 
     /// Returns when [`Self::poll_requests`] next has something to do, unless the node or the journal wakes
     /// the server earlier.
     pub(super) fn due(&self, broker: &Broker) -> Option<Uptime> {
-        let retry_at =
-            (broker.room == RoomState::Closed && !broker.outbox.is_empty()).then_some(self.retry_at);
-        retry_at
-            .max(broker.outbox.has_recovered_envelopes().then_some(self.resend_recovered_at))
-            .filter(|due| *due > broker.now)
+        let has_refused_envelopes = broker.room_state == RoomState::Closed && !broker.outbox.is_empty();
+        let retry_at = has_refused_envelopes.then_some(self.retry_at);
+        let resend_at = broker.outbox.has_recovered_envelopes().then_some(self.resend_recovered_at);
+        // Nothing is sent before both times have passed. `None` is less than any time.
+        retry_at.max(resend_at).filter(|due| *due > broker.now)
     }
 
     /// Whether another command may be sent to the node. A closed room is retried with one command at a time,
     /// and only while an envelope is waiting.
     fn may_send_command(&self, broker: &Broker) -> bool {
+        if broker.room_state != RoomState::Closed {
+            return true;
+        }
         let is_idle = self.request.is_none() && self.enqueuing.is_none() && self.answers.is_empty();
-        broker.room != RoomState::Closed
-            || is_idle && !broker.outbox.is_empty() && self.retry_at <= broker.now
+        is_idle && !broker.outbox.is_empty() && self.retry_at <= broker.now
     }
 
     /// Handles the answers for envelopes, and gives the node further ones.
@@ -283,7 +287,7 @@ impl RoomLink {
             let is_awaiting_recovered =
                 broker.outbox.has_recovered_envelopes() && broker.now < self.resend_recovered_at;
             if self.enqueuing.is_none()
-                && self.step == NextCommand::Send
+                && self.phase == Phase::Send
                 && !is_awaiting_recovered
                 && self.may_send_command(broker)
             {
@@ -318,7 +322,7 @@ impl RoomLink {
                 return self.on_answer(Err(refusal), broker);
             }
         }
-        broker.work += 1;
+        broker.turn_work += 1;
         self.on_open(broker);
     }
 
@@ -326,31 +330,33 @@ impl RoomLink {
         if !self.may_send_command(broker) {
             return None;
         }
-        Some(match self.step {
-            NextCommand::Join => Box::pin(self.client.join().map_ok(|_| None)),
-            NextCommand::Follow => {
+        Some(match self.phase {
+            Phase::Join => Box::pin(self.client.join().map_ok(|_| None)),
+            Phase::Follow => {
                 let start =
                     self.cursor.clone().map_or(Start::Now, Start::Cursor).with_late_if(self.wants_late);
                 Box::pin(self.client.follow(start).map_ok(Some))
             }
-            NextCommand::LoadRetained | NextCommand::Send => return None,
+            Phase::LoadRetained | Phase::Send => return None,
         })
     }
 
     /// Handles the answer to joining or following the room, or the refusal of any request.
     fn on_answer(&mut self, answer: Result<Option<Cursor>, Refusal>, broker: &mut Broker) {
-        broker.work += 1;
+        broker.turn_work += 1;
         match &answer {
+            // The node has begun to deliver the log from this cursor.
             Ok(Some(cursor)) => {
                 self.cursor = Some(cursor.clone());
-                self.step = NextCommand::LoadRetained;
+                self.phase = Phase::LoadRetained;
                 broker.on_following(cursor.marks.first().copied().unwrap_or_default());
                 self.resend_recovered_at = broker.now.after(RECOVERY_QUIET_TIME);
                 // The room may have counted as closed until it could be joined.
                 broker.check_room_again();
                 broker.retained.is_unpadded = self.client.is_public();
             }
-            Ok(None) => self.step = NextCommand::Follow,
+            // The room is joined.
+            Ok(None) => self.phase = Phase::Follow,
             Err(refusal) => {
                 let advice = match refusal {
                     Refusal::NotPrivate(_) => {
@@ -362,15 +368,15 @@ impl RoomLink {
                 let message = format!("MQTT: clients are refused for now: {refusal}{advice}");
                 faults!(self.faults, Kind::Unavailable).begin(&"--mqtt", message);
                 self.retry_at = broker.now.after(limits::MQTT_RETRY);
-                broker.room = RoomState::Closed;
+                broker.room_state = RoomState::Closed;
             }
         }
     }
 
     /// Marks the room as open, so that clients are accepted, and clears the fault.
     fn on_open(&mut self, broker: &mut Broker) {
-        self.step = NextCommand::Send;
-        broker.room = RoomState::Open;
+        self.phase = Phase::Send;
+        broker.room_state = RoomState::Open;
         if std::mem::take(&mut self.has_refusal_fault) {
             faults!(self.faults, Kind::Unavailable).end(&"--mqtt");
             logs::info!("MQTT: '{}' is open, and clients are accepted now", self.client.room);

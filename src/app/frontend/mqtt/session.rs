@@ -41,11 +41,11 @@ use crate::{app::frontend::limits, engine::api::Body};
 #[derive(Default)]
 pub(super) struct Session {
     /// The client identifier, or empty if the slot is free.
-    pub(super) name: String,
+    pub(super) client_id: String,
     /// The user name, or empty. One user cannot take over the session of another.
     pub(super) user: String,
     /// The number of the session's latest connection.
-    pub(super) connection: u32,
+    pub(super) connection_number: u32,
     /// Whether the connection was paused, and has not caught up with its input. A takeover of the session by
     /// a new connection would discard the unread packets.
     pub(super) has_input_backlog: bool,
@@ -148,19 +148,28 @@ impl DeliveryOptions {
 }
 
 impl Session {
-    /// Queues a message if the client has subscribed to it. `is_own` is true if this client has published the
-    /// message.
+    /// Whether this entry of the broker's table holds no session.
+    pub(super) fn is_free(&self) -> bool {
+        self.client_id.is_empty()
+    }
+
+    pub(super) fn is_connected(&self) -> bool {
+        self.offline_since.is_none()
+    }
+
+    /// Queues a message if the client has subscribed to it. `is_publisher` is true if this client has
+    /// published the message.
     ///
     /// A persistent session defers the message instead if it has deferred messages already, or if its queue
     /// would exceed `limit` bytes. Returns whether the message was deferred.
     pub(super) fn offer(
         &mut self,
         message: &Arc<Publication>,
-        is_own: bool,
+        is_publisher: bool,
         source: Source,
         limit: usize,
     ) -> bool {
-        let options = self.delivery_options(message, is_own, None);
+        let options = self.delivery_options(message, is_publisher, None);
         self.queue_or_defer(message, options, source, limit)
     }
 
@@ -184,10 +193,11 @@ impl Session {
     ) {
         let Some(mut options) = self.delivery_options(message, false, Some(offset)) else { return };
         let queue = &mut self.queue;
-        // Skip a message that No Local may exclude, and one at QoS 0 from before the client's latest connect.
-        if is_of_own_client && options.has_no_local
-            || options.qos == 0 && !queue.deferred.was_connected_at(offset)
-        {
+        // The log does not record which client has published a message, so No Local excludes all clients of
+        // this node.
+        let is_excluded_by_no_local = is_of_own_client && options.has_no_local;
+        let is_qos0_while_offline = options.qos == 0 && !queue.deferred.was_connected_at(offset);
+        if is_excluded_by_no_local || is_qos0_while_offline {
             return;
         }
         if is_stale {
@@ -204,7 +214,7 @@ impl Session {
     fn delivery_options(
         &self,
         message: &Publication,
-        is_own: bool,
+        is_publisher: bool,
         offset: Option<u64>,
     ) -> Option<DeliveryOptions> {
         let mut options = None::<DeliveryOptions>;
@@ -216,11 +226,12 @@ impl Session {
             }
             let is_no_local = subscription.options & NO_LOCAL != 0;
             has_no_local |= is_no_local;
-            if !is_own || !is_no_local {
+            if !is_publisher || !is_no_local {
                 options.get_or_insert_default().add(subscription, message);
             }
         });
-        let options = options.filter(|options| options.qos > 0 || self.offline_since.is_none())?;
+        // A message with QoS 0 is not kept for an offline client.
+        let options = options.filter(|options| options.qos > 0 || self.is_connected())?;
         Some(DeliveryOptions { has_no_local, ..options })
     }
 
@@ -237,26 +248,28 @@ impl Session {
         }
         let Some(options) = options else { return false };
         // A client that keeps up gets a message of any size at once.
-        let is_client_idle = self.offline_since.is_none() && self.queue.bytes == 0;
+        let is_client_idle = self.is_connected() && self.queue.bytes == 0;
         let is_full = self.is_persistent() && !is_client_idle && self.queue.bytes + message.size() > limit;
         let queue = &mut self.queue;
         let is_behind = queue.deferred.is_behind();
-        let defers = (is_full || is_behind) && queue.permissions.may_read(&message.topic);
+        let must_defer = (is_full || is_behind) && queue.permissions.may_read(&message.topic);
         match source {
-            Source::Log { position, end } if defers => {
+            Source::Log { position, end } if must_defer => {
                 if !queue.deferred.add(position, end, options.qos) {
                     queue.dropped += 1;
                 }
                 return true;
             }
             // A client's message is not in the log yet. The session gets it when the room delivers it.
-            Source::Client(position) if (defers || queue.deferred.awaits_own()) && !options.has_no_local => {
+            Source::Client(position)
+                if (must_defer || queue.deferred.awaits_own_clients()) && !options.has_no_local =>
+            {
                 queue.deferred.await_own(position);
                 return true;
             }
             _ => {}
         }
-        // This retained message overtakes the deferred ones, which may include an older value of its topic.
+        // This retained message overtakes the deferred ones, which may include an older message on its topic.
         if is_behind && message.is_retained && !message.topic.starts_with(SYSTEM) {
             queue.deferred.on_overtaken(message);
         }
@@ -273,7 +286,7 @@ impl Session {
 
     /// Whether the client is connected, and has subscribed to the broker's statistics.
     pub(super) fn reads_statistics(&self) -> bool {
-        self.offline_since.is_none() && self.subscriptions.statistics_filters > 0
+        self.is_connected() && self.subscriptions.statistics_filters > 0
     }
 
     /// For an offline session, returns when its will is due, or when it expires if it has no will.
@@ -312,7 +325,7 @@ impl Queue {
     /// Drops the newest message, and returns the bytes that this frees.
     pub(super) fn drop_latest(&mut self) -> usize {
         let Some(latest) = self.waiting.pop_back().or_else(|| self.in_flight.pop_back()) else { return 0 };
-        self.end(&latest);
+        self.on_removed(&latest);
         self.dropped += 1;
         latest.size()
     }
@@ -342,7 +355,7 @@ impl Queue {
             delivery.is_released = true;
             delivery.is_saved = false;
         } else if let Some(done) = self.in_flight.remove(at) {
-            self.end(&done);
+            self.on_removed(&done);
         }
     }
 
@@ -352,24 +365,26 @@ impl Queue {
     /// `is_journaled`. More messages are written then, so that they share the commit.
     pub(super) fn send(
         &mut self,
-        to: &mut Connection,
+        connection: &mut Connection,
         now: Uptime,
         counts: &mut Counts,
         mut context: SendContext<'_>,
         is_journaled: bool,
     ) -> bool {
         let mut needs_commit = false;
-        while to.output.len()
-            < if needs_commit { limits::MQTT_CONGESTED_BYTES } else { limits::MQTT_CHUNK_BYTES }
-            && to.download.is_none()
-            && let Some((at, payload)) = self.choose(to, &mut context)
+        let max_output_bytes = |needs_commit: bool| {
+            if needs_commit { limits::MQTT_CONGESTED_BYTES } else { limits::MQTT_CHUNK_BYTES }
+        };
+        while connection.output.len() < max_output_bytes(needs_commit)
+            && connection.download.is_none()
+            && let Some((at, payload)) = self.choose(connection, &mut context)
             && let Some(next) = self.waiting.get(at)
         {
             let id = self.latest_id.checked_add(1).unwrap_or(1);
             // Identifiers are assigned in order, so only the oldest message in flight can still have the next
             // one.
-            let is_taken = next.id == 0 && self.in_flight.front().is_some_and(|oldest| oldest.id == id);
-            if next.options.qos > 0 && is_taken {
+            let is_id_in_use = next.id == 0 && self.in_flight.front().is_some_and(|oldest| oldest.id == id);
+            if next.options.qos > 0 && is_id_in_use {
                 break;
             }
             let Some(mut next) = self.waiting.remove(at) else { break };
@@ -381,13 +396,14 @@ impl Queue {
                 self.is_changed = true;
             }
             let is_allowed = next.is_released || self.permissions.may_read(&next.message.topic);
-            if !is_allowed || !is_repeated && next.message.is_expired(now) {
-                self.end(&next);
+            let has_expired_unsent = !is_repeated && next.message.is_expired(now);
+            if !is_allowed || has_expired_unsent {
+                self.on_removed(&next);
                 continue;
             }
-            if let Err(loss) = payload.and_then(|body| next.write(is_repeated, body, to, now)) {
+            if let Err(loss) = payload.and_then(|body| next.write(is_repeated, body, connection, now)) {
                 context.losses.add(loss, 1, &next.message.topic);
-                self.end(&next);
+                self.on_removed(&next);
                 continue;
             }
             needs_commit |= is_journaled && next.options.qos == 2;
@@ -397,14 +413,14 @@ impl Queue {
             if next.options.qos > 0 {
                 self.in_flight.push_back(next);
             } else {
-                self.end(&next);
+                self.on_removed(&next);
             }
         }
         needs_commit
     }
 
     /// Accounts for a delivery that has left the queue.
-    fn end(&mut self, delivery: &Delivery) {
+    fn on_removed(&mut self, delivery: &Delivery) {
         self.bytes -= delivery.size();
         if delivery.serial != 0 {
             self.ended_serials.push(delivery.serial);
@@ -418,6 +434,7 @@ impl Queue {
             self.waiting = VecDeque::new();
             self.in_flight = VecDeque::new();
         } else if self.waiting.capacity() / 4 > self.waiting.len() {
+            // Less than a quarter of the capacity is in use.
             self.waiting.shrink_to_fit();
         }
     }
@@ -438,35 +455,39 @@ impl Delivery {
         &self,
         is_repeated: bool,
         body: Option<Body>,
-        to: &mut Connection,
+        connection: &mut Connection,
         now: Uptime,
     ) -> Result<(), Loss> {
         let Delivery { message, options, .. } = self;
         if self.is_released {
-            to.reply(PUBREL, self.id);
+            connection.reply(PUBREL, self.id);
             return Ok(());
         }
         let mut properties = Vec::new();
-        let mut length = Vec::new();
-        if to.is_v5 {
+        let mut properties_length = Vec::new();
+        if connection.is_v5 {
             properties.extend_from_slice(&options.properties);
             message.write_properties(&mut properties, now);
-            packet::write_variable(&mut length, properties.len());
+            packet::write_variable(&mut properties_length, properties.len());
         }
         // The flags in the packet's first byte are DUP (bit 3), QoS (bits 2 and 1) and RETAIN (bit 0).
-        let first = PUBLISH | u8::from(is_repeated) << 3 | options.qos << 1 | u8::from(options.is_retained);
+        let first_byte =
+            PUBLISH | u8::from(is_repeated) << 3 | options.qos << 1 | u8::from(options.is_retained);
         let id = &self.id.to_be_bytes()[..if options.qos > 0 { 2 } else { 0 }];
         let topic = message.topic.as_bytes();
-        let before = to.output.len();
-        // A body is not written here. `missing` is its length, and `to.download` sends it after the head.
+        let before = connection.output.len();
+        // A body is not written here. `missing` is its length, and `connection.download` sends it after the
+        // head.
         let (payload, missing) = body.as_ref().map_or((&message.payload[..], 0), |body| (&[], body.len()));
-        let parts = [&(topic.len() as u16).to_be_bytes(), topic, id, &length, &properties, payload];
-        packet::write_head(&mut to.output, first, &parts, missing);
-        if to.output.len() - before + missing > to.max_packet_bytes {
-            to.output.truncate(before);
+        let parts =
+            [&(topic.len() as u16).to_be_bytes(), topic, id, &properties_length, &properties, payload];
+        packet::write_head(&mut connection.output, first_byte, &parts, missing);
+        if connection.output.len() - before + missing > connection.max_packet_bytes {
+            connection.output.truncate(before);
             return Err(Loss::TooLarge);
         }
-        to.download = body.map(|body| Download::new(std::mem::take(&mut to.output), body, now));
+        connection.download =
+            body.map(|body| Download::new(std::mem::take(&mut connection.output), body, now));
         Ok(())
     }
 }

@@ -67,7 +67,7 @@ pub(crate) struct SessionFile {
     /// Maximum bytes of queued messages in the session file.
     budget: usize,
     /// The history's directory. Without it, there is no journal, and large payloads are not on disk.
-    history: Option<PathBuf>,
+    history_dir: Option<PathBuf>,
     /// Whether the node keeps messages at all.
     keeps_messages: bool,
     /// Whether the journal is not read, because the history's disk is missing or unresponsive and the
@@ -111,8 +111,8 @@ impl SessionFile {
             .as_ref()
             .map(|kept| kept.named(name))
             .or_else(|| Some(config.history.as_ref()?.join(name)));
-        let budget = (config.keep.bytes / STORED_BUDGET_DIVISOR)
-            .clamp(limits::MQTT_STORED_BYTES[0], limits::MQTT_STORED_BYTES[1]);
+        let [min_budget, max_budget] = limits::MQTT_STORED_BYTES;
+        let budget = (config.keep.bytes / STORED_BUDGET_DIVISOR).clamp(min_budget, max_budget);
         SessionFile {
             path,
             file: StateFile::default(),
@@ -121,7 +121,7 @@ impl SessionFile {
             is_lazy: node::settings::rooms(config).disk.is_lazy,
             key: key.clone(),
             budget,
-            history: config.history.clone(),
+            history_dir: config.history.clone(),
             keeps_messages: config.keep.bytes > 0 && !config.keep.age.is_zero(),
             skips_journal: false,
             background_read: None,
@@ -135,7 +135,7 @@ impl SessionFile {
         if missing_disk.is_none() {
             return self;
         }
-        let is_beside_history = self.path.as_deref().and_then(Path::parent) == self.history.as_deref();
+        let is_beside_history = self.path.as_deref().and_then(Path::parent) == self.history_dir.as_deref();
         if self.syncs() || is_beside_history {
             self.read_in_background(missing_disk, faults);
         } else {
@@ -151,13 +151,14 @@ impl SessionFile {
 
     /// Whether a node with this key can read a journal with these bytes without finding damage.
     pub(crate) fn is_journal_intact(key: &Keypair, bytes: &[u8]) -> bool {
-        !frames::read(key, bytes).1
+        let (_commits, is_damaged) = frames::read(key, bytes);
+        !is_damaged
     }
 
     /// Returns a closure that reads both files, and blocks while it does.
     fn reader(&self, faults: &FaultList) -> impl FnOnce() -> Files + Clone + use<> {
         let path = self.path.clone();
-        let history = if self.skips_journal { None } else { self.history.clone() };
+        let history_dir = if self.skips_journal { None } else { self.history_dir.clone() };
         let key = self.key.clone();
         let faults = faults.clone();
         move || {
@@ -166,7 +167,7 @@ impl SessionFile {
             }
             Files {
                 sessions: StateFile::open(path.as_deref(), limits::MQTT_STORED_FILE_BYTES, &faults),
-                journal: history.map(|dir| Journal::open(&dir.join("mqtt-journal"), &key, &faults)),
+                journal: history_dir.map(|dir| Journal::open(&dir.join("mqtt-journal"), &key, &faults)),
             }
         }
     }
@@ -206,11 +207,11 @@ impl SessionFile {
 
     /// Whether the node syncs a message before it acknowledges it.
     pub(super) fn syncs(&self) -> bool {
-        self.history.is_some() && !self.is_lazy
+        self.history_dir.is_some() && !self.is_lazy
     }
 
     pub(super) fn history_kind(&self) -> HistoryKind {
-        match self.history {
+        match self.history_dir {
             _ if !self.keeps_messages => HistoryKind::Off,
             None => HistoryKind::Memory,
             Some(_) => HistoryKind::Disk { stored_bytes: self.budget },
@@ -237,7 +238,7 @@ impl SessionFile {
             // Move the sessions to the journal, unless it gets no commits or none were restored. Both files
             // include the *cursor*, which says how far the broker has read the room, so `room.cursor` is set
             // once sessions were restored.
-            if !broker.commits.is_on || room.cursor.is_none() {
+            if !broker.commits.is_enabled || room.cursor.is_none() {
                 journal.clear();
             } else if !journal.write_now(broker, room) {
                 return;
@@ -267,26 +268,28 @@ impl SessionFile {
     /// longer needed.
     pub(super) fn poll_written(&mut self, broker: &mut Broker, cx: &mut Context<'_>) {
         let is_journaled = self.journal.as_mut().is_some_and(|journal| journal.poll_written(broker, cx));
-        if (is_journaled || !broker.commits.is_on) && std::mem::take(&mut self.has_old_sessions) {
+        if (is_journaled || !broker.commits.is_enabled) && std::mem::take(&mut self.has_old_sessions) {
             self.file.write(FIRST_LINE.to_vec());
         }
     }
 
     /// Stores the sessions at the stop. They stay in the journal if the session file cannot hold all of them.
     pub(super) fn save(&mut self, broker: &mut Broker, room: &RoomLink) {
-        if !broker.commits.is_on {
+        if !broker.commits.is_enabled {
             self.journal = None;
         }
         let Some(mut journal) = self.journal.take() else {
-            return self.write(broker, room);
+            return self.write_session_file(broker, room);
         };
         let is_journaled =
             (broker.commits.has_sessions() || broker.has_changes()) && journal.write_now(broker, room);
         if is_journaled {
             self.clear_session_file();
         }
-        if !is_journaled || broker.outbox.is_empty() && broker.queued_bytes() <= self.budget {
-            self.write(broker, room);
+        // The session file has no place for unsent envelopes, and only a budget for queued messages.
+        let fits_session_file = broker.outbox.is_empty() && broker.queued_bytes() <= self.budget;
+        if !is_journaled || fits_session_file {
+            self.write_session_file(broker, room);
             if wait_until_written(&self.file) {
                 journal.clear();
             }
@@ -312,7 +315,7 @@ impl SessionFile {
             }
         }
 
-        broker.commits.is_on = !self.is_lazy && journal.file.is_on_disk();
+        broker.commits.is_enabled = !self.is_lazy && journal.file.is_on_disk();
     }
 
     /// Empties the session file if it still has the sessions from before the start.
@@ -323,7 +326,7 @@ impl SessionFile {
     }
 
     /// Writes the session file, if there are sessions.
-    fn write(&self, broker: &mut Broker, room: &RoomLink) {
+    fn write_session_file(&self, broker: &mut Broker, room: &RoomLink) {
         if self.is_on_disk()
             && let Some(cursor) = &room.cursor
             && let Some(record) = broker.sessions_record(&room.client.room, cursor, self.budget)
@@ -331,7 +334,7 @@ impl SessionFile {
         {
             self.file.write_now([FIRST_LINE, &sealed].concat());
             let count = broker.queued_large_payloads();
-            if self.history.is_none() && count > 0 {
+            if self.history_dir.is_none() && count > 0 {
                 logs::warn!(
                     "MQTT: {count} queued large payloads are lost unless another member has them; give --history"
                 );

@@ -39,7 +39,7 @@ fn subscribe(filter: &str) -> Vec<u8> {
 
 fn broker(series: u32) -> Broker {
     let mut broker = Broker::new(Vec::new(), 256 * 1024, series);
-    broker.room = RoomState::Open;
+    broker.room_state = RoomState::Open;
     broker
 }
 
@@ -173,7 +173,7 @@ fn a_silent_client_leaves_its_will_after_the_delay() {
 fn an_old_command_is_not_carried_out_again() {
     let (broker, envelopes) = (&mut broker(1), envelopes::<3>(0));
     let client = &mut connect(broker, &[hello("a"), subscribe("#")]);
-    broker.on_retained(&envelopes[0], 0, Duration::ZERO, false);
+    broker.on_retained(&envelopes[0], 0, Duration::ZERO);
     envelopes[1..].iter().for_each(|envelope| broker.on_message(envelope, envelope.time_ms, Duration::ZERO));
     assert_eq!(talk(broker, client, &[]), numbers(&[1, 2]));
 }
@@ -184,7 +184,7 @@ fn the_later_retained_value_counts() {
     let client = &mut connect(broker, &[hello("a"), publish(RETAIN, "t", &[9])]);
     let own = store(broker, 2);
     for (message, last) in [(&envelopes[0], 9), (&own, 9), (&envelopes[1], 9), (&envelopes[3], 3)] {
-        broker.on_retained(message, message.time_ms, Duration::ZERO, false);
+        broker.on_retained(message, message.time_ms, Duration::ZERO);
         let got = talk(broker, client, &subscribe("t")).expect("an answer");
         assert!(got.ends_with(&publish(RETAIN, "t", &[last])), "{got:?}");
     }
@@ -234,7 +234,7 @@ fn subscribers_end_on_the_value_that_is_retained() {
 fn a_value_that_was_loaded_early_keeps_its_place_in_its_series() {
     let (broker, envelopes) = (&mut broker(1), envelopes::<3>(RETAIN));
     let client = &mut connect(broker, &[hello("a"), subscribe("t")]);
-    broker.on_retained(&envelopes[2], 2, Duration::ZERO, true);
+    broker.load_retained(&envelopes[2], 2, Duration::ZERO);
     envelopes.iter().for_each(|envelope| broker.on_message(envelope, envelope.time_ms, Duration::ZERO));
     assert_eq!(talk(broker, client, &[]), numbers(&[0, 1, 2]));
 }
@@ -277,7 +277,7 @@ fn a_takeover_waits_for_held_packets() {
 #[test]
 fn expired_values_make_way_and_a_refused_update_leaves_no_old_value() {
     let broker = &mut Broker::new(Vec::new(), 1000, 1);
-    broker.room = RoomState::Open;
+    broker.room_state = RoomState::Open;
     connect(broker, &[hello_with_will(), packet(0x31, &[&text("e"), &[5, 2, 0, 0, 0, 1], b"x"])]);
     broker.now = Uptime(1000);
     let small = publish(RETAIN, "t", b"old");
@@ -291,7 +291,7 @@ fn expired_values_make_way_and_a_refused_update_leaves_no_old_value() {
 fn a_flood_of_retained_topics_leaves_room_for_a_sensor_in_any_budget() {
     for budget in [256 << 10, 3 << 20] {
         let broker = &mut Broker::new(Vec::new(), budget, 1);
-        broker.room = RoomState::Open;
+        broker.room_state = RoomState::Open;
         let flood = &mut connect(broker, &[hello("flood")]);
         for number in 0..budget / 700 {
             talk(broker, flood, &publish(RETAIN, &format!("junk/{number}"), b"x")).expect("taken");

@@ -51,10 +51,12 @@ impl Users {
 
     /// Whether a password that was right for the users `before` a reload is still right.
     pub(super) fn still_admits(&self, name: &str, password: &[u8], before: &[MqttUser]) -> bool {
-        self.known.is_empty()
-            || find(&self.known, name).is_some_and(|user| {
-                find(before, name).is_some_and(|old| old.hash == user.hash) || verify(user, password)
-            })
+        if self.known.is_empty() {
+            return true;
+        }
+        let Some(user) = find(&self.known, name) else { return false };
+        let is_hash_unchanged = find(before, name).is_some_and(|old| old.hash == user.hash);
+        is_hash_unchanged || verify(user, password)
     }
 
     /// Checks a password. Returns the user name for the client's session, or `None` if the password is wrong.
@@ -69,8 +71,8 @@ impl Users {
         let Some(first) = self.known.first() else { return Some(if self.acl.is_some() { name } else { "" }) };
         let known = find(&self.known, name);
         // Verify against some user in any case, so that an unknown name takes as long as a known one.
-        let user = (verify(known.unwrap_or(first), password) && known.is_some()).then_some(name);
-        if user.is_none() {
+        let is_valid = verify(known.unwrap_or(first), password) && known.is_some();
+        if !is_valid {
             self.blocked.push(from);
             self.blocked_until.get_or_insert(now.after(limits::MQTT_RETRY));
         } else if !self.authenticated.contains(&from) {
@@ -79,7 +81,7 @@ impl Users {
             }
             self.authenticated.push(from);
         }
-        user
+        is_valid.then_some(name)
     }
 }
 

@@ -57,11 +57,11 @@ pub(super) struct LogReading {
     end: u64,
     /// The offset at which the next envelope begins, unless the node skips some. `None` before the first
     /// envelope.
-    expected: Option<u64>,
+    expected_offset: Option<u64>,
     /// The offsets of the envelope that is being handled. Empty if there is none, or if it is not in the log.
-    current: Range<u64>,
+    current_offsets: Range<u64>,
     /// The slot of the session for which the latest page was read.
-    slot: usize,
+    refilled_slot: usize,
 }
 
 impl LogReading {
@@ -71,10 +71,13 @@ impl LogReading {
 
     /// Returns the source of the message at `index` in the envelope that is being handled.
     pub(super) fn source(&self, index: usize) -> Source {
-        if self.current.is_empty() {
+        if self.current_offsets.is_empty() {
             return Source::Unlogged;
         }
-        Source::Log { position: LogPosition { offset: self.current.start, index }, end: self.current.end }
+        Source::Log {
+            position: LogPosition { offset: self.current_offsets.start, index },
+            end: self.current_offsets.end,
+        }
     }
 }
 
@@ -98,9 +101,10 @@ impl Broker {
     ) {
         // The upper half of a log's ID identifies the history, which is new if the node has left the room and
         // joined it again.
+        let history_of = |log: u64| log >> 32;
         if let Some(Mark { log, .. }) = envelope.position.as_ref().map(|step| step.position.mark)
             && log != 0
-            && log >> 32 != self.log.id >> 32
+            && history_of(log) != history_of(self.log.id)
         {
             self.on_following(Mark { log, offset: 0 });
         }
@@ -108,21 +112,26 @@ impl Broker {
         if offsets.is_empty() {
             return handle(self);
         }
-        if self.log.expected.replace(offsets.end).is_some_and(|expected| expected != offsets.start) {
+        if self
+            .log
+            .expected_offset
+            .replace(offsets.end)
+            .is_some_and(|expected_offset| expected_offset != offsets.start)
+        {
             // The node has skipped some offsets. End each session's last span, so that it cannot cover them.
             for session in &mut self.sessions {
                 session.queue.deferred.close();
             }
         }
-        self.log.current = offsets.clone();
+        self.log.current_offsets = offsets.clone();
         handle(self);
         for slot in 0..self.sessions.len() {
             let deferred = &self.sessions[slot].queue.deferred;
-            if (deferred.is_open() || deferred.awaits_own()) && !deferred.was_offered(offsets.start) {
+            if (deferred.is_open() || deferred.awaits_own_clients()) && !deferred.was_offered(offsets.start) {
                 self.review_unoffered(slot, envelope);
             }
         }
-        self.log.current = 0..0;
+        self.log.current_offsets = 0..0;
         self.log.end = self.log.end.max(offsets.end);
     }
 
@@ -136,12 +145,12 @@ impl Broker {
             return;
         }
         let Some(data) = message.content.data() else { return };
-        let own = if self.is_of_own_client(message) { data.position() } else { None };
+        let own_position = if self.is_of_own_client(message) { data.position() } else { None };
         for (index, value) in data.values().enumerate() {
             let deferred = &self.sessions[slot].queue.deferred;
-            let is_awaited =
-                own.is_some_and(|envelope| deferred.awaits_own_message(SeriesPosition { envelope, index }));
-            self.work += 1 + self.sessions[slot].subscriptions.wildcards();
+            let is_awaited = own_position
+                .is_some_and(|envelope| deferred.awaits_own_message(SeriesPosition { envelope, index }));
+            self.turn_work += 1 + self.sessions[slot].subscriptions.wildcards();
             if !is_awaited || *is_outdated {
                 if deferred.is_open() && self.sessions[slot].matches(self.topic_of(value.subject)) {
                     self.sessions[slot].queue.deferred.close();
@@ -151,7 +160,7 @@ impl Broker {
                 self.sessions[slot].offer_returned(&publication, self.log.source(index), limit);
             }
         }
-        if own == Some(self.outbox.latest_position().envelope) {
+        if own_position == Some(self.outbox.latest_position().envelope) {
             self.sessions[slot].queue.deferred.on_own_returned();
         }
     }
@@ -166,7 +175,7 @@ impl Broker {
             HistoryKind::Off => return usize::MAX,
             HistoryKind::Memory => return FULL_BYTES,
             // With a journal, `stored_bytes` does not apply.
-            HistoryKind::Disk { .. } if self.commits.is_on => usize::MAX,
+            HistoryKind::Disk { .. } if self.commits.is_enabled => usize::MAX,
             HistoryKind::Disk { stored_bytes } => stored_bytes,
         };
         let half = self.allowance.assured_bytes().min(stored_bytes) / 2;
@@ -180,17 +189,17 @@ impl Broker {
 
     /// Returns the offsets to read for a connected session whose queue runs low. Sessions take turns.
     pub(in crate::app::frontend::mqtt) fn next_log_request(&mut self) -> Option<Range<u64>> {
-        let is_reading =
-            |session: &Session| session.offline_since.is_none() && session.queue.deferred.is_behind();
-        if self.stop.is_some() || !self.sessions.iter().any(is_reading) {
+        let is_catching_up = |session: &Session| session.is_connected() && session.queue.deferred.is_behind();
+        if self.stopping.is_some() || !self.sessions.iter().any(is_catching_up) {
             return None;
         }
-        let low = self.refill_limit() / REFILL_THRESHOLD_DIVISOR;
+        let refill_threshold = self.refill_limit() / REFILL_THRESHOLD_DIVISOR;
         let count = self.sessions.len();
-        let mut slots = (1..=count).map(|step| (self.log.slot + step) % count);
-        let slot = slots
-            .find(|slot| is_reading(&self.sessions[*slot]) && self.sessions[*slot].queue.bytes <= low)?;
-        self.log.slot = slot;
+        let mut slots = (1..=count).map(|step| (self.log.refilled_slot + step) % count);
+        let slot = slots.find(|slot| {
+            is_catching_up(&self.sessions[*slot]) && self.sessions[*slot].queue.bytes <= refill_threshold
+        })?;
+        self.log.refilled_slot = slot;
         self.sessions[slot].queue.deferred.begin_reading()
     }
 
@@ -202,9 +211,9 @@ impl Broker {
     /// Handles the page that [`Self::next_log_request`] asked for, unless the session's client has
     /// disconnected meanwhile.
     pub(in crate::app::frontend::mqtt) fn on_log_page(&mut self, page: &LogPage) {
-        self.work += 1;
-        let slot = self.log.slot;
-        let Some(session) = self.sessions.get(slot).filter(|session| session.offline_since.is_none()) else {
+        self.turn_work += 1;
+        let slot = self.log.refilled_slot;
+        let Some(session) = self.sessions.get(slot).filter(|session| session.is_connected()) else {
             return;
         };
         let Some((start, end)) = session.queue.deferred.next() else { return };
@@ -234,7 +243,7 @@ impl Broker {
             if message.content.is_chat() || *is_outdated {
                 continue;
             }
-            self.work += data.bytes.len();
+            self.turn_work += data.bytes.len();
             let is_of_own_client = self.is_of_own_client(message);
             for (index, value) in data.values().enumerate() {
                 let position = LogPosition { offset: offsets.start.max(start.offset), index };

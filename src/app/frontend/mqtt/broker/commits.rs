@@ -50,7 +50,7 @@ const SETTLED: u32 = 3;
 #[derive(Default)]
 pub(in crate::app::frontend::mqtt) struct Commits {
     /// Whether a journal is being written.
-    pub(in crate::app::frontend::mqtt) is_on: bool,
+    pub(in crate::app::frontend::mqtt) is_enabled: bool,
     /// The latest commit that something waits for.
     pub(super) latest_requested: u64,
     /// The latest commit that was encoded.
@@ -61,19 +61,19 @@ pub(in crate::app::frontend::mqtt) struct Commits {
     /// commit then, so that messages still reach their subscribers.
     is_failing: bool,
     /// For each slot, whether the journal has a session in it.
-    slots: Vec<bool>,
+    journaled_slots: Vec<bool>,
     /// The cursor of the latest commit.
     cursor: String,
 }
 
 impl Commits {
     /// Requests a commit of all changes so far, and returns its number.
-    pub(super) fn demand(&mut self) -> u64 {
-        self.latest_requested = self.latest_encoded + u64::from(self.is_on);
+    pub(super) fn request(&mut self) -> u64 {
+        self.latest_requested = self.latest_encoded + u64::from(self.is_enabled);
         self.latest_requested
     }
 
-    pub(in crate::app::frontend::mqtt) fn is_demanded(&self) -> bool {
+    pub(in crate::app::frontend::mqtt) fn is_requested(&self) -> bool {
         self.latest_requested > self.latest_encoded
     }
 
@@ -92,34 +92,34 @@ impl Commits {
     }
 
     pub(in crate::app::frontend::mqtt) fn has_sessions(&self) -> bool {
-        self.slots.contains(&true)
+        self.journaled_slots.contains(&true)
     }
 
     /// Whether a connection waits for a commit that is already encoded. The connection must get no more
     /// output then, which could make it wait for the next commit, and so on for ever.
     pub(super) fn blocks_output_of(&self, connection: &Connection) -> bool {
-        connection.commit.is_some_and(|commit| commit <= self.latest_encoded)
+        connection.awaited_commit.is_some_and(|commit| commit <= self.latest_encoded)
     }
 }
 
 impl Broker {
     /// Whether the session in `slot` is in the journal, or belongs there.
     pub(super) fn is_journaled(&self, slot: usize) -> bool {
-        self.commits.is_on
-            && (self.sessions[slot].is_persistent() || self.commits.slots.get(slot) == Some(&true))
+        self.commits.is_enabled
+            && (self.sessions[slot].is_persistent() || self.commits.journaled_slots.get(slot) == Some(&true))
     }
 
     /// Holds back a connection's output until the journal has the current state of its session.
     pub(super) fn hold_output(&mut self, slot: usize, connection: &mut Connection) {
-        let commit = self.demand_commit(slot);
-        connection.commit = if self.commits.is_failing { None } else { commit };
+        let commit = self.request_commit(slot);
+        connection.awaited_commit = if self.commits.is_failing { None } else { commit };
     }
 
     /// Requests a commit with the current state of a session. Returns its number, or `None` if the session is
     /// not journaled.
-    pub(super) fn demand_commit(&mut self, slot: usize) -> Option<u64> {
+    pub(super) fn request_commit(&mut self, slot: usize) -> Option<u64> {
         self.sessions[slot].queue.is_changed = true;
-        self.is_journaled(slot).then(|| self.commits.demand())
+        self.is_journaled(slot).then(|| self.commits.request())
     }
 
     /// Whether the next commit would have more than a cursor.
@@ -139,22 +139,23 @@ impl Broker {
     ) -> Vec<u8> {
         let commits = &mut self.commits;
         if is_first {
-            commits.slots = Vec::new();
+            commits.journaled_slots = Vec::new();
             commits.cursor = String::new();
             self.outbox.settled = Vec::new();
         }
         commits.latest_encoded += 1;
-        commits.slots.resize(self.sessions.len(), false);
+        commits.journaled_slots.resize(self.sessions.len(), false);
         let mut out = Vec::new();
         let mut message_indices = MessageIndices::new();
         let time = self.started_at.at(self.now);
-        let before = std::mem::replace(&mut commits.cursor, cursor.to_string());
+        let previous = std::mem::replace(&mut commits.cursor, cursor.to_string());
         let cursor =
-            map_words(&commits.cursor, &before, |word, before| if word == before { "=" } else { word });
+            map_words(&commits.cursor, &previous, |word, previous| if word == previous { "=" } else { word });
         put(&mut out, &[], &[time.boot, time.seconds]);
         put(&mut out, &[room.as_str().as_bytes(), cursor.as_bytes()], &[]);
         for (slot, session) in self.sessions.iter_mut().enumerate() {
-            let was_journaled = std::mem::replace(&mut commits.slots[slot], session.is_persistent());
+            let was_journaled =
+                std::mem::replace(&mut commits.journaled_slots[slot], session.is_persistent());
             // If the journal has an earlier session in this slot, that one is ended first. `is_known` says
             // that the journal has the present one.
             session.journal_state.is_known &= was_journaled && session.is_persistent();
@@ -171,7 +172,8 @@ impl Broker {
             }
         }
         // The outbox is the queue of clients' messages on their way into the room.
-        for data in self.outbox.for_journal(if is_first { 0 } else { commits.latest_encoded }) {
+        let first_commit = if is_first { 0 } else { commits.latest_encoded };
+        for data in self.outbox.for_journal(first_commit) {
             let Some(Position { series, number }) = data.position() else { continue };
             put(&mut out, &[], &[ENVELOPE, series, number, data.values().count() as u32]);
             for value in data.values() {
@@ -191,24 +193,29 @@ impl Broker {
         room: &Room,
         commits: &[Vec<u8>],
     ) -> Result<Option<Cursor>, Reason> {
-        let time =
+        let read_time =
             |from: &mut Reader<'_>| Ok(BootTime { boot: from.number_u32()?, seconds: from.number_u32()? });
-        let Some(last) = commits.last() else { return Ok(None) };
-        let last = time(&mut Reader(last))?;
+        let Some(last_commit) = commits.last() else { return Ok(None) };
+        let last_commit_at = read_time(&mut Reader(last_commit))?;
         let mut cursor = String::new();
         let mut sessions = Vec::new();
         for commit in commits {
             let from = &mut Reader(commit);
-            let before_last = Duration::from_secs(last.seconds.saturating_sub(time(from)?.seconds).into());
+            let seconds_before_last = last_commit_at.seconds.saturating_sub(read_time(from)?.seconds);
             if !self.is_same_room(room, from.string()?) {
                 return Ok(None);
             }
-            cursor =
-                map_words(from.string()?, &cursor, |word, before| if word == "=" { before } else { word });
-            self.read_entries(from, &mut sessions, before_last + self.started_at.at(self.now).since(last))?;
+            cursor = map_words(
+                from.string()?,
+                &cursor,
+                |word, previous| if word == "=" { previous } else { word },
+            );
+            let since_last_commit = self.started_at.at(self.now).since(last_commit_at);
+            let age = Duration::from_secs(seconds_before_last.into()) + since_last_commit;
+            self.read_entries(from, &mut sessions, age)?;
         }
         self.outbox.settled.clear();
-        for mut session in sessions.into_iter().filter(|session| !session.name.is_empty()) {
+        for mut session in sessions.into_iter().filter(|session| !session.is_free()) {
             session.queue.put_in_order();
             self.adopt(session);
         }
@@ -227,6 +234,7 @@ impl Broker {
     ) -> Result<(), Reason> {
         let mut messages = Vec::new();
         while !from.0.is_empty() {
+            // Each entry begins with its tag, and then has a slot or a series.
             match (from.number_u32()?, from.number_u32()?) {
                 (kind @ (END | SESSION), slot) if (slot as usize) < limits::MQTT_SESSIONS => {
                     let slot = slot as usize;
@@ -252,8 +260,11 @@ impl Broker {
     }
 }
 
-/// Maps each word of `text` by `replace`, which also gets the word at the same position of `before`.
-fn map_words<'a>(text: &'a str, before: &'a str, replace: fn(&'a str, &'a str) -> &'a str) -> String {
-    let mut before = before.split(' ');
-    text.split(' ').map(|word| replace(word, before.next().unwrap_or_default())).collect::<Vec<_>>().join(" ")
+/// Maps each word of `text` by `replace`, which also gets the word at the same position of `previous`.
+fn map_words<'a>(text: &'a str, previous: &'a str, replace: fn(&'a str, &'a str) -> &'a str) -> String {
+    let mut previous = previous.split(' ');
+    text.split(' ')
+        .map(|word| replace(word, previous.next().unwrap_or_default()))
+        .collect::<Vec<_>>()
+        .join(" ")
 }

@@ -60,14 +60,16 @@ impl<'a> Connect<'a> {
             connect.will = Value { properties, qos, subject: body.text()?, bytes: body.bytes()? };
         }
         // In MQTT 3.1, the packet may end before the fields that its flags announce.
-        if flags & USER != 0 && !(is_v31 && body.0.is_empty()) {
+        let is_omitted = |body: &Reader<'_>| is_v31 && body.0.is_empty();
+        if flags & USER != 0 && !is_omitted(&body) {
             connect.user = body.text()?;
         }
-        if flags & PASSWORD != 0 && !(is_v31 && body.0.is_empty()) {
+        if flags & PASSWORD != 0 && !is_omitted(&body) {
             connect.password = body.bytes()?;
         }
         let forbidden = if flags & WILL == 0 { RESERVED | WILL_QOS | WILL_RETAIN } else { RESERVED };
-        if flags & forbidden != 0 && !is_v31 || !body.0.is_empty() {
+        let has_forbidden_flags = flags & forbidden != 0 && !is_v31;
+        if has_forbidden_flags || !body.0.is_empty() {
             return Err(Reason::Malformed);
         }
         let needs_name = is_v31 || !is_v5 && flags & CLEAN == 0;
@@ -88,20 +90,20 @@ impl Broker {
     ) -> Vec<MqttUser> {
         self.users.acl = acl;
         for session in &mut self.sessions {
-            session.queue.permissions = self.users.permissions(&session.user, &session.name);
+            session.queue.permissions = self.users.permissions(&session.user, &session.client_id);
         }
         std::mem::replace(&mut self.users.known, users)
     }
 
-    /// Whether a reload has made a connection's user or password invalid. `before` is the result of
+    /// Whether a reload has made a connection's user or password invalid. `previous_users` is the result of
     /// [`Self::set_access`].
     pub(in crate::app::frontend::mqtt) fn is_revoked(
         &self,
         connection: &Connection,
-        before: &[MqttUser],
+        previous_users: &[MqttUser],
     ) -> bool {
         self.slot(connection).is_some_and(|slot| {
-            !self.users.still_admits(&self.sessions[slot].user, &connection.password, before)
+            !self.users.still_admits(&self.sessions[slot].user, &connection.password, previous_users)
         })
     }
 
@@ -115,20 +117,20 @@ impl Broker {
         let out = &mut connection.output;
         // The bytes of a CONNACK are the flags and the reason. In MQTT 5, both packets end with a 0 for the
         // length of their properties.
-        match (connection.session, connection.is_v5, reason.return_code()) {
+        match (connection.slot, connection.is_v5, reason.return_code()) {
             _ if reason == Reason::Closed => {}
             (Some(_), true, _) => packet::write(out, DISCONNECT, &[&[reason as u8, 0]]),
             (None, true, _) => packet::write(out, CONNACK, &[&[0, reason as u8, 0]]),
             (None, false, Some(code)) => packet::write(out, CONNACK, &[&[0, code]]),
             _ => {}
         }
-        if let Some(from) = connection.from
+        if let Some(ip) = connection.ip
             && !matches!(reason, Reason::Closed | Reason::Stopping)
         {
-            let name = connection.session.map_or_else(String::new, |slot| self.sessions[slot].name.clone());
-            self.report(format_args!("client {name:?} at {from} {}", reason.text()));
+            let name = connection.slot.map_or_else(String::new, |slot| self.sessions[slot].client_id.clone());
+            self.report(format_args!("client {name:?} at {ip} {}", reason.text()));
         }
-        self.work += 1;
+        self.turn_work += 1;
         self.uploads.abandon(connection);
         // Publishers were waiting for this client. For a while they wait for no new connection, so that a
         // slow client cannot hold them up again by reconnecting.
@@ -145,60 +147,58 @@ impl Broker {
     /// Handles a CONNECT. Pauses the connection if the packet has to wait: a client that takes over a session
     /// waits, for at most `MQTT_TAKEOVER`, until the pending packets of the session's previous connection are
     /// handled.
-    pub(super) fn on_connect(&mut self, mut body: Reader<'_>, from: &mut Connection) -> Result<(), Reason> {
-        let protocol = body.text()?;
-        let level = body.byte()?;
-        from.is_bridge = level & BRIDGE != 0;
-        // The protocol level is 3 for MQTT 3.1, whose name is `MQIsdp`, 4 for MQTT 3.1.1, and 5 for MQTT 5.
-        (from.is_v31, from.is_v5) = match (protocol, level & !BRIDGE) {
-            ("MQIsdp", 3) => (true, false),
-            ("MQTT", version @ (4 | 5)) => (false, version == 5),
-            ("MQTT" | "MQIsdp", _) => return Err(Reason::Version),
-            _ => return Err(Reason::Protocol),
-        };
+    pub(super) fn on_connect(
+        &mut self,
+        mut body: Reader<'_>,
+        connection: &mut Connection,
+    ) -> Result<(), Reason> {
+        read_protocol(&mut body, connection)?;
         let Connect { flags, keep_alive, properties, name, will, user, password } =
-            Connect::read(body, from)?;
-        let default_expiry = if from.is_v5 || flags & CLEAN != 0 { 0 } else { u32::MAX };
+            Connect::read(body, connection)?;
+        // Before MQTT 5, a session that is not clean never expires.
+        let default_expiry = if connection.is_v5 || flags & CLEAN != 0 { 0 } else { u32::MAX };
         let expiry = properties.number(packet::SESSION_EXPIRY).unwrap_or(default_expiry);
         // While the stored sessions cannot be read (`lacks_sessions`), persistent clients are refused.
-        if self.room != RoomState::Open || self.lacks_sessions && expiry > 0 {
+        if self.room_state != RoomState::Open || self.lacks_sessions && expiry > 0 {
             return Err(Reason::Unavailable);
         }
-        from.is_paused = self.now < from.last_packet_at.after(limits::MQTT_TAKEOVER)
-            && self.sessions.iter().any(|other| other.has_input_backlog && other.name == name);
-        if from.is_paused {
+        connection.is_paused = self.now < connection.last_packet_at.after(limits::MQTT_TAKEOVER)
+            && self.sessions.iter().any(|other| other.has_input_backlog && other.client_id == name);
+        if connection.is_paused {
             return Ok(());
         }
-        let user = self.users.check(user, password, from.from, self.now).ok_or(Reason::Password)?;
+        let user = self.users.check(user, password, connection.ip, self.now).ok_or(Reason::Password)?;
         let will_delay = Properties(will.properties).number(packet::WILL_DELAY).unwrap_or(0);
         let will = if flags & WILL != 0 {
             Some(self.validate_message(&will, flags & WILL_RETAIN != 0)?)
         } else {
             None
         };
-        self.latest_connection = self.latest_connection.wrapping_add(1).max(1);
+        self.latest_connection_number = self.latest_connection_number.wrapping_add(1).max(1);
         // This state lets the broker notice that the client has moved to another broker (see `wills.rs`).
         let device = Device::new(name, will.as_deref(), self.now);
-        let assigned = name
+        // The broker chooses an identifier for a client that has none.
+        let assigned_id = name
             .is_empty()
-            .then(|| format!("warren-{}-{}", self.outbox.position.series, self.latest_connection));
-        let name = assigned.as_deref().unwrap_or(name);
+            .then(|| format!("warren-{}-{}", self.outbox.position.series, self.latest_connection_number));
+        let name = assigned_id.as_deref().unwrap_or(name);
         let slot = self.find_slot(name, user, flags & CLEAN != 0)?;
 
         let session = &mut self.sessions[slot];
         // MQTT 3.1 has no Session Present flag.
+        let is_present = !session.is_free() && !connection.is_v31;
         write_connack(
-            from,
-            !session.name.is_empty() && !from.is_v31,
+            connection,
+            is_present,
             expiry,
-            assigned.as_deref(),
-            self.bodies.largest(),
+            assigned_id.as_deref(),
+            self.bodies.max_payload_bytes(),
         );
-        session.name = name.into();
+        session.client_id = name.into();
         session.user = user.into();
         session.queue.permissions = self.users.permissions(user, name);
         session.queue.deferred.on_connect(self.log.end());
-        session.connection = self.latest_connection;
+        session.connection_number = self.latest_connection_number;
         session.offline_since = None;
         session.will = will;
         session.will_delay = will_delay;
@@ -207,22 +207,22 @@ impl Broker {
         session.journal_state.is_head_changed = true;
         session.expiry = expiry.min(limits::MQTT_SESSION_SECONDS);
 
-        let max = |id| properties.number(id).unwrap_or(u32::MAX) as usize;
-        from.session = Some(slot);
-        from.number = self.latest_connection;
+        let client_limit = |id| properties.number(id).unwrap_or(u32::MAX) as usize;
+        connection.slot = Some(slot);
+        connection.number = self.latest_connection_number;
         if self.has_passwords() {
-            from.password = password.into();
+            connection.password = password.into();
         }
-        from.max_in_flight = max(packet::RECEIVE_MAXIMUM).min(limits::MQTT_IN_FLIGHT);
-        from.max_packet_bytes = max(packet::MAXIMUM_PACKET);
-        from.is_slow = self.now < self.no_waiting_until;
+        connection.max_in_flight = client_limit(packet::RECEIVE_MAXIMUM).min(limits::MQTT_IN_FLIGHT);
+        connection.max_packet_bytes = client_limit(packet::MAXIMUM_PACKET);
+        connection.is_slow = self.now < self.no_waiting_until;
         // One and a half times the keep alive (3.1.2.10).
-        from.max_silence_ms = 1500 * u32::from(keep_alive);
+        connection.max_silence_ms = 1500 * u32::from(keep_alive);
         // For a persistent session, the CONNACK waits until the journal has the session.
-        self.hold_output(slot, from);
+        self.hold_output(slot, connection);
         // Resend unacknowledged messages now, because the client's acknowledgements for them may follow at
         // once.
-        self.send(from);
+        self.send(connection);
         Ok(())
     }
 
@@ -251,14 +251,16 @@ impl Broker {
     /// Returns the slot with the client's session, or a free slot. Detaches any connection that the session
     /// still has.
     fn find_slot(&mut self, name: &str, user: &str, is_clean: bool) -> Result<usize, Reason> {
-        if let Some(slot) = self.sessions.iter().position(|other| other.name == name && other.user == user) {
+        if let Some(slot) =
+            self.sessions.iter().position(|other| other.client_id == name && other.user == user)
+        {
             self.detach(slot);
             if is_clean {
                 self.end_session(slot);
             }
             return Ok(slot);
         }
-        if let Some(slot) = self.sessions.iter().position(|other| other.name.is_empty()) {
+        if let Some(slot) = self.sessions.iter().position(|other| other.is_free()) {
             return Ok(slot);
         }
         if self.sessions.len() < limits::MQTT_SESSIONS {
@@ -268,8 +270,8 @@ impl Broker {
         // Evict the offline session that connected last, so that a client that invents identifiers evicts its
         // own sessions.
         let offline = self.sessions.iter().enumerate().filter(|(_, other)| other.offline_since.is_some());
-        let (slot, latest) = offline.max_by_key(|(_, other)| other.connection).ok_or(Reason::Quota)?;
-        let name = latest.name.clone();
+        let (slot, latest) = offline.max_by_key(|(_, other)| other.connection_number).ok_or(Reason::Quota)?;
+        let name = latest.client_id.clone();
         self.report(format_args!("client {name:?} loses its session: there are too many"));
         self.end_session(slot);
         Ok(slot)
@@ -293,17 +295,33 @@ impl Broker {
     }
 }
 
-/// Writes the CONNACK. `expiry` is the session expiry that the client has asked for, `assigned` the client
+/// Reads the protocol name and level with which a CONNECT begins, and records them in the connection.
+fn read_protocol(body: &mut Reader<'_>, connection: &mut Connection) -> Result<(), Reason> {
+    let protocol = body.text()?;
+    let level = body.byte()?;
+    connection.is_bridge = level & BRIDGE != 0;
+    // The protocol level is 3 for MQTT 3.1, whose name is `MQIsdp`, 4 for MQTT 3.1.1, and 5 for MQTT 5.
+    let version = match (protocol, level & !BRIDGE) {
+        ("MQIsdp", version @ 3) | ("MQTT", version @ (4 | 5)) => version,
+        ("MQTT" | "MQIsdp", _) => return Err(Reason::Version),
+        _ => return Err(Reason::Protocol),
+    };
+    connection.is_v31 = version == 3;
+    connection.is_v5 = version == 5;
+    Ok(())
+}
+
+/// Writes the CONNACK. `expiry` is the session expiry that the client has asked for, `assigned_id` the client
 /// identifier that the broker has chosen, and `max_payload_bytes` the maximum size of a payload in bytes.
 fn write_connack(
-    to: &mut Connection,
+    connection: &mut Connection,
     is_present: bool,
     expiry: u32,
-    assigned: Option<&str>,
+    assigned_id: Option<&str>,
     max_payload_bytes: usize,
 ) {
     let mut properties = Vec::new();
-    if to.is_v5 {
+    if connection.is_v5 {
         // A placeholder for the length of the properties. One byte is enough, since the length is below 128.
         properties.push(0);
         write_property(&mut properties, packet::RECEIVE_MAXIMUM, 2, limits::MQTT_IN_FLIGHT as u32);
@@ -317,11 +335,11 @@ fn write_connack(
         if expiry > limits::MQTT_SESSION_SECONDS {
             write_property(&mut properties, packet::SESSION_EXPIRY, 4, limits::MQTT_SESSION_SECONDS);
         }
-        if let Some(name) = assigned {
+        if let Some(name) = assigned_id {
             write_property(&mut properties, packet::ASSIGNED_ID, 2, name.len() as u32);
             properties.extend_from_slice(name.as_bytes());
         }
         properties[0] = properties.len() as u8 - 1;
     }
-    packet::write(&mut to.output, CONNACK, &[&[u8::from(is_present), 0], &properties]);
+    packet::write(&mut connection.output, CONNACK, &[&[u8::from(is_present), 0], &properties]);
 }

@@ -45,20 +45,21 @@ impl Broker {
         let mut out = Vec::new();
         put(&mut out, &[room.as_str().as_bytes(), cursor.to_string().as_bytes()], &[self.wall_seconds()]);
         let BootTime { boot, seconds } = self.started_at.at(self.now);
-        let nameless = |user| Session { user, expiry: seconds, will_delay: boot, ..Session::default() };
-        nameless(String::new()).write(&mut out, self.now);
-        let head = out.len();
+        // The header of this file explains what the fields of a placeholder hold.
+        let placeholder = |user| Session { user, expiry: seconds, will_delay: boot, ..Session::default() };
+        placeholder(String::new()).write(&mut out, self.now);
+        let header_bytes = out.len();
         for slot in 0..self.sessions.len() {
             self.report_dropped(slot);
-            if !self.sessions[slot].name.is_empty() {
+            if !self.sessions[slot].is_free() {
                 let deferred = self.sessions[slot].queue.deferred.to_string();
                 if !deferred.is_empty() {
-                    nameless(deferred).write(&mut out, self.now);
+                    placeholder(deferred).write(&mut out, self.now);
                 }
                 self.sessions[slot].write(&mut out, self.now);
             }
         }
-        (out.len() > head).then_some(out)
+        (out.len() > header_bytes).then_some(out)
     }
 
     pub(in crate::app::frontend::mqtt) fn queued_bytes(&self) -> usize {
@@ -67,7 +68,7 @@ impl Broker {
 
     /// Returns the number of queued messages, in all sessions, that refer to a large payload.
     pub(in crate::app::frontend::mqtt) fn queued_large_payloads(&self) -> usize {
-        self.sessions.iter().filter(|session| !session.name.is_empty()).map(Session::references).sum()
+        self.sessions.iter().filter(|session| !session.is_free()).map(Session::count_large_payloads).sum()
     }
 
     /// Restores the sessions of a record, and returns their cursor. Returns `None` if they belong to another
@@ -89,11 +90,11 @@ impl Broker {
         let mut deferred = Deferred::default();
         while !from.0.is_empty() && self.sessions.len() < limits::MQTT_SESSIONS {
             let mut session = Session::read(from, age, self.now)?;
-            if session.name.is_empty() {
-                age = self
-                    .started_at
-                    .at(self.now)
-                    .since(BootTime { boot: session.will_delay, seconds: session.expiry });
+            if session.is_free() {
+                // This is a placeholder. It has the time of the record, and the deferred messages of the next
+                // session.
+                let written_at = BootTime { boot: session.will_delay, seconds: session.expiry };
+                age = self.started_at.at(self.now).since(written_at);
                 deferred = Deferred::from_record(&session.user).ok_or(Reason::Malformed)?;
             } else {
                 session.queue.deferred = std::mem::take(&mut deferred);
@@ -116,11 +117,11 @@ impl Broker {
 
     /// Adds a session that was read from disk.
     pub(super) fn adopt(&mut self, mut session: Session) {
-        session.queue.permissions = self.users.permissions(&session.user, &session.name);
-        session.device = Device::new(&session.name, session.will.as_deref(), self.now);
+        session.queue.permissions = self.users.permissions(&session.user, &session.client_id);
+        session.device = Device::new(&session.client_id, session.will.as_deref(), self.now);
         self.sessions.push(session);
         // Any counted work makes the server run another turn.
-        self.work += 1;
+        self.turn_work += 1;
     }
 
     fn wall_seconds(&self) -> u32 {

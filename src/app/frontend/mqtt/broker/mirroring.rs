@@ -58,10 +58,10 @@ impl Mirror {
             // For an overfull copy, the request has no walk, and asks only which subjects the room still has.
             // Otherwise it asks for messages: during the first pass, in the middle of a later one (when
             // `bookmark` is set), or to begin a new pass.
+            let is_pass_unfinished = !self.is_loaded() || self.walk.bookmark.is_some();
             let walk = if broker.retained.is_overfull() {
                 None
-            } else if !self.is_loaded() || self.walk.bookmark.is_some() || std::mem::take(&mut self.is_stale)
-            {
+            } else if is_pass_unfinished || std::mem::take(&mut self.is_stale) {
                 Some(Box::new(self.walk))
             } else {
                 return Ok(());
@@ -70,15 +70,17 @@ impl Mirror {
             self.request = Some((request, broker.retained.serial));
         }
         let Some((request, serial)) = &mut self.request else { return Ok(()) };
-        let (Poll::Ready(answer), serial) = (request.as_mut().poll(cx), *serial) else { return Ok(()) };
+        let serial = *serial;
+        let Poll::Ready(answer) = request.as_mut().poll(cx) else { return Ok(()) };
         self.request = None;
-        // Any `work` makes the server run another turn, in which the next request can be sent.
-        broker.work += 1;
+        // Any `turn_work` makes the server run another turn, in which the next request can be sent.
+        broker.turn_work += 1;
         match answer.inspect_err(|_| self.walk = Walk::default())? {
             Retained::Values(messages, walk) => {
-                messages.iter().for_each(|(message, rank, age)| {
-                    broker.on_retained(message, *rank, *age, !self.is_loaded())
-                });
+                let is_first_pass = !self.is_loaded();
+                for (message, rank, age) in messages.iter() {
+                    broker.update_retained(message, *rank, *age, is_first_pass);
+                }
                 self.walk = *walk;
             }
             Retained::Subjects(subjects) => {
@@ -92,17 +94,31 @@ impl Mirror {
 }
 
 impl Broker {
-    /// Handles a retained message or a deletion that the room has. If `is_initial_load`, it only updates the
-    /// broker's copy, and subscribers do not get it.
+    /// Handles a retained message or a deletion that the room has. Subscribers get it if it is a change.
     pub(in crate::app::frontend::mqtt) fn on_retained(
         &mut self,
         message: &Message,
         rank: u64,
         age: Duration,
-        is_initial_load: bool,
     ) {
+        self.update_retained(message, rank, age, false);
+    }
+
+    /// Puts a retained message or a deletion into the broker's copy. Subscribers do not get it.
+    pub(in crate::app::frontend::mqtt) fn load_retained(
+        &mut self,
+        message: &Message,
+        rank: u64,
+        age: Duration,
+    ) {
+        self.update_retained(message, rank, age, true);
+    }
+
+    /// Applies a retained message or a deletion to the broker's copy. Unless `is_silent`, subscribers get it
+    /// if it is a change.
+    fn update_retained(&mut self, message: &Message, rank: u64, age: Duration, is_silent: bool) {
         let Some(data) = message.content.data() else { return };
-        self.work += data.bytes.len();
+        self.turn_work += data.bytes.len();
         // Each broker publishes its clients' messages in a numbered *series* of envelopes. If the series is
         // this broker's, the message came from one of its own clients.
         if let Some(own) = data.position().filter(|position| position.series == self.outbox.position.series) {
@@ -110,12 +126,12 @@ impl Broker {
         } else if self.changes_retained(message, rank) {
             // A deletion has an empty payload. Subscribers get it only if they may have got a message that it
             // deletes.
-            let is_delivered = !data.bytes.is_empty()
-                || self.retained.may_lack_delivered
+            let concerns_subscribers = !data.bytes.is_empty()
+                || self.retained.may_lack_delivered_messages
                 || self.retained.may_have(self.topic_of(data.subject.as_str()));
-            let arrival =
-                if is_delivered && !is_initial_load { Provenance::Mirrored } else { Provenance::Loaded };
-            self.accept(message, rank, arrival, age);
+            let provenance =
+                if concerns_subscribers && !is_silent { Provenance::Mirrored } else { Provenance::Loaded };
+            self.retain_and_distribute(message, rank, provenance, age);
         }
     }
 

@@ -45,8 +45,18 @@ pub(super) struct Uploads {
     bytes: usize,
     /// At most one for each connection, and one for each topic.
     waiting: Vec<Upload>,
-    /// The uploads that have finished in this turn: connection number, envelope number and reason code.
-    finished_this_turn: Vec<(u32, u32, u8)>,
+    /// The uploads that have finished in this turn, which is one poll of the server.
+    finished_this_turn: Vec<FinishedUpload>,
+}
+
+/// The result of an upload, which completes the receipt for its message.
+struct FinishedUpload {
+    /// The number of the connection that has sent the payload.
+    connection: u32,
+    /// The number of the envelope that the receipt has to wait for.
+    envelope: u32,
+    /// The reason code for the receipt.
+    code: u8,
 }
 
 /// A complete payload that the node has yet to store.
@@ -85,43 +95,46 @@ impl Broker {
         mut body: Reader<'_>,
         missing: usize,
         slot: usize,
-        from: &mut Connection,
+        connection: &mut Connection,
     ) -> Result<(), Reason> {
         let qos = first_byte >> 1 & QOS;
         let subject = body.text()?;
         let id = if qos > 0 { body.id()? } else { 0 };
-        let Properties(properties) = body.properties(from.is_v5, packet::PUBLISH_PROPERTIES)?;
+        let Properties(properties) = body.properties(connection.is_v5, packet::PUBLISH_PROPERTIES)?;
         // Wait for an upload on the same topic, which must not be overtaken. A large packet also waits for
         // the previous upload of its connection.
         let must_come_first = |other: &Upload| {
-            other.incoming.message.topic == subject || missing > 0 && other.connection == from.number
+            other.incoming.message.topic == subject || missing > 0 && other.connection == connection.number
         };
-        from.is_paused = self.uploads.waiting.iter().any(must_come_first);
-        if from.is_paused {
+        connection.is_paused = self.uploads.waiting.iter().any(must_come_first);
+        if connection.is_paused {
             return Ok(());
         }
         let bytes = if missing > 0 { &[] } else { body.0 };
-        let message =
-            self.validate_message(&Value { subject, qos, properties, bytes }, first_byte & 1 != 0)?;
+        let is_retained = first_byte & 1 != 0;
+        let message = self.validate_message(&Value { subject, qos, properties, bytes }, is_retained)?;
         let mut incoming = Incoming { message, id, missing, payload: None, reserved: 0 };
         if missing == 0 {
-            return self.on_complete(incoming, false, slot, from);
+            return self.on_complete(incoming, false, slot, connection);
         }
         let size = body.0.len() + missing;
-        let largest = self.bodies.largest();
+        let max_payload_bytes = self.bodies.max_payload_bytes();
         // If `incoming.payload` stays `None`, the payload is read and discarded, and the message is refused.
         // The payload's reference has to fit into the space that the beginning of the payload had.
-        if size <= largest
-            && self.leaf.is_none()
-            && body.0.len() >= limits::MQTT_REFERENCE_BYTES
-            && self.sessions[slot].queue.permissions.may_write(subject)
-        {
+        let has_space_for_reference = body.0.len() >= limits::MQTT_REFERENCE_BYTES;
+        let can_upload = size <= max_payload_bytes && self.leaf.is_none() && has_space_for_reference;
+        if can_upload && self.sessions[slot].queue.permissions.may_write(subject) {
             let mut payload = Vec::new();
             // While memory is short, only one large payload is held at a time.
-            let max = if self.allowance.is_memory_short { size } else { largest + limits::MQTT_INPUT_BYTES };
+            let max = if self.allowance.is_memory_short {
+                size
+            } else {
+                max_payload_bytes + limits::MQTT_INPUT_BYTES
+            };
             if self.uploads.bytes + size > max {
-                let deadline = *from.upload_wait_deadline.get_or_insert(self.now.after(MQTT_UPLOAD_WAIT));
-                from.is_paused = self.now < deadline;
+                let deadline =
+                    *connection.upload_wait_deadline.get_or_insert(self.now.after(MQTT_UPLOAD_WAIT));
+                connection.is_paused = self.now < deadline;
             } else if payload.try_reserve_exact(size).is_ok() {
                 payload.extend_from_slice(body.0);
                 incoming.payload = Some(payload);
@@ -129,27 +142,31 @@ impl Broker {
                 self.uploads.bytes += size;
             }
         }
-        if !from.is_paused {
-            from.incoming = Some(incoming);
-            from.upload_wait_deadline = None;
+        if !connection.is_paused {
+            connection.incoming = Some(incoming);
+            connection.upload_wait_deadline = None;
         }
         Ok(())
     }
 
     /// Consumes the bytes of `input` that belong to a large payload. Returns `false` if no such payload is
     /// being read.
-    pub(super) fn on_payload(&mut self, input: &mut &[u8], from: &mut Connection) -> Result<bool, Reason> {
-        let Some(incoming) = &mut from.incoming else { return Ok(false) };
-        let Some(slot) = from.session else { return Ok(false) };
+    pub(super) fn on_payload(
+        &mut self,
+        input: &mut &[u8],
+        connection: &mut Connection,
+    ) -> Result<bool, Reason> {
+        let Some(incoming) = &mut connection.incoming else { return Ok(false) };
+        let Some(slot) = connection.slot else { return Ok(false) };
         let part = input.split_off(..incoming.missing.min(input.len())).unwrap_or_default();
         if let Some(payload) = &mut incoming.payload {
             payload.extend_from_slice(part);
         }
         incoming.missing -= part.len();
-        from.last_packet_at = self.now;
-        if let Some(incoming) = from.incoming.take_if(|incoming| incoming.missing == 0) {
+        connection.last_packet_at = self.now;
+        if let Some(incoming) = connection.incoming.take_if(|incoming| incoming.missing == 0) {
             self.uploads.bytes -= incoming.reserved;
-            self.on_complete(incoming, true, slot, from)?;
+            self.on_complete(incoming, true, slot, connection)?;
         }
         Ok(true)
     }
@@ -167,29 +184,35 @@ impl Broker {
                 Ok((body, bytes)) => {
                     let value = Value { bytes: &bytes, ..message.value() };
                     let message = Publication::new(&value, message.is_retained, Duration::ZERO, self.now);
-                    let is_kept = self.publish_packet(&message, id, slot, &mut 0);
+                    let is_accepted = self.publish_packet(&message, id, slot, &mut 0);
                     self.outbox.hold_body(body);
-                    if is_kept { SUCCESS } else { QUOTA_EXCEEDED }
+                    if is_accepted { SUCCESS } else { QUOTA_EXCEEDED }
                 }
                 Err(_) => self.refuse_too_large(&message),
             };
             let code = self.receipt_code(code, id, slot, upload.is_v5);
-            self.uploads.finished_this_turn.push((upload.connection, self.outbox.latest_number(), code));
+            let envelope = self.outbox.latest_number();
+            self.uploads.finished_this_turn.push(FinishedUpload {
+                connection: upload.connection,
+                envelope,
+                code,
+            });
             self.uploads.bytes -= reserved;
-            self.work += 1;
+            self.turn_work += 1;
         }
     }
 
     /// Writes the receipts that are due, in the order of their messages (4.6).
-    pub(super) fn send_receipts(&mut self, to: &mut Connection) {
-        let mut ended =
-            self.uploads.finished_this_turn.iter().find(|(connection, ..)| *connection == to.number);
+    pub(super) fn send_receipts(&mut self, connection: &mut Connection) {
+        let mut finished_upload =
+            self.uploads.finished_this_turn.iter().find(|upload| upload.connection == connection.number);
+        // Once one receipt has to wait, this stays false, so that all later receipts wait too.
         let mut is_due = true;
         // A message that lingers, waiting briefly for others to share its envelope, is acknowledged at once.
         let lingers = self.outbox.lingers_until().is_some();
-        for mut receipt in std::mem::take(&mut to.receipts) {
+        for mut receipt in std::mem::take(&mut connection.receipts) {
             if receipt.envelope.is_none()
-                && let Some((_, envelope, code)) = ended.take()
+                && let Some(FinishedUpload { envelope, code, .. }) = finished_upload.take()
             {
                 receipt.envelope = Some(*envelope);
                 receipt.commit = self.commits.latest_requested;
@@ -198,8 +221,9 @@ impl Broker {
             if receipt.envelope.is_some_and(|envelope| self.outbox.unstored_envelopes.contains(&envelope)) {
                 // The node has failed to store the envelope. Before MQTT 5 a receipt cannot say so, so the
                 // client gets none, and its disconnection is scheduled.
-                if !to.is_v5 {
-                    to.unstored_disconnect_at
+                if !connection.is_v5 {
+                    connection
+                        .unstored_disconnect_at
                         .get_or_insert(self.now.after(limits::MQTT_STORE_FAILURE_TIMEOUT));
                     continue;
                 }
@@ -208,18 +232,18 @@ impl Broker {
             }
             // A refusal waits for the commit too, since the client may then use the identifier again, and the
             // journal should no longer have it. But unlike a success, it does not wait while writes fail.
-            let finished = if receipt.code == SUCCESS {
+            let finished_commit = if receipt.code == SUCCESS {
                 self.commits.latest_stored
             } else {
                 self.commits.latest_released()
             };
-            is_due &= receipt.commit <= finished;
+            is_due &= receipt.commit <= finished_commit;
             is_due &= receipt.envelope.is_some_and(|envelope| lingers || self.outbox.is_answered(envelope));
             if is_due {
                 let code: &[u8] = if receipt.code == SUCCESS { &[] } else { &[receipt.code] };
-                packet::write(&mut to.output, receipt.kind, &[&receipt.id.to_be_bytes(), code]);
+                packet::write(&mut connection.output, receipt.kind, &[&receipt.id.to_be_bytes(), code]);
             } else {
-                to.receipts.push(receipt);
+                connection.receipts.push(receipt);
             }
         }
     }
@@ -229,7 +253,7 @@ impl Broker {
     pub(in crate::app::frontend::mqtt) fn on_unstored(&mut self) {
         for (slot, id) in self.outbox.on_unstored() {
             self.sessions[slot].unreleased.retain(|other| *other != id);
-            self.demand_commit(slot);
+            self.request_commit(slot);
         }
     }
 
@@ -244,12 +268,12 @@ impl Broker {
     ) -> bool {
         // This adds the property by which other brokers recognise a client with a will (see `wills.rs`).
         let marked = self.mark_if_needed(message, slot);
-        let is_kept = self.publish(marked, slot, added_retained_bytes);
+        let is_accepted = self.publish(marked, slot, added_retained_bytes);
         if message.qos == 2 && !message.topic.starts_with(SYSTEM) {
-            let commit = self.demand_commit(slot);
+            let commit = self.request_commit(slot);
             self.outbox.note_qos2_exchange(slot, id, commit);
         }
-        is_kept
+        is_accepted
     }
 
     /// Handles a PUBLISH that has been read completely: publishes, uploads or refuses it, and queues its
@@ -259,11 +283,11 @@ impl Broker {
         mut incoming: Incoming,
         is_large: bool,
         slot: usize,
-        from: &mut Connection,
+        connection: &mut Connection,
     ) -> Result<(), Reason> {
         let message = incoming.message.clone();
         let id = incoming.id;
-        let is_v5 = from.is_v5;
+        let is_v5 = connection.is_v5;
         let is_allowed = self.may_publish(slot, &message.topic);
         let unreleased = &mut self.sessions[slot].unreleased;
         let is_repeated = message.qos == 2 && unreleased.contains(&id);
@@ -274,28 +298,35 @@ impl Broker {
             }
             unreleased.push(id);
         }
+        // The reason code is `None` while the node has yet to store the payload.
         let code = match (incoming.payload.take(), message.topic.parse()) {
             _ if is_repeated => Some(SUCCESS),
             _ if !is_allowed => Some(NOT_AUTHORIZED),
             (Some(payload), Ok(subject)) => {
-                let request = self.bodies.stow(Data::new(subject, payload, message.is_retained));
+                let request = self.bodies.store(Data::new(subject, payload, message.is_retained));
                 self.uploads.bytes += incoming.reserved;
-                self.uploads.waiting.push(Upload { incoming, request, slot, connection: from.number, is_v5 });
+                self.uploads.waiting.push(Upload {
+                    incoming,
+                    request,
+                    slot,
+                    connection: connection.number,
+                    is_v5,
+                });
                 None
             }
             _ if is_large => Some(self.refuse_too_large(&message)),
             _ => {
-                let is_kept = self.publish_packet(&message, id, slot, &mut from.retained_bytes);
-                Some(if is_kept { SUCCESS } else { QUOTA_EXCEEDED })
+                let is_accepted = self.publish_packet(&message, id, slot, &mut connection.retained_bytes);
+                Some(if is_accepted { SUCCESS } else { QUOTA_EXCEEDED })
             }
         };
         if message.qos > 0 {
             let kind = if message.qos == 1 { PUBACK } else { PUBREC };
-            let envelope = code.map(|_| self.outbox.latest_number());
+            let envelope = if code.is_some() { Some(self.outbox.latest_number()) } else { None };
             let code = code.unwrap_or(SUCCESS);
             let commit = self.commits.latest_requested;
             let code = self.receipt_code(code, id, slot, is_v5);
-            from.receipts.push(Receipt { envelope, commit, kind, id, code });
+            connection.receipts.push(Receipt { envelope, commit, kind, id, code });
         }
         Ok(())
     }

@@ -45,10 +45,10 @@ impl Broker {
         first_byte: u8,
         mut body: Reader<'_>,
         slot: usize,
-        from: &mut Connection,
+        connection: &mut Connection,
     ) -> Result<(), Reason> {
         // MQTT 3.1 sets the DUP flag on every packet that it repeats, not only on a PUBLISH.
-        let first_byte = if from.is_v31 { first_byte & !DUPLICATE } else { first_byte };
+        let first_byte = if connection.is_v31 { first_byte & !DUPLICATE } else { first_byte };
         let session = &mut self.sessions[slot];
         match first_byte {
             PUBACK | PUBREC | PUBCOMP => {
@@ -57,19 +57,19 @@ impl Broker {
                 let kind = if body.byte().is_ok_and(|code| code >= FAILURE) { PUBCOMP } else { first_byte };
                 session.queue.acknowledge(kind, id);
                 if kind == PUBREC {
-                    from.reply(PUBREL, id);
-                    self.hold_output(slot, from);
+                    connection.reply(PUBREL, id);
+                    self.hold_output(slot, connection);
                 }
             }
             PUBREL => {
                 let id = body.id()?;
                 session.unreleased.retain(|other| *other != id);
-                from.reply(PUBCOMP, id);
-                self.hold_output(slot, from);
+                connection.reply(PUBCOMP, id);
+                self.hold_output(slot, connection);
             }
-            PINGREQ if body.0.is_empty() => packet::write(&mut from.output, PINGRESP, &[]),
-            SUBSCRIBE | UNSUBSCRIBE => self.on_filters(first_byte == SUBSCRIBE, body, slot, from)?,
-            DISCONNECT => self.on_disconnect(body, slot, from.is_v5)?,
+            PINGREQ if body.0.is_empty() => packet::write(&mut connection.output, PINGRESP, &[]),
+            SUBSCRIBE | UNSUBSCRIBE => self.on_filters(first_byte == SUBSCRIBE, body, slot, connection)?,
+            DISCONNECT => self.on_disconnect(body, slot, connection.is_v5)?,
             _ => return Err(Reason::Protocol),
         }
         Ok(())
@@ -110,7 +110,7 @@ impl Broker {
         let session = &self.sessions[slot];
         let is_allowed = session.queue.permissions.may_write(topic) && self.system.admits(topic);
         if !is_allowed {
-            let name = session.name.clone();
+            let name = session.client_id.clone();
             self.report(format_args!(
                 "client {name:?} may not publish to '{topic}': it is under $SYS, or --mqtt-acl forbids it"
             ));
@@ -121,35 +121,24 @@ impl Broker {
     /// Handles a SUBSCRIBE or an UNSUBSCRIBE.
     fn on_filters(
         &mut self,
-        subscribes: bool,
+        is_subscribe: bool,
         mut body: Reader<'_>,
         slot: usize,
-        from: &mut Connection,
+        connection: &mut Connection,
     ) -> Result<(), Reason> {
         let mut answer = body.id()?.to_be_bytes().to_vec();
         let properties =
-            body.properties(from.is_v5, if subscribes { &[packet::SUBSCRIPTION_ID] } else { &[] })?;
+            body.properties(connection.is_v5, if is_subscribe { &[packet::SUBSCRIPTION_ID] } else { &[] })?;
         let id = properties.number(packet::SUBSCRIPTION_ID).unwrap_or(0);
-        if from.is_v5 {
+        if connection.is_v5 {
             // The answer has no properties.
             answer.push(0);
         }
         let mut wildcards = 0;
         loop {
             let filter = body.text()?;
-            if subscribes {
-                let mut options = body.byte()?;
-                // Higher values have reserved bits, or a Retain Handling of 3. Before MQTT 5, QoS is the only
-                // option.
-                let first_invalid = if from.is_v5 { 0x30 } else { 3 };
-                if options & QOS == 3 || options >= first_invalid {
-                    return Err(Reason::Malformed);
-                }
-                if from.is_bridge {
-                    // The client is a mosquitto bridge: another broker, which must not get its own messages
-                    // back, and needs the retain flag unchanged.
-                    options |= NO_LOCAL | RETAIN_AS_PUBLISHED;
-                }
+            if is_subscribe {
+                let options = read_subscription_options(&mut body, connection)?;
                 wildcards += usize::from(packet::has_wildcard(filter));
                 let code = match filter.parse() {
                     _ if wildcards > limits::MQTT_WILDCARDS => return Err(Reason::Quota),
@@ -159,34 +148,45 @@ impl Broker {
                     Err(_) => INVALID_FILTER,
                 };
                 // Before MQTT 5, `FAILURE` is the only error code.
-                answer.push(if from.is_v5 { code } else { code.min(FAILURE) });
+                answer.push(if connection.is_v5 { code } else { code.min(FAILURE) });
             } else {
-                let existed = self.sessions[slot].subscriptions.set(filter, None);
-                if existed {
-                    self.sessions[slot].journal_state.on_filter(filter);
-                    self.sessions[slot].queue.deferred.on_unsubscribe(filter);
-                }
-                // Stop sending the retained messages that this filter was still to get.
-                self.sessions[slot].queue.replays.cancel(filter);
-                if from.is_v5 {
+                let existed = self.unsubscribe(filter, slot);
+                if connection.is_v5 {
                     answer.push(if existed { 0 } else { NO_SUBSCRIPTION });
                 }
             }
             if body.0.is_empty() {
-                packet::write(&mut from.output, if subscribes { SUBACK } else { UNSUBACK }, &[&answer]);
-                self.hold_output(slot, from);
+                packet::write(
+                    &mut connection.output,
+                    if is_subscribe { SUBACK } else { UNSUBACK },
+                    &[&answer],
+                );
+                self.hold_output(slot, connection);
                 return Ok(());
             }
         }
     }
 
+    /// Removes the subscription of a filter. Returns whether there was one.
+    fn unsubscribe(&mut self, filter: &str, slot: usize) -> bool {
+        let session = &mut self.sessions[slot];
+        let existed = session.subscriptions.set(filter, None);
+        if existed {
+            session.journal_state.on_filter(filter);
+            session.queue.deferred.on_unsubscribe(filter);
+        }
+        // Stop sending the retained messages that this filter was still to get.
+        session.queue.replays.cancel(filter);
+        existed
+    }
+
     /// Adds a subscription, and schedules the retained messages that match it. Returns the granted QoS.
     fn subscribe(&mut self, mut new: Subscription, slot: usize) -> Result<u8, Reason> {
-        let all: usize = self.sessions.iter().map(|session| session.subscriptions.bytes).sum();
+        let total_bytes: usize = self.sessions.iter().map(|session| session.subscriptions.bytes).sum();
         let share = self.retained.budget / SUBSCRIPTION_BUDGET_DIVISOR;
         // Once all sessions together have reached their limit, each may use only an equal part of the fixed
         // total.
-        let max = if all < limits::MQTT_SUBSCRIPTION_BYTES_ALL.max(2 * share) {
+        let max_session_bytes = if total_bytes < limits::MQTT_SUBSCRIPTION_BYTES_ALL.max(2 * share) {
             limits::MQTT_SUBSCRIPTION_BYTES.max(share)
         } else {
             limits::MQTT_SUBSCRIPTION_BYTES_ALL / limits::MQTT_SESSIONS
@@ -199,10 +199,9 @@ impl Broker {
         session.first_subscribed_at.get_or_insert(elapsed);
         session.journal_state.on_filter(new.filter.as_str());
         let is_new = !session.subscriptions.set(new.filter.as_str(), Some(new.clone()));
-        if is_new
-            && (session.subscriptions.bytes > max
-                || session.subscriptions.wildcards() > limits::MQTT_WILDCARDS)
-        {
+        let exceeds_quota = session.subscriptions.bytes > max_session_bytes
+            || session.subscriptions.wildcards() > limits::MQTT_WILDCARDS;
+        if is_new && exceeds_quota {
             return Err(Reason::Quota);
         }
         // A session that lags behind reads its messages from the room's log later. A new filter must not
@@ -221,4 +220,20 @@ impl Broker {
         }
         Ok(new.options & QOS)
     }
+}
+
+/// Reads and validates the byte of options that follows each filter of a SUBSCRIBE.
+fn read_subscription_options(body: &mut Reader<'_>, connection: &Connection) -> Result<u8, Reason> {
+    let mut options = body.byte()?;
+    // Higher values have reserved bits, or a Retain Handling of 3. Before MQTT 5, QoS is the only option.
+    let first_invalid = if connection.is_v5 { 0x30 } else { 3 };
+    if options & QOS == 3 || options >= first_invalid {
+        return Err(Reason::Malformed);
+    }
+    if connection.is_bridge {
+        // The client is a mosquitto bridge: another broker, which must not get its own messages back, and
+        // needs the retain flag unchanged.
+        options |= NO_LOCAL | RETAIN_AS_PUBLISHED;
+    }
+    Ok(options)
 }

@@ -37,7 +37,7 @@ impl Restorer {
         while self.request.is_none()
             && let Some(topic) = broker.take_topic_to_fetch()
         {
-            let Some(messages) = broker.retained.wanted(&topic) else { continue };
+            let Some(messages) = broker.retained.messages_to_fetch(&topic) else { continue };
             let hash = |message: &Arc<Publication>| broker.retained.subject_hash(&message.topic).unwrap_or(0);
             self.request = Some(self.client.payloads(messages.iter().map(hash).collect()));
             self.messages = messages;
@@ -47,7 +47,7 @@ impl Restorer {
         };
         self.request = None;
         // Any work makes the server run another turn, in which the sessions can use the payloads.
-        broker.work += 1;
+        broker.turn_work += 1;
         let mut payloads = answer.unwrap_or_default().into_iter();
         for wanted in std::mem::take(&mut self.messages) {
             if let Some((message, is_owed)) =

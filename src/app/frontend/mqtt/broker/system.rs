@@ -29,9 +29,9 @@ const STATISTICS_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of other brokers of the room whose state is published under `$SYS`.
 const MAX_OTHER_BROKERS: usize = 64;
 
-/// Number of values under `$SYS` beyond which the state of a further *bridge* is dropped. A bridge is a
-/// broker such as mosquitto that connects to this one as a client. Each value has at most 400 bytes.
-const MAX_SYSTEM_VALUES: usize = 256;
+/// Number of messages under `$SYS` beyond which the state of a further *bridge* is dropped. A bridge is a
+/// broker such as mosquitto that connects to this one as a client. Each message has at most 400 bytes.
+const MAX_SYSTEM_MESSAGES: usize = 256;
 
 /// The names of the statistics under `$SYS/broker/`: first those of `Counts` in their order, and then those
 /// that [`Broker::update_statistics`] computes.
@@ -43,14 +43,21 @@ const STATISTICS: &str = "messages/received,messages/sent,bytes/received,bytes/s
 #[derive(Default)]
 pub(super) struct SystemTopics {
     /// The retained messages under `$SYS`, except those of `links`.
-    values: Vec<Arc<Publication>>,
-    /// The other brokers of the room, each with the topic of its state.
-    brokers: Vec<(PeerId, String)>,
+    messages: Vec<Arc<Publication>>,
+    /// The other brokers of the room, at most [`MAX_OTHER_BROKERS`].
+    brokers: Vec<OtherBroker>,
     /// The links to this node's leaves or to its hub, sorted by name. A hub can have thousands, so they are
-    /// not among `values`.
+    /// not among `messages`.
     links: Vec<LinkState>,
     /// When the statistics are next computed, if a connected client has subscribed to them.
-    pub(super) due: Uptime,
+    pub(super) statistics_due: Uptime,
+}
+
+/// Another member of the room that runs an MQTT server.
+struct OtherBroker {
+    peer: PeerId,
+    /// The topic on which its state is published.
+    topic: String,
 }
 
 impl SystemTopics {
@@ -63,12 +70,18 @@ impl SystemTopics {
     /// Whether a client may publish to a topic. The only topics allowed under `$SYS` are those on which a
     /// bridge publishes its own state, as a message and as its will.
     pub(super) fn admits(&self, topic: &str) -> bool {
-        let name = topic.strip_prefix(CONNECTIONS).and_then(|rest| rest.strip_suffix("/state"));
-        !topic.starts_with(SYSTEM)
-            || name.is_some_and(|name| !name.contains('/') && find_link(&self.links, name).is_none())
-                && !self.is_broker_topic(topic)
-                && (self.values.len() < MAX_SYSTEM_VALUES
-                    || self.values.iter().any(|value| value.topic == topic))
+        if !topic.starts_with(SYSTEM) {
+            return true;
+        }
+        let Some(name) = topic.strip_prefix(CONNECTIONS).and_then(|rest| rest.strip_suffix("/state")) else {
+            return false;
+        };
+        let is_name_taken = find_link(&self.links, name).is_some() || self.is_broker_topic(topic);
+        if name.contains('/') || is_name_taken {
+            return false;
+        }
+        self.messages.len() < MAX_SYSTEM_MESSAGES
+            || self.messages.iter().any(|message| message.topic == topic)
     }
 
     /// Calls `each` for every retained message under `$SYS` that matches a new subscription.
@@ -80,15 +93,17 @@ impl SystemTopics {
             let topic = self.link_topic(&link.name).filter(|topic| new.matches(topic))?;
             Some(retained_message(&topic, state_payload(link.is_up), 1, Uptime(0)))
         });
-        for value in self.values.iter().filter(|value| new.matches(&value.topic)).cloned().chain(links) {
+        for message in
+            self.messages.iter().filter(|message| new.matches(&message.topic)).cloned().chain(links)
+        {
             let mut options = DeliveryOptions::default();
-            options.add(new, &value);
-            each(&value, options);
+            options.add(new, &message);
+            each(&message, options);
         }
     }
 
     fn is_broker_topic(&self, topic: &str) -> bool {
-        self.brokers.iter().any(|other| other.1 == topic)
+        self.brokers.iter().any(|other| other.topic == topic)
     }
 
     /// Returns the topic of a link's state, or `None` if that topic is invalid or belongs to another broker.
@@ -107,30 +122,35 @@ impl Broker {
         nick: &Nick,
         is_online: bool,
     ) {
-        if self.local == Some(peer) || !is_online && self.system.brokers.iter().any(|other| other.0 == peer) {
+        if self.local_peer == Some(peer) {
+            return;
+        }
+        if !is_online && self.system.brokers.iter().any(|other| other.peer == peer) {
             return;
         }
         let topic = state_topic(nick);
         // The broker was renamed, or it was set up anew and has another peer ID.
-        while let Some(at) = self.system.brokers.iter().position(|other| other.0 == peer || other.1 == topic)
+        while let Some(at) =
+            self.system.brokers.iter().position(|other| other.peer == peer || other.topic == topic)
         {
             if !is_online {
                 return;
             }
-            let (_, former) = self.system.brokers.remove(at);
-            if former != topic {
-                self.set_system(&former, b"", 1);
+            let former_topic = self.system.brokers.remove(at).topic;
+            if former_topic != topic {
+                self.set_system(&former_topic, b"", 1);
             }
         }
         if self.system.brokers.len() < MAX_OTHER_BROKERS && packet::is_topic(&topic) {
-            self.system.brokers.push((peer, topic));
+            self.system.brokers.push(OtherBroker { peer, topic });
             self.on_presence(&peer, is_online);
         }
     }
 
     /// Publishes the state of a peer that has come or gone, if the peer is a known broker.
     pub(in crate::app::frontend::mqtt) fn on_presence(&mut self, peer: &PeerId, is_online: bool) {
-        if let Some((_, topic)) = self.system.brokers.iter().find(|other| other.0 == *peer) {
+        if let Some(OtherBroker { topic, .. }) = self.system.brokers.iter().find(|other| other.peer == *peer)
+        {
             self.set_system(&topic.clone(), state_payload(is_online), 1);
         }
     }
@@ -158,18 +178,18 @@ impl Broker {
     fn publish_link(&mut self, name: &Nick, payload: &[u8]) {
         let Some(topic) = self.system.link_topic(name) else { return };
         // A mosquitto bridge may have used the same name.
-        self.system.values.retain(|value| value.topic != topic);
+        self.system.messages.retain(|message| message.topic != topic);
         self.distribute(&retained_message(&topic, payload, 1, self.now), None, Source::Unlogged);
     }
 
     /// Publishes the statistics that have changed.
     pub(super) fn update_statistics(&mut self) {
-        self.system.due = self.now.after(STATISTICS_INTERVAL);
+        self.system.statistics_due = self.now.after(STATISTICS_INTERVAL);
         let mut connected = 0;
         let mut disconnected = 0;
         let mut subscriptions = 0;
-        for session in self.sessions.iter().filter(|session| !session.name.is_empty()) {
-            if session.offline_since.is_none() {
+        for session in self.sessions.iter().filter(|session| !session.is_free()) {
+            if session.is_connected() {
                 connected += 1;
             } else {
                 disconnected += 1;
@@ -206,20 +226,20 @@ impl Broker {
     /// Retains and publishes a message under `$SYS`, unless its payload is unchanged. An empty payload
     /// deletes the retained message.
     pub(super) fn set_system(&mut self, subject: &str, bytes: &[u8], qos: u8) {
-        let values = &mut self.system.values;
+        let messages = &mut self.system.messages;
         // Count the search below towards the work that bounds one turn of the server.
-        self.work += values.len();
-        if let Some(at) = values.iter().position(|value| value.topic == subject) {
-            if values[at].payload == bytes {
+        self.turn_work += messages.len();
+        if let Some(at) = messages.iter().position(|message| message.topic == subject) {
+            if messages[at].payload == bytes {
                 return;
             }
-            values.remove(at);
+            messages.remove(at);
         }
-        let value = retained_message(subject, bytes, qos, self.now);
+        let message = retained_message(subject, bytes, qos, self.now);
         if !bytes.is_empty() {
-            values.push(value.clone());
+            messages.push(message.clone());
         }
-        self.distribute(&value, None, Source::Unlogged);
+        self.distribute(&message, None, Source::Unlogged);
     }
 }
 

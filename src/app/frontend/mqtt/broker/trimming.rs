@@ -77,5 +77,5 @@ impl Broker {
 /// turns (polls of the server's task), in each of which `MQTT_TURN_BYTES` can be queued.
 fn backlog(session: &Session) -> usize {
     let spared = limits::MQTT_CONGESTED_BYTES + 2 * limits::MQTT_TURN_BYTES;
-    session.queue.bytes.saturating_sub(if session.offline_since.is_none() { spared } else { 0 })
+    session.queue.bytes.saturating_sub(if session.is_connected() { spared } else { 0 })
 }

@@ -69,17 +69,18 @@ impl Broker {
         let Some(will) = &session.will else { return message.clone() };
         let Some(id) = &session.device.id else { return message.clone() };
         let is_state = will.topic == message.topic;
-        // No mark is needed if the device has sent one already and this is not its state, or if its will
-        // could never be published: because this node is a leaf that may not use the topic, or by the ACL.
-        if !is_state && session.device.is_announced
-            || self.leaf_refusal(&will.topic).is_some()
-            || !session.queue.permissions.may_write(&will.topic)
-        {
+        // No mark is needed if the device has sent one already and this is not its state.
+        if !is_state && session.device.has_sent_mark {
+            return message.clone();
+        }
+        // Nor is one needed if the will could never be published: because this node is a leaf that may not
+        // use the topic, or by the ACL.
+        if self.leaf_refusal(&will.topic).is_some() || !session.queue.permissions.may_write(&will.topic) {
             return message.clone();
         }
         let marked = self.marked(message, MarkKind::Alive, id);
         let device = &mut self.sessions[slot].device;
-        device.is_announced |= marked.is_some();
+        device.has_sent_mark |= marked.is_some();
         let message = marked.unwrap_or_else(|| message.clone());
         if is_state {
             device.state = Some(message.clone());
@@ -101,18 +102,19 @@ impl Broker {
         let device = &mut session.device;
         if kind == MarkKind::Alive {
             let published_at = self.now.0.checked_sub(age.as_millis() as u64).map(Uptime);
-            device.published_elsewhere_at = device
-                .published_elsewhere_at
-                .max(published_at.filter(|published_at| *published_at >= device.connected_at));
+            // Only a message since the device connected here can show that it has moved.
+            let since_connecting = published_at.filter(|published_at| *published_at >= device.connected_at);
+            device.published_elsewhere_at = device.published_elsewhere_at.max(since_connecting);
             self.drop_will_if_moved(slot);
             return false;
         }
+        // The message is a will. It matters only if the device is connected here, and has a state to restore.
         if session.offline_since.is_some()
             || device.state.as_ref().is_none_or(|state| state.is_expired(self.now))
         {
             return false;
         }
-        device.is_overwritten |= !is_superseded;
+        device.is_state_overwritten |= !is_superseded;
         // If the device has also published elsewhere, the will may be right, and only the device's next
         // packet shows that it is still here.
         let is_stale_will = device.published_elsewhere_at.is_none() && !self.outbox.is_full();
@@ -132,13 +134,14 @@ impl Broker {
         let is_retained = |state: &Arc<Publication>| {
             self.retained.get(&state.topic).is_some_and(|entry| Arc::ptr_eq(&entry.message, state))
         };
-        *published_elsewhere_at >= Some(*last_packet_at) && !state.as_ref().is_some_and(is_retained)
+        let has_published_elsewhere = published_elsewhere_at.is_some_and(|at| at >= *last_packet_at);
+        has_published_elsewhere && !state.as_ref().is_some_and(is_retained)
     }
 
     /// Publishes a device's state again, if a will has overwritten it.
     fn republish_state(&mut self, slot: usize) {
         let device = &mut self.sessions[slot].device;
-        if std::mem::take(&mut device.is_overwritten)
+        if std::mem::take(&mut device.is_state_overwritten)
             && let Some(state) = device.state.clone().filter(|state| !state.is_expired(self.now))
             && self.may_publish(slot, &state.topic)
         {

@@ -26,7 +26,7 @@ pub(crate) fn sessions(input: &[u8]) -> bool {
     let (mut stopped, mut crashed) = (start().0, start().0);
     let results = [stopped.restore(&room, input), crashed.recover(&room, &commits)];
     for mut broker in [stopped, crashed] {
-        broker.commits.is_on = true;
+        broker.commits.is_enabled = true;
         assert!(start().0.recover(&room, &[broker.commit(&room, &cursor, true)]).is_ok());
         let record = broker.sessions_record(&room, &cursor, limits::MQTT_STORED_BYTES[0]);
         assert!(record.is_none_or(|record| start().0.restore(&room, &record).is_ok()));
@@ -38,7 +38,7 @@ pub(crate) fn stored_sessions() -> Vec<Vec<u8>> {
     let (room, cursor, mut stored) = (parsed("den"), Cursor::new(Timestamp::default()), Vec::new());
     for script in samples() {
         let (mut broker, _) = play(&script);
-        broker.commits.is_on = true;
+        broker.commits.is_enabled = true;
         stored.push(broker.commit(&room, &cursor, true));
         stored.extend(broker.sessions_record(&room, &cursor, limits::MQTT_STORED_BYTES[0]));
     }

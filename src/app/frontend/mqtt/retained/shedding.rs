@@ -82,14 +82,17 @@ impl Retained {
     /// Returns the messages whose payloads to request from the room: that of `topic`, and the shed ones that
     /// follow it in `entries`, since a new subscription gets the retained messages in that order. Returns
     /// `None` unless the payload of `topic` is shed and the room is believed to have it still.
-    pub(in crate::app::frontend::mqtt) fn wanted(&self, topic: &str) -> Option<Vec<Arc<Publication>>> {
+    pub(in crate::app::frontend::mqtt) fn messages_to_fetch(
+        &self,
+        topic: &str,
+    ) -> Option<Vec<Arc<Publication>>> {
         let first = self.find(topic).ok().filter(|at| self.entries[*at].is_fetchable())?;
         let shed = self.entries[first..].iter().filter(|entry| entry.is_fetchable());
         Some(shed.take(MAX_PAYLOADS_PER_FETCH).map(|entry| entry.message.clone()).collect())
     }
 
-    /// Puts back the payload that the room has returned for a [wanted](Self::wanted) message. Returns the
-    /// complete message and whether it was owed, or `None` if the retained message has changed.
+    /// Puts back the payload that the room has returned for a message of [`Self::messages_to_fetch`]. Returns
+    /// the complete message and whether it was owed, or `None` if the retained message has changed.
     pub(in crate::app::frontend::mqtt) fn restore(
         &mut self,
         wanted: &Arc<Publication>,
@@ -134,20 +137,21 @@ mod tests {
             retained.schedule_for_restored_sessions("a")
                 && !retained.schedule_for_restored_sessions("unsent")
         );
-        let Some([a, b, c]) = retained.wanted("a").and_then(|all| <[_; 3]>::try_from(all).ok()) else {
+        let Some([a, b, c]) = retained.messages_to_fetch("a").and_then(|all| <[_; 3]>::try_from(all).ok())
+        else {
             panic!("three are wanted");
         };
 
         let (message, is_owed) = retained.restore(&a, &[1; 1000]).expect("the same payload");
         assert!(message.payload == [1; 1000] && is_owed);
         assert!(
-            retained.restore(&b, &[2; 1000]).is_none() && retained.wanted("b").is_none(),
+            retained.restore(&b, &[2; 1000]).is_none() && retained.messages_to_fetch("b").is_none(),
             "the room is ahead"
         );
         put(&mut retained, "c", 2, Version::Stored(3, 0));
         retained.shed();
         assert!(
-            retained.restore(&c, &[1; 1000]).is_none() && retained.wanted("c").is_some(),
+            retained.restore(&c, &[1; 1000]).is_none() && retained.messages_to_fetch("c").is_some(),
             "the broker is"
         );
         assert_eq!(retained.bytes, bytes, "the room's budget counts whole values");

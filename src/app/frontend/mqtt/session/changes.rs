@@ -99,7 +99,7 @@ impl Session {
             let will = if self.offline_since.is_some() { self.will.as_ref() } else { None };
             let [expiry, delay] = self.seconds_left(now);
             let numbers = [expiry, delay, self.offline_since.is_some().into(), will.is_some().into()];
-            put(out, &[self.name.as_bytes(), self.user.as_bytes()], &numbers);
+            put(out, &[self.client_id.as_bytes(), self.user.as_bytes()], &numbers);
             if let Some(will) = will {
                 put_value(out, &will.value(), will.is_retained);
             }
@@ -132,21 +132,26 @@ impl Session {
         self.offline_since = Some(now);
         self.is_restored = true;
         for head in 0..from.number_u32()? {
-            self.name = from.string()?.into();
+            self.client_id = from.string()?.into();
             self.user = from.string()?.into();
             if head == 0 {
-                let record = if self.name.is_empty() { self.user.as_str() } else { "" };
+                let record = if self.client_id.is_empty() { self.user.as_str() } else { "" };
                 self.queue.deferred = Deferred::from_record(record).ok_or(Reason::Malformed)?;
             }
-            let left = [from.number_u32()?, from.number_u32()?];
+            let expiry = from.number_u32()?;
+            let will_delay = from.number_u32()?;
+            let was_offline = from.number_u32()? != 0;
             // A client that was connected may have stayed connected until a moment ago.
-            let away = if from.number_u32()? != 0 { age.as_secs() as u32 } else { 0 };
-            [self.expiry, self.will_delay] = left.map(|seconds| seconds.saturating_sub(away));
-            self.will = if from.number_u32()? != 0 { Some(from.message(age, now)?) } else { None };
+            let offline_seconds = if was_offline { age.as_secs() as u32 } else { 0 };
+            self.expiry = expiry.saturating_sub(offline_seconds);
+            self.will_delay = will_delay.saturating_sub(offline_seconds);
+            let has_will = from.number_u32()? != 0;
+            self.will = if has_will { Some(from.message(age, now)?) } else { None };
         }
         self.queue.latest_id = from.number_u32()? as u16;
         self.unreleased =
             (0..from.number_u32()?).map(|_| Ok(from.number_u32()? as u16)).collect::<Result<_, _>>()?;
+        // The changed filters. Each is removed, and added again if its list has a subscription.
         for _ in 0..from.number_u32()? {
             let text = from.string()?;
             self.subscriptions.set(text, None);
@@ -191,8 +196,9 @@ impl Queue {
         put(out, &[], &[self.ended_serials.len() as u32]);
         put(out, &[], &std::mem::take(&mut self.ended_serials));
         let all = self.in_flight.iter_mut().chain(&mut self.waiting);
+        let is_in_journal = |delivery: &Delivery| is_known && delivery.is_saved;
         let changed: Vec<_> =
-            all.filter(|each| each.options.qos > 0 && !(is_known && each.is_saved)).collect();
+            all.filter(|delivery| delivery.options.qos > 0 && !is_in_journal(delivery)).collect();
         put(out, &[], &[changed.len() as u32]);
         for Delivery { message, options, id, is_released, serial, is_saved } in changed {
             let is_new = !is_known || *serial == 0;
@@ -203,10 +209,11 @@ impl Queue {
             *is_saved = true;
             put(out, &[], &[*serial, (*id).into(), (*is_released).into()]);
             if is_new {
-                let next = message_indices.len() as u32;
-                let index = *message_indices.entry(Arc::as_ptr(message)).or_insert(next);
+                let next_index = message_indices.len() as u32;
+                let index = *message_indices.entry(Arc::as_ptr(message)).or_insert(next_index);
                 put(out, &[&options.properties], &[options.qos.into(), options.is_retained.into(), index]);
-                if index == next {
+                if index == next_index {
+                    // This is the first queue of the commit that has the message.
                     put_queued(out, message, now);
                 }
             }
@@ -223,10 +230,12 @@ impl Queue {
         age: Duration,
         now: Uptime,
     ) -> Result<(), Reason> {
+        // The deliveries that have ended.
         for _ in 0..from.number_u32()? {
             let at = self.find(from.number_u32()?)?;
             self.bytes -= self.waiting.remove(at).map_or(0, |ended| ended.size());
         }
+        // The deliveries that are new or have changed.
         for _ in 0..from.number_u32()? {
             let serial = from.number_u32()?;
             let id = from.number_u32()? as u16;

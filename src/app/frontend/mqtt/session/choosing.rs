@@ -45,7 +45,7 @@ pub(in crate::app::frontend::mqtt) struct SendContext<'a> {
     pub(in crate::app::frontend::mqtt) bodies: &'a Bodies,
     pub(in crate::app::frontend::mqtt) losses: &'a mut Losses,
     /// The work done in this poll of the server, which the broker bounds.
-    pub(in crate::app::frontend::mqtt) work: &'a mut usize,
+    pub(in crate::app::frontend::mqtt) turn_work: &'a mut usize,
 }
 
 /// The large payload to write after the head of a packet, `None` for an ordinary payload, or the reason why
@@ -65,26 +65,34 @@ impl Queue {
         self.replays.push(subscription, retained);
     }
 
+    /// Whether the next message of a replay belongs at the index `at` of `waiting`.
+    fn is_replay_next(&self, at: usize) -> bool {
+        // Earlier messages that have yet to be read from the room go first.
+        if self.replays.is_empty() || self.deferred.holds_replays() {
+            return false;
+        }
+        // So does the message at this index, if it was sent before or was queued before the subscription.
+        let goes_first = |next: &Delivery| next.id != 0 || next.options.precedes_replays;
+        !self.waiting.get(at).is_some_and(goes_first)
+    }
+
     /// Returns the index in `waiting` of the first message that can be written, and its payload.
     pub(super) fn choose(
         &mut self,
-        to: &Connection,
+        connection: &Connection,
         context: &mut SendContext<'_>,
     ) -> Option<(usize, Payload)> {
-        let is_full = self.in_flight.len() >= to.max_in_flight;
+        let is_in_flight_full = self.in_flight.len() >= connection.max_in_flight;
+        // One message for each topic that waits for a body.
         let mut blocked: Vec<Arc<Publication>> = Vec::new();
         for at in 0..MAX_OVERTAKEN_MESSAGES {
-            // Insert the next message of a replay here, unless something has to go first: the message at this
-            // index, if it was sent before (`id != 0`) or precedes the replay, or earlier messages that have
-            // yet to be read from the room (`holds_replays`).
-            if !self.replays.is_empty()
-                && !self.deferred.holds_replays()
-                && self.waiting.get(at).is_none_or(|next| next.id == 0 && !next.options.precedes_replays)
-            {
-                if is_full || self.in_flight.iter().map(Delivery::size).sum::<usize>() > MQTT_REPLAY_BYTES {
+            if self.is_replay_next(at) {
+                if is_in_flight_full
+                    || self.in_flight.iter().map(Delivery::size).sum::<usize>() > MQTT_REPLAY_BYTES
+                {
                     return None;
                 }
-                match self.replays.next(context.retained, &self.permissions, context.work) {
+                match self.replays.next(context.retained, &self.permissions, context.turn_work) {
                     Some(message) => {
                         let mut options =
                             DeliveryOptions { precedes_replays: true, ..DeliveryOptions::default() };
@@ -93,7 +101,9 @@ impl Queue {
                         self.bytes += delivery.size();
                         self.waiting.insert(at, delivery);
                     }
+                    // All replays are complete, so the queued messages are next.
                     None if self.replays.is_empty() => {}
+                    // The replay continues in a later poll, and the queued messages must not overtake it.
                     None => return None,
                 }
             }
@@ -101,7 +111,7 @@ impl Queue {
             if blocked.iter().any(|other| other.topic == next.message.topic) {
                 continue;
             }
-            if is_full && next.options.qos > 0 {
+            if is_in_flight_full && next.options.qos > 0 {
                 // Give back the bodies that have arrived. The node cannot free one while it is held here, and
                 // the client may never acknowledge enough to be sent it.
                 for delivery in self.waiting.iter_mut().take(MAX_OVERTAKEN_MESSAGES) {
@@ -109,7 +119,9 @@ impl Queue {
                 }
                 return None;
             }
-            match next.poll_payload(to, context, blocked.len() < MAX_FETCHING_TOPICS / 2) {
+            // Bodies that nobody provides may occupy only half of the topics that can wait.
+            let may_keep_retrying = blocked.len() < MAX_FETCHING_TOPICS / 2;
+            match next.poll_payload(connection, context, may_keep_retrying) {
                 Poll::Ready(payload) => return Some((at, payload)),
                 Poll::Pending if blocked.len() < MAX_FETCHING_TOPICS => blocked.push(next.message.clone()),
                 Poll::Pending => return None,
@@ -124,7 +136,7 @@ impl Delivery {
     /// the retained one of its topic keeps retrying for as long as no member provides the payload.
     fn poll_payload(
         &mut self,
-        to: &Connection,
+        connection: &Connection,
         context: &SendContext<'_>,
         may_keep_retrying: bool,
     ) -> Poll<Payload> {
@@ -135,16 +147,16 @@ impl Delivery {
         let Some(large) = Large::of(&self.message.payload) else {
             return Poll::Ready(Ok(None));
         };
-        if large.size > to.max_packet_bytes {
+        if large.size > connection.max_packet_bytes {
             return Poll::Ready(Err(Loss::TooLarge));
         }
         let SendContext { retained, bodies, .. } = context;
         let options = &mut self.options;
-        let is_current = retained
+        let is_still_retained = retained
             .get(&self.message.topic)
             .is_some_and(|entry| entry.message.payload == self.message.payload);
         let mut pause = Duration::ZERO;
-        while !options.has_body_request_failed || is_current && may_keep_retrying {
+        while !options.has_body_request_failed || is_still_retained && may_keep_retrying {
             let request = options.body.get_or_insert_with(|| bodies.fetch(&large, pause));
             let result = std::task::ready!(bodies.poll(request));
             options.body = None;

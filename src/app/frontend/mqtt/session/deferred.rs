@@ -74,7 +74,7 @@ pub(in crate::app::frontend::mqtt) struct Deferred {
     /// The offset of the latest envelope that was offered to the session.
     latest_offered_offset: Option<u64>,
     /// The first message of this node's clients that the session gets by way of the room.
-    first_own: Option<SeriesPosition>,
+    first_awaited_own: Option<SeriesPosition>,
     /// The filters that were added while there were spans, each with the first offset that it applies to.
     new_filters: HashMap<String, u64>,
     /// The end of the log at the latest SUBSCRIBE. The retained messages for that subscription wait for the
@@ -114,7 +114,9 @@ impl Deferred {
     /// Returns the offsets of the first span, which are read next. That span stops growing: its losses are
     /// reported only at its end, which it might otherwise never reach.
     pub(in crate::app::frontend::mqtt) fn begin_reading(&mut self) -> Option<Range<u64>> {
-        self.is_open &= self.spans.len() > 1;
+        if self.spans.len() <= 1 {
+            self.is_open = false;
+        }
         self.next().map(|(start, end)| start.offset..end)
     }
 
@@ -208,22 +210,22 @@ impl Deferred {
     }
 
     /// Whether the messages of this node's clients reach the session by way of the room.
-    pub(in crate::app::frontend::mqtt) fn awaits_own(&self) -> bool {
-        self.first_own.is_some()
+    pub(in crate::app::frontend::mqtt) fn awaits_own_clients(&self) -> bool {
+        self.first_awaited_own.is_some()
     }
 
     /// Defers a message of this node's clients, and all later ones, until they come back from the room.
     pub(super) fn await_own(&mut self, position: SeriesPosition) {
-        if self.first_own.is_none() {
-            self.first_own = Some(position);
+        if self.first_awaited_own.is_none() {
+            self.first_awaited_own = Some(position);
             self.is_changed = true;
         }
     }
 
     /// Whether the session has yet to get the message of this node's clients at `position`: that is
-    /// `first_own` or a later one. A different series belongs to a later start of the broker.
+    /// `first_awaited_own` or a later one. A different series belongs to a later start of the broker.
     pub(in crate::app::frontend::mqtt) fn awaits_own_message(&self, position: SeriesPosition) -> bool {
-        self.first_own.is_some_and(|first| {
+        self.first_awaited_own.is_some_and(|first| {
             let envelopes_later = position.envelope.number.wrapping_sub(first.envelope.number).cast_signed();
             position.envelope.series != first.envelope.series
                 || (envelopes_later, position.index) >= (0, first.index)
@@ -232,7 +234,7 @@ impl Deferred {
 
     /// Notes that all envelopes of this node's clients have come back.
     pub(in crate::app::frontend::mqtt) fn on_own_returned(&mut self) {
-        if self.first_own.take().is_some() {
+        if self.first_awaited_own.take().is_some() {
             self.is_changed = true;
         }
     }
@@ -320,7 +322,7 @@ impl Deferred {
                 }),
                 ("own", &[series, number, index]) => {
                     let envelope = Position { series: series as u32, number: number as u32 };
-                    deferred.first_own = Some(SeriesPosition { envelope, index: index as usize });
+                    deferred.first_awaited_own = Some(SeriesPosition { envelope, index: index as usize });
                 }
                 _ => return None,
             }
@@ -335,7 +337,7 @@ impl fmt::Display for Deferred {
         for Span { start, end, count, has_hole } in &self.spans {
             write!(f, "span {} {} {end} {count} {}\0", start.offset, start.index, u8::from(*has_hole))?;
         }
-        if let Some(SeriesPosition { envelope, index }) = self.first_own {
+        if let Some(SeriesPosition { envelope, index }) = self.first_awaited_own {
             write!(f, "own {} {} {index}\0", envelope.series, envelope.number)?;
         }
         for (filter, offset) in &self.new_filters {

@@ -76,12 +76,13 @@ impl<'a> Reader<'a> {
         let properties = self.field()?;
         let bytes = self.field()?;
         let qos = self.number_u32()?.min(2) as u8;
-        // Bit 0 is the retain flag. Bit 1 says that `bytes` is only the reference to a large payload.
         let flags = self.number_u32()?;
-        let large = if flags & 2 != 0 { Large::decode(bytes).map(|large| large.to_bytes()) } else { None };
+        let is_retained = flags & 1 != 0;
+        let is_reference = flags & 2 != 0;
+        let large = if is_reference { Large::decode(bytes).map(|large| large.to_bytes()) } else { None };
         let value = Value { subject, properties, bytes: large.as_deref().unwrap_or(bytes), qos };
         Properties::new(properties, packet::PUBLISH_PROPERTIES)?;
-        let message = Publication::new(&value, flags & 1 != 0, age, now);
+        let message = Publication::new(&value, is_retained, age, now);
         packet::is_topic(subject).then_some(message).ok_or(Reason::Topic)
     }
 }
@@ -89,22 +90,22 @@ impl<'a> Reader<'a> {
 impl Session {
     /// Returns the number of queued messages with a large payload, of which a record holds only the
     /// reference.
-    pub(in crate::app::frontend::mqtt) fn references(&self) -> usize {
+    pub(in crate::app::frontend::mqtt) fn count_large_payloads(&self) -> usize {
         self.queue.waiting.iter().filter(|next| reference_in(next.message.value().bytes).is_some()).count()
     }
 
     /// Returns the seconds that are left of the session's expiry, and of its will's delay.
     pub(super) fn seconds_left(&self, now: Uptime) -> [u32; 2] {
-        let away = ((now.0 - self.offline_since.unwrap_or(now).0) / 1000) as u32;
-        [self.expiry, self.will_delay].map(|seconds| seconds.saturating_sub(away))
+        let offline_seconds = ((now.0 - self.offline_since.unwrap_or(now).0) / 1000) as u32;
+        [self.expiry, self.will_delay].map(|seconds| seconds.saturating_sub(offline_seconds))
     }
 
     /// Appends the session's record, with the times that are left. The session must be offline, so that
     /// nothing is in flight.
     pub(in crate::app::frontend::mqtt) fn write(&self, out: &mut Vec<u8>, now: Uptime) {
-        let Session { name, user, queue, subscriptions, .. } = self;
+        let Session { client_id, user, queue, subscriptions, .. } = self;
         let [expiry, delay] = self.seconds_left(now);
-        put(out, &[name.as_bytes(), user.as_bytes()], &[expiry, delay, queue.latest_id.into()]);
+        put(out, &[client_id.as_bytes(), user.as_bytes()], &[expiry, delay, queue.latest_id.into()]);
         put(out, &[], &[self.unreleased.len() as u32]);
         for id in &self.unreleased {
             put(out, &[], &[(*id).into()]);
@@ -134,7 +135,7 @@ impl Session {
         now: Uptime,
     ) -> Result<Self, Reason> {
         let mut session = Session { offline_since: Some(now), is_restored: true, ..Session::default() };
-        session.name = from.string()?.into();
+        session.client_id = from.string()?.into();
         session.user = from.string()?.into();
         let seconds = age.as_secs().min(u32::MAX.into()) as u32;
         session.expiry = from.number_u32()?.saturating_sub(seconds);

@@ -24,7 +24,7 @@ struct Home {
 impl Home {
     fn start(series: u32, started_at: BootTime, journal: &[Vec<u8>]) -> Self {
         let mut home = Home { broker: broker(series), journal: Vec::new(), unsynced: None };
-        (home.broker.commits.is_on, home.broker.started_at) = (true, started_at);
+        (home.broker.commits.is_enabled, home.broker.started_at) = (true, started_at);
         home.broker.recover(&"den".parse().expect("a room"), journal).expect("a journal");
         home.sync();
         home
@@ -53,11 +53,13 @@ impl Home {
 
     /// One turn: what the server writes after these bytes.
     fn talk(&mut self, client: &mut Connection, bytes: &[u8]) -> Vec<u8> {
-        let is_released =
-            client.commit.take_if(|commit| *commit <= self.broker.commits.latest_released()).is_some();
+        let is_released = client
+            .awaited_commit
+            .take_if(|commit| *commit <= self.broker.commits.latest_released())
+            .is_some();
         let mut got = if is_released { std::mem::take(&mut client.output) } else { Vec::new() };
         let output = talk(&mut self.broker, client, bytes).expect("a connection");
-        if client.commit.is_some() { &mut client.output } else { &mut got }.extend(output);
+        if client.awaited_commit.is_some() { &mut client.output } else { &mut got }.extend(output);
         got
     }
 
@@ -84,7 +86,7 @@ fn a_receipt_waits_for_the_journal_which_has_a_message_once_for_all_sessions() {
     assert!(home.talk(writer, &[]).is_empty());
     assert!((1000..1250).contains(&home.sync()));
     assert_eq!(home.talk(writer, &publish(QOS_1, "other", b"")), [0x40, 2, 0, 1]);
-    assert!(!home.broker.has_changes() && !home.broker.commits.is_demanded());
+    assert!(!home.broker.has_changes() && !home.broker.commits.is_requested());
 
     let home = &mut Home::start(2, BootTime::default(), &home.journal);
     let got = home.connect(&[hello("b"), vec![0x40, 2, 0, 1], packet(0xa2, &[&[0, 2], &text("t")])]).1;
@@ -224,7 +226,7 @@ fn in_a_thousand_stories_of_power_cuts_qos_2_is_neither_lost_nor_doubled() {
                     home.journal.extend(home.unsynced.take().filter(|_| random.bool()));
                     (home, sent, is_synced) =
                         (Home::start(step, BootTime::default(), &home.journal), None, false);
-                    home.broker.local = author;
+                    home.broker.local_peer = author;
                     log.iter().for_each(|own| arrive(&mut home.broker, own, Duration::ZERO, true));
                     for (client, name) in [(&mut writer, "p"), (&mut reader, "s")] {
                         client.connection = Connection::default();
@@ -233,7 +235,7 @@ fn in_a_thousand_stories_of_power_cuts_qos_2_is_neither_lost_nor_doubled() {
                 }
                 1..7 => writer.turn(&mut home),
                 7..11 => reader.turn(&mut home),
-                11..18 if home.unsynced.is_some() || home.broker.commits.is_demanded() => home.step(),
+                11..18 if home.unsynced.is_some() || home.broker.commits.is_requested() => home.step(),
                 _ if std::mem::take(&mut is_synced) => home.broker.outbox.on_stored(home.broker.now),
                 _ if sent.is_some() => {
                     log.extend(sent.take());

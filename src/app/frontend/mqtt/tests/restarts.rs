@@ -4,7 +4,7 @@ use libp2p::PeerId;
 
 use super::*;
 use crate::{
-    app::frontend::mqtt::{boot::BootTime, losses::Loss},
+    app::frontend::mqtt::{boot::BootTime, broker::Stopping, losses::Loss},
     base::model::{
         Data,
         cursor::{Cursor, Step},
@@ -20,7 +20,7 @@ pub(super) const PRESENT: [u8; 4] = [0x20, 2, 1, 0];
 fn record(broker: &mut Broker, clients: &mut [&mut Connection], max: usize) -> Vec<u8> {
     broker.begin_turn(broker.now, WALL_MS);
     broker.started_at = BootTime { boot: 1, seconds: 100 - (broker.now.0 / 1000) as u32 };
-    broker.begin_stop((broker.now, 0), true);
+    broker.begin_stop(Stopping { deadline: broker.now, first_envelope: 0 }, true);
     clients.iter_mut().for_each(|client| broker.close(client, Reason::Stopping));
     broker.sessions_record(&"den".parse().expect("a room"), &Cursor::default(), max).expect("sessions")
 }
@@ -153,13 +153,13 @@ fn only_restored_sessions_get_what_was_said_meanwhile_and_a_retained_value_once(
     let before = &mut broker(1);
     let client = &mut connect(before, &[hello("a"), subscribe("t")]);
     let after = &mut restored(&record(before, &mut [client], usize::MAX), 60);
-    after.local = Some(PeerId::random());
+    after.local_peer = Some(PeerId::random());
     let [old, new] = &mut ["a", "b"].map(|name| connect(after, &[hello(name), subscribe("t")]));
     let ([command], [_, value]) = (envelopes(QOS_1), envelopes(QOS_1 | RETAIN));
-    let own = Message { author: after.local, ..command.clone() };
+    let own = Message { author: after.local_peer, ..command.clone() };
     for message in [&own, &command, &value] {
         // The room has a value before its envelope has its turn.
-        after.on_retained(&value, value.time_ms, Duration::ZERO, false);
+        after.on_retained(&value, value.time_ms, Duration::ZERO);
         arrive(after, message, Duration::from_secs(60), true);
     }
     let second = packet(0x32, &[&text("t"), &[0, 2, 1]]);
@@ -245,7 +245,7 @@ fn a_late_line_that_this_node_has_published_without_mqtt_is_a_loss_too() {
         series: Vec::new(),
     };
     message.content = Content::Data(data);
-    message.author = Some(*broker.local.insert(PeerId::random()));
+    message.author = Some(*broker.local_peer.insert(PeerId::random()));
     let (position, age) = (Some(Step::default()), Duration::ZERO);
     let envelope = WholeEnvelope {
         message,
@@ -298,7 +298,7 @@ fn a_retained_value_expires_by_its_age_whatever_the_clocks_show() {
     for wall_ms in [0, 2 * WALL_MS] {
         let broker = &mut broker(1);
         broker.begin_turn(broker.now, wall_ms);
-        broker.on_retained(&value, 1, Duration::from_secs(4), true);
+        broker.load_retained(&value, 1, Duration::from_secs(4));
         let packets = [hello_5(), packet(0x82, &[&[0, 1, 0], &text("t"), &[0]])].concat();
         assert!(
             talk(broker, &mut Connection::default(), &packets).is_ok_and(|got| got.ends_with(&expiring(5)))

@@ -5,7 +5,7 @@ use crate::{app::frontend::mqtt::losses::Loss, base::model::Subject};
 
 fn roomy() -> Broker {
     let mut broker = Broker::new(Vec::new(), 12 << 20, 1);
-    broker.room = RoomState::Open;
+    broker.room_state = RoomState::Open;
     broker
 }
 
@@ -27,7 +27,7 @@ fn topics(broker: &mut Broker, client: &mut Connection, mut input: Vec<u8>) -> V
     let mut topics = Vec::new();
     loop {
         let output = talk(broker, client, &std::mem::take(&mut input)).expect("a connection");
-        if output.is_empty() && broker.work == 0 {
+        if output.is_empty() && broker.turn_work == 0 {
             return topics;
         }
         for (_, body) in packets(&output).into_iter().filter(|(first, _)| first & 0xf6 == 0x32) {
@@ -82,22 +82,22 @@ fn a_deletion_from_the_history_reaches_those_that_may_have_the_value() {
     };
     let later = |time_ms| Message { time_ms, ..value.clone() };
     for message in [deletion(1), later(2), later(2), deletion(3), deletion(3)] {
-        broker.on_retained(&message, message.time_ms, Duration::ZERO, false);
+        broker.on_retained(&message, message.time_ms, Duration::ZERO);
     }
     assert_eq!(talk(broker, client, &[]), Ok([publish(0, "t", &[0]), publish(0, "t", b"")].concat()));
-    broker.on_retained(&later(4), 4, Duration::ZERO, true);
+    broker.load_retained(&later(4), 4, Duration::ZERO);
     let (mut evicted, other) = (Vec::new(), "u".parse::<Subject>().expect("a subject").hash());
     broker
         .retained
         .remove_evicted(&[other], broker.retained.serial, &mut |topic| evicted.push(topic.to_owned()));
-    broker.on_retained(&deletion(5), 5, Duration::ZERO, false);
+    broker.on_retained(&deletion(5), 5, Duration::ZERO);
     assert_eq!((evicted, talk(broker, client, &[])), (vec!["t".into()], Ok(publish(0, "t", b""))));
 }
 
 #[test]
 fn what_is_not_kept_gets_a_reason_code_and_is_counted() {
     let broker = &mut Broker::new(Vec::new(), 1000, 1);
-    broker.room = RoomState::Open;
+    broker.room_state = RoomState::Open;
     let [new, old] = &mut [hello_v5(), hello("old")].map(|hello| connect(broker, &[hello]));
     for (loss, bytes) in [(Loss::NotRetained, 2000), (Loss::TooLarge, 100_000)] {
         for (first, receipt) in [(0x33, 0x40), (0x35, 0x50)] {
