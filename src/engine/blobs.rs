@@ -37,7 +37,7 @@ use smol::future;
 
 pub(crate) use self::disk::is_intact_file;
 use self::{
-    cache::{Cache, Draft, Expiry, Rank, Search},
+    cache::{ATTACHMENT_BIT, Cache, Draft, Expiry, Rank, Search},
     disk::{Folder, Survey},
     fetching::Call,
     losses::Losses,
@@ -87,9 +87,9 @@ pub(crate) struct Blobs {
     /// Whether there is a folder, and either no write has failed or it is time to retry.
     may_write: bool,
     /// Set from a failed write until all bodies have been written.
-    retry: Option<Retry>,
+    write_retry: Option<Retry>,
     /// The error message of the latest failed write.
-    failure: String,
+    write_error: String,
     /// Whether bodies are acknowledged to clients before they are written to disk.
     is_lazy: bool,
     /// Schedules the scans of the folder, which measure the free space and find stored bodies.
@@ -107,14 +107,15 @@ pub(crate) struct Blobs {
     /// Peers that have failed to answer properly, each with the time until which it is not asked again.
     shunned: Vec<(PeerId, Instant)>,
     /// Bodies that clients want to publish, and that wait for space in the budget.
-    pending: Vec<PendingBody>,
+    pending_bodies: Vec<PendingBody>,
     /// The requests that wait until neighbours have the bodies that this node has published.
     confirmations: Vec<Confirmation>,
     /// The state of the offers to each keeper in each room. An *offer* is a list of bodies that a node sends
     /// to a peer.
-    keepers: Vec<KeeperOffers>,
-    /// Counts the changes of entries, so that keepers are offered only what is new to them.
-    serial: u32,
+    keeper_offers: Vec<KeeperOffers>,
+    /// The serial that was last given to a changed entry. Keepers are offered only entries with a serial that
+    /// is new to them.
+    latest_serial: u32,
     /// Counts the bodies that were lost or could not be fetched, for warnings.
     losses: Losses,
     /// When [`Self::poll`] next has work to do.
@@ -135,9 +136,11 @@ pub(crate) struct Event(Box<StreamEvent<Outcome>>);
 
 /// The result of a background task.
 enum Outcome {
-    /// A peer has sent its hello, the first message of a stream (the room is `None`), or its question about
-    /// the room that its hello named.
-    Received(Caller, Stream, Option<Room>, Vec<u8>),
+    /// A peer has sent its *hello*, the first message of a stream, which names a room and proves access to
+    /// it.
+    Hello(Caller, Stream, Vec<u8>),
+    /// A peer has sent its question about the room that its hello named.
+    Question(Caller, Stream, Room, Vec<u8>),
     /// This node has served a body. The result is whether the peer has all of it.
     Served(Room, BodyId, io::Result<bool>),
     /// A peer has answered a question of this node.
@@ -175,13 +178,13 @@ impl Blobs {
         };
         let total_budget = if folder.is_some() { limits::BODY_DISK_BYTES } else { budget };
         Blobs {
-            failure: String::new(),
+            write_error: String::new(),
             is_lazy,
             surveys: Surveys::new(now),
             age_origin: None,
             receipts: Vec::new(),
-            retry: None,
-            cache: Cache { entries: Vec::new(), budget: total_budget, withheld: 0 },
+            write_retry: None,
+            cache: Cache { entries: Vec::new(), budget: total_budget, withheld_bytes: 0 },
             memory_budget: budget,
             memory_allowed: budget,
             share: Share::default(),
@@ -192,10 +195,10 @@ impl Blobs {
             streams: streams.clone(),
             open_calls: Vec::new(),
             shunned: Vec::new(),
-            pending: Vec::new(),
+            pending_bodies: Vec::new(),
             confirmations: Vec::new(),
-            keepers: Vec::new(),
-            serial: 1,
+            keeper_offers: Vec::new(),
+            latest_serial: 1,
             losses: Losses::default(),
             faults: faults.clone(),
             due: Some(now),
@@ -249,10 +252,10 @@ impl Blobs {
     pub(crate) fn on_event(&mut self, Event(event): Event, view: &View<'_>) {
         match *event {
             StreamEvent::Inbound(caller, stream) => return self.read_next_message(caller, *stream, None),
-            StreamEvent::Done(Outcome::Received(caller, stream, None, hello)) => {
+            StreamEvent::Done(Outcome::Hello(caller, stream, hello)) => {
                 return self.on_hello(caller, stream, &hello, view);
             }
-            StreamEvent::Done(Outcome::Received(caller, stream, Some(room), question)) => {
+            StreamEvent::Done(Outcome::Question(caller, stream, room, question)) => {
                 self.on_question(caller, stream, room, &question, view);
             }
             StreamEvent::Done(Outcome::Served(room, id, result)) => {
@@ -282,14 +285,12 @@ impl Blobs {
     /// Handles a message in a room that refers to a body. The reference's *claim* describes that message, for
     /// whose sake the body is kept.
     pub(crate) fn on_reference(&mut self, reference: Reference, view: &View<'_>) {
-        let Reference { room, body, author, claim, own_line_number: own, is_young } = reference;
+        let Reference { room, body, author, claim, own_line_number, is_young } = reference;
         let at = self.cache.find_or_insert(&room, body, author_of(&author), view.now);
         let entry = &mut self.cache.entries[at];
         if entry.source.is_none() {
-            // An author's attachments count as a separate share of the budget, so that a stream of other
-            // values from that author, such as a camera's snapshots, does not evict them. The lowest bit
-            // marks that share; `author_of` leaves it 0.
-            entry.author = author_of(&author) | u64::from(claim.is_attachment);
+            let attachment_bit = if claim.is_attachment { ATTACHMENT_BIT } else { 0 };
+            entry.author = author_of(&author) | attachment_bit;
         }
         entry.source = Some(author);
         entry.time = entry.time.max(claim.time);
@@ -311,13 +312,14 @@ impl Blobs {
             entry.claims.truncate(MAX_CLAIMS - 1);
             entry.claims.push(claim);
         }
-        if own.is_some() {
+        // The message has a number here only if this node has published it.
+        if own_line_number.is_some() {
             // Without neighbours, only this node's clients read the value, so there is no fetch to wait for.
-            entry.unshared_message = if view.neighbours(&room).is_empty() { None } else { own };
+            entry.unshared_message = if view.neighbours(&room).is_empty() { None } else { own_line_number };
             entry.progress_at = view.now;
         }
-        self.serial += 1;
-        entry.serial = self.serial;
+        self.latest_serial += 1;
+        entry.serial = self.latest_serial;
         if view.rooms.membership().keeps_bodies(&room) {
             entry.start_search(view.now);
         }
@@ -340,13 +342,14 @@ impl Blobs {
     /// Handles a new neighbour in a room. The peer may have a body that was not found so far, or be a keeper
     /// that has restarted and needs its offers again.
     pub(crate) fn on_subscribed(&mut self, peer: &PeerId, topic: TopicId, view: &View<'_>) {
-        self.keepers.retain(|offers| offers.keeper != *peer);
+        self.keeper_offers.retain(|offers| offers.keeper != *peer);
         self.shunned.retain(|(other, _)| other != peer);
         for entry in &mut self.cache.entries {
             if view.rooms.membership().subscription(&entry.room) == Some(topic) {
                 self.due = Some(view.now);
-                let is_missed = entry.search.round > 0 && (entry.is_important() || entry.is_young(view));
-                if is_missed && view.rooms.membership().keeps_bodies(&entry.room) {
+                let has_searched_in_vain = entry.search.round > 0;
+                let is_wanted = has_searched_in_vain && (entry.is_important() || entry.is_young(view));
+                if is_wanted && view.rooms.membership().keeps_bodies(&entry.room) {
                     entry.start_search(view.now);
                 }
             }
@@ -402,8 +405,11 @@ impl cache::Entry {
     /// Starts searching for a peer that has the body, unless the body is complete or a peer is being asked.
     fn start_search(&mut self, now: Instant) {
         if !self.is_complete() && !self.search.is_asking {
-            self.search =
-                Search { due: Some(now), is_reported: self.search.is_reported, ..Search::default() };
+            self.search = Search {
+                due: Some(now),
+                is_loss_reported: self.search.is_loss_reported,
+                ..Search::default()
+            };
             self.progress_at = now;
         }
     }

@@ -26,7 +26,9 @@ const MAX_DISK_BUDGET_BYTES: usize = usize::MAX / 4;
 impl Blobs {
     /// Adjusts the memory budget to a new measurement of the process's memory usage.
     pub(crate) fn on_memory(&mut self, usage: &Usage, now: Instant) {
-        let held = || if self.folder.is_some() { self.cache.memory() } else { self.cache.used() as usize };
+        let held = || {
+            if self.folder.is_some() { self.cache.memory_bytes() } else { self.cache.used_bytes() as usize }
+        };
         let Some(allowed) = self.share.follow(usage, LARGE_VALUES, &held) else { return };
         self.memory_allowed = allowed.min(self.memory_budget);
 
@@ -34,10 +36,11 @@ impl Blobs {
         // allowed memory. Without one, the cache's own budget is the memory, so that budget is reduced.
         let has_too_much = match self.folder {
             Some(_) => {
-                self.may_write && self.cache.memory() > self.memory_allowed / limits::BODY_BUDGET_DIVISOR
+                self.may_write
+                    && self.cache.memory_bytes() > self.memory_allowed / limits::BODY_BUDGET_DIVISOR
             }
             None => {
-                self.cache.withheld = self.memory_budget - self.memory_allowed;
+                self.cache.withheld_bytes = self.memory_budget - self.memory_allowed;
                 self.cache.is_overfull()
             }
         };
@@ -54,12 +57,12 @@ impl Blobs {
         let timeout = survey.as_ref().err().filter(|e| e.kind() == io::ErrorKind::TimedOut);
         faults!(self.faults, Kind::Unavailable)
             .set(&dir, timeout.map(|e| format!("cannot read large values in '{dir}': {e}")));
-        let Ok(Survey { space, files }) = survey else { return self.surveys.on_ended(None, false, now) };
+        let Ok(Survey { free_bytes, files }) = survey else { return self.surveys.on_failed(now) };
         let has_listed = files.is_some();
         if let Some(files) = files {
             folder.add_to_cache(files, &mut self.cache, now);
         }
-        self.surveys.on_ended(Some((space, self.cache.stored())), has_listed, now);
+        self.surveys.on_finished(free_bytes, self.cache.stored_bytes(), has_listed, now);
         for at in 0..self.cache.entries.len() {
             if self.cache.entries[at].is_complete() {
                 for (answer, _) in std::mem::take(&mut self.cache.entries[at].waiters) {
@@ -84,20 +87,27 @@ impl Blobs {
         if let Some(due) = self.surveys.due() {
             self.wake_at(due);
         }
-        let stored = self.cache.stored();
-        // `retry` is set after a failed write. New bodies then have only the memory.
-        let space = match self.retry {
-            Some(_) => stored + self.memory_allowed as u64,
-            None => self.surveys.usable_bytes().max(stored),
+        self.update_disk_budget(view);
+    }
+
+    /// Sets the cache's budget to the space that is available on disk, up to `--keep-disk`.
+    fn update_disk_budget(&mut self, view: &View<'_>) {
+        let stored_bytes = self.cache.stored_bytes();
+        // After a failed write, new bodies have only the memory.
+        let available_bytes = match self.write_retry {
+            Some(_) => stored_bytes + self.memory_allowed as u64,
+            None => self.surveys.usable_bytes().max(stored_bytes),
         };
         // Even without disk space, the largest value must be able to pass through memory.
-        let largest = self.largest() as u64;
-        let space = space.max(largest);
-        let wanted = view.rooms.log().disk_bytes().unwrap_or(limits::BODY_DISK_BYTES as u64);
-        let budget = space.max(limits::BODY_BUDGET_DIVISOR as u64 * largest).min(wanted);
+        let largest_body = self.largest() as u64;
+        let available_bytes = available_bytes.max(largest_body);
+        // The cache admits a body only up to a part of its budget. So the budget stays large enough for the
+        // largest body, and the part for which there is no space at present is withheld.
+        let min_budget = limits::BODY_BUDGET_DIVISOR as u64 * largest_body;
+        let configured_bytes = view.rooms.log().disk_bytes().unwrap_or(limits::BODY_DISK_BYTES as u64);
+        let budget = available_bytes.max(min_budget).min(configured_bytes);
         self.cache.budget = budget.min(MAX_DISK_BUDGET_BYTES as u64) as usize;
-        // `withheld` is the part of the budget for which there is no space at present.
-        self.cache.withheld = (self.cache.budget as u64).saturating_sub(space) as usize;
+        self.cache.withheld_bytes = (self.cache.budget as u64).saturating_sub(available_bytes) as usize;
     }
 
     /// Returns the indices of the bodies to evict so that the one at `new` fits in memory. This is needed
@@ -111,13 +121,12 @@ impl Blobs {
         // for such a value. Only a retained value may evict other retained values.
         let is_retained = matches!(need, Need::Publishing(1..)) || entries[new].rank() == Rank::Retained;
         let is_evictable = |entry: &Entry| {
-            entry.uses_space()
-                && !entry.has_file
-                && !entry.is_pinned()
-                && (is_retained || entry.rank() < Rank::Retained)
+            let is_only_in_memory = entry.uses_space() && !entry.has_file;
+            let is_outranked = is_retained || entry.rank() < Rank::Retained;
+            is_only_in_memory && is_outranked && !entry.is_pinned()
         };
         let mut victims = Vec::new();
-        let mut used = self.cache.memory();
+        let mut used = self.cache.memory_bytes();
         while used + entries[new].id.size > self.memory_allowed {
             let evictable =
                 (0..entries.len()).filter(|at| is_evictable(&entries[*at]) && !victims.contains(at));

@@ -47,12 +47,18 @@ const VERIFICATION_LIFETIME: Duration = Duration::from_secs(10);
 /// this often stays until it expires.
 const MAX_REFERRERS: usize = 8;
 
+/// The bit of [`Entry::author`] that marks an attachment. It is always 0 in the ID of an author.
+///
+/// An author's attachments thus count as a separate share of the budget, so that a stream of other values
+/// from that author, such as a camera's snapshots, does not evict them.
+pub(super) const ATTACHMENT_BIT: Author = 1;
+
 pub(super) struct Cache {
     pub(super) entries: Vec<Entry>,
     /// Maximum total size of all bodies, in memory or on disk.
     pub(super) budget: usize,
     /// The part of the budget that is unusable because memory or disk space is short.
-    pub(super) withheld: usize,
+    pub(super) withheld_bytes: usize,
 }
 
 /// The priority of a body. Lower ranks are evicted first.
@@ -70,7 +76,7 @@ pub(super) enum Rank {
 pub(super) struct Entry {
     pub(super) room: Room,
     pub(super) id: BodyId,
-    /// The author against whose share the body counts. The lowest bit is set for an attachment.
+    /// The author against whose share the body counts. [`ATTACHMENT_BIT`] is set for an attachment.
     pub(super) author: Author,
     /// The peer to ask first: the author of the latest reference, or the member that offered the body.
     pub(super) source: Option<PeerId>,
@@ -82,7 +88,7 @@ pub(super) struct Entry {
     /// Whether the answer to a client waits until the body is on disk.
     pub(super) is_write_awaited: bool,
     /// Whether this node has queued the value for absent members, none of which has fetched that queue yet.
-    pub(super) is_queued: bool,
+    pub(super) is_queued_for_absent: bool,
     /// The retained values that have this body, for as long as they are current. A `Claim` is the message for
     /// whose sake a body is kept.
     pub(super) claims: Vec<Claim>,
@@ -149,7 +155,7 @@ pub(super) struct Draft {
     /// Creates that file when the first piece is added.
     pub(super) creation: Option<BoxFuture<'static, io::Result<DriveFile>>>,
     /// The number of pieces so far.
-    pub(super) count: usize,
+    pub(super) piece_count: usize,
     /// Whether the latest peer has supplied any pieces.
     pub(super) has_grown: bool,
 }
@@ -164,11 +170,11 @@ pub(super) struct Search {
     /// The number of finished rounds. In each round, the node asks the peers that may have the body in turn.
     pub(super) round: u32,
     /// The number of peers that have been tried in this round.
-    pub(super) asked: usize,
+    pub(super) peers_tried: usize,
     /// Whether one of those peers is fetching the body itself.
     pub(super) is_neighbour_fetching: bool,
     /// Whether the failure to get the body has been counted as a loss.
-    pub(super) is_reported: bool,
+    pub(super) is_loss_reported: bool,
 }
 
 /// Why a body needs space in the budget.
@@ -195,7 +201,7 @@ pub(super) struct NoSpace {
 impl Draft {
     /// Creates a draft that stays in memory.
     pub(super) fn new(pieces: Pieces) -> Self {
-        Draft { pieces, path: None, creation: None, count: 0, has_grown: false }
+        Draft { pieces, path: None, creation: None, piece_count: 0, has_grown: false }
     }
 }
 
@@ -213,7 +219,12 @@ impl Entry {
     /// Returns a key that sorts older bodies first. Arrival decides, and the authors' timestamps only break
     /// ties.
     pub(super) fn recency(&self) -> (Steady, Timestamp) {
-        (if let Expiry::Claimed(claim) = self.expiry { claim.arrived } else { Steady::MIN }, self.time)
+        (self.arrived(), self.time)
+    }
+
+    /// Returns when the message arrived with which the body expires, or the earliest time if there is none.
+    pub(super) fn arrived(&self) -> Steady {
+        if let Expiry::Claimed(claim) = self.expiry { claim.arrived } else { Steady::MIN }
     }
 
     /// Returns a substitute for a reference that this node cannot read or no longer has.
@@ -223,8 +234,12 @@ impl Entry {
             time: self.time,
             id: Default::default(),
             arrived,
-            is_attachment: self.author & 1 == 1,
+            is_attachment: self.is_attachment(),
         }
+    }
+
+    fn is_attachment(&self) -> bool {
+        self.author & ATTACHMENT_BIT != 0
     }
 
     pub(super) fn add_referrer(&mut self, referrer: Referrer) {
@@ -237,7 +252,11 @@ impl Entry {
     /// Removes a referring message, and returns whether it was the last one.
     pub(super) fn remove_referrer(&mut self, referrer: Referrer) -> bool {
         let count = self.referrers.len();
-        self.referrers.retain(|other| *other != referrer || count == MAX_REFERRERS);
+        if count == MAX_REFERRERS {
+            // The list may be incomplete, so it cannot show that the last message is gone.
+            return false;
+        }
+        self.referrers.retain(|other| *other != referrer);
         count > 0 && self.referrers.is_empty()
     }
 
@@ -255,7 +274,7 @@ impl Entry {
     /// Whether the body is retained, an attachment or large, and so matters more than, say, one of a camera's
     /// snapshots.
     pub(super) fn is_important(&self) -> bool {
-        self.rank() == Rank::Retained || self.author & 1 == 1 || self.id.size >= BODY_IMPORTANT_BYTES
+        self.rank() == Rank::Retained || self.is_attachment() || self.id.size >= BODY_IMPORTANT_BYTES
     }
 
     pub(super) fn is_complete(&self) -> bool {
@@ -288,20 +307,22 @@ impl Entry {
     /// any body, and so may want this one next.
     fn is_protected(&self, is_serving: bool, now: Instant) -> bool {
         let is_wanted = self.is_served() || is_serving && self.unshared_message.is_some();
-        let time = if is_wanted { limits::BODY_SERVING_GRACE_PERIOD } else { limits::BODY_GRACE_PERIOD };
-        let since = self.read_at.map_or(self.progress_at, |read_at| read_at.max(self.progress_at));
-        self.is_pinned() || self.is_complete() && self.expiry != Expiry::Immediate && now < since + time
+        let grace_period =
+            if is_wanted { limits::BODY_SERVING_GRACE_PERIOD } else { limits::BODY_GRACE_PERIOD };
+        let last_used_at = self.read_at.map_or(self.progress_at, |read_at| read_at.max(self.progress_at));
+        let is_worth_keeping = self.is_complete() && self.expiry != Expiry::Immediate;
+        self.is_pinned() || is_worth_keeping && now < last_used_at + grace_period
     }
 }
 
 impl Cache {
     /// Returns the size of the largest body that the budget admits.
-    pub(super) fn largest(&self) -> usize {
+    pub(super) fn largest_bytes(&self) -> usize {
         (self.budget / limits::BODY_BUDGET_DIVISOR).min(LARGE_BYTES)
     }
 
     /// Returns the total size of the bodies in memory.
-    pub(super) fn memory(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         let is_in_memory = |entry: &&Entry| entry.memory.is_some() || entry.uses_space() && !entry.has_file;
         self.entries.iter().filter(is_in_memory).map(|entry| entry.id.size).sum()
     }
@@ -316,6 +337,8 @@ impl Cache {
         if let Some(at) = self.find(room, id) {
             return at;
         }
+        // If the table is full, drop entries of which the node has no bytes: first those up to `Transient`,
+        // and retained ones only if that is not enough.
         for rank in [Rank::Transient, Rank::Retained] {
             if self.entries.len() < self.max_entries() {
                 break;
@@ -323,8 +346,8 @@ impl Cache {
             // Entries without data are dropped in batches, because each removal moves the other entries.
             let mut left_to_drop = self.max_entries() / 4;
             self.entries.retain(|entry| {
-                let is_dropped =
-                    left_to_drop > 0 && entry.rank() <= rank && !entry.uses_space() && !entry.is_pinned();
+                let is_unused = !entry.uses_space() && !entry.is_pinned();
+                let is_dropped = left_to_drop > 0 && entry.rank() <= rank && is_unused;
                 if is_dropped {
                     left_to_drop -= 1;
                 }
@@ -340,7 +363,7 @@ impl Cache {
             expiry: Expiry::Immediate,
             published_at: None,
             is_write_awaited: false,
-            is_queued: false,
+            is_queued_for_absent: false,
             claims: Vec::new(),
             referrers: Vec::new(),
             base_rank: Rank::Spare,
@@ -373,12 +396,12 @@ impl Cache {
     /// protected body goes only after the unprotected ones of its group (retained, or not retained).
     pub(super) fn victims(&self, new: usize, need: Need, now: Instant) -> Result<Vec<usize>, NoSpace> {
         let newcomer = &self.entries[new];
-        if newcomer.id.size > self.largest() {
-            return Err(NoSpace { available_bytes: self.largest(), is_temporary: false });
+        if newcomer.id.size > self.largest_bytes() {
+            return Err(NoSpace { available_bytes: self.largest_bytes(), is_temporary: false });
         }
         let is_serving = self.entries.iter().any(Entry::is_served);
         let mut shares = Shares::default();
-        let mut others = Vec::new();
+        let mut candidates = Vec::new();
         let mut used = 0;
         let newcomer_share = shares.add(newcomer, self.cost(newcomer));
         for (at, entry) in self.entries.iter().enumerate() {
@@ -389,7 +412,7 @@ impl Cache {
                     && entry.claims.iter().all(|claim| need == Need::Publishing(claim.subject));
                 let rank = if is_replaced { entry.base_rank } else { entry.rank() };
                 let share = shares.add(entry, self.cost(entry));
-                others.push(Candidate {
+                candidates.push(Candidate {
                     at,
                     entry,
                     rank,
@@ -405,6 +428,7 @@ impl Cache {
             Need::Publishing(1..) => Rank::Retained,
             _ => newcomer.rank().max(Rank::Transient),
         };
+        let is_for_client = need != Need::Keeping;
         let mut victims = Vec::new();
         // Set to the bytes that can be freed at once, as soon as a victim turns out to be protected.
         let mut freeable_bytes = None;
@@ -413,19 +437,17 @@ impl Cache {
                 std::cmp::Ordering::Less => true,
                 // One room's retained values must not lock out the clients of all other rooms.
                 std::cmp::Ordering::Greater => {
-                    let (room, _) = shares.bytes_of(other.share);
-                    need != Need::Keeping
-                        && other.share[0] != newcomer_share[0]
-                        && room > self.usable_bytes() / 2
+                    let (room_bytes, _) = shares.bytes_of(other.share);
+                    let is_other_room = other.share.room != newcomer_share.room;
+                    is_for_client && is_other_room && room_bytes > self.usable_bytes() / 2
                 }
-                _ if shares.bytes_of(other.share) > shares.bytes_of(newcomer_share)
-                    || need == Need::Reading =>
-                {
-                    true
-                }
-                _ => {
-                    rank != Rank::Retained
-                        && (need != Need::Keeping || other.entry.recency() < newcomer.recency())
+                std::cmp::Ordering::Equal => {
+                    let has_larger_share = shares.bytes_of(other.share) > shares.bytes_of(newcomer_share);
+                    if has_larger_share || need == Need::Reading {
+                        return true;
+                    }
+                    let is_older = other.entry.recency() < newcomer.recency();
+                    rank != Rank::Retained && (is_for_client || is_older)
                 }
             };
             let order = |(_, other): &(usize, &Candidate<'_>)| {
@@ -433,15 +455,15 @@ impl Cache {
                 (other.rank == Rank::Retained, other.is_protected, other.rank, share, other.entry.recency())
             };
             let available_bytes = freeable_bytes.unwrap_or(self.usable_bytes().saturating_sub(used));
-            let first = others.iter().enumerate().filter(|(_, other)| is_evictable(other)).min_by_key(order);
-            let victim = others.swap_remove(first.ok_or(NoSpace { available_bytes, is_temporary: false })?.0);
+            let first =
+                candidates.iter().enumerate().filter(|(_, other)| is_evictable(other)).min_by_key(order);
+            let (index, _) = first.ok_or(NoSpace { available_bytes, is_temporary: false })?;
+            let victim = candidates.swap_remove(index);
             if victim.is_protected {
                 freeable_bytes = Some(available_bytes);
             }
             let cost = self.cost(victim.entry);
-            for share in victim.share {
-                shares.0[share].bytes -= cost;
-            }
+            shares.subtract(victim.share, cost);
             used -= cost;
             victims.push(victim.at);
         }
@@ -453,25 +475,26 @@ impl Cache {
 
     /// Whether the bodies exceed the budget, which can happen when it shrinks.
     pub(super) fn is_overfull(&self) -> bool {
-        self.used() > self.usable_bytes() as u64
+        self.used_bytes() > self.usable_bytes() as u64
     }
 
     /// Returns how much of the budget all bodies use.
-    pub(super) fn used(&self) -> u64 {
+    pub(super) fn used_bytes(&self) -> u64 {
         self.entries.iter().filter(|entry| entry.uses_space()).map(|entry| self.cost(entry) as u64).sum()
     }
 
     fn usable_bytes(&self) -> usize {
-        self.budget - self.withheld
+        self.budget - self.withheld_bytes
     }
 
     /// Returns how much of the budget the bodies on disk use.
-    pub(super) fn stored(&self) -> u64 {
+    pub(super) fn stored_bytes(&self) -> u64 {
         self.entries.iter().filter(|entry| entry.has_file).map(|entry| self.cost(entry) as u64).sum()
     }
 
     fn max_entries(&self) -> usize {
-        (self.budget / BODY_ENTRY_BYTES).clamp(limits::BODY_ENTRY_BOUNDS.0, limits::BODY_ENTRY_BOUNDS.1)
+        let (min_entries, max_entries) = limits::BODY_ENTRY_BOUNDS;
+        (self.budget / BODY_ENTRY_BYTES).clamp(min_entries, max_entries)
     }
 
     /// Returns how much of the budget a body uses. Small bodies are rounded up, so that the budget also
@@ -486,8 +509,7 @@ struct Candidate<'a> {
     at: usize,
     entry: &'a Entry,
     rank: Rank,
-    /// The indices of the body's room and of its author in [`Shares`].
-    share: [usize; 2],
+    share: ShareIndices,
     /// Whether the body must not be evicted at the moment.
     is_protected: bool,
 }
@@ -495,6 +517,13 @@ struct Candidate<'a> {
 /// The bytes that each room uses, and that each author uses in a room.
 #[derive(Default)]
 struct Shares<'a>(Vec<Share<'a>>);
+
+/// The indices in [`Shares`] of the share of a body's room, and of the share of its author.
+#[derive(Clone, Copy)]
+struct ShareIndices {
+    room: usize,
+    author: usize,
+}
 
 struct Share<'a> {
     room: &'a Room,
@@ -505,8 +534,8 @@ struct Share<'a> {
 
 impl<'a> Shares<'a> {
     /// Counts a body, and returns the indices of its room's share and its author's share.
-    fn add(&mut self, entry: &'a Entry, bytes: usize) -> [usize; 2] {
-        [None, Some(entry.author)].map(|author| {
+    fn add(&mut self, entry: &'a Entry, bytes: usize) -> ShareIndices {
+        let [room, author] = [None, Some(entry.author)].map(|author| {
             let found = self.0.iter().position(|share| share.author == author && *share.room == entry.room);
             let at = found.unwrap_or_else(|| {
                 self.0.push(Share { room: &entry.room, author, bytes: 0 });
@@ -514,11 +543,17 @@ impl<'a> Shares<'a> {
             });
             self.0[at].bytes += bytes;
             at
-        })
+        });
+        ShareIndices { room, author }
+    }
+
+    fn subtract(&mut self, indices: ShareIndices, bytes: usize) {
+        self.0[indices.room].bytes -= bytes;
+        self.0[indices.author].bytes -= bytes;
     }
 
     /// Returns the bytes of the room's share and of the author's share.
-    fn bytes_of(&self, [room, author]: [usize; 2]) -> (usize, usize) {
+    fn bytes_of(&self, ShareIndices { room, author }: ShareIndices) -> (usize, usize) {
         (self.0[room].bytes, self.0[author].bytes)
     }
 }

@@ -24,7 +24,7 @@ use futures::future::BoxFuture;
 use rustix::io::Errno;
 
 use super::{
-    cache::{Cache, Draft, Entry, Expiry, State},
+    cache::{ATTACHMENT_BIT, Cache, Draft, Entry, Expiry, State},
     limits,
     wire::Offered,
 };
@@ -78,13 +78,19 @@ pub(super) struct BodyFile {
 /// The result of a scan of the folder.
 pub(super) struct Survey {
     /// The number of bytes that may still be written.
-    pub(super) space: u64,
+    pub(super) free_bytes: u64,
     /// The header and the length of each file, if a listing was requested.
     pub(super) files: Option<Vec<(Header, u64)>>,
 }
 
-/// The header of a file: the body's size, hash, time and rank, then its author and its room.
-type Header = (Offered, Author, Room);
+/// The header of a body's file.
+pub(super) struct Header {
+    /// The body's size, hash, time and rank.
+    body: Offered,
+    /// The short ID of the author, with [`ATTACHMENT_BIT`] if the body is an attachment.
+    author: Author,
+    room: Room,
+}
 
 impl Folder {
     pub(super) fn new(history: &Path, faults: &FaultList) -> Self {
@@ -101,14 +107,14 @@ impl Folder {
     pub(super) fn survey(&self, should_list: bool) -> BoxFuture<'static, io::Result<Survey>> {
         let folder = self.clone();
         Box::pin(async move {
-            let space = folder.call(|folder| Ok(folder.space())).await?;
-            Ok(Survey { space, files: if should_list { Some(folder.list().await?) } else { None } })
+            let free_bytes = folder.call(|folder| Ok(folder.free_bytes())).await?;
+            Ok(Survey { free_bytes, files: if should_list { Some(folder.list().await?) } else { None } })
         })
     }
 
     /// Adds the stored bodies that the cache lacks to it, and removes incomplete files.
     pub(super) fn add_to_cache(&self, files: Vec<(Header, u64)>, cache: &mut Cache, now: Instant) {
-        for ((Offered { id, time, rank }, author, room), length) in files {
+        for (Header { body: Offered { id, time, rank }, author, room }, length) in files {
             let at = cache.find_or_insert(&room, id, author, now);
             let entry = &mut cache.entries[at];
             if entry.uses_space() {
@@ -132,9 +138,9 @@ impl Folder {
             entry.search.due = None;
             // At its start the node reads only the latest messages that refer to bodies, and may miss the one
             // that has this body as an attachment. So that message's author and time are restored from the
-            // header. The lowest bit of `author` marks an attachment.
-            if author & 1 == 1 {
-                entry.add_referrer((author & !1, time));
+            // header.
+            if author & ATTACHMENT_BIT != 0 {
+                entry.add_referrer((author & !ATTACHMENT_BIT, time));
             }
         }
     }
@@ -143,11 +149,11 @@ impl Folder {
         BodyFile {
             folder: self.clone(),
             path: self.path_of(entry.id, &entry.room),
-            header: write_header(&(
-                Offered { id: entry.id, time: entry.time, rank: entry.base_rank },
-                entry.author,
-                entry.room.clone(),
-            )),
+            header: write_header(&Header {
+                body: Offered { id: entry.id, time: entry.time, rank: entry.base_rank },
+                author: entry.author,
+                room: entry.room.clone(),
+            }),
             id: entry.id,
         }
     }
@@ -158,7 +164,8 @@ impl Folder {
         let mut unwanted = self.unwanted.lock();
         let is_first = unwanted.is_empty();
         // If the list is full, the file stays. It only takes space, until it expires.
-        if unwanted.len() < limits::BODY_ENTRY_BOUNDS.1 {
+        let (_, max_entries) = limits::BODY_ENTRY_BOUNDS;
+        if unwanted.len() < max_entries {
             unwanted.push(self.path_of(entry.id, &entry.room));
         }
         drop(unwanted);
@@ -235,12 +242,12 @@ impl Folder {
     fn examine(&self, path: &Path) -> io::Result<Option<(Header, u64)>> {
         let header =
             ignore_file_error(store::read(path, HEADER_BYTES))?.and_then(|bytes| read_header(&bytes));
-        let header = header.filter(|header| path == self.path_of(header.0.id, &header.2));
+        let header = header.filter(|header| path == self.path_of(header.body.id, &header.room));
         Ok(header.zip(path.metadata().ok().map(|metadata| metadata.len())))
     }
 
     /// Returns how many bytes may still be written to the disk, or `u64::MAX` if that is unknown.
-    fn space(&self) -> u64 {
+    fn free_bytes(&self) -> u64 {
         store::Disk::of(&self.path).map_or(u64::MAX, |disk| disk.allows(0))
     }
 
@@ -287,7 +294,7 @@ impl BodyFile {
             if !exists {
                 // Usually there is no such file. If one cannot be removed, creating the new one fails below.
                 let _ = fs::remove_file(&path);
-                if folder.space() < length {
+                if folder.free_bytes() < length {
                     return Err(io::Error::new(
                         io::ErrorKind::StorageFull,
                         "a tenth of the disk has to stay free",
@@ -316,14 +323,14 @@ impl Draft {
             self.pieces.file = Some(creation.await?);
         }
         if let (Some(file), Some(path)) = (&self.pieces.file, &self.path) {
-            file.write(self.count * BODY_PIECE_BYTES, piece.into()).await?;
-            if (self.count + 1) * BODY_PIECE_BYTES >= self.pieces.id.size {
+            file.write(self.piece_count * BODY_PIECE_BYTES, piece.into()).await?;
+            if (self.piece_count + 1) * BODY_PIECE_BYTES >= self.pieces.id.size {
                 file.settle(path.clone()).await?;
             }
         } else {
             self.pieces.bytes.extend_from_slice(piece);
         }
-        self.count += 1;
+        self.piece_count += 1;
         Ok(())
     }
 }
@@ -337,11 +344,11 @@ pub(crate) fn is_intact_file(file: &fs::File) -> bool {
     };
     let verify = || -> io::Result<bool> {
         let Some(header) =
-            read_header(&read(0, HEADER_BYTES as usize)?).filter(|header| header.0.id.size <= LARGE_BYTES)
+            read_header(&read(0, HEADER_BYTES as usize)?).filter(|header| header.body.id.size <= LARGE_BYTES)
         else {
             return Ok(false);
         };
-        let id = header.0.id;
+        let id = header.body.id;
         let start = write_header(&header).len();
         let Some(pieces) = Pieces::new(id, read(start, Pieces::hash_bytes(id))?) else { return Ok(false) };
         let mut is_intact = true;
@@ -370,7 +377,7 @@ fn ignore_file_error<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
-fn write_header((body, author, room): &Header) -> Vec<u8> {
+fn write_header(Header { body, author, room }: &Header) -> Vec<u8> {
     let mut bytes = MAGIC.to_vec();
     body.write(&mut bytes);
     bytes.extend_from_slice(&author.to_be_bytes());
@@ -383,5 +390,6 @@ pub(super) fn read_header(bytes: &[u8]) -> Option<Header> {
     let mut bytes = bytes.strip_prefix(MAGIC)?;
     let body = Offered::read(&mut bytes)?;
     let author = Author::from_be_bytes(*bytes.split_off(..8)?.first_chunk()?);
-    Some((body, author, str::from_utf8(read_short(&mut bytes)?).ok()?.parse().ok()?))
+    let room = str::from_utf8(read_short(&mut bytes)?).ok()?.parse().ok()?;
+    Some(Header { body, author, room })
 }

@@ -52,6 +52,10 @@ const NEIGHBOUR_WAIT_ROUNDS: u32 = 300;
 /// neighbour that timed out is skipped only for [`limits::BODY_SILENCE`].
 const SHUN_DURATION: Duration = Duration::from_secs(60);
 
+/// Maximum number of members that are dialled in one round: the author and one more. Each failed dial delays
+/// the round.
+const MAX_DIALS_PER_ROUND: usize = 2;
+
 /// The pauses between the rounds of a search.
 const RETRY: Backoff = Backoff::with_doublings(BODY_RETRY, BODY_ROUNDS);
 
@@ -91,6 +95,8 @@ impl Blobs {
                 None => {}
             }
         }
+        // The most urgent search sorts last. Among waiting clients, that is the one with the earliest
+        // deadline.
         due.sort_by_key(|at| {
             let entry = &self.cache.entries[*at];
             (entry.waiters.first().map(|(_, deadline)| Reverse(*deadline)), entry.rank(), entry.recency())
@@ -102,17 +108,18 @@ impl Blobs {
             if running >= limit {
                 continue;
             }
-            if self.search(at, view) {
+            if self.ask_next_peer(at, view) {
                 running += 1;
             }
         }
     }
 
     /// Asks the next peer for a body, or finishes the round. Returns whether a peer is being asked.
-    fn search(&mut self, at: usize, view: &View<'_>) -> bool {
+    fn ask_next_peer(&mut self, at: usize, view: &View<'_>) -> bool {
         let entry = &self.cache.entries[at];
-        let mut holders = (1..).zip(Self::holders(entry, view)).skip(entry.search.asked);
-        let Some((asked, peer)) = holders.find(|(_, peer)| !self.is_shunned(peer)) else {
+        // The peers are numbered from 1, so a peer's number is how many have been tried once it is asked.
+        let mut untried = (1..).zip(Self::peers_to_ask(entry, view)).skip(entry.search.peers_tried);
+        let Some((peers_tried, peer)) = untried.find(|(_, peer)| !self.is_shunned(peer)) else {
             self.end_round(at, view);
             return false;
         };
@@ -131,18 +138,19 @@ impl Blobs {
         let question = Question::Get { id: entry.id, has_hashes: entry.uses_space() };
         let search = &mut self.cache.entries[at].search;
         search.is_asking = true;
-        search.asked = asked;
+        search.peers_tried = peers_tried;
         self.call(peer, room, question, view);
         true
     }
 
     /// Returns the peers to ask in the current round, in order.
-    fn holders(entry: &Entry, view: &View<'_>) -> Vec<PeerId> {
+    fn peers_to_ask(entry: &Entry, view: &View<'_>) -> Vec<PeerId> {
         let mut peers = view.neighbours(&entry.room);
         let round = entry.search.round as usize;
         // The members that are not neighbours, and so have to be dialled.
         let mut to_dial = Vec::new();
-        if round > 0 && (!entry.search.is_neighbour_fetching || entry.search.round >= BODY_ROUNDS) {
+        let waits_for_neighbour = entry.search.is_neighbour_fetching && entry.search.round < BODY_ROUNDS;
+        if round > 0 && !waits_for_neighbour {
             let members =
                 view.rooms.membership().members(&entry.room).into_iter().flat_map(|members| members.iter());
             to_dial.extend(members.map(|(peer, _)| *peer).filter(|peer| !peers.contains(peer)));
@@ -151,7 +159,7 @@ impl Blobs {
         // always 0. In both lists, the body's `source` (its author, or the member that offered it) then moves
         // to the front.
         let start = author_of(&view.rooms.membership().local()) as usize >> 2;
-        for (peers, max_peers) in [(&mut peers, usize::MAX), (&mut to_dial, 2)] {
+        for (peers, max_peers) in [(&mut peers, usize::MAX), (&mut to_dial, MAX_DIALS_PER_ROUND)] {
             let turn = (start + round) % peers.len().max(1);
             peers.rotate_left(turn);
             if let Some(at) = peers.iter().position(|peer| entry.source == Some(*peer)) {
@@ -168,7 +176,7 @@ impl Blobs {
         let now = view.now;
         let entry = &mut self.cache.entries[at];
         let is_young = entry.is_young(view);
-        let is_current = entry.rank() == Rank::Retained;
+        let is_retained = entry.rank() == Rank::Retained;
         // Waiting does not help with an old body. But a recent one may still be on its way to a neighbour,
         // and the neighbours may not have connected yet.
         let is_neighbour_fetching = std::mem::take(&mut entry.search.is_neighbour_fetching)
@@ -180,9 +188,9 @@ impl Blobs {
         // The body is *missing* from the second round on, if there is no reason to expect it or the search
         // has made no progress for too long. Waiting clients are then refused. That counts as a *loss* only
         // if the body is recent, retained or awaited by a client.
-        let is_missing =
-            entry.search.round > 0 && (!may_come || now >= entry.progress_at + limits::BODY_PATIENCE);
-        let is_loss = is_missing && (is_young || is_current || !entry.waiters.is_empty());
+        let is_stalled = now >= entry.progress_at + limits::BODY_PATIENCE;
+        let is_missing = entry.search.round > 0 && (!may_come || is_stalled);
+        let is_loss = is_missing && entry.is_worth_reporting(view);
         if is_missing {
             entry.answer(&Err(Refusal::NoBody(entry.id.size)));
         }
@@ -194,12 +202,13 @@ impl Blobs {
             limits::BODY_GRACE_PERIOD
         };
         let due = now + RETRY.nth(search.round).min(max_pause);
-        let continues = !is_missing || (is_young || is_current) && search.round < BODY_ROUNDS;
+        let is_worth_retrying = (is_young || is_retained) && search.round < BODY_ROUNDS;
+        let continues = !is_missing || is_worth_retrying;
         search.due = continues.then_some(due);
         search.round += 1;
-        search.asked = 0;
-        if is_loss && !search.is_reported {
-            search.is_reported = true;
+        search.peers_tried = 0;
+        if is_loss && !search.is_loss_reported {
+            search.is_loss_reported = true;
             self.losses.add(BodyLoss::Missing);
         }
         if !continues && !is_loss {
@@ -229,15 +238,15 @@ impl Blobs {
         let entry = &mut self.cache.entries[at];
         if is_temporary && now < entry.progress_at + limits::BODY_SERVING_GRACE_PERIOD {
             entry.search.due = Some(now + limits::BODY_LOOK);
-            entry.search.asked = 0;
+            entry.search.peers_tried = 0;
             return self.wake_at(now + limits::BODY_LOOK);
         }
         // It is normal that older values do not fit in a budget, so they do not count as losses.
-        let is_loss = entry.is_young(view) || entry.rank() == Rank::Retained || !entry.waiters.is_empty();
+        let is_loss = entry.is_worth_reporting(view);
         entry.search.due = None;
         entry.answer(&Err(Refusal::TooLarge { size: entry.id.size, most: available_bytes }));
-        if is_loss && !entry.search.is_reported {
-            entry.search.is_reported = true;
+        if is_loss && !entry.search.is_loss_reported {
+            entry.search.is_loss_reported = true;
             self.losses.add(BodyLoss::Skipped);
         }
     }
@@ -271,7 +280,7 @@ impl Blobs {
         // An entry is not removed while a peer is being asked for it.
         let Some(at) = self.cache.find(&call.room, id) else { return self.finish_call(&call, None, view) };
         let draft = answer.and_then(|(stream, answer)| {
-            let draft = self.draft(at, &answer, view)?;
+            let draft = self.draft_for_answer(at, &answer, view)?;
             Ok(draft.map(|draft| (draft, stream)))
         });
         let Ok(Some((mut draft, mut stream))) = draft else {
@@ -281,16 +290,21 @@ impl Blobs {
         self.cache.entries[at].state = State::Pulling;
         self.protocol.spawn(async move {
             mark_bulk(&mut stream);
-            let before = draft.count;
+            let before = draft.piece_count;
             let result = wire::pull(&mut stream, &mut draft).await;
-            draft.has_grown = draft.count > before;
+            draft.has_grown = draft.piece_count > before;
             Outcome::Pulled(call, draft, result)
         });
     }
 
     /// Returns the draft to which the peer's pieces are to be added, or `None` if the peer lacks the body or
     /// there is no space for it.
-    fn draft(&mut self, at: usize, answer: &[u8], view: &View<'_>) -> io::Result<Option<Box<Draft>>> {
+    fn draft_for_answer(
+        &mut self,
+        at: usize,
+        answer: &[u8],
+        view: &View<'_>,
+    ) -> io::Result<Option<Box<Draft>>> {
         let entry = &mut self.cache.entries[at];
         let Some((&wire::HOLDS, hashes)) = answer.split_first() else {
             entry.search.is_neighbour_fetching |= answer == [wire::FETCHES];
@@ -323,7 +337,7 @@ impl Blobs {
                 entry.progress_at = view.now;
                 entry.search.round = 0;
             }
-            if draft.count == draft.pieces.count() {
+            if draft.piece_count == draft.pieces.count() {
                 self.complete(at, Arc::new(draft.pieces), view.now);
             } else if let Err(e) = &result
                 && e.kind() == io::ErrorKind::StorageFull
@@ -344,7 +358,7 @@ impl Blobs {
         }
         let Some(error) = error else { return };
         logs::debug!("{} has not answered about a body of '{}': {error}", call.peer, call.room);
-        let time = match error.kind() {
+        let shun_for = match error.kind() {
             io::ErrorKind::InvalidData | io::ErrorKind::Unsupported => SHUN_DURATION,
             io::ErrorKind::TimedOut if view.neighbours(&call.room).contains(&call.peer) => {
                 limits::BODY_SILENCE
@@ -352,7 +366,7 @@ impl Blobs {
             io::ErrorKind::TimedOut => SHUN_DURATION,
             _ => return,
         };
-        self.shunned.push((call.peer, view.now + time));
+        self.shunned.push((call.peer, view.now + shun_for));
     }
 
     /// Whether a peer has recently failed to answer properly, and is not asked for a while.
@@ -376,10 +390,10 @@ pub(super) fn interleave_dials(
     to_dial: &[PeerId],
     is_young: bool,
 ) -> Vec<PeerId> {
-    let again = if is_young { neighbours.len() } else { 0 };
+    let repeated_neighbours = if is_young { neighbours.len() } else { 0 };
     for peer in to_dial {
         neighbours.push(*peer);
-        neighbours.extend_from_within(..again);
+        neighbours.extend_from_within(..repeated_neighbours);
     }
     neighbours
 }
@@ -391,6 +405,12 @@ impl Entry {
     /// author. Later rounds do not count, or two nodes would wait for each other.
     pub(super) fn is_being_fetched(&self) -> bool {
         matches!(self.state, State::Pulling) || self.search.is_asking && self.search.round == 0
+    }
+
+    /// Whether it counts as a loss if the node cannot get the body: its value is recent or retained, or a
+    /// client waits for it.
+    fn is_worth_reporting(&self, view: &View<'_>) -> bool {
+        self.is_young(view) || self.rank() == Rank::Retained || !self.waiters.is_empty()
     }
 
     fn need(&self) -> Need {

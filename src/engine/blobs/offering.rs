@@ -36,9 +36,12 @@ pub(super) struct Confirmation {
     /// The sequence number of the first message that the request covers.
     first_message: u32,
     /// The number of messages that the request covers.
-    lines: u32,
+    message_count: u32,
     /// The client's channel, or `None` if the node itself waits before it shuts down.
     answer: Option<Reply>,
+    /// Whether the request comes from a client of a node that stays in the room. Such a node keeps the body
+    /// for members that come later, so it waits only briefly, and a timeout is no failure.
+    node_stays: bool,
     /// How long to wait while no neighbour is fetching a body.
     patience: Duration,
     /// When a neighbour last reported that it has or is fetching a body.
@@ -60,19 +63,20 @@ pub(super) struct KeeperOffers {
 }
 
 impl Blobs {
-    /// Starts waiting until each body among this node's latest `lines` messages is at some neighbour.
+    /// Starts waiting until each body among this node's latest `message_count` messages is at some neighbour.
     /// [`Self::next_confirmed`] then returns the request, unless it is refused.
-    pub(crate) fn confirm(&mut self, room: Room, lines: u32, answer: Option<Reply>, view: &View<'_>) {
+    pub(crate) fn confirm(&mut self, room: Room, message_count: u32, answer: Option<Reply>, view: &View<'_>) {
         let now = view.now;
-        let first_message = view.rooms.next_line_number(&room).saturating_sub(lines);
-        let stays = answer.is_some() && !view.rooms.membership().is_visited(&room);
-        let patience = if stays { limits::BODY_GRACE_PERIOD } else { CONFIRM_PATIENCE };
+        let first_message = view.rooms.next_line_number(&room).saturating_sub(message_count);
+        let node_stays = answer.is_some() && !view.rooms.membership().is_visited(&room);
+        let patience = if node_stays { limits::BODY_GRACE_PERIOD } else { CONFIRM_PATIENCE };
         let deadline = now + limits::BODY_PATIENCE_MOST;
         self.confirmations.push(Confirmation {
             room,
             first_message,
-            lines,
+            message_count,
             answer,
+            node_stays,
             patience,
             last_activity: now,
             deadline,
@@ -96,17 +100,19 @@ impl Blobs {
             // The wait ends at a timeout, or when each body is at a neighbour. It also ends early if no
             // neighbour can be asked: a *shunned* peer has recently failed to answer properly.
             let is_over = |confirmation: &Confirmation| {
-                view.now >= confirmation.deadline.min(confirmation.last_activity + confirmation.patience)
-                    || view.neighbours(&confirmation.room).iter().all(|peer| self.is_shunned(peer))
-                        && view.now >= confirmation.last_activity + limits::BODY_GRACE_PERIOD
-                    || !is_unconfirmed(confirmation)
+                let is_idle_for = |time: Duration| view.now >= confirmation.last_activity + time;
+                if view.now >= confirmation.deadline || is_idle_for(confirmation.patience) {
+                    return true;
+                }
+                let are_all_shunned =
+                    view.neighbours(&confirmation.room).iter().all(|peer| self.is_shunned(peer));
+                are_all_shunned && is_idle_for(limits::BODY_GRACE_PERIOD) || !is_unconfirmed(confirmation)
             };
             let at = self.confirmations.iter().position(is_over)?;
             let confirmation = self.confirmations.remove(at);
             let is_unconfirmed = is_unconfirmed(&confirmation);
-            // `confirm` gives the shorter patience only to a client of a node that stays in the room.
-            let stays = confirmation.patience < CONFIRM_PATIENCE;
-            if !stays {
+            let node_stays = confirmation.node_stays;
+            if !node_stays {
                 // A body that no neighbour has fetched is reported once, and not again at shutdown.
                 for entry in &mut self.cache.entries {
                     if confirmation.awaits(entry, view) {
@@ -114,13 +120,13 @@ impl Blobs {
                     }
                 }
             }
-            let Confirmation { room, lines, answer, .. } = confirmation;
+            let Confirmation { room, message_count, answer, .. } = confirmation;
             let why =
                 "no neighbour has taken a large value: each is too old for that, or needs more --keep-bytes";
             match answer {
                 // A node that stays in the room keeps the body for members that come later.
-                Some(answer) if !is_unconfirmed || stays => {
-                    return Some((room, lines, answer));
+                Some(answer) if !is_unconfirmed || node_stays => {
+                    return Some((room, message_count, answer));
                 }
                 Some(answer) => reply(&answer, Err(Refusal::Undelivered(why.into()))),
                 None if is_unconfirmed => logs::warn!("{why}"),
@@ -131,6 +137,12 @@ impl Blobs {
 
     /// Sends the offers that are due, for pending confirmations and to keepers.
     pub(super) fn poll_offers(&mut self, view: &View<'_>) {
+        self.poll_confirmations(view);
+        self.poll_keepers(view);
+    }
+
+    /// Asks neighbours whether they have the bodies that the pending confirmations wait for.
+    fn poll_confirmations(&mut self, view: &View<'_>) {
         let now = view.now;
         for at in 0..self.confirmations.len() {
             let confirmation = &mut self.confirmations[at];
@@ -144,20 +156,22 @@ impl Blobs {
                 fastrand::shuffle(&mut peers);
                 for peer in peers.into_iter().take(MAX_NEIGHBOURS_ASKED) {
                     let confirmation = &self.confirmations[at];
-                    let (bodies, _) = self.offer(&|entry| confirmation.awaits(entry, view));
+                    let (bodies, _) = self.build_offer(&|entry| confirmation.awaits(entry, view));
                     self.send_offer(peer, confirmation.room.clone(), bodies, view);
                 }
             }
             self.wake_at(self.confirmations[at].due);
         }
-        let mut previous_offers = std::mem::take(&mut self.keepers);
-        for room in view
-            .rooms
-            .membership()
-            .room_names()
-            .iter()
-            .filter(|room| view.rooms.membership().has_keeper(room))
-        {
+    }
+
+    /// Sends offers to the connected keepers, and forgets the keepers that are no longer connected.
+    fn poll_keepers(&mut self, view: &View<'_>) {
+        let now = view.now;
+        let mut previous_offers = std::mem::take(&mut self.keeper_offers);
+        for room in view.rooms.membership().room_names().iter() {
+            if !view.rooms.membership().has_keeper(room) {
+                continue;
+            }
             // A connected peer that is not known as a member is treated as a keeper.
             let is_member = |peer: &PeerId| {
                 view.rooms.membership().members(room).is_some_and(|all| all.is_neighbour(peer))
@@ -177,13 +191,12 @@ impl Blobs {
     /// Offers a keeper the bodies that are new or replaced since the last offer.
     fn offer_to_keeper(&mut self, mut offers: KeeperOffers, view: &View<'_>) {
         // A body of rank `Spare`, such as a replaced value, is offered even if this node lacks some of it.
-        let is_news = |entry: &Entry| {
-            entry.room == offers.room
-                && entry.serial > offers.serial
-                && entry.source.is_some()
-                && (entry.is_complete() || entry.rank() == Rank::Spare)
+        let is_new_to_keeper = |entry: &Entry| {
+            let has_changed = entry.room == offers.room && entry.serial > offers.serial;
+            let can_offer = entry.is_complete() || entry.rank() == Rank::Spare;
+            has_changed && can_offer && entry.source.is_some()
         };
-        let (bodies, serial) = self.offer(&is_news);
+        let (bodies, serial) = self.build_offer(&is_new_to_keeper);
         if !bodies.is_empty() {
             let is_sent =
                 offers.due <= view.now && self.send_offer(offers.keeper, offers.room.clone(), bodies, view);
@@ -193,12 +206,12 @@ impl Blobs {
                 self.wake_at(offers.due.max(view.now + limits::BODY_GRACE_PERIOD));
             }
         }
-        self.keepers.push(offers);
+        self.keeper_offers.push(offers);
     }
 
     /// Returns as many of the selected bodies as fit in an offer, in the order of their serials, and the
     /// serial of the last one.
-    fn offer(&self, selects: &dyn Fn(&Entry) -> bool) -> (Vec<Offered>, u32) {
+    fn build_offer(&self, selects: &dyn Fn(&Entry) -> bool) -> (Vec<Offered>, u32) {
         let mut entries: Vec<&Entry> = self.cache.entries.iter().filter(|entry| selects(entry)).collect();
         entries.sort_by_key(|entry| entry.serial);
         entries.truncate(limits::BODY_OFFERED);
@@ -208,8 +221,8 @@ impl Blobs {
 
     /// Sends an offer, unless it is empty or the peer cannot be asked now. Returns whether it was sent.
     fn send_offer(&mut self, peer: PeerId, room: Room, bodies: Vec<Offered>, view: &View<'_>) -> bool {
-        let is_free = !self.is_shunned(&peer) && !self.is_busy(&peer) && self.protocol.has_room();
-        let is_sent = is_free && !bodies.is_empty();
+        let can_ask = !self.is_shunned(&peer) && !self.is_busy(&peer) && self.protocol.has_room();
+        let is_sent = can_ask && !bodies.is_empty();
         if is_sent {
             self.call(peer, room, Question::Offer(bodies), view);
         }
@@ -219,14 +232,11 @@ impl Blobs {
     /// Handles the answer to an offer. `statuses` is `None` if the peer has not answered.
     pub(super) fn on_offer_answered(&mut self, call: &Call, statuses: Option<&[u8]>, now: Instant) {
         let (Question::Offer(bodies), Some(statuses)) = (&call.question, statuses) else {
-            for offers in self.keepers.iter_mut().filter(|offers| offers.keeper == call.peer) {
+            for offers in self.keeper_offers.iter_mut().filter(|offers| offers.keeper == call.peer) {
                 // The peer may be a stranger, or a keeper that has yet to get the room's new key. All bodies
                 // are offered again after a pause: 2 s if the last pause ended over 10 s ago, or else 30 s.
-                let pause = if offers.due + limits::BODY_SILENCE < now {
-                    limits::BODY_GRACE_PERIOD
-                } else {
-                    limits::BODY_TURN
-                };
+                let has_failed_recently = now <= offers.due + limits::BODY_SILENCE;
+                let pause = if has_failed_recently { limits::BODY_TURN } else { limits::BODY_GRACE_PERIOD };
                 offers.serial = 0;
                 offers.due = now + pause;
             }
@@ -251,11 +261,15 @@ impl Confirmation {
     /// Whether this request still waits for a neighbour to have the body.
     fn awaits(&self, entry: &Entry, view: &View<'_>) -> bool {
         // `unshared_message` is the number of the message that published the body, or `None` once a neighbour
-        // has it. Nobody fetches a replaced value, whose rank is `Spare`. At shutdown (no `answer`), only
-        // bodies that are recent or being served are worth waiting for.
-        entry.unshared_message >= Some(self.first_message)
-            && entry.room == self.room
-            && entry.rank() > Rank::Spare
-            && (self.answer.is_some() || entry.is_served() || entry.is_young(view))
+        // has the body.
+        let is_covered = entry.unshared_message.is_some_and(|number| number >= self.first_message)
+            && entry.room == self.room;
+        // Nobody fetches a replaced value, whose rank is `Spare`.
+        if !is_covered || entry.rank() == Rank::Spare {
+            return false;
+        }
+        // At shutdown, only bodies that are recent or being served are worth waiting for.
+        let is_for_shutdown = self.answer.is_none();
+        !is_for_shutdown || entry.is_served() || entry.is_young(view)
     }
 }

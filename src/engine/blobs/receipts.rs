@@ -62,7 +62,7 @@ impl Blobs {
                 // exception is `Answer::Body`, for a body that is stored before its message is sent: the
                 // client should still go on to publish it.
                 if entry.is_write_awaited && !matches!(result, Ok(Answer::Body(_))) {
-                    result = Err(Refusal::NotStored(self.failure.clone()));
+                    result = Err(Refusal::NotStored(self.write_error.clone()));
                 }
             }
             reply(&receipt.answer, result);

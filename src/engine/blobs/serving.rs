@@ -39,8 +39,11 @@ impl Blobs {
             {
                 return Outcome::Nothing;
             }
-            let message = wire::receive(&mut stream).await;
-            message.map_or(Outcome::Nothing, |message| Outcome::Received(caller, stream, room, message))
+            let Ok(message) = wire::receive(&mut stream).await else { return Outcome::Nothing };
+            match room {
+                None => Outcome::Hello(caller, stream, message),
+                Some(room) => Outcome::Question(caller, stream, room, message),
+            }
         };
         self.protocol.serve(caller, read, Outcome::Nothing);
     }
@@ -102,6 +105,7 @@ impl Blobs {
             if body.is_err() {
                 send_last(&mut stream, &[wire::LACKS]).await;
             }
+            // `InvalidData` makes `on_served` treat the file as damaged.
             let body =
                 body.map_err(|e| if is_unavailable(&e) { e } else { io::ErrorKind::InvalidData.into() })?;
             let answer = [&[wire::HOLDS][..], if has_hashes { &[] } else { &body.hashes }].concat();

@@ -67,7 +67,13 @@ impl Blobs {
         answer: Reply,
         now: Instant,
     ) {
-        self.pending.push(PendingBody { room, body, subject, answer, deadline: now + PUBLISH_PATIENCE });
+        self.pending_bodies.push(PendingBody {
+            room,
+            body,
+            subject,
+            answer,
+            deadline: now + PUBLISH_PATIENCE,
+        });
         self.due = Some(now);
     }
 
@@ -189,7 +195,7 @@ impl Blobs {
     /// enough. Returns `None` if the memory cannot be allocated.
     pub(super) fn begin_draft(&mut self, at: usize, mut pieces: Pieces) -> Option<Box<Draft>> {
         let is_memory_tight =
-            self.cache.memory() + pieces.id.size > self.memory_allowed / limits::BODY_BUDGET_DIVISOR;
+            self.cache.memory_bytes() + pieces.id.size > self.memory_allowed / limits::BODY_BUDGET_DIVISOR;
         let entry = &mut self.cache.entries[at];
         if let Some(folder) = &self.folder
             && (is_memory_tight || !self.is_lazy)
@@ -206,10 +212,10 @@ impl Blobs {
     /// Marks a body as complete, and answers the clients that wait for it.
     pub(super) fn complete(&mut self, at: usize, pieces: Arc<Pieces>, now: Instant) {
         let entry = &mut self.cache.entries[at];
-        self.serial += 1;
+        self.latest_serial += 1;
         entry.state = State::Complete;
         entry.progress_at = now;
-        entry.serial = self.serial;
+        entry.serial = self.latest_serial;
         entry.search = Search::default();
         entry.verified_at = Some(now);
         if pieces.file.is_none() {
@@ -241,16 +247,17 @@ impl Blobs {
         let local = Some(view.rooms.membership().local());
         for at in (0..self.cache.entries.len()).rev() {
             let entry = &mut self.cache.entries[at];
-            let is_in = |(room, since): &(&Room, Steady)| entry.room == **room && entry.recency().0 >= *since;
-            entry.is_queued = entry.source == local && queues.iter().any(is_in);
+            let is_in_queue =
+                |(room, since): &(&Room, Steady)| entry.room == **room && entry.arrived() >= *since;
+            entry.is_queued_for_absent = entry.source == local && queues.iter().any(is_in_queue);
             let room = &entry.room;
             let rank = entry.rank();
             entry.claims.retain(|claim| view.rooms.is_current(room, claim));
             // A new serial marks the entry as changed, so that it is offered to keepers again. A *keeper* is
             // a node that stores a private room without being able to read it.
             if entry.rank() != rank {
-                self.serial += 1;
-                entry.serial = self.serial;
+                self.latest_serial += 1;
+                entry.serial = self.latest_serial;
             }
             let was_read_recently =
                 entry.read_at.is_some_and(|read_at| view.now < read_at + limits::BODY_CLEANUP_INTERVAL);
@@ -284,8 +291,8 @@ impl Blobs {
 
     /// Drops a body for lack of space, and raises a fault if it was queued for members that never got it.
     fn evict(&mut self, at: usize) {
-        let Entry { room, is_queued, base_rank, .. } = &self.cache.entries[at];
-        if *is_queued && *base_rank == Rank::Transient {
+        let Entry { room, is_queued_for_absent, base_rank, .. } = &self.cache.entries[at];
+        if *is_queued_for_absent && *base_rank == Rank::Transient {
             let bound = if self.has_disk() { "--keep-disk" } else { "--keep-bytes" };
             let message = format!(
                 "queued large values of '{room}' were dropped before a member got them; raise {bound}"
@@ -298,7 +305,7 @@ impl Blobs {
     /// Answers the publishing clients whose bodies fit now, or never will.
     pub(super) fn poll_pending(&mut self, view: &View<'_>) {
         let now = view.now;
-        for pending in std::mem::take(&mut self.pending) {
+        for pending in std::mem::take(&mut self.pending_bodies) {
             let at = self.cache.find_or_insert(
                 &pending.room,
                 pending.body.pieces.id,
@@ -308,7 +315,7 @@ impl Blobs {
             match self.store_pending(at, &pending, now) {
                 Ok(pieces) => reply(&pending.answer, Ok(Answer::Body(Body::new(pieces)))),
                 Err(NoSpace { is_temporary: true, .. }) if now < pending.deadline => {
-                    self.pending.push(pending);
+                    self.pending_bodies.push(pending);
                     self.wake_at(now + limits::BODY_LOOK);
                 }
                 Err(NoSpace { available_bytes, .. }) => {
@@ -330,12 +337,13 @@ impl Blobs {
         now: Instant,
     ) -> Result<Arc<Pieces>, NoSpace> {
         let entry = &self.cache.entries[at];
-        if let Some(same) = &entry.memory {
-            return Ok(same.clone());
+        if let Some(pieces) = &entry.memory {
+            return Ok(pieces.clone());
         }
         // Wait if other bodies must first move from memory to disk, or if this body is being fetched.
-        let available_bytes = self.memory_budget.saturating_sub(self.cache.memory());
-        if self.may_write && pending.body.len() > available_bytes || entry.search.is_asking {
+        let available_bytes = self.memory_budget.saturating_sub(self.cache.memory_bytes());
+        let awaits_writes = self.may_write && pending.body.len() > available_bytes;
+        if awaits_writes || entry.search.is_asking {
             return Err(NoSpace { available_bytes, is_temporary: true });
         }
         self.make_space(at, Need::Publishing(pending.subject), now)?;
@@ -351,38 +359,38 @@ impl Blobs {
 
     /// Starts writing a body that is due, and frees the memory of the bodies that have been written.
     pub(super) fn poll_disk(&mut self, now: Instant) {
-        let is_memory_tight = !self.pending.is_empty()
-            || self.cache.memory() > self.memory_allowed / limits::BODY_BUDGET_DIVISOR;
+        let is_memory_tight = !self.pending_bodies.is_empty()
+            || self.cache.memory_bytes() > self.memory_allowed / limits::BODY_BUDGET_DIVISOR;
         for at in 0..self.cache.entries.len() {
             let entry = &mut self.cache.entries[at];
             if entry.memory.is_none() || self.folder.is_none() {
                 continue;
             }
             let is_idle = !entry.is_pinned() && !entry.is_served();
-            let is_spare = !entry.is_worth_writing();
-            // The cases, in order: a written body leaves memory. One that is not worth writing is dropped if
-            // memory is tight. Either kind is checked again later if it has to stay for now. Any other body
-            // waits for its `write_time` with lazy storage, or else is written, one at a time.
             if entry.has_file && is_idle {
                 entry.memory = None;
-            } else if is_spare
-                && is_memory_tight
-                && is_idle
-                && now >= entry.progress_at + limits::BODY_GRACE_PERIOD
-            {
+                continue;
+            }
+            let is_spare = !entry.is_worth_writing();
+            let may_drop = is_idle && now >= entry.progress_at + limits::BODY_GRACE_PERIOD;
+            if is_spare && is_memory_tight && may_drop {
                 self.release(at);
-            } else if entry.has_file || is_spare {
-                self.wake_at(
-                    now + if is_memory_tight {
-                        limits::BODY_GRACE_PERIOD
-                    } else {
-                        limits::BODY_CLEANUP_INTERVAL
-                    },
-                );
-            } else if !is_memory_tight && self.is_lazy && self.retry.is_none() && now < write_time(entry) {
+                continue;
+            }
+            if entry.has_file || is_spare {
+                // The body needs no write, but has to stay in memory for now.
+                let delay =
+                    if is_memory_tight { limits::BODY_GRACE_PERIOD } else { limits::BODY_CLEANUP_INTERVAL };
+                self.wake_at(now + delay);
+                continue;
+            }
+            let may_delay_write = self.is_lazy && !is_memory_tight && self.write_retry.is_none();
+            if may_delay_write && now < write_time(entry) {
                 let due = write_time(entry);
                 self.wake_at(due);
-            } else if !self.is_writing
+                continue;
+            }
+            if !self.is_writing
                 && let Some(write) = self.begin_write(at)
             {
                 let Entry { room, id, .. } = &self.cache.entries[at];
@@ -432,21 +440,21 @@ impl Blobs {
 
     /// Suspends writing until the next retry, and raises a fault.
     pub(super) fn on_write_failure(&mut self, error: &io::Error, now: Instant) {
-        if self.retry.is_none() {
+        if self.write_retry.is_none() {
             self.losses.add(BodyLoss::Unwritten);
         }
-        self.retry = Some(Retry::after(self.retry.take(), now));
+        self.write_retry = Some(Retry::after(self.write_retry.take(), now));
         self.may_write = false;
         if let Some(dir) = self.folder.as_ref().map(|folder| folder.path.display()) {
-            self.failure = format!("cannot write large values in '{dir}': {error}");
-            faults!(self.faults, Kind::NotStored).begin(&dir, self.failure.clone());
+            self.write_error = format!("cannot write large values in '{dir}': {error}");
+            faults!(self.faults, Kind::NotStored).begin(&dir, self.write_error.clone());
         }
     }
 
     /// Resumes writing when the pause after a failure is over, and clears the fault once all bodies are
     /// written.
     pub(super) fn poll_retry(&mut self, now: Instant) {
-        let Some(retry) = &self.retry else { return };
+        let Some(retry) = &self.write_retry else { return };
         // A retry writes nothing while the disk lacks space.
         self.may_write |= now >= retry.next;
         if !self.may_write {
@@ -459,7 +467,7 @@ impl Blobs {
 
     /// Clears the fault about failed writes, if there is one.
     fn on_all_written(&mut self) {
-        let had_failed = self.retry.take().is_some();
+        let had_failed = self.write_retry.take().is_some();
         if had_failed && let Some(folder) = &self.folder {
             faults!(self.faults, Kind::NotStored).end(&folder.path.display());
         }

@@ -34,7 +34,7 @@ struct Story {
 impl Story {
     fn new() -> Self {
         Story {
-            cache: Cache { entries: Vec::new(), budget: 1000 * KB, withheld: 0 },
+            cache: Cache { entries: Vec::new(), budget: 1000 * KB, withheld_bytes: 0 },
             now: Instant::now(),
             count: 0,
         }
@@ -198,7 +198,8 @@ fn a_liar_costs_one_piece_and_the_next_holder_sends_the_rest() {
     let mut draft = draft_of(&honest);
     let mut fetch = |holder: &Arc<Pieces>| {
         let ((mut asking, mut serving), holder, draft) = (duplex(), Arc::downgrade(holder), &mut draft);
-        let pull = async move { wire::pull(&mut asking, draft).await.map_err(|e| (e.kind(), draft.count)) };
+        let pull =
+            async move { wire::pull(&mut asking, draft).await.map_err(|e| (e.kind(), draft.piece_count)) };
         block_on(zip(pull, async move { wire::serve(&mut serving, &holder).await.unwrap_or(false) }))
     };
     assert_eq!(fetch(&Arc::new(liar)), (Err((io::ErrorKind::InvalidData, 3)), false));

@@ -165,14 +165,15 @@ pub(super) async fn ask(
 /// the draft's file cannot be written.
 pub(super) async fn pull(stream: &mut dyn Duplex, draft: &mut Draft) -> io::Result<()> {
     let mut window = Window::default();
-    let end = Instant::now() + limits::BODY_TURN;
+    let deadline = Instant::now() + limits::BODY_TURN;
     loop {
         let now = Instant::now();
-        while now < end
-            && draft.count + window.outstanding.len() < draft.pieces.count()
-            && window.has_capacity()
-        {
-            send(stream, &((draft.count + window.outstanding.len()) as u16).to_be_bytes()).await?;
+        while now < deadline && window.has_capacity() {
+            let next_piece = draft.piece_count + window.outstanding.len();
+            if next_piece >= draft.pieces.count() {
+                break;
+            }
+            send(stream, &(next_piece as u16).to_be_bytes()).await?;
             window.on_asked(now);
         }
         if window.outstanding.is_empty() {
@@ -180,13 +181,14 @@ pub(super) async fn pull(stream: &mut dyn Duplex, draft: &mut Draft) -> io::Resu
         }
         let piece = receive(stream).await?;
         window.on_piece(Instant::now());
-        if !draft.pieces.has(draft.count, &piece) {
+        if !draft.pieces.has(draft.piece_count, &piece) {
             return Err(io::ErrorKind::InvalidData.into());
         }
         draft.add(&piece).await.map_err(|e| io::Error::new(io::ErrorKind::StorageFull, e))?;
         future::yield_now().await;
     }
-    send(stream, if draft.count == draft.pieces.count() { &HAS_ALL } else { &[] }).await?;
+    // An empty message tells the holder that this node stops without the complete body.
+    send(stream, if draft.piece_count == draft.pieces.count() { &HAS_ALL } else { &[] }).await?;
     // Wait for the end of the stream. The holder serves only a few streams of each peer, and has freed this
     // one's slot by then. So this node's next question does not make the holder close another stream of this
     // node.
@@ -200,11 +202,12 @@ pub(super) async fn pull(stream: &mut dyn Duplex, draft: &mut Draft) -> io::Resu
 /// [`io::ErrorKind::InvalidData`] if the body's file is damaged.
 pub(super) async fn serve(stream: &mut dyn Duplex, body: &Weak<Pieces>) -> io::Result<bool> {
     loop {
-        let asked = receive(stream).await?;
-        let number = asked.first_chunk().map_or(usize::MAX, |number| u16::from_be_bytes(*number).into());
+        let request = receive(stream).await?;
+        // A request that names no piece of the body, such as `HAS_ALL` or an empty one, ends the stream.
+        let number = request.first_chunk().map_or(usize::MAX, |number| u16::from_be_bytes(*number).into());
         let piece = match body.upgrade().filter(|body| number < body.count()) {
             Some(body) => body.piece(number).await?,
-            None => return Ok(asked == HAS_ALL),
+            None => return Ok(request == HAS_ALL),
         };
         send(stream, &piece).await?;
         future::yield_now().await;
