@@ -85,14 +85,16 @@ impl Contents {
         let is_received = text.starts_with("state/files/");
         // A file cannot be checked for damage if only its beginning is buffered, or if its format is newer.
         let can_check = bytes.len() < SUMMARIZED_BYTES && !store::is_later(&bytes);
-        if !is_received && (names::indicates_data_loss(name) || can_check && is_damaged(path, &bytes)) {
-            self.on_damage(name);
-        }
-        if !is_received
-            && let Some(file) = PERMANENT_FILES.into_iter().find(|file| *file == name)
-            && !self.permanent_files.contains(&file)
-        {
-            self.permanent_files.push(file);
+        // Peers choose the names of received files, so those names mean nothing here.
+        if !is_received {
+            if names::indicates_data_loss(name) || can_check && is_damaged(path, &bytes) {
+                self.on_damage(name);
+            }
+            if let Some(file) = PERMANENT_FILES.into_iter().find(|file| *file == name)
+                && !self.permanent_files.contains(&file)
+            {
+                self.permanent_files.push(file);
+            }
         }
         match path {
             b"state/identity.key" => {
@@ -100,8 +102,8 @@ impl Contents {
                     identity::decode(&bytes, Path::new(names::KEY)).ok().map(|key| key.public().to_peer_id());
             }
             b"state/contacts" => {
-                self.contacts =
-                    ContactList::parse(&bytes).0.contacts.iter().map(|one| one.name.clone()).collect();
+                let (list, _is_damaged) = ContactList::parse(&bytes);
+                self.contacts = list.contacts.iter().map(|contact| contact.name.clone()).collect();
             }
             b"state/private-rooms" if features::PRIVATE.is_built => {
                 self.left_rooms = private::left_rooms(&bytes);

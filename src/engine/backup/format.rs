@@ -153,14 +153,12 @@ impl<'a> Reader<'a> {
             .and_then(|head| head.ok_or(io::ErrorKind::UnexpectedEof.into()))
             .map_err(unreadable)?;
         self.summary.add(&head.encode());
-        // `is_archive` holds for folders and bundles. A backup has no bundles, and a folder's entry has no
-        // contents, since each file in the folder has an entry of its own.
+        // A file transfer sends a folder, or a bundle of several files, as one archive. A backup has no
+        // archives: a folder's entry has no contents, since each file in the folder has an entry of its own.
+        let is_file_or_folder = |kind: Kind| !kind.is_archive() || kind == Kind::Folder && head.size == 0;
         match head.entry {
             _ if head.path.is_empty() => Ok(None),
-            Entry::Present(metadata)
-                if is_valid(&head.path)
-                    && (!metadata.kind.is_archive() || metadata.kind == Kind::Folder && head.size == 0) =>
-            {
+            Entry::Present(metadata) if is_valid(&head.path) && is_file_or_folder(metadata.kind) => {
                 Ok(Some(Item { metadata, head }))
             }
             _ => Err(unreadable(io::ErrorKind::InvalidData.into())),
@@ -185,8 +183,8 @@ impl<'a> Reader<'a> {
         let mut hash = [0; 32];
         self.read(&mut hash)?;
         let has_ended = self.input.fill_buf().map_err(unreadable)?.is_empty();
-        // Without `peer`, the backup lacks the node's key, which every complete backup has.
-        if hash != expected || !has_ended || self.summary.contents.peer.is_none() {
+        let has_node_key = self.summary.contents.peer.is_some();
+        if hash != expected || !has_ended || !has_node_key {
             return Err(unreadable(io::ErrorKind::InvalidData.into()));
         }
         Ok(self.summary.contents)

@@ -49,7 +49,7 @@ pub(crate) fn note(
     faults: &FaultList,
 ) -> Option<StateFile> {
     let (IdentitySource::File(key) | IdentitySource::State(key)) = identity else { return None };
-    let outside =
+    let if_external =
         |path: &Path| path::absolute(path).ok().filter(|path| !is_history_among_state_files(kept, path));
     // The key is in its usual place if it is one of the state files, or if those are named after it, as
     // `KEY.peers` is.
@@ -57,7 +57,7 @@ pub(crate) fn note(
     let old = ExternalPaths::read(kept);
     let new = ExternalPaths {
         key: if has_usual_key { None } else { path::absolute(key).ok() },
-        history: history.map_or(old.history.clone(), outside),
+        history: history.map_or(old.history.clone(), if_external),
     };
     if new == old {
         return None;
@@ -74,13 +74,12 @@ fn is_history_among_state_files(kept: &Kept, history: &Path) -> bool {
     let owned_kept = kept.clone();
     let owned_history = history.to_owned();
     // `errands::within` runs the check on another thread, and returns `None` after the timeout.
-    errands::within(DISK_PATIENCE, move || is_among_state_files(&owned_kept, &owned_history)).unwrap_or_else(
-        || {
-            let (dir, prefix) = directory(kept);
-            let rest = path::absolute(dir).ok().and_then(|dir| history.strip_prefix(dir).ok());
-            rest.is_some_and(|rest| rest.as_os_str().as_bytes().starts_with(prefix))
-        },
-    )
+    let answer = errands::within(DISK_PATIENCE, move || is_among_state_files(&owned_kept, &owned_history));
+    answer.unwrap_or_else(|| {
+        let (dir, prefix) = directory(kept);
+        let rest = path::absolute(dir).ok().and_then(|dir| history.strip_prefix(dir).ok());
+        rest.is_some_and(|rest| rest.as_os_str().as_bytes().starts_with(prefix))
+    })
 }
 
 impl ExternalPaths {

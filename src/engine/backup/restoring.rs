@@ -49,35 +49,43 @@ pub(crate) fn examine(input: &mut dyn BufRead) -> Result<Contents> {
 }
 
 /// Restores a backup. Returns its summary, and the folders to which the replaced files were moved.
-pub(crate) fn restore(input: &mut dyn BufRead, to: &Destination) -> Result<(Contents, Vec<PathBuf>)> {
+pub(crate) fn restore(
+    input: &mut dyn BufRead,
+    destination: &Destination,
+) -> Result<(Contents, Vec<PathBuf>)> {
     let mut reader = Reader::new(input)?;
     // The closure selects the old entries that are moved aside even if the backup has none of that name,
     // because they would not match the restored state. Received files and a history can stay.
-    let mut state = Stage::new(&to.dir, |name, path| path.is_file() || names::is_transient(name))?;
+    let mut state_stage =
+        Stage::new(&destination.dir, |name, path| path.is_file() || names::is_transient(name))?;
     // Lock the identity key, in the state directory or outside it. That fails if a node is running with it.
     let mut locks = Vec::new();
     for key in
-        [Some(to.dir.join(names::KEY)), ExternalPaths::read(&Kept::in_dir(&to.dir)).key].iter().flatten()
+        [Some(destination.dir.join(names::KEY)), ExternalPaths::read(&Kept::in_dir(&destination.dir)).key]
+            .iter()
+            .flatten()
     {
-        locks.push(store::lock(key, Duration::ZERO).map_err(|_| in_use(&to.dir))?);
+        locks.push(store::lock(key, Duration::ZERO).map_err(|_| in_use(&destination.dir))?);
     }
-    state.check(to.may_replace)?;
-    let mut history = None;
+    state_stage.check(destination.may_replace)?;
+    // The stage for a history outside the state directory. It is created at the first such item.
+    let mut history_stage = None;
     // The path of the history's destination within the state directory, if it is inside.
-    let inside = to.history.as_ref().and_then(|history| places::relative_path(&to.dir, history));
+    let history_subfolder =
+        destination.history.as_ref().and_then(|history| places::relative_path(&destination.dir, history));
     while let Some(item) = reader.next_item()? {
         // The first argument of `add` is a subfolder of the stage, or empty for its top level. An item that
         // is not wanted is read and discarded.
-        match (&inside, &to.history) {
-            _ if !item.is_external_history() => state.add(b"", &item, &mut reader)?,
-            _ if !to.with_history => reader.copy(&item, &mut |_| Ok(()))?,
-            (Some(folder), _) => state.add(folder, &item, &mut reader)?,
+        match (&history_subfolder, &destination.history) {
+            _ if !item.is_external_history() => state_stage.add(b"", &item, &mut reader)?,
+            _ if !destination.with_history => reader.copy(&item, &mut |_| Ok(()))?,
+            (Some(folder), _) => state_stage.add(folder, &item, &mut reader)?,
             (None, Some(dir)) => {
-                let stage = match &mut history {
+                let stage = match &mut history_stage {
                     Some(stage) => stage,
                     None => {
                         locks.push(lock_database(dir)?);
-                        history.insert(Stage::new(dir, |name, _| names::belongs_to_history(name))?)
+                        history_stage.insert(Stage::new(dir, |name, _| names::belongs_to_history(name))?)
                     }
                 };
                 stage.add(b"", &item, &mut reader)?;
@@ -90,17 +98,17 @@ pub(crate) fn restore(input: &mut dyn BufRead, to: &Destination) -> Result<(Cont
     let contents = reader.finish()?;
     // The file `runs` records how far the node has numbered its messages. A backup leaves it out, since an
     // old copy would be wrong, so a special version for a restored node is written here.
-    state.write(names::RUNS, &endings::file_after_restore())?;
-    for stage in history.iter().chain([&state]) {
-        stage.check(to.may_replace)?;
+    state_stage.write(names::RUNS, &endings::file_after_restore())?;
+    for stage in history_stage.iter().chain([&state_stage]) {
+        stage.check(destination.may_replace)?;
         stage.sync()?;
     }
-    let mut replaced = Vec::from_iter(state.move_conflicts_aside()?);
-    if let Some(mut history) = history {
-        replaced.extend(history.move_conflicts_aside()?);
-        history.install()?;
+    let mut replaced = Vec::from_iter(state_stage.move_conflicts_aside()?);
+    if let Some(mut stage) = history_stage {
+        replaced.extend(stage.move_conflicts_aside()?);
+        stage.install()?;
     }
-    state.install()?;
+    state_stage.install()?;
     Ok((contents, replaced))
 }
 

@@ -104,6 +104,7 @@ impl Stage {
                 "'{}' exists already; choose another directory, or give --replace, which moves the present files aside",
                 shown(&self.path.join(OsStr::from_bytes(name)))
             )),
+            // `list` fails if there are too many entries.
             _ => list(&self.path.join(RESTORE_STAGE), &|_, _| true).map(drop),
         }
     }
@@ -116,10 +117,10 @@ impl Stage {
     /// Moves the conflicting entries into a new folder, and returns its path. If an interrupted restore has
     /// left such a folder unfinished, that folder is used.
     pub(super) fn move_conflicts_aside(&mut self) -> Result<Option<PathBuf>> {
-        let old = self.conflicts()?;
+        let conflicts = self.conflicts()?;
         let unfinished_name = format!("{}.part", names::REPLACED);
         self.is_unfinished = true;
-        if old.is_empty() && !store::exists(&self.path.join(&unfinished_name)) {
+        if conflicts.is_empty() && !store::exists(&self.path.join(&unfinished_name)) {
             return Ok(None);
         }
         let mut numbered =
@@ -127,7 +128,7 @@ impl Stage {
         let aside = numbered.find(|path| !store::exists(path)).unwrap_or_default();
         let moved = open_or_create_dir(&self.dir, unfinished_name.as_bytes()).and_then(|folder| {
             durable::sync(&self.dir)?;
-            for name in &old {
+            for name in &conflicts {
                 move_entry(name, &self.dir, &folder)?;
             }
             durable::rename(&self.path.join(&unfinished_name), &aside)
@@ -199,7 +200,8 @@ fn list(dir: &Path, is_wanted: &dyn Fn(&str, &Path) -> bool) -> Result<Vec<Vec<u
     let mut all = Vec::new();
     each_entry(dir, &mut |path, name| {
         if is_wanted(&String::from_utf8_lossy(name), path) {
-            all.insert(if name == names::KEY.as_bytes() { 0 } else { all.len() }, name.to_vec());
+            let index = if name == names::KEY.as_bytes() { 0 } else { all.len() };
+            all.insert(index, name.to_vec());
         }
         if all.len() > MAX_MOVED_ENTRIES {
             return Err(format!("'{}' has too many files for a directory of warren", shown(dir)));
@@ -214,6 +216,7 @@ fn clear(folder: &File) -> io::Result<()> {
     for entry in Dir::read_from(folder)? {
         let entry = entry?;
         let name = entry.file_name().to_bytes();
+        // `is_contained` skips `.` and `..`. An entry that cannot be unlinked is taken for a folder.
         if names::is_contained(name) && rustix::fs::unlinkat(folder, name, AtFlags::empty()).is_err() {
             clear(&open_in(folder, name, OFlags::DIRECTORY)?)?;
             rustix::fs::unlinkat(folder, name, AtFlags::REMOVEDIR)?;

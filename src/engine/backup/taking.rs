@@ -153,25 +153,20 @@ impl BackupJob<'_> {
     fn open_state(&self, is_folder: bool) -> Result<Vec<(Vec<u8>, Snapshot)>> {
         let (dir, prefix) = places::directory(&self.source.kept);
         let list = |visit: &mut dyn FnMut(&Path, &[u8]) -> Result<()>| {
-            each_entry(dir, &mut |path, name| match name.strip_prefix(prefix) {
-                Some(name)
-                    if path != self.key
-                        && self.is_state(&String::from_utf8_lossy(name))
-                        && path.is_dir() == is_folder =>
-                {
-                    visit(path, name)
-                }
-                _ => Ok(()),
+            each_entry(dir, &mut |path, name| {
+                let Some(name) = name.strip_prefix(prefix) else { return Ok(()) };
+                let is_state = path != self.key && self.is_state(&String::from_utf8_lossy(name));
+                if is_state && path.is_dir() == is_folder { visit(path, name) } else { Ok(()) }
             })
         };
         for _ in 0..SNAPSHOT_ATTEMPTS {
-            let mut all = Vec::new();
-            let mut is_same = true;
+            let mut snapshots = Vec::new();
+            let mut is_consistent = true;
             list(&mut |path, name| {
                 if let Some(snapshot) = Snapshot::of(path, true)? {
-                    all.push((join(names::STATE.as_bytes(), name), snapshot));
+                    snapshots.push((join(names::STATE.as_bytes(), name), snapshot));
                 }
-                if all.len() > MAX_STATE_ENTRIES {
+                if snapshots.len() > MAX_STATE_ENTRIES {
                     return Err(format!(
                         "'{}' has too many files for a state directory; move the others elsewhere",
                         shown(dir)
@@ -181,18 +176,18 @@ impl BackupJob<'_> {
             })?;
             // List the directory again. Each file must have been opened exactly once, and not replaced since.
             list(&mut |path, _| {
-                if let Ok(now) = path.symlink_metadata()
-                    && now.is_file()
+                if let Ok(current) = path.symlink_metadata()
+                    && current.is_file()
                 {
-                    let mut matches_of_path = all.iter().filter(|(_, then)| then.path == path);
-                    is_same &=
-                        matches_of_path.next().is_some_and(|(_, then)| then.metadata.ino() == now.ino())
-                            && matches_of_path.next().is_none();
+                    let mut opened = snapshots.iter().filter(|(_, snapshot)| snapshot.path == path);
+                    let is_same_file =
+                        opened.next().is_some_and(|(_, snapshot)| snapshot.metadata.ino() == current.ino());
+                    is_consistent &= is_same_file && opened.next().is_none();
                 }
                 Ok(())
             })?;
-            if is_same {
-                return Ok(all);
+            if is_consistent {
+                return Ok(snapshots);
             }
         }
         Err(too_busy(dir))
@@ -212,6 +207,7 @@ impl BackupJob<'_> {
         if let Some(mut file) = file.as_ref() {
             // This also skips the backup that is being written, which has its first line by now.
             if is_backup_file(file) {
+                // A temporary file, such as the one that this backup is written to, needs no warning.
                 if files::target_of(&shown(path)).is_none() {
                     logs::warn!("'{}' is a backup itself, and is left out", shown(path));
                 }
@@ -236,7 +232,8 @@ impl BackupJob<'_> {
         }
         // The files of unfinished transfers begin with `.warren-`.
         self.add_entries(path, backup_path, &|name| {
-            !(name.starts_with(".warren-") || is_history && names::belongs_to_history(name))
+            let is_added_already = is_history && names::belongs_to_history(name);
+            !name.starts_with(".warren-") && !is_added_already
         })
     }
 
@@ -305,14 +302,14 @@ impl BackupJob<'_> {
         if let Some(wal) = &wal {
             store::wait_for_lock(wal, FlockOperation::LockShared);
         }
-        let Some(main) = Snapshot::of(path, true)? else { return Ok(()) };
+        let Some(database_file) = Snapshot::of(path, true)? else { return Ok(()) };
         // Wait until any further write would change the modification time, which is compared below.
-        thread::sleep(if main.metadata.mtime_nsec() == 0 { COARSE_TICK } else { FINE_TICK });
-        self.add(&main, &join(backup_path, names::DATABASE.as_bytes()))?;
+        thread::sleep(if database_file.metadata.mtime_nsec() == 0 { COARSE_TICK } else { FINE_TICK });
+        self.add(&database_file, &join(backup_path, names::DATABASE.as_bytes()))?;
         let backup_path = join(backup_path, names::WAL.as_bytes());
         // Once the whole log is in the main file, the next write restarts the log. That happens at most once
         // under the lock, so one retry is enough.
-        let has_wal = match &wal {
+        let is_wal_consistent = match &wal {
             Some(wal) => {
                 self.add_wal(wal, &wal_path, &backup_path)? || self.add_wal(wal, &wal_path, &backup_path)?
             }
@@ -320,11 +317,12 @@ impl BackupJob<'_> {
         };
         let is_sound = || database::is_sound(path);
         // A restart of the log can make one check fail, so the check is repeated.
-        if main.metadata.len() == 0 || !(is_sound() || is_sound()) {
+        if database_file.metadata.len() == 0 || !(is_sound() || is_sound()) {
             self.writer.contents().on_damage(names::DATABASE);
         }
         let stamp = |metadata: &Metadata| (metadata.ino(), metadata.len(), FileMetadata::of(metadata));
-        let is_unchanged = has_wal && path.metadata().is_ok_and(|now| stamp(&now) == stamp(&main.metadata));
+        let is_unchanged = is_wal_consistent
+            && path.metadata().is_ok_and(|current| stamp(&current) == stamp(&database_file.metadata));
         if is_unchanged { Ok(()) } else { Err(too_busy(path)) }
     }
 
