@@ -40,6 +40,9 @@ use crate::{
 /// Length of the checksum after each record.
 const CHECK_BYTES: usize = 4;
 
+/// The first field of a seen peer's record. In a letter's record, that field has a [`MailState`], from 1 up.
+const SEEN_PEER: u8 = 0;
+
 pub(super) struct Journal {
     pub(super) file: StateFile,
     /// The number of bytes that may still be appended before the file is rewritten. It is 0 if the file is
@@ -58,8 +61,9 @@ impl Journal {
         let mut appendable_bytes = 0;
         match bytes {
             Some(bytes) if load(&bytes, store, seen) => {
-                appendable_bytes = (encode(store, seen, true).len() + limits::MAIL_JOURNAL_SLACK_BYTES)
-                    .saturating_sub(bytes.len());
+                // The file may be larger than its rewritten form by the slack.
+                let max_bytes = encode(store, seen, true).len() + limits::MAIL_JOURNAL_SLACK_BYTES;
+                appendable_bytes = max_bytes.saturating_sub(bytes.len());
             }
             Some(_) => {
                 file.set_damaged();
@@ -75,12 +79,12 @@ impl Journal {
     /// has. The changes since the start are kept, and the next write includes all letters.
     pub(super) fn take_recovered(&self, store: &mut Store, seen: &mut Seen) -> bool {
         let Some(bytes) = self.file.take_recovered() else { return false };
-        let recent = encode(store, seen, true);
+        let since_start = encode(store, seen, true);
         store.letters.clear();
         if bytes.is_some_and(|bytes| !load(&bytes, store, seen)) {
             self.file.set_damaged();
         }
-        decode(&recent, store, seen);
+        decode(&since_start, store, seen);
         true
     }
 
@@ -102,7 +106,8 @@ impl Journal {
     pub(super) fn write(&mut self, store: &mut Store, seen: &mut Seen) {
         let bytes = encode(store, seen, false);
         store.trim();
-        if !self.file.is_on_disk() || !self.has_failed && bytes.is_empty() {
+        let is_up_to_date = !self.has_failed && bytes.is_empty();
+        if !self.file.is_on_disk() || is_up_to_date {
             return;
         }
         if !self.has_failed && bytes.len() <= self.appendable_bytes {
@@ -138,11 +143,12 @@ impl Journal {
 pub(super) fn encode(store: &mut Store, seen: &mut Seen, includes_all: bool) -> Vec<u8> {
     let mut bytes = Vec::new();
     for known in &mut seen.all {
-        if std::mem::take(&mut known.is_changed) || includes_all && known.is_worth_storing() {
+        let is_changed = std::mem::take(&mut known.is_changed);
+        if is_changed || includes_all && known.is_worth_storing() {
             let nick = known.nick.as_ref().map_or("", Nick::as_str).as_bytes();
             put_record(
                 &mut bytes,
-                &[&[0], &known.peer.to_bytes(), nick, &[known.is_addressed.into()], &known.card],
+                &[&[SEEN_PEER], &known.peer.to_bytes(), nick, &[known.is_addressed.into()], &known.card],
             );
         }
     }
@@ -152,7 +158,7 @@ pub(super) fn encode(store: &mut Store, seen: &mut Seen, includes_all: bool) -> 
         }
     }
     if includes_all && bytes.is_empty() {
-        put_record(&mut bytes, &[&[0], &store.local.to_bytes(), &[], &[0], &[]]);
+        put_record(&mut bytes, &[&[SEEN_PEER], &store.local.to_bytes(), &[], &[0], &[]]);
     }
     bytes
 }
@@ -179,7 +185,7 @@ fn put_field(bytes: &mut Vec<u8>, field: &[u8]) {
 pub(super) fn decode(mut bytes: &[u8], store: &mut Store, seen: &mut Seen) -> usize {
     let mut damaged = 0;
     while !bytes.is_empty() {
-        if let Some(rest) = take_record(bytes, store, seen) {
+        if let Some(rest) = apply_record(bytes, store, seen) {
             bytes = rest;
             continue;
         }
@@ -203,16 +209,17 @@ fn load(bytes: &[u8], store: &mut Store, seen: &mut Seen) -> bool {
 }
 
 /// Applies the first record, and returns the bytes after it, or `None` if the record is damaged.
-fn take_record<'a>(mut bytes: &'a [u8], store: &mut Store, seen: &mut Seen) -> Option<&'a [u8]> {
+fn apply_record<'a>(mut bytes: &'a [u8], store: &mut Store, seen: &mut Seen) -> Option<&'a [u8]> {
     let mut record = take_field(&mut bytes)?;
     let rest = bytes.strip_prefix(&sha256(record)[..CHECK_BYTES])?;
     let mut field = || take_field(&mut record);
     let kind = *field()?.first()?;
     let peer = PeerId::from_bytes(field()?).ok()?;
-    if kind == 0 && peer == store.local {
+    // This record only keeps the file from being empty.
+    if kind == SEEN_PEER && peer == store.local {
         return Some(rest);
     }
-    if kind == 0 {
+    if kind == SEEN_PEER {
         let known = seen.see(peer, str::from_utf8(field()?).ok()?.parse().ok());
         let is_addressed = field()? == [1];
         let card = field()?.to_vec();
@@ -252,7 +259,7 @@ mod tests {
         let mut bytes = encode(&mut store, seen, false);
         let first = bytes.len();
         assert!(encode(&mut store, seen, false).is_empty());
-        store.letters[0].set(MailState::Delivered);
+        store.letters[0].set_state(MailState::Delivered);
         bytes.extend(encode(&mut store, seen, false));
         let mut read = |bytes: &[u8]| {
             let mut store = Store { local, letters: Vec::new() };

@@ -67,7 +67,7 @@ pub(crate) struct Mail {
     /// The routes to the recipients and mailboxes for which letters are waiting.
     routes: Vec<ActiveRoute>,
     /// The number of the latest request. Wraps.
-    attempt: u32,
+    latest_attempt: u32,
     rates: MailRates,
     /// When [`Self::poll`] next has work to do.
     due: Option<Instant>,
@@ -94,9 +94,13 @@ struct MailRates {
 enum Effect {
     /// Shows a letter to the frontends.
     Show(Direct),
-    /// Answers the client that sent these letters. The flag is whether all recipients are online, in which
-    /// case a failed write is no reason to refuse.
-    Answer(Sender<Result<Answer, Refusal>>, Vec<Direct>, bool),
+    /// Answers the client that has sent letters.
+    Answer {
+        answer: Sender<Result<Answer, Refusal>>,
+        sent: Vec<Direct>,
+        /// Whether all recipients are online, in which case a failed write is no reason to refuse.
+        are_online: bool,
+    },
     /// Acknowledges a letter to the peer that delivered it.
     Acknowledge(Caller, Box<Stream>),
 }
@@ -157,7 +161,7 @@ impl Mail {
             effects_in_write: 0,
             is_unsaved: false,
             routes: Vec::new(),
-            attempt: 0,
+            latest_attempt: 0,
             rates: MailRates::default(),
             due: Some(Instant::now()),
             protocol: Protocol::new(streams, wire::PROTOCOL, limits::MAIL_EXCHANGES, !config.is_off),
@@ -216,7 +220,7 @@ impl Mail {
                     Ok(()) => {
                         let are_online =
                             sent.iter().all(|direct| rooms.membership().has_member(&direct.peer));
-                        self.defer(Effect::Answer(answer, sent.clone(), are_online));
+                        self.defer(Effect::Answer { answer, sent: sent.clone(), are_online });
                     }
                     Err(refusal) => reply(&answer, Err(refusal)),
                 }
@@ -254,7 +258,7 @@ impl Mail {
                 self.due = Some(now);
             }
         }
-        self.wake(&known.peer, now);
+        self.retry_routes_to(&known.peer, now);
     }
 
     pub(crate) async fn next(&mut self) -> Input {
@@ -306,7 +310,7 @@ impl Mail {
         }
         if self.due.take_if(|due| *due <= now).is_some() {
             self.save(seen);
-            self.plan(connections, seen, now);
+            self.update_routes(connections, seen, now);
             self.dispatch(connections, seen, now);
         }
     }
@@ -334,7 +338,7 @@ impl Mail {
         for at in 0..self.store.letters.len() {
             let letter = &mut self.store.letters[at];
             if letter.is_pending() && letter.from == self.store.local && is_selected(&letter.to) {
-                letter.set(MailState::Expired);
+                letter.set_state(MailState::Expired);
                 self.save_and_show(at, directory);
                 self.due = Some(Instant::now());
             }
@@ -363,6 +367,7 @@ impl Mail {
         for to in peers {
             match self.send(to, text.into(), rooms, leaves, seen, Instant::now()) {
                 Ok(direct) => sent.push(direct),
+                // A silenced device is skipped without an error, unless all devices are silenced.
                 Err(_) if is_any_unmuted && rooms.membership().is_silenced(&to) => {}
                 Err(refusal) => result = Err(refusal),
             }
@@ -410,7 +415,7 @@ impl Mail {
         directory.seen.address(to, rooms.membership().nick_of(&to));
         let direct = self.to_direct(&letter, &directory).ok_or_else(invalid)?;
         self.store.letters.push(letter);
-        self.wake(&to, now);
+        self.retry_routes_to(&to, now);
         Ok(direct)
     }
 
@@ -433,7 +438,7 @@ impl Mail {
                 listed.push(direct);
             }
             if !peek && letter.state == MailState::Unread {
-                self.store.letters[at].set(MailState::Read);
+                self.store.letters[at].set_state(MailState::Read);
                 self.is_unsaved = true;
             }
         }
@@ -445,7 +450,7 @@ impl Mail {
         let letters = self.store.letters.iter().enumerate();
         let mut unread = letters.filter(|(_, letter)| letter.state == MailState::Unread);
         let (at, direct) = unread.find_map(|(at, letter)| Some((at, self.to_direct(letter, directory)?)))?;
-        self.store.letters[at].set(MailState::Read);
+        self.store.letters[at].set_state(MailState::Read);
         self.is_unsaved = true;
         self.due = Some(Instant::now());
         Some(direct)
@@ -456,9 +461,8 @@ impl Mail {
     fn to_direct(&self, letter: &Letter, directory: &Directory<'_>) -> Option<Direct> {
         let peer = *letter.peer();
         let state = letter.state;
-        if directory.rooms.membership().is_silenced(&peer)
-            || !state.is_received() && letter.from != self.store.local
-        {
+        let is_between_others = !state.is_received() && letter.from != self.store.local;
+        if directory.rooms.membership().is_silenced(&peer) || is_between_others {
             return None;
         }
         let read = envelope::read(&letter.data).ok()?;
@@ -532,7 +536,7 @@ impl Mail {
         for _ in 0..std::mem::take(&mut self.effects_in_write) {
             match self.effects.remove(0) {
                 Effect::Show(direct) => self.publish(MailEvent::Direct(direct)),
-                Effect::Answer(answer, mut sent, are_online) => {
+                Effect::Answer { answer, mut sent, are_online } => {
                     let result = match &failure {
                         Some(why) if !are_online => Err(Refusal::NotStored(why.clone())),
                         _ => Ok(Answer::Direct(Box::new(sent.remove(0)), sent)),
@@ -577,7 +581,7 @@ impl Mail {
     }
 }
 
-/// Takes a token from a peer's bucket, and returns whether there was one.
-fn take_token(buckets: &mut FlatMap<PeerId, Bucket>, rate: &Rate, peer: PeerId, now: Instant) -> bool {
+/// Counts one event against a peer's rate limit, and returns whether the limit allows the event.
+fn admit(buckets: &mut FlatMap<PeerId, Bucket>, rate: &Rate, peer: PeerId, now: Instant) -> bool {
     rate.admit_key(buckets, MAIL_CONTACTS, peer, now)
 }

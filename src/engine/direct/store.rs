@@ -41,7 +41,7 @@ impl Letter {
         Letter { id: sha256(&data), from, to, state, data, origin: None, is_changed: true }
     }
 
-    pub(super) fn set(&mut self, state: MailState) {
+    pub(super) fn set_state(&mut self, state: MailState) {
         self.state = state;
         self.is_changed = true;
     }
@@ -91,7 +91,8 @@ impl Store {
             // Only letters of the new one's kind count: those in the outbox, those in the inbox, or those
             // that this node holds as a mailbox.
             let is_in_same_state = if is_own { letter.is_pending() } else { letter.state == new.state };
-            if !is_in_same_state || (letter.from == self.local) != is_own {
+            let is_letter_own = letter.from == self.local;
+            if !is_in_same_state || is_letter_own != is_own {
                 continue;
             }
             total_bytes += letter.bytes();
@@ -116,18 +117,18 @@ impl Store {
     /// old, or that a mailbox holds, can expire. If the recipient's share of the outbox is what lacks space,
     /// only a letter to that recipient is chosen.
     pub(super) fn expire_for(&mut self, new: &Letter, now: Timestamp) -> Option<usize> {
-        let is_sent = |letter: &Letter| letter.is_pending() && letter.from == self.local;
-        let to_peer = self.letters.iter().filter(|letter| is_sent(letter) && letter.to == new.to);
+        let is_in_outbox = |letter: &Letter| letter.is_pending() && letter.from == self.local;
+        let to_peer = self.letters.iter().filter(|letter| is_in_outbox(letter) && letter.to == new.to);
         let fits_peer_share =
             to_peer.map(Letter::bytes).sum::<usize>() + new.bytes() <= limits::MAIL_SHARE_BYTES;
+        let is_old = |letter: &Letter| {
+            envelope::read(&letter.data).is_ok_and(|read| read.time() < now.back(limits::MAIL_PATIENCE))
+        };
         let at = self.letters.iter().position(|letter| {
-            is_sent(letter)
-                && (fits_peer_share || letter.to == new.to)
-                && (letter.state == MailState::Held
-                    || envelope::read(&letter.data)
-                        .is_ok_and(|read| read.time() < now.back(limits::MAIL_PATIENCE)))
+            let makes_space = is_in_outbox(letter) && (fits_peer_share || letter.to == new.to);
+            makes_space && (letter.state == MailState::Held || is_old(letter))
         })?;
-        self.letters[at].set(MailState::Expired);
+        self.letters[at].set_state(MailState::Expired);
         Some(at)
     }
 
@@ -156,15 +157,17 @@ impl Store {
             return None;
         }
         let mut sums = FlatMap::default();
-        let mut greatest = (0, &self.local);
+        let mut greatest_sum = 0;
+        let mut heaviest_peer = &self.local;
         for letter in &self.letters {
             let sum = sums.get_or_insert(*letter.peer(), 0);
             *sum += weight(letter);
-            if *sum > greatest.0 {
-                greatest = (*sum, letter.peer());
+            if *sum > greatest_sum {
+                greatest_sum = *sum;
+                heaviest_peer = letter.peer();
             }
         }
-        self.letters.iter().position(|letter| weight(letter) > 0 && letter.peer() == greatest.1)
+        self.letters.iter().position(|letter| weight(letter) > 0 && letter.peer() == heaviest_peer)
     }
 }
 

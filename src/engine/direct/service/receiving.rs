@@ -2,8 +2,7 @@
 //! the mailbox of another peer. [`wire`] lists the kinds of request.
 //!
 //! A *mailbox* is a node that stores the letters for its *owner* while that peer is offline. It accepts a
-//! letter only with a *token* that the owner has signed. (The token of `take_token` is unrelated: it belongs
-//! to a rate limit.)
+//! letter only with a *token* that the owner has signed.
 //!
 //! A peer is *addressed* if the user has chosen to deal with it. Such a peer may write without a common room,
 //! and its letters do not count against the share of its network.
@@ -16,7 +15,7 @@ use std::{
 use futures::AsyncWriteExt;
 use libp2p::{PeerId, Stream};
 
-use super::{Effect, Exchange, Mail, Outcome, take_token};
+use super::{Effect, Exchange, Mail, Outcome, admit};
 use crate::{
     base::{logs, rate_limit::Rate, timeout::timeout},
     engine::{
@@ -130,23 +129,25 @@ impl Mail {
         now: Instant,
     ) -> Verdict {
         let is_addressed = directory.is_addressed(&peer);
-        if directory.rooms.membership().is_silenced(&peer)
-            || !is_addressed && !directory.rooms.membership().has_member(&peer)
-        {
+        let is_stranger = !is_addressed && !directory.rooms.membership().has_member(&peer);
+        if directory.rooms.membership().is_silenced(&peer) || is_stranger {
             return Verdict::Refused;
         }
+        // A request without a letter is a typing notification.
         if data.is_empty() {
-            if self.exchanges_typing(&peer) && take_token(&mut self.rates.typing_in, &TYPING, peer, now) {
+            if self.exchanges_typing(&peer) && admit(&mut self.rates.typing_in, &TYPING, peer, now) {
                 self.publish(MailEvent::Typing(peer, directory.nick_of(&peer)));
             }
             return Verdict::Taken;
         }
-        if !take_token(&mut self.rates.letters, &LETTERS, peer, now) {
+        if !admit(&mut self.rates.letters, &LETTERS, peer, now) {
             return Verdict::Full;
         }
         match wire::verify(&data, &self.store.local) {
             Some(envelope) if envelope.author == peer => {
-                self.receive(envelope, data, if is_addressed { None } else { origin }, directory)
+                // Without an origin, the letter does not count against the share of any network.
+                let origin = if is_addressed { None } else { origin };
+                self.receive(envelope, data, origin, directory)
             }
             _ => Verdict::Refused,
         }
@@ -174,7 +175,7 @@ impl Mail {
             // The payer is the peer whose rate limit the letter counts against.
             let (payer, origin) =
                 if is_addressed { (envelope.author, None) } else { (*mailbox, BEHIND_MAILBOX) };
-            if !take_token(&mut self.rates.letters, &LETTERS, payer, now) {
+            if !admit(&mut self.rates.letters, &LETTERS, payer, now) {
                 return Verdict::Full;
             }
             return self.receive(envelope, data, origin, directory);
@@ -194,7 +195,7 @@ impl Mail {
         directory: &mut Directory<'_>,
         now: Instant,
     ) -> Verdict {
-        if !take_token(&mut self.rates.letters, &LETTERS, caller.peer, now) {
+        if !admit(&mut self.rates.letters, &LETTERS, caller.peer, now) {
             return Verdict::Full;
         }
         if !wire::is_valid_token(&request.token, &owner, &self.store.local) {
@@ -228,7 +229,7 @@ impl Mail {
         // The unread letters of muted peers are marked as read, which frees their space.
         for other in &mut self.store.letters {
             if other.state == MailState::Unread && directory.rooms.membership().is_silenced(&other.from) {
-                other.set(MailState::Read);
+                other.set_state(MailState::Read);
             }
         }
         // `is_attended`: a user or a program is at standard output, so showing the letter counts as reading

@@ -1,7 +1,7 @@
 //! Offers waiting direct messages (letters) to their next hops: the recipient, or its mailbox.
 //!
-//! `plan` keeps a [`MailRoute`] for each hop that has letters waiting, `dispatch` dials the hops and sends
-//! the offers, and `on_offered` handles the verdicts. A recipient's [`Card`] names its mailbox.
+//! `update_routes` keeps a [`MailRoute`] for each hop that has letters waiting, `dispatch` dials the hops and
+//! sends the offers, and `on_offered` handles the verdicts. A recipient's [`Card`] names its mailbox.
 //!
 //! A *mailbox* is a node that stores the letters for its *owners* while they are offline. A *verdict* is a
 //! hop's answer to an offer.
@@ -11,7 +11,7 @@ use std::{io, time::Instant};
 use futures::AsyncReadExt;
 use libp2p::{Multiaddr, PeerId};
 
-use super::{Mail, Outcome, take_token};
+use super::{Mail, Outcome, admit};
 use crate::{
     base::{model::MessageId, rate_limit::Rate, timeout::io_timeout},
     engine::{
@@ -48,7 +48,7 @@ impl Mail {
     /// Handles a peer that has identified itself over a new connection, which carries new streams from now
     /// on.
     pub(crate) fn on_connected(&mut self, peer: PeerId, now: Instant) {
-        self.wake(&peer, now);
+        self.retry_routes_to(&peer, now);
         if !self.protocol.has_room() {
             return;
         }
@@ -71,7 +71,7 @@ impl Mail {
     }
 
     /// Retries the routes to a peer, and those through it, at once.
-    pub(super) fn wake(&mut self, peer: &PeerId, now: Instant) {
+    pub(super) fn retry_routes_to(&mut self, peer: &PeerId, now: Instant) {
         for ActiveRoute { route, lease, .. } in &mut self.routes {
             if route.hop == *peer || route.to == *peer {
                 route.wake(now);
@@ -91,7 +91,7 @@ impl Mail {
     pub(super) fn send_typing(&mut self, peer: PeerId, now: Instant) {
         if self.exchanges_typing(&peer)
             && self.protocol.has_room()
-            && take_token(&mut self.rates.typing_out, &TYPING, peer, now)
+            && admit(&mut self.rates.typing_out, &TYPING, peer, now)
         {
             // An empty request means that this node's user is typing.
             self.request(peer, Request::default(), |_, _| Outcome::Nothing);
@@ -100,18 +100,21 @@ impl Mail {
 
     /// Drops obsolete routes, and gives each waiting letter a route to its recipient. A letter also gets a
     /// route to the mailbox if the recipient is not connected or an offer to it has failed.
-    pub(super) fn plan(&mut self, connections: &Connections, seen: &Seen, now: Instant) {
+    pub(super) fn update_routes(&mut self, connections: &Connections, seen: &Seen, now: Instant) {
         let Self { store, routes, .. } = self;
         routes.retain(|ActiveRoute { route, current_offer, .. }| {
-            let is_current = route.hop == route.to
+            // The recipient may have changed its mailbox.
+            let is_hop_valid = route.hop == route.to
                 || card_of(seen, &route.to).is_some_and(|(_, mailbox, _)| mailbox == route.hop);
-            current_offer.is_some() || is_current && store.letters.iter().any(|letter| route.carries(letter))
+            current_offer.is_some()
+                || is_hop_valid && store.letters.iter().any(|letter| route.carries(letter))
         });
         for letter in store.letters.iter().filter(|letter| letter.is_pending()) {
             let has_failed = route_for(routes, letter, letter.to, now).failures > 0;
-            if (has_failed || !connections.table.has(&letter.to))
-                && letter.state == MailState::Sent
-                && letter.from == store.local
+            let is_unreachable = has_failed || !connections.table.has(&letter.to);
+            let can_deposit = letter.state == MailState::Sent && letter.from == store.local;
+            if is_unreachable
+                && can_deposit
                 && let Some((_, mailbox, _)) = card_of(seen, &letter.to)
                 && mailbox != store.local
             {
@@ -155,19 +158,18 @@ impl Mail {
     /// yet, or the recipient's card is unusable.
     fn offer(&mut self, at: usize, seen: &Seen) -> Option<()> {
         let route = &self.routes[at].route;
-        let letter = self
-            .store
-            .letters
-            .iter()
-            .find(|letter| route.carries(letter))
-            .filter(|letter| !letter.is_changed)?;
+        let letter = self.store.letters.iter().find(|letter| route.carries(letter))?;
+        if letter.is_changed {
+            return None;
+        }
         let hop = route.hop;
         let request = if hop == letter.to {
             // A mailbox that hands over another peer's letter names the recipient as the owner.
             let owner = if letter.from == self.store.local { Vec::new() } else { hop.to_bytes() };
             Request { letter: letter.data.clone(), owner, token: Vec::new() }
         } else {
-            card_of(seen, &letter.to)?.0.deposit(&self.key, &letter.to, &letter.data)?
+            let (card, ..) = card_of(seen, &letter.to)?;
+            card.deposit(&self.key, &letter.to, &letter.data)?
         };
         let id = letter.id;
         let attempt = self.request(hop, request, Outcome::Offered);
@@ -198,7 +200,7 @@ impl Mail {
                 let is_offered = |letter: &Letter| Some(letter.id) == id && route.carries(letter);
                 if let Some(at) = self.store.letters.iter().position(is_offered) {
                     let state = if is_direct { MailState::Delivered } else { MailState::Held };
-                    self.store.letters[at].set(state);
+                    self.store.letters[at].set_state(state);
                     self.save_and_show(at, directory);
                 }
                 return;
@@ -223,8 +225,8 @@ impl Mail {
         request: Request,
         outcome: fn(u32, io::Result<Verdict>) -> Outcome,
     ) -> u32 {
-        self.attempt = self.attempt.wrapping_add(1);
-        let attempt = self.attempt;
+        self.latest_attempt = self.latest_attempt.wrapping_add(1);
+        let attempt = self.latest_attempt;
         let open = self.protocol.open(peer);
         let exchange = async move {
             let mut stream = open.await?;
