@@ -87,12 +87,14 @@ impl<'a> Directory<'a> {
     /// Resolves the name of a single recipient that is not a leaf.
     fn member_or_contact(&self, name: &PeerName) -> Result<PeerId, Refusal> {
         if features::PRIVATE.is_built
-            && let Some(peer) = self.device(name)?
+            && let Some(peer) = self.device_called(name)?
         {
             return Ok(peer);
         }
-        let among = |includes_unaddressed| [PeerSet::Members(None), PeerSet::Seen { includes_unaddressed }];
-        self.find(name, &[&among(false), &among(true), &[PeerSet::InRosters]]).map_err(Refusal::PeerName)
+        let members_and_addressed = [PeerSet::Members(None), PeerSet::Seen { includes_unaddressed: false }];
+        let members_and_seen = [PeerSet::Members(None), PeerSet::Seen { includes_unaddressed: true }];
+        self.find(name, &[&members_and_addressed, &members_and_seen, &[PeerSet::InRosters]])
+            .map_err(Refusal::PeerName)
     }
 
     /// Like [`Self::recipient`], but the name of a person resolves to all of that person's devices.
@@ -100,7 +102,7 @@ impl<'a> Directory<'a> {
         if let Some(leaf) = self.leaf_to_reach(name)? {
             return Ok(vec![leaf]);
         }
-        let devices = self.devices(name)?;
+        let devices = self.devices_called(name)?;
         if devices.is_empty() { Ok(vec![self.member_or_contact(name)?]) } else { Ok(devices) }
     }
 
@@ -184,7 +186,8 @@ impl<'a> Directory<'a> {
         let namings = self.roster_names_of(name);
         let (Some(leaf), PeerName::Word(word)) = (leaf, name) else {
             let namings = namings?;
-            return Ok(namings.first().map(|naming| naming.peer).map(|peer| (peer, namings)));
+            let Some(peer) = namings.first().map(|naming| naming.peer) else { return Ok(None) };
+            return Ok(Some((peer, namings)));
         };
         let was_contact = contacts.peer_by_former_name(word).is_some_and(|peer| peer != leaf.peer);
         if was_contact || self.rooms.rosters().iter().any(|roster| people::is_reserved(roster, word)) {
@@ -217,14 +220,16 @@ impl<'a> Directory<'a> {
     }
 
     /// Returns the single device that has this name in the rosters, unless a contact has the name.
-    fn device(&self, name: &PeerName) -> Result<Option<PeerId>, Refusal> {
-        single_device(name, &self.devices(name)?)
+    fn device_called(&self, name: &PeerName) -> Result<Option<PeerId>, Refusal> {
+        single_device(name, &self.devices_called(name)?)
     }
 
     /// Returns the roster names of the device that `name` means, one for each room in which it means that
     /// device. The result is empty if the name means no device.
     fn roster_names_of(&self, name: &PeerName) -> Result<Vec<Naming>, Refusal> {
-        let (Some(peer), PeerName::Word(word)) = (self.device(name)?, name) else { return Ok(Vec::new()) };
+        let (Some(peer), PeerName::Word(word)) = (self.device_called(name)?, name) else {
+            return Ok(Vec::new());
+        };
         let mut rosters = self.rooms.rosters();
         rosters.retain(|roster| {
             people::resolve_in_roster(roster, word, false).is_ok_and(|found| found.contains(&peer))
@@ -236,7 +241,7 @@ impl<'a> Directory<'a> {
     }
 
     /// Returns all devices that have this name in the rosters, unless a contact has the name.
-    fn devices(&self, name: &PeerName) -> Result<Vec<PeerId>, Refusal> {
+    fn devices_called(&self, name: &PeerName) -> Result<Vec<PeerId>, Refusal> {
         match name {
             PeerName::Word(word) if self.rooms.membership().contact_called(word).is_none() => {
                 let found = people::resolve_in_all_rosters(&self.rooms.rosters(), self.seen, word);
@@ -257,9 +262,10 @@ impl<'a> Directory<'a> {
             |device: &&Device| device.name.as_ref().is_some_and(|name| name.is_of(word.as_str()));
         self.rooms.rosters().iter().any(|roster| {
             let devices = || roster.devices.iter().filter(is_of_person);
-            devices().any(|device| {
-                device.is_removed && Some(device.peer) == self.rooms.membership().contact_called(word)
-            }) && devices().any(|device| !device.is_removed)
+            let is_contact =
+                |device: &Device| Some(device.peer) == self.rooms.membership().contact_called(word);
+            let is_contact_removed = devices().any(|device| device.is_removed && is_contact(device));
+            is_contact_removed && devices().any(|device| !device.is_removed)
         })
     }
 
@@ -267,12 +273,12 @@ impl<'a> Directory<'a> {
     pub(crate) fn removed_device(&self, word: &Nick) -> Option<PeerId> {
         if !matches!(self.leaf(&PeerName::Word(word.clone()), None, &[LeafState::Enrolled]), Ok(None)) {
             return None;
-            // `true` searches the removed devices instead of the present ones.
         }
-        let one = |roster: &Roster| {
+        let single_match = |roster: &Roster| {
+            // `true` searches the removed devices instead of the present ones.
             people::resolve_in_roster(roster, word, true).ok().filter(|found| found.len() == 1)?.pop()
         };
-        self.rooms.rosters().iter().find_map(one)
+        self.rooms.rosters().iter().find_map(single_match)
     }
 
     /// Drops this node from a list of several devices: users who name themselves mean their other devices.
@@ -304,16 +310,22 @@ impl<'a> Directory<'a> {
         if let Some(leaf) = self.leaf_to_reach(name)? {
             return Ok(leaf);
         }
-        let found = match self.device(name) {
+        let found = match self.device_called(name) {
             Ok(Some(peer)) => Ok(peer),
             Err(several @ Refusal::PeerName(PeerNameError::Several(..))) => return Err(several),
             _ => self.find(name, &[&[PeerSet::Members(None)], &[PeerSet::Authors]]).map_err(MuteError::Name),
         };
         let local = self.rooms.membership().local();
-        let other =
-            found.and_then(|peer| if peer == local { Err(MuteError::Itself(peer)) } else { Ok(peer) });
+        let error = match found {
+            Ok(peer) if peer != local => return Ok(peer),
+            Ok(peer) => MuteError::Itself(peer),
+            Err(error) => error,
+        };
         // The peer may be known only from a direct message.
-        other.or_else(|error| self.recipient(name).ok().filter(|peer| *peer != local).ok_or(error.into()))
+        match self.recipient(name) {
+            Ok(peer) if peer != local => Ok(peer),
+            _ => Err(error.into()),
+        }
     }
 
     /// Resolves the peer for the command `unmute`.
@@ -323,7 +335,7 @@ impl<'a> Directory<'a> {
         }
         let found = self
             .find(name, &[&[PeerSet::Muted]])
-            .or_else(|error| self.device(name).ok().flatten().ok_or(error));
+            .or_else(|error| self.device_called(name).ok().flatten().ok_or(error));
         found.map_err(|error| match error {
             PeerNameError::Unknown(word) => MuteError::NotMuted(word.to_string()).into(),
             error => MuteError::Name(error).into(),
@@ -381,19 +393,18 @@ impl<'a> Directory<'a> {
     ) -> Result<Vec<PeerId>, Refusal> {
         if let PeerName::Word(word) = name {
             for is_removed in search_order {
-                match (
-                    people::resolve_in_roster(roster, word, *is_removed),
-                    self.rooms.membership().contact_called(word),
-                ) {
-                    // If a contact has this name, the roster's devices count only if the contact is one of
-                    // them. The name then means all of that person's devices, not just the contact, so that
-                    // a removal leaves none in the room.
-                    (Ok(found), contact)
-                        if contact.map_or(!found.is_empty(), |peer| found.contains(&peer)) =>
-                    {
-                        return Ok(self.without_local(found));
-                    }
-                    (Err(error), None) => return Err(MuteError::Name(error).into()),
+                let found = people::resolve_in_roster(roster, word, *is_removed);
+                let contact = self.rooms.membership().contact_called(word);
+                // If a contact has this name, the roster's devices count only if the contact is one of them.
+                // The name then means all of that person's devices, not just the contact, so that a removal
+                // leaves none in the room.
+                let is_match = |devices: &[PeerId]| match contact {
+                    Some(peer) => devices.contains(&peer),
+                    None => !devices.is_empty(),
+                };
+                match found {
+                    Ok(devices) if is_match(&devices) => return Ok(self.without_local(devices)),
+                    Err(error) if contact.is_none() => return Err(MuteError::Name(error).into()),
                     _ => {}
                 }
             }
@@ -424,8 +435,9 @@ impl<'a> Directory<'a> {
         self.seen.is_addressed(peer) || self.rooms.membership().contact_name(peer).is_some()
     }
 
-    /// Resolves a name as a peer ID, as a contact, or in the first of `lists` that has it.
-    fn find(&self, name: &PeerName, lists: &[&[PeerSet<'_>]]) -> Result<PeerId, PeerNameError> {
+    /// Resolves a name as a peer ID, as a contact, or in the first of `groups` that has it. The sets of one
+    /// group are searched together, so a name that two of their peers have is ambiguous.
+    fn find(&self, name: &PeerName, groups: &[&[PeerSet<'_>]]) -> Result<PeerId, PeerNameError> {
         let word = match name {
             PeerName::Id(peer) => return Ok(*peer),
             PeerName::Word(word) => word,
@@ -433,7 +445,7 @@ impl<'a> Directory<'a> {
         if let Some(peer) = self.rooms.membership().contact_called(word) {
             return Ok(peer);
         }
-        for sets in lists {
+        for sets in groups {
             let mut known = Vec::new();
             for set in *sets {
                 self.visit(*set, &mut |peer, nick| known.push((*peer, nick.cloned())));

@@ -92,16 +92,16 @@ impl Paired {
     /// start. Returns whether it has loaded the file.
     pub(crate) fn take_recovered(&mut self) -> bool {
         let Some(bytes) = self.file.take_recovered() else { return false };
-        let recent = std::mem::replace(&mut self.list, Self::read(&self.file, bytes));
+        let since_start = std::mem::replace(&mut self.list, Self::read(&self.file, bytes));
         for (grantee, rights) in std::mem::take(&mut self.revoked_while_unreadable) {
             self.withdraw(&grantee, &rights);
         }
         // These calls fail only if the list is full. That is ignored, because the user was already warned
         // that these changes were not stored.
-        for Contact { name, peer, secret, .. } in recent.contacts {
+        for Contact { name, peer, secret, .. } in since_start.contacts {
             let _ = self.add(self.choose_unused_name(&name, &peer), peer, secret);
         }
-        for Grant { to, right, namings, .. } in recent.rights {
+        for Grant { to, right, namings, .. } in since_start.rights {
             let _ = self.grant_while_named(&to, &[right], &namings);
         }
         true
@@ -216,6 +216,7 @@ impl Paired {
     pub(crate) fn review_names(&mut self, validity: &dyn Fn(&Naming) -> Validity) -> Vec<Grant> {
         let mut ended = Vec::new();
         for grant in &mut self.list.rights {
+            // `Validity` is ordered from the best to the worst.
             let worst = grant.namings.iter().map(validity).max().unwrap_or(Validity::Holds);
             let is_paused = worst != Validity::Holds;
             if grant.is_paused != is_paused {
@@ -278,8 +279,8 @@ impl Paired {
         let mut addrs = book.dialable(peer);
         addrs.retain(|addr| !addr.to_string().contains(char::is_whitespace));
         // The book lists relayed addresses last. Keep one, since it stays valid when the peer's ports change.
-        if let Some(at @ 1..) = addrs.iter().position(scope::is_circuit) {
-            addrs.swap(at, at.min(CONTACT_ADDRESSES - 1));
+        if let Some(first_relayed @ 1..) = addrs.iter().position(scope::is_circuit) {
+            addrs.swap(first_relayed, first_relayed.min(CONTACT_ADDRESSES - 1));
         }
         addrs.truncate(CONTACT_ADDRESSES);
         if addrs.iter().any(|addr| !contact.addrs.contains(addr)) {
@@ -298,10 +299,12 @@ impl Paired {
             self.earliest_address_save = Some(now + ADDRESS_SAVE_INTERVAL);
             self.save();
         }
-        self.pending_disconnects
-            .first()
-            .is_some_and(|(_, due)| *due <= now)
-            .then(|| self.pending_disconnects.remove(0).0)
+        let &(peer, due) = self.pending_disconnects.first()?;
+        if now < due {
+            return None;
+        }
+        self.pending_disconnects.remove(0);
+        Some(peer)
     }
 
     /// Writes any pending addresses, and waits until the file is written.

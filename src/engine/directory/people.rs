@@ -32,14 +32,14 @@ pub(super) fn resolve_in_all_rosters(
     let mut rivals = addressed(rosters, seen, word);
     let mut was_removed = false;
     for roster in rosters {
-        let Matches { by_given_name, claimants, is_person } = Matches::new(roster, word, false);
+        let Matches { by_given_name, by_nick_or_id, is_person } = Matches::new(roster, word, false);
         let is_ambiguous = by_given_name.len() > 1 && !is_person;
         let differs_between_rooms =
             !by_given_name.is_empty() && !found.is_empty() && by_given_name.len() != found.len();
         if is_ambiguous || differs_between_rooms {
             return Err(several(word, &[found, by_given_name].concat()));
         }
-        rivals.extend_from_slice(&claimants);
+        rivals.extend_from_slice(&by_nick_or_id);
         if found.is_empty() {
             found.extend_from_slice(&by_given_name);
         } else {
@@ -61,11 +61,11 @@ pub(super) fn resolve_in_all_rosters(
 pub(super) fn addressed(rosters: &[Roster], seen: &Seen, word: &Nick) -> Vec<PeerId> {
     let mut peers = Vec::new();
     for known in &seen.all {
-        let is_outdated =
+        let is_named_or_removed =
             |device: &Device| device.peer == known.peer && (device.is_removed || device.name.is_some());
         if known.is_addressed
             && matches_nick_or_id(word, &known.peer, known.nick.as_ref())
-            && !rosters.iter().any(|roster| roster.devices.iter().any(is_outdated))
+            && !rosters.iter().any(|roster| roster.devices.iter().any(is_named_or_removed))
         {
             peers.push(known.peer);
         }
@@ -76,10 +76,10 @@ pub(super) fn addressed(rosters: &[Roster], seen: &Seen, word: &Nick) -> Vec<Pee
 /// Returns all present devices of a roster that a word can mean. Here even a device with a roster name
 /// matches by its last nickname.
 pub(super) fn candidates(roster: &Roster, word: &Nick) -> Vec<PeerId> {
-    let Matches { by_given_name, claimants, .. } = Matches::new(roster, word, false);
+    let Matches { by_given_name, by_nick_or_id, .. } = Matches::new(roster, word, false);
     let others = roster.devices.iter().filter(|device| !device.is_removed && !device.is_local);
     let by_nick = others.filter(|device| matches_nick_or_id(word, &device.peer, device.nick.as_ref()));
-    by_given_name.into_iter().chain(claimants).chain(by_nick.map(|device| device.peer)).collect()
+    by_given_name.into_iter().chain(by_nick_or_id).chain(by_nick.map(|device| device.peer)).collect()
 }
 
 /// Whether a word is the person of a removed device, either alone or as `person/device`.
@@ -105,9 +105,9 @@ pub(super) fn resolve_in_roster(
     word: &Nick,
     is_removed: bool,
 ) -> Result<Vec<PeerId>, PeerNameError> {
-    let Matches { by_given_name, claimants, is_person } = Matches::new(roster, word, is_removed);
-    let is_one_person = is_person && claimants.is_empty();
-    let all = [by_given_name, claimants].concat();
+    let Matches { by_given_name, by_nick_or_id, is_person } = Matches::new(roster, word, is_removed);
+    let is_one_person = is_person && by_nick_or_id.is_empty();
+    let all = [by_given_name, by_nick_or_id].concat();
     if all.len() > 1 && !is_one_person { Err(several(word, &all)) } else { Ok(all) }
 }
 
@@ -122,7 +122,8 @@ struct Matches {
     /// The devices that match by a name that an owner has given.
     by_given_name: Vec<PeerId>,
     /// The devices that match by the end of their peer ID, or by their nickname if they have no roster name.
-    claimants: Vec<PeerId>,
+    /// A second device with the same `person/device` is here too, so that the name is ambiguous.
+    by_nick_or_id: Vec<PeerId>,
     /// Whether the word is a person, with or without a device. That outranks what members choose themselves:
     /// their nicknames, and the device names that were derived from nicknames.
     is_person: bool,
@@ -132,7 +133,7 @@ impl Matches {
     /// Matches a word against the present devices, or against the removed ones if `is_removed`.
     fn new(roster: &Roster, word: &Nick, is_removed: bool) -> Self {
         let text = word.as_str();
-        let devices = || roster.devices.iter().filter(|one| one.is_removed == is_removed);
+        let devices = || roster.devices.iter().filter(|device| device.is_removed == is_removed);
         // Split at the slash before comparing. `are_alike` ignores slashes, and would take `ada/m` for
         // `adam`.
         let (person, device_name) =
@@ -146,23 +147,24 @@ impl Matches {
         };
         let mut matches = Matches {
             by_given_name: Vec::new(),
-            claimants: Vec::new(),
+            by_nick_or_id: Vec::new(),
             is_person: devices().any(is_of_person),
         };
         for device in devices() {
             let may_use_nick = !matches.is_person && device.name.is_none() && !device.is_local;
             let nick = if may_use_nick { device.nick.as_ref() } else { None };
-            if is_of_person(device) || !matches.is_person && device_name.is_none() && is_called(device, text)
-            {
+            // A word that is no person may be the name of a device alone, as `phone` is for `ada/phone`.
+            let may_be_device_name = !matches.is_person && device_name.is_none();
+            if is_of_person(device) || may_be_device_name && is_called(device, text) {
                 // Owners that were out of contact may have given one name to two devices.
                 let is_duplicate_name = device_name.is_some() && !matches.by_given_name.is_empty();
                 if is_duplicate_name {
-                    matches.claimants.push(device.peer);
+                    matches.by_nick_or_id.push(device.peer);
                 } else {
                     matches.by_given_name.push(device.peer);
                 }
             } else if matches_nick_or_id(word, &device.peer, nick) {
-                matches.claimants.push(device.peer);
+                matches.by_nick_or_id.push(device.peer);
             }
         }
         matches
@@ -212,7 +214,7 @@ mod tests {
         Some(
             found
                 .iter()
-                .map(|peer| rosters[0].devices.iter().position(|one| one.peer == *peer).expect("there"))
+                .map(|peer| rosters[0].devices.iter().position(|device| device.peer == *peer).expect("there"))
                 .collect(),
         )
     }
