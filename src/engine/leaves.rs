@@ -116,12 +116,12 @@ impl Leaves {
     ) -> Self {
         let (sender, inputs) = async_channel::bounded(QUEUED_INPUTS);
         let faults: &FaultList = &node.faults;
-        let [leaves, hub] = ["leaves", "hub"]
+        let [leaves_path, hub_path] = ["leaves", "hub"]
             .map(|name| kept.map(|kept| kept.named(name)).inspect(|path| files::remove_leftovers(path)));
         // The protocol accepts no calls (`false`) until `poll` offers it.
         Leaves {
-            hub: Hub::new(Registry::open(leaves.as_deref(), faults), key, faults),
-            leaf: Leaf::new(Uplink::open(hub.as_deref(), faults), faults, now),
+            hub: Hub::new(Registry::open(leaves_path.as_deref(), faults), key, faults),
+            leaf: Leaf::new(Uplink::open(hub_path.as_deref(), faults), faults, now),
             links: Links::new(faults, now),
             protocol: Protocol::new(streams, wire::PROTOCOL, CONCURRENT_GREETINGS, false),
             streams: streams.clone(),
@@ -198,8 +198,9 @@ impl Leaves {
             StreamEvent::Done(GreetingResult::FromHub(hub, result)) => {
                 let (stream, answer) =
                     result.inspect_err(|e| logs::info!("the hub {hub} does not answer: {e}")).ok().unzip();
+                // The leaf learns of a failed call too, so that it schedules the next one.
                 let output = self.leaf.on_answer(hub, answer.as_ref(), rooms, &mut self.links, now)?;
-                self.spawn(hub, stream?, output, None);
+                self.spawn_link_task(hub, stream?, output, None);
             }
             StreamEvent::Done(GreetingResult::Nothing) => {}
         }
@@ -214,8 +215,13 @@ impl Leaves {
             _ => self.hub.on_call(peer, &call.greeting, rooms, &mut self.links).map_err(|e| e.to_string()),
         };
         match answer {
-            Ok(Some((own, output))) => {
-                self.spawn(peer, call.stream, output, Some([call.greeting, own].map(Box::new)));
+            Ok(Some((hub_greeting, output))) => {
+                self.spawn_link_task(
+                    peer,
+                    call.stream,
+                    output,
+                    Some([call.greeting, hub_greeting].map(Box::new)),
+                );
                 return Some(peer);
             }
             Ok(None) if self.hub.registry.is_unstored(&peer) => self.held_calls.hold(call),
@@ -263,7 +269,13 @@ impl Leaves {
     }
 
     /// Starts the task of a link. See [`Pumps::run`] for `greetings`.
-    fn spawn(&self, peer: PeerId, stream: Stream, output: LinkOutput, greetings: Option<[Box<Greeting>; 2]>) {
+    fn spawn_link_task(
+        &self,
+        peer: PeerId,
+        stream: Stream,
+        output: LinkOutput,
+        greetings: Option<[Box<Greeting>; 2]>,
+    ) {
         self.streams.spawn(self.pumps.clone().run(peer, stream, output, greetings));
     }
 
@@ -294,10 +306,10 @@ impl Leaves {
         self.hub.prepare_ledgers(rooms);
         self.links.poll(&mut rooms.bridge()?, now);
         self.leaf.poll(rooms, &self.links, now);
-        let hub =
-            self.leaf.hub().map(|(hub, _)| *hub).filter(|hub| !self.links.has(hub) && is_connected(hub));
-        self.needs_link = hub.is_some();
-        let hub = hub?;
+        let hub = self.leaf.hub().map(|(hub, _)| *hub);
+        let hub_to_call = hub.filter(|hub| !self.links.has(hub) && is_connected(hub));
+        self.needs_link = hub_to_call.is_some();
+        let hub = hub_to_call?;
         let greeting = self.pumps.add_payload_state(self.leaf.call(rooms, &mut self.links, now)?);
         let stream = self.protocol.open(hub);
         let call = async move {
@@ -328,8 +340,9 @@ impl Leaves {
         let mut all = rooms.membership().room_names().iter().filter_map(|room| rooms.log().crossings(room));
         all.find_map(|crossings| {
             if crossings.has_leaves() {
-                return (self.hub.registry.leaves.is_empty() && self.hub.check_file().is_ok())
-                    .then_some(LOST_LEAVES);
+                // A file that exists but cannot be read is not lost.
+                let is_lost = self.hub.registry.leaves.is_empty() && self.hub.check_file().is_ok();
+                return is_lost.then_some(LOST_LEAVES);
             }
             let is_lost = self.leaf.hub().is_none() && self.leaf.file().obstacle().is_none();
             (!crossings.all.is_empty() && is_lost).then_some(LOST_HUB)

@@ -109,21 +109,22 @@ impl Hub {
     /// a leaf that was just approved, or have its former name.
     pub(super) fn prepare_ledgers(&mut self, rooms: &mut Rooms) {
         let ledgers = rooms.membership().room_names().iter().filter_map(|room| rooms.log().ledger_id(room));
-        if !self.is_used()
-            || !rooms.log().has_disk()
-            || ledgers.clone().eq(self.prepared_ledgers.iter().copied())
-        {
+        if !self.is_used() || !rooms.log().has_disk() {
+            return;
+        }
+        let are_prepared = ledgers.clone().eq(self.prepared_ledgers.iter().copied());
+        if are_prepared {
             return;
         }
         self.prepared_ledgers = ledgers.collect();
         let enrolled = self.registry.all(rooms).into_iter().filter(|leaf| leaf.state == LeafState::Enrolled);
-        let ends: Vec<FarEnd> = enrolled
+        let far_ends: Vec<FarEnd> = enrolled
             .map(|leaf| FarEnd::leaf(leaf.room.clone(), author_of(leaf.peer), leaf.name.as_str()))
             .collect();
         // The *bridge* is the interface through which hubs, leaves and their links use the rooms.
         if let Some(mut bridge) = rooms.bridge() {
-            for far in &ends {
-                bridge.open(far);
+            for far_end in &far_ends {
+                bridge.open(far_end);
             }
         }
     }
@@ -164,6 +165,8 @@ impl Hub {
         if let Some(why) = rooms.bridge().and_then(|mut bridge| bridge.obstacle(&room)) {
             return Err(AdmissionError::RoomUnavailable(why));
         }
+        // The hub has to know under which subject prefixes the members publish, since a new leaf must not
+        // take one as its name.
         if let Some(mut bridge) = rooms.bridge() {
             bridge.track_prefixes(&room);
         }
@@ -176,10 +179,10 @@ impl Hub {
         if self.registry.is_unstored(&peer) {
             return Ok(None);
         }
-        let far = FarEnd::leaf(room, author_of(&peer), name.as_str());
+        let far_end = FarEnd::leaf(room, author_of(&peer), name.as_str());
         let Some(mut bridge) = rooms.bridge() else { return Ok(None) };
-        let Some(answer) = links.greeting(&peer, &far, &mut bridge) else { return Ok(None) };
-        Ok(links.open(peer, far, greeting, &mut bridge).map(|output| (answer, output)))
+        let Some(answer) = links.greeting(&peer, &far_end, &mut bridge) else { return Ok(None) };
+        Ok(links.open(peer, far_end, greeting, &mut bridge).map(|output| (answer, output)))
     }
 
     /// Creates an invitation for leaves to a private room that this node is in.
@@ -254,14 +257,15 @@ impl Hub {
 
     /// Closes an invitation and returns its room, or `None` if no open invitation for leaves has this ID.
     pub(crate) fn revoke(&mut self, id: InvitationId, rooms: &Rooms) -> Option<Room> {
-        let room = room_of(&self.registry.invitations.iter().find(|one| one.id == id)?.fleet, rooms)?;
-        self.registry.close_invitations(&|one| one.id == id).pop().map(|_| room)
+        let room =
+            room_of(&self.registry.invitations.iter().find(|invitation| invitation.id == id)?.fleet, rooms)?;
+        self.registry.close_invitations(&|invitation| invitation.id == id).pop().map(|_| room)
     }
 
     /// Closes the invitations to a room. Returns whether any was open.
     pub(crate) fn revoke_all(&mut self, room: &Room, rooms: &Rooms) -> bool {
         let fleet = rooms.membership().meeting_point(room);
-        !self.registry.close_invitations(&|one| one.fleet == fleet).is_empty()
+        !self.registry.close_invitations(&|invitation| invitation.fleet == fleet).is_empty()
     }
 
     /// Rejects a member's name if its person or device part looks like the name of a leaf of the room. A part
@@ -287,8 +291,9 @@ impl Hub {
     /// Returns the label of a leaf whose name looks like `name`.
     fn look_alike_label(&self, name: &str, fleet: &Room) -> Option<String> {
         let key = leaf::name_key(name);
-        let mut present = self.registry.leaves.iter().filter(|(_, one)| !one.is_removed);
-        let (peer, twin) = present.find(|(_, one)| one.key == key && one.fleet == *fleet)?;
+        let mut present = self.registry.leaves.iter().filter(|(_, enrolment)| !enrolment.is_removed);
+        let (peer, twin) =
+            present.find(|(_, enrolment)| enrolment.key == key && enrolment.fleet == *fleet)?;
         Some(label::device(peer, twin.name.as_str(), ""))
     }
 
@@ -308,7 +313,7 @@ impl Hub {
         {
             bridge.close(&room, author_of(&peer));
         }
-        self.registry.close_invitations(&|one| one.id == invitation && !keeps_invitation).pop()
+        self.registry.close_invitations(&|other| other.id == invitation && !keeps_invitation).pop()
     }
 
     /// Returns a leaf that has moved to another room of this hub, and drops the commands that are queued for
@@ -326,6 +331,7 @@ impl Hub {
     /// Returns the commands that a leaf's removal would drop.
     fn waiting_commands(peer: &PeerId, room: &Room, rooms: &Rooms) -> DroppedCommands {
         let crossing = rooms.log().crossings(room).and_then(|all| all.get(author_of(peer)));
+        // `due` is set while messages are queued for the leaf.
         match crossing.filter(|crossing| crossing.due.is_some()).map(|crossing| crossing.commands) {
             None => DroppedCommands::None,
             // Only retained messages are queued, or commands from version 0.5, which did not count them.
@@ -362,12 +368,12 @@ impl Hub {
         new.group = group.clone();
         new.name = own_name;
         new.key = key;
-        let far = FarEnd::leaf(leaf.room.clone(), author_of(&leaf.peer), new.name.as_str());
+        let far_end = FarEnd::leaf(leaf.room.clone(), author_of(&leaf.peer), new.name.as_str());
         self.registry.rename(leaf.peer, new);
         // The leaf learns its name from the next greeting.
         links.close(&leaf.peer);
         let mut bridge = rooms.bridge();
-        let dropped_commands = match bridge.as_mut().and_then(|bridge| bridge.open(&far)) {
+        let dropped_commands = match bridge.as_mut().and_then(|bridge| bridge.open(&far_end)) {
             Some(crossing) if crossing.has_dropped_commands => DroppedCommands::Unknown,
             _ => DroppedCommands::None,
         };
@@ -440,19 +446,21 @@ impl Hub {
                 label::device(old, new.name.as_str(), "")
             )));
         }
-        let far = FarEnd::leaf(room.clone(), author_of(&peer), new.name.as_str());
+        let far_end = FarEnd::leaf(room.clone(), author_of(&peer), new.name.as_str());
         let dropped_commands =
             replaced.first().map(|old| Self::waiting_commands(old, &room, rooms)).unwrap_or_default();
         self.registry.enrol(peer, new).map_err(|e| Refusal::Private(e.to_string()))?;
         // Count the approval as a contact. Otherwise the leaf would be overdue until its next call.
         let now = unix_seconds(rooms);
         if let Some(mut bridge) = rooms.bridge()
-            && let Some(crossing) = bridge.open_in_advance(&far)
+            && let Some(crossing) = bridge.open_in_advance(&far_end)
         {
             crossing.seen = now;
         }
+        // A leaf that is only replaced gives no reason to close its invitation.
+        let keeps_invitation = true;
         for old in &replaced {
-            self.remove(*old, true, rooms, links);
+            self.remove(*old, keeps_invitation, rooms, links);
         }
         Ok(Approval { room, peer, replaced, dropped_commands })
     }
@@ -468,27 +476,27 @@ impl Hub {
     ) -> Fleet {
         let fleet = rooms.membership().meeting_point(room);
         let crossings = rooms.log().crossings(room);
+        // The subject, and the log's offset just after its retained message.
         let retained = subject.and_then(|subject| {
             Some((subject, rooms.log().history().retained_value(room, subject.hash())?.offsets().end))
         });
-        let own_faults = self.faults.standing(Instant::now());
-        let device = |peer: &PeerId, one: &Enrolment, state| {
+        let hub_faults = self.faults.standing(Instant::now());
+        let device = |peer: &PeerId, enrolment: &Enrolment, state| {
             let crossing = crossings.and_then(|all| all.get(author_of(peer))).cloned().unwrap_or_default();
             let retained_for_leaf = retained.filter(|(subject, _)| {
-                FarEnd::leaf(room.clone(), 0, one.name.as_str()).is_for_leaf(subject.as_str())
+                FarEnd::leaf(room.clone(), 0, enrolment.name.as_str()).is_for_leaf(subject.as_str())
             });
             LeafDevice {
                 peer: *peer,
-                group: one.group.clone(),
-                name: one.name.clone(),
+                group: enrolment.group.clone(),
+                name: enrolment.name.clone(),
                 state,
-                version: one.version.clone(),
+                version: enrolment.version.clone(),
                 is_online: links.has(peer),
                 last_seen: if links.has(peer) { unix_seconds(rooms) } else { crossing.seen },
                 backlog: crossing.backlog,
                 awaits_commands: crossing.due.is_some(),
-                // `end` is the log's offset just after the retained message. `missed` has such offsets for
-                // the large values that the leaf did not get.
+                // `missed` has the end offsets of the large payloads that the leaf did not get.
                 has_value: retained_for_leaf
                     .map(|(_, end)| crossing.acknowledged_offset >= end && !crossing.missed.contains(&end)),
                 reason: match state {
@@ -496,7 +504,7 @@ impl Hub {
                     _ => None,
                 },
                 faults: match state {
-                    LeafState::Enrolled => faults_of(peer, &one.name, &own_faults, links),
+                    LeafState::Enrolled => faults_of(peer, &enrolment.name, &hub_faults, links),
                     _ => Vec::new(),
                 },
             }
@@ -504,31 +512,31 @@ impl Hub {
         let mut leaves: Vec<LeafDevice> = self
             .registry
             .devices()
-            .filter(|(_, one, _)| one.fleet == fleet)
-            .map(|(peer, one, state)| device(peer, one, state))
+            .filter(|(_, enrolment, _)| enrolment.fleet == fleet)
+            .map(|(peer, enrolment, state)| device(peer, enrolment, state))
             .collect();
-        leaves.sort_unstable_by(|one, other| one.name.as_str().cmp(other.name.as_str()));
+        leaves.sort_unstable_by(|a, b| a.name.as_str().cmp(b.name.as_str()));
         let open = self
             .registry
             .invitations
             .iter()
-            .filter(|one| one.fleet == fleet && one.admits(unix_seconds(rooms)));
-        let invitation = |one: &LeafInvitation| OpenInvitation {
-            id: one.id,
-            is_once: one.is_once,
+            .filter(|invitation| invitation.fleet == fleet && invitation.admits(unix_seconds(rooms)));
+        let describe = |invitation: &LeafInvitation| OpenInvitation {
+            id: invitation.id,
+            is_once: invitation.is_once,
             is_ephemeral: false,
             role: Role::Member,
-            name: one.group.as_str().parse::<RosterName>().ok(),
-            expires: Some(one.expires),
+            name: invitation.group.as_str().parse::<RosterName>().ok(),
+            expires: Some(invitation.expires),
         };
-        Fleet { leaves, invitations: open.map(invitation).collect() }
+        Fleet { leaves, invitations: open.map(describe).collect() }
     }
 }
 
 /// Returns the faults that the hub has found with a leaf, and those that the leaf has reported.
-fn faults_of(peer: &PeerId, name: &Nick, own: &[ActiveFault], links: &Links) -> Vec<DeviceFault> {
+fn faults_of(peer: &PeerId, name: &Nick, hub_faults: &[ActiveFault], links: &Links) -> Vec<DeviceFault> {
     let subject = fault_subject(name.as_str());
-    let found = own.iter().filter(|fault| fault.subject == subject);
+    let found = hub_faults.iter().filter(|fault| fault.subject == subject);
     let reported =
         links.faults_of(peer).iter().map(|kind| (kind, "'warren status' at the leaf has the details"));
     let all = found.map(|fault| (fault.kind, fault.message.as_str())).chain(reported);

@@ -41,9 +41,9 @@ pub(crate) struct Leaf {
     uplink: Uplink,
     /// Identifies the hub to the *bridge*, the part of the rooms subsystem that passes a room's messages to
     /// and from links. `None` until `poll` has set it.
-    far: Option<FarEnd>,
+    far_end: Option<FarEnd>,
     /// The earliest time for the next call, or `None` while a call is under way.
-    next_call: Option<Instant>,
+    next_call_at: Option<Instant>,
     /// The pause before the next call, which grows with each failure.
     call_pause: Duration,
     /// The clients that wait for the hub's acknowledgement.
@@ -72,8 +72,8 @@ impl Leaf {
     pub(crate) fn new(uplink: Uplink, faults: &FaultList, now: Instant) -> Self {
         Leaf {
             uplink,
-            far: None,
-            next_call: Some(now),
+            far_end: None,
+            next_call_at: Some(now),
             call_pause: Duration::ZERO,
             confirmations: Vec::new(),
             obstacle: None,
@@ -152,7 +152,7 @@ impl Leaf {
     /// Returns the room and the name of this leaf, if its hub has accepted the name and the node is in the
     /// room.
     fn enrolment(&self, rooms: &Rooms) -> Option<(&Room, &Nick)> {
-        let room = &self.hub()?.1.room;
+        let (_, Invitation { room, .. }) = self.hub()?;
         rooms.membership().room_names().contains(room).then_some((room, self.uplink.name.as_ref()?))
     }
 
@@ -183,8 +183,8 @@ impl Leaf {
         }
         // Call at once, unless a call is under way: the user may have fixed the cause of a refusal, and waits
         // for the result.
-        if self.next_call.is_some() {
-            self.next_call = Some(now);
+        if self.next_call_at.is_some() {
+            self.next_call_at = Some(now);
         }
         self.call_pause = Duration::ZERO;
         self.set_obstacle(None);
@@ -208,15 +208,17 @@ impl Leaf {
     pub(crate) fn poll(&mut self, rooms: &mut Rooms, links: &Links, now: Instant) -> Option<()> {
         let (hub, Invitation { room, .. }) = self.uplink.hub.as_ref()?;
         let name = self.uplink.name.as_ref().unwrap_or(rooms.membership().nick()).clone();
-        self.far.take_if(|far| far.room != *room || far.name != name.as_str());
-        let far = self.far.get_or_insert_with(|| FarEnd::hub(room.clone(), name.as_str()));
+        // The far end is created again if the room or the leaf's name has changed.
+        self.far_end.take_if(|far_end| far_end.room != *room || far_end.name != name.as_str());
+        let far_end = self.far_end.get_or_insert_with(|| FarEnd::hub(room.clone(), name.as_str()));
         rooms.membership_mut().set_leaf(Some(LeafRoom {
             room: room.clone(),
             name,
             is_linked: links.has(hub),
         }));
         // The offset up to which the hub has acknowledged this leaf's messages.
-        let hub_acknowledged = rooms.bridge()?.open(far).map_or(0, |crossing| crossing.acknowledged_offset);
+        let hub_acknowledged =
+            rooms.bridge()?.open(far_end).map_or(0, |crossing| crossing.acknowledged_offset);
         self.confirmations.retain_mut(|Confirmation { end, acknowledged, deadline, answer }| {
             if hub_acknowledged > *acknowledged {
                 *acknowledged = hub_acknowledged;
@@ -224,14 +226,15 @@ impl Leaf {
             }
             if hub_acknowledged >= *end {
                 reply(answer, Ok(Answer::Done));
-            } else if now >= *deadline {
+                return false;
+            }
+            if now >= *deadline {
                 let why =
                     "the hub has not acknowledged all lines; they stay queued, so do not send them again";
                 reply(answer, Err(Refusal::Undelivered(why.into())));
-            } else {
-                return true;
+                return false;
             }
-            false
+            true
         });
         Some(())
     }
@@ -241,7 +244,7 @@ impl Leaf {
         self.confirmations
             .iter()
             .map(|confirmation| confirmation.deadline)
-            .chain(if needs_link { self.next_call } else { None })
+            .chain(if needs_link { self.next_call_at } else { None })
             .min()
     }
 
@@ -254,6 +257,7 @@ impl Leaf {
         now: Instant,
     ) -> Option<()> {
         let (hub, invitation) = self.hub()?;
+        // The length of the log is the offset after all messages so far.
         let end = rooms.bridge()?.ledger(&invitation.room)?.counts.length;
         links.await_offset(*hub, end);
         self.confirmations.push(Confirmation {
@@ -268,7 +272,7 @@ impl Leaf {
     /// Starts a call if one is due, and returns the greeting to send. The hub must be connected and have no
     /// link. The result of the call must be passed to [`Self::on_answer`].
     pub(crate) fn call(&mut self, rooms: &mut Rooms, links: &mut Links, now: Instant) -> Option<Greeting> {
-        self.next_call.take_if(|due| *due <= now)?;
+        self.next_call_at.take_if(|due| *due <= now)?;
         let greeting = self.greeting(rooms, links);
         if greeting.is_none() {
             self.back_off(now);
@@ -279,10 +283,10 @@ impl Leaf {
     /// Builds the greeting for a call. Returns `None` if the leaf cannot or must not call at present.
     fn greeting(&mut self, rooms: &mut Rooms, links: &mut Links) -> Option<Greeting> {
         let (hub, invitation) = self.uplink.hub.as_ref()?;
-        let far = self.far.as_ref()?;
+        let far_end = self.far_end.as_ref()?;
         let has_disk = rooms.log().has_disk();
         let bridge = &mut rooms.bridge()?;
-        if bridge.obstacle(&far.room).is_some() {
+        if bridge.obstacle(&far_end.room).is_some() {
             return None;
         }
         // A leaf that usually keeps its history on disk must not call without it. It would acknowledge the
@@ -297,7 +301,7 @@ impl Leaf {
         }
         let seed = invitation.secret.as_ref()?.seed.into();
         let version = env!("CARGO_PKG_VERSION").into();
-        Some(Greeting { seed, version, is_diskless: !has_disk, ..links.greeting(hub, far, bridge)? })
+        Some(Greeting { seed, version, is_diskless: !has_disk, ..links.greeting(hub, far_end, bridge)? })
     }
 
     /// Handles the result of a call: the greeting of the called peer, or `None` if the call has failed.
@@ -313,7 +317,8 @@ impl Leaf {
         // Assume failure. A success resets the pause below.
         self.back_off(now);
         let answer = answer?;
-        let room = self.hub().filter(|(hub, _)| *hub == peer)?.1.room.clone();
+        let (_, invitation) = self.hub().filter(|(hub, _)| *hub == peer)?;
+        let room = invitation.room.clone();
         if !answer.refusal.is_empty() {
             self.set_obstacle(Some(format!(
                 "the hub of '{room}' refuses this leaf, so queued lines stay here: {}",
@@ -322,7 +327,7 @@ impl Leaf {
             return None;
         }
         let name = answer.name.parse::<Nick>().ok().filter(|name| leaf::check_name(name.as_str()).is_ok())?;
-        let far = FarEnd::hub(room, name.as_str());
+        let far_end = FarEnd::hub(room, name.as_str());
         if self.uplink.name.as_ref() != Some(&name) {
             // The hub has given a new name. The nickname follows only if it was the old enrolled name.
             if self.uplink.name.as_ref() == Some(rooms.membership().nick()) {
@@ -332,11 +337,11 @@ impl Leaf {
             self.uplink.save();
         }
         self.set_obstacle(None);
-        self.next_call = Some(now + CALL_BACKOFF.first);
+        self.next_call_at = Some(now + CALL_BACKOFF.first);
         self.call_pause = Duration::ZERO;
-        let output = links.open(peer, far, answer, &mut rooms.bridge()?);
-        if let Some(last) = self.confirmations.last() {
-            links.await_offset(peer, last.end);
+        let output = links.open(peer, far_end, answer, &mut rooms.bridge()?);
+        if let Some(latest) = self.confirmations.last() {
+            links.await_offset(peer, latest.end);
         }
         output
     }
@@ -344,7 +349,7 @@ impl Leaf {
     /// Lengthens the pause between calls, and schedules the next call.
     fn back_off(&mut self, now: Instant) {
         self.call_pause = CALL_BACKOFF.after(self.call_pause);
-        self.next_call = Some(now + self.call_pause);
+        self.next_call_at = Some(now + self.call_pause);
     }
 
     /// Returns why there is no link although the hub is connected.

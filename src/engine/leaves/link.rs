@@ -7,6 +7,8 @@
 //! them in frames as far as its window allows. It buffers received messages until `Links` stores them in one
 //! batch, a *round*, and then acknowledges them. The state that outlasts a stream is the *crossing*, which
 //! the rooms' [`Bridge`] stores with the history.
+//!
+//! `far_end.is_hub()` describes the other end, so it is true at a leaf and false at a hub.
 
 use std::{
     collections::VecDeque,
@@ -55,13 +57,13 @@ const BACKLOG_AGE_MS: u64 = 2000;
 
 pub(super) struct Link {
     /// The other end of the link.
-    pub(super) far: FarEnd,
+    pub(super) far_end: FarEnd,
     /// Distinguishes this link's frames from those of an earlier stream with the same peer.
     pub(super) number: u32,
     /// The frames for the task that writes to the stream.
     output: Sender<Box<Frame>>,
-    sent: SendState,
-    received: ReceiveState,
+    sending: SendState,
+    receiving: ReceiveState,
 }
 
 /// The state of the sending direction.
@@ -85,7 +87,7 @@ struct SendState {
     /// The far end keeps a *mark*: the position in this node's log up to which it has stored the messages.
     /// The mark refers to one start of this node. Without the commit, a crash and many restarts could make
     /// this node forget that start.
-    is_unrecorded: bool,
+    awaits_commit: bool,
     /// The state of probing, if the far end is a leaf without a disk. A hub sends commands to such a leaf
     /// only after it has answered a *probe*, which shows that the link is alive.
     handover: Option<Handover>,
@@ -93,7 +95,7 @@ struct SendState {
     /// name.
     rename_search_range: Option<Range<u64>>,
     /// At a leaf: the faults that the hub knows of.
-    faults: FaultKinds,
+    reported_faults: FaultKinds,
 }
 
 /// A sent message that is not acknowledged yet. See [`BridgedLine`] for the fields.
@@ -125,13 +127,13 @@ struct ReceiveState {
     /// The number of messages in the round that is under way.
     staged_count: u32,
     /// The number of messages that are stored but not acknowledged yet.
-    stored: u32,
+    unacknowledged_count: u32,
     /// When to acknowledge the stored messages.
     acknowledgement_due: Option<Instant>,
     /// Whether the far end waits for the acknowledgement of all its messages.
     is_urgent: bool,
     /// Whether the hub waits for the answer to a probe.
-    is_probed: bool,
+    owes_probe_answer: bool,
     /// The offsets just after the large payloads that the leaf lacks. See [`Progress::missed`].
     missed: Vec<u64>,
     /// The number of *gaps* (placeholders for lost messages) among all messages of the far end. See
@@ -151,7 +153,7 @@ impl SendState {
     /// Removes and returns the next message, unless it has to wait for a commit or a probe.
     fn next_line(&mut self) -> Option<BridgedLine> {
         let next = self.unsent.front()?;
-        if self.is_unrecorded || self.handover.as_ref().is_some_and(|handover| handover.must_wait(next)) {
+        if self.awaits_commit || self.handover.as_ref().is_some_and(|handover| handover.must_wait(next)) {
             return None;
         }
         self.unsent.pop_front()
@@ -161,7 +163,7 @@ impl SendState {
     /// commit of its own.
     fn begin_probe(&mut self) -> bool {
         match (&mut self.handover, self.unsent.front()) {
-            (Some(handover), Some(next)) => !self.is_unrecorded && handover.begin_probe(next),
+            (Some(handover), Some(next)) => !self.awaits_commit && handover.begin_probe(next),
             _ => false,
         }
     }
@@ -169,73 +171,79 @@ impl SendState {
 
 impl Link {
     /// Creates a link that sends this node's log from `offset` on. `log` is the ID of the far end's log.
-    pub(super) fn new(far: FarEnd, number: u32, output: Sender<Box<Frame>>, log: u64, offset: u64) -> Self {
+    pub(super) fn new(
+        far_end: FarEnd,
+        number: u32,
+        output: Sender<Box<Frame>>,
+        log: u64,
+        offset: u64,
+    ) -> Self {
         Link {
-            far,
+            far_end,
             number,
             output,
-            sent: SendState { offset, ..SendState::default() },
-            received: ReceiveState { log, ..ReceiveState::default() },
+            sending: SendState { offset, ..SendState::default() },
+            receiving: ReceiveState { log, ..ReceiveState::default() },
         }
     }
 
     /// Notes this node's steady clock at the *greetings*, which the two ends exchange when a stream opens,
     /// and the clock in the far end's greeting.
-    pub(super) fn set_clocks(&mut self, own: Steady, far: Option<Steady>) {
-        self.sent.read_at = own;
-        self.sent.clock_sent_at = own;
-        if self.far.is_hub() {
-            self.received.transit = far.map(|sent| Transit::new(sent, own));
+    pub(super) fn set_clocks(&mut self, own_clock: Steady, far_clock: Option<Steady>) {
+        self.sending.read_at = own_clock;
+        self.sending.clock_sent_at = own_clock;
+        if self.far_end.is_hub() {
+            self.receiving.transit = far_clock.map(|far_clock| Transit::new(far_clock, own_clock));
         }
     }
 
     /// Whether the link should be replaced by a new one, whose greetings compare the clocks again. A frame
     /// also seems late if the hub's clock has stood still, and then all further frames would seem late, too.
     pub(super) fn needs_new_greeting(&self) -> bool {
-        self.received.has_late_frame && self.received.lines.is_empty() && self.received.staged_count == 0
+        self.receiving.has_late_frame && self.receiving.lines.is_empty() && self.receiving.staged_count == 0
     }
 
     /// Sets the number of gaps that were received and stored on earlier links.
     pub(super) fn set_stored_gaps(&mut self, count: u32) {
-        self.received.gaps = count;
+        self.receiving.gaps = count;
     }
 
     /// Queues a gap of unknown size as the link's first message.
     pub(super) fn begin_with_gap(&mut self) {
-        self.sent.unsent.push_back(BridgedLine::gap(0, self.sent.offset));
-        self.sent.awaited_offset = Some(self.sent.offset);
+        self.sending.unsent.push_back(BridgedLine::gap(0, self.sending.offset));
+        self.sending.awaited_offset = Some(self.sending.offset);
     }
 
     /// Makes the link start with the retained messages for a renamed leaf's new name, which were skipped
     /// while the leaf had another name.
     pub(super) fn begin_with_new_name(&mut self) {
-        self.sent.rename_search_range = Some(0..self.sent.offset);
+        self.sending.rename_search_range = Some(0..self.sending.offset);
     }
 
     /// Makes the link probe the leaf before each batch of commands.
     pub(super) fn set_diskless(&mut self) {
-        self.sent.handover = Some(Handover::default());
+        self.sending.handover = Some(Handover::default());
     }
 
     /// Sets whether a commit has recorded this link. Until then, it sends only acknowledgements.
     pub(super) fn set_recorded(&mut self, is_recorded: bool) {
-        self.sent.is_unrecorded = !is_recorded;
+        self.sending.awaits_commit = !is_recorded;
     }
 
     /// Returns whether messages wait for the commit that records this link.
     pub(super) fn needs_commit(&self) -> bool {
-        self.sent.is_unrecorded && !self.sent.unsent.is_empty()
+        self.sending.awaits_commit && !self.sending.unsent.is_empty()
     }
 
-    /// Notes the large payloads that the leaf has `missed`, and queues `values`, those that a hub can send
-    /// again. Each gets the link's current offset as its `end`, so that the leaf's mark does not move back,
-    /// and keeps its original one in `first_end`.
-    pub(super) fn begin_with_missed(&mut self, missed: Vec<u64>, values: Vec<BridgedLine>) {
-        self.received.missed = missed;
-        for line in values.into_iter().filter(|line| line.end <= self.sent.offset) {
-            self.sent.unsent.push_back(BridgedLine {
+    /// Notes the large payloads that the leaf has `missed`, and queues `resendable`, those that a hub can
+    /// send again. Each gets the link's current offset as its `end`, so that the leaf's mark does not move
+    /// back, and keeps its original one in `first_end`.
+    pub(super) fn begin_with_missed(&mut self, missed: Vec<u64>, resendable: Vec<BridgedLine>) {
+        self.receiving.missed = missed;
+        for line in resendable.into_iter().filter(|line| line.end <= self.sending.offset) {
+            self.sending.unsent.push_back(BridgedLine {
                 first_end: Some(line.end),
-                end: self.sent.offset,
+                end: self.sending.offset,
                 ..line
             });
         }
@@ -243,26 +251,26 @@ impl Link {
 
     /// Returns the log offset at which the link continues reading.
     pub(super) fn offset(&self) -> u64 {
-        self.sent.offset
+        self.sending.offset
     }
 
     /// Returns the cost in bytes of the received messages that wait for a round.
     pub(super) fn waiting_cost(&self) -> usize {
-        self.received.cost
+        self.receiving.cost
     }
 
     /// Whether the far end waits for the acknowledgement of all its messages.
     pub(super) fn is_urgent(&self) -> bool {
-        self.received.is_urgent
+        self.receiving.is_urgent
     }
 
     pub(super) fn owes_acknowledgement(&self) -> bool {
-        self.received.acknowledgement_due.is_some()
+        self.receiving.acknowledgement_due.is_some()
     }
 
     /// Asks the far end to acknowledge the messages before `offset` without delay.
     pub(super) fn await_offset(&mut self, offset: u64) {
-        self.sent.awaited_offset = Some(offset);
+        self.sending.awaited_offset = Some(offset);
     }
 
     /// Handles a received frame. Returns `None` if the far end has violated the protocol.
@@ -274,31 +282,36 @@ impl Link {
     ) -> Option<()> {
         let now = bridge.steady();
         let time_ms = bridge.time_ms();
-        let crossing = bridge.crossing(&self.far)?;
+        let crossing = bridge.crossing(&self.far_end)?;
         crossing.backlog = frame.backlog;
-        // `frame.stored` acknowledges that many of the oldest messages in flight.
-        if let Some(last) = (frame.stored as usize).checked_sub(1) {
-            if !self.far.is_hub() {
+        // The frame acknowledges that many of the oldest messages in flight.
+        if let Some(last_acknowledged) = (frame.acknowledged_count as usize).checked_sub(1) {
+            if !self.far_end.is_hub() {
                 crossing.missed = frame.missed;
                 crossing.missed.truncate(limits::MISSED_PAYLOADS);
-                self.received.missed.clone_from(&crossing.missed);
+                self.receiving.missed.clone_from(&crossing.missed);
             }
-            let end = self.sent.in_flight.get(last)?.end;
+            let end = self.sending.in_flight.get(last_acknowledged)?.end;
             crossing.on_gap_stored();
-            let commands = self.sent.in_flight.drain(..=last).filter(|line| line.is_queued_command).count();
+            let commands = self
+                .sending
+                .in_flight
+                .drain(..=last_acknowledged)
+                .filter(|line| line.is_queued_command)
+                .count();
             crossing.commands = crossing.commands.saturating_sub(commands as u32);
             // Record that the far end has acknowledged this node's log up to `end`.
-            bridge.record_stored_up_to(&self.far, end);
+            bridge.record_stored_up_to(&self.far_end, end);
         }
         if frame.is_probe {
             self.on_probe(bridge)?;
         }
-        let delay_ms = match (&mut self.received.transit, frame.clock_ms) {
-            (Some(transit), Some(sent)) => transit.delay_ms(sent, now),
+        let delay_ms = match (&mut self.receiving.transit, frame.clock_ms) {
+            (Some(transit), Some(hub_clock)) => transit.delay_ms(hub_clock, now),
             _ => 0,
         };
         if u128::from(delay_ms) >= leaf::COMMAND_LIFETIME.as_millis() {
-            self.received.has_late_frame = true;
+            self.receiving.has_late_frame = true;
         }
         for mut line in frame.lines {
             // The delay includes the download of a large payload, which must be possible on a slow link.
@@ -306,27 +319,30 @@ impl Link {
                 line.age_ms = line.age_ms.saturating_add(delay_ms);
             }
             let written_at_ms = time_ms.saturating_sub(line.age_ms);
-            self.received.cost += line.cost();
+            self.receiving.cost += line.cost();
             let line = self.convert_for_room(line)?;
-            self.received.lines.push(WaitingMessage { arrival: (line, written_at_ms), age_measured_at: now });
+            self.receiving
+                .lines
+                .push(WaitingMessage { arrival: (line, written_at_ms), age_measured_at: now });
         }
-        self.received.bodies.extend(bodies);
-        self.received.is_urgent |= frame.is_urgent;
-        (self.received.cost <= limits::FRAME_BYTES).then_some(())
+        self.receiving.bodies.extend(bodies);
+        self.receiving.is_urgent |= frame.is_urgent;
+        (self.receiving.cost <= limits::FRAME_BYTES).then_some(())
     }
 
     /// Handles a hub's probe, or a leaf's answer.
     fn on_probe(&mut self, bridge: &mut Bridge<'_>) -> Option<()> {
-        if self.far.is_hub() {
-            self.received.is_probed = true;
-        } else if let Some(handover) = self.sent.handover.as_mut().filter(|handover| handover.is_probing()) {
-            let end = bridge.skip_commands(&self.far, self.sent.offset, COMMANDS_PER_PROBE);
+        if self.far_end.is_hub() {
+            self.receiving.owes_probe_answer = true;
+        } else if let Some(handover) = self.sending.handover.as_mut().filter(|handover| handover.is_probing())
+        {
+            let end = bridge.skip_commands(&self.far_end, self.sending.offset, COMMANDS_PER_PROBE);
             handover.release(end);
-            let crossing = bridge.crossing(&self.far)?;
+            let crossing = bridge.crossing(&self.far_end)?;
             crossing.maybe_delivered_offset = crossing.maybe_delivered_offset.max(end);
             // The hub must still know after a crash that it has released these commands. So the link sends
             // nothing until a commit has stored that.
-            self.sent.is_unrecorded = true;
+            self.sending.awaits_commit = true;
         }
         Some(())
     }
@@ -337,8 +353,8 @@ impl Link {
     pub(super) fn convert_for_room(&mut self, mut line: BridgedLine) -> Option<BridgedLine> {
         // At a leaf, track which large payloads are missing: a gap in place of one adds it to `missed`, and
         // its later arrival removes it.
-        if !line.large.is_empty() && self.far.is_hub() {
-            let missed = &mut self.received.missed;
+        if !line.large.is_empty() && self.far_end.is_hub() {
+            let missed = &mut self.receiving.missed;
             let end = line.first_end.unwrap_or(line.end);
             missed.retain(|other| *other != end);
             if line.lost.is_some() {
@@ -347,16 +363,17 @@ impl Link {
             }
         }
         if line.lost.is_none() {
-            line.subject = self.far.subject_in_room(&line.subject)?;
-            let fits = line.subject.len() + line.bytes.len() <= TEXT_BYTES
-                && (line.large.is_empty() || self.far.is_hub());
-            if fits && line.subject.parse::<Subject>().is_ok() {
+            line.subject = self.far_end.subject_in_room(&line.subject)?;
+            let fits = line.subject.len() + line.bytes.len() <= TEXT_BYTES;
+            // Only a hub may send large payloads.
+            let is_payload_allowed = line.large.is_empty() || self.far_end.is_hub();
+            if fits && is_payload_allowed && line.subject.parse::<Subject>().is_ok() {
                 return Some(line);
             }
         }
         let lost = line.lost.unwrap_or(1);
         Some(BridgedLine {
-            subject: self.far.gap_subject(),
+            subject: self.far_end.gap_subject(),
             bytes: lost.to_string().into(),
             ..BridgedLine::gap(lost, line.end)
         })
@@ -365,17 +382,18 @@ impl Link {
     /// Removes the buffered messages for a round, and returns them with the mark that follows them. A leaf
     /// omits stale commands, and only acknowledges them.
     pub(super) fn take_lines(&mut self, now: Steady) -> Option<(Vec<Arrival>, Progress)> {
-        let received = &mut self.received;
-        let mark = Mark { log: received.log, offset: received.lines.last()?.arrival.0.end };
-        received.staged_count = received.lines.len() as u32;
-        received.cost = 0;
+        let receiving = &mut self.receiving;
+        let (last_line, _) = &receiving.lines.last()?.arrival;
+        let mark = Mark { log: receiving.log, offset: last_line.end };
+        receiving.staged_count = receiving.lines.len() as u32;
+        receiving.cost = 0;
         let mut lines = Vec::new();
         for WaitingMessage { arrival: (mut line, written_at_ms), age_measured_at } in
-            mem::take(&mut received.lines)
+            mem::take(&mut receiving.lines)
         {
             line.age_ms = line.age_ms.saturating_add(dating::age(age_measured_at, now));
-            received.gaps = received.gaps.saturating_add(line.lost.is_some().into());
-            if self.far.is_hub() && line.is_stale() {
+            receiving.gaps = receiving.gaps.saturating_add(line.lost.is_some().into());
+            if self.far_end.is_hub() && line.is_stale() {
                 logs::debug!("a command for '{}' is dropped, since it has QoS 0 and is late", line.subject);
             } else {
                 lines.push((line, written_at_ms));
@@ -383,17 +401,22 @@ impl Link {
         }
         Some((
             lines,
-            Progress { peer: self.far.peer, mark, missed: received.missed.clone(), gaps: received.gaps },
+            Progress {
+                peer: self.far_end.peer,
+                mark,
+                missed: receiving.missed.clone(),
+                gaps: receiving.gaps,
+            },
         ))
     }
 
     /// Notes that the messages of the round are stored, and schedules their acknowledgement.
     pub(super) fn on_stored(&mut self, now: Instant) {
-        let received = &mut self.received;
-        received.stored += mem::take(&mut received.staged_count);
-        received.acknowledgement_due.get_or_insert(now + ACKNOWLEDGEMENT_DELAY);
-        if received.lines.is_empty() {
-            received.bodies.clear();
+        let receiving = &mut self.receiving;
+        receiving.unacknowledged_count += mem::take(&mut receiving.staged_count);
+        receiving.acknowledgement_due.get_or_insert(now + ACKNOWLEDGEMENT_DELAY);
+        if receiving.lines.is_empty() {
+            receiving.bodies.clear();
         }
     }
 
@@ -404,48 +427,54 @@ impl Link {
     pub(super) fn poll(&mut self, bridge: &mut Bridge<'_>, faults: FaultKinds, now: Instant) -> Read {
         let mut frame = Frame::default();
         let read = self.fill_frame(&mut frame, bridge);
-        let Link { far, sent, received, .. } = self;
-        if sent.in_flight.is_empty() && sent.unsent.is_empty() {
-            bridge.record_stored_up_to(far, sent.offset);
-            if sent.rename_search_range.take_if(|offsets| offsets.is_empty()).is_some()
-                && let Some(crossing) = bridge.crossing(far)
+        let Link { far_end, sending, receiving, .. } = self;
+        if sending.in_flight.is_empty() && sending.unsent.is_empty() {
+            // Nothing is outstanding, so the far end needs nothing from the part of the log that has been
+            // read.
+            bridge.record_stored_up_to(far_end, sending.offset);
+            if sending.rename_search_range.take_if(|offsets| offsets.is_empty()).is_some()
+                && let Some(crossing) = bridge.crossing(far_end)
             {
                 crossing.is_renamed = false;
             }
         }
-        frame.is_probe = mem::take(&mut received.is_probed) || sent.begin_probe();
-        if far.is_hub() && sent.faults != faults {
-            sent.faults = faults;
+        // A leaf answers a probe, and a hub begins one.
+        frame.is_probe = mem::take(&mut receiving.owes_probe_answer) || sending.begin_probe();
+        if far_end.is_hub() && sending.reported_faults != faults {
+            sending.reported_faults = faults;
             frame.faults = Some(faults.to_report());
         }
-        if sent.unsent.is_empty() && sent.awaited_offset.is_some_and(|end| end <= sent.offset) {
-            sent.awaited_offset = None;
+        if sending.unsent.is_empty() && sending.awaited_offset.is_some_and(|end| end <= sending.offset) {
+            sending.awaited_offset = None;
             frame.is_urgent = true;
         }
-        if received.acknowledgement_due.take_if(|due| *due <= now || received.is_urgent).is_some() {
-            frame.stored = mem::take(&mut received.stored);
-            if far.is_hub()
-                && let Some(crossing) = bridge.crossing(far)
+        if receiving.acknowledgement_due.take_if(|due| *due <= now || receiving.is_urgent).is_some() {
+            frame.acknowledged_count = mem::take(&mut receiving.unacknowledged_count);
+            if far_end.is_hub()
+                && let Some(crossing) = bridge.crossing(far_end)
             {
                 frame.missed.clone_from(&crossing.missed);
             }
         }
-        if received.staged_count == 0 && received.lines.is_empty() {
-            received.is_urgent = false;
+        if receiving.staged_count == 0 && receiving.lines.is_empty() {
+            receiving.is_urgent = false;
         }
         let steady = bridge.steady();
-        let is_clock_due = steady - sent.clock_sent_at >= millis(limits::CLOCK_INTERVAL);
-        if !far.is_hub() && (is_clock_due || frame.lines.iter().any(BridgedLine::is_perishable)) {
+        let is_clock_due = steady - sending.clock_sent_at >= millis(limits::CLOCK_INTERVAL);
+        // A perishable message is a command that the leaf drops if it is late. The leaf needs the hub's clock
+        // to tell.
+        if !far_end.is_hub() && (is_clock_due || frame.lines.iter().any(BridgedLine::is_perishable)) {
             frame.clock_ms = Some(steady);
-            sent.clock_sent_at = steady;
+            sending.clock_sent_at = steady;
         }
         if frame != Frame::default() {
             // A leaf tells its hub how many messages it has yet to send. `true` says that this node is the
             // leaf.
-            if far.is_hub() && !sent.unsent.is_empty() {
-                frame.backlog = bridge.sendable_end(&far.room, true).saturating_sub(sent.offset)
-                    + sent.unsent.len() as u64;
+            if far_end.is_hub() && !sending.unsent.is_empty() {
+                frame.backlog = bridge.sendable_end(&far_end.room, true).saturating_sub(sending.offset)
+                    + sending.unsent.len() as u64;
             }
+            // A far end that does not read its frames loses the link.
             if self.output.len() >= QUEUED_FRAMES || self.output.try_send(Box::new(frame)).is_err() {
                 self.output.close();
             }
@@ -457,53 +486,58 @@ impl Link {
     /// Records the present time as the latest contact with the far end.
     pub(super) fn note_contact(&self, bridge: &mut Bridge<'_>) {
         let seconds = (bridge.time_ms() / 1000) as u32;
-        if let Some(crossing) = bridge.crossing(&self.far) {
+        if let Some(crossing) = bridge.crossing(&self.far_end) {
             crossing.seen = seconds;
         }
     }
 
     /// Adds messages from the log to `frame` as far as the window allows. Returns why reading stopped.
     fn fill_frame(&mut self, frame: &mut Frame, bridge: &mut Bridge<'_>) -> Read {
-        let Link { far, sent, .. } = self;
-        let mut cost: usize = sent.in_flight.iter().map(|line| line.cost as usize).sum();
+        let Link { far_end, sending, .. } = self;
+        let mut cost: usize = sending.in_flight.iter().map(|line| line.cost as usize).sum();
         for _ in 0..READS_PER_TURN {
             while cost < limits::WINDOW_BYTES
-                && let Some(mut line) = sent.next_line()
+                && let Some(mut line) = sending.next_line()
             {
-                line.age_ms += dating::age(sent.read_at, bridge.steady());
-                if !far.is_hub() && line.is_stale() {
+                line.age_ms += dating::age(sending.read_at, bridge.steady());
+                if !far_end.is_hub() && line.is_stale() {
                     continue;
                 }
                 cost += line.cost();
-                frame.is_urgent |=
-                    !far.is_hub() || cost >= limits::WINDOW_BYTES / 2 || line.age_ms >= BACKLOG_AGE_MS;
-                sent.in_flight.push_back(InFlight {
+                // A hub always asks for an immediate acknowledgement. A leaf asks only if it has much to
+                // send.
+                let is_window_half_full = cost >= limits::WINDOW_BYTES / 2;
+                let is_backlog = line.age_ms >= BACKLOG_AGE_MS;
+                frame.is_urgent |= !far_end.is_hub() || is_window_half_full || is_backlog;
+                sending.in_flight.push_back(InFlight {
                     end: line.end,
                     cost: line.cost() as u32,
                     is_queued_command: line.is_queued_command(),
                 });
                 frame.lines.push(line);
             }
-            if !sent.unsent.is_empty() {
+            // The window is full, or the next message waits for a commit or a probe.
+            if !sending.unsent.is_empty() {
                 return Read::End;
             }
-            sent.unsent = VecDeque::new();
-            sent.read_at = bridge.steady();
-            if let Some(offsets) = sent.rename_search_range.as_mut().filter(|offsets| !offsets.is_empty()) {
-                let next = bridge.read_own_values(far, offsets.clone(), &mut sent.unsent);
+            sending.unsent = VecDeque::new();
+            sending.read_at = bridge.steady();
+            if let Some(offsets) = sending.rename_search_range.as_mut().filter(|offsets| !offsets.is_empty())
+            {
+                let next = bridge.read_own_values(far_end, offsets.clone(), &mut sending.unsent);
                 offsets.start = next.unwrap_or(offsets.end);
                 // The leaf's mark must not move back, or it would get the retained messages under `all/`
                 // again.
-                for line in &mut sent.unsent {
-                    line.first_end = Some(mem::replace(&mut line.end, sent.offset));
+                for line in &mut sending.unsent {
+                    line.first_end = Some(mem::replace(&mut line.end, sending.offset));
                 }
                 continue;
             }
-            match bridge.read(far, sent.offset, &mut sent.unsent) {
-                Read::ContinueAt(offset) => sent.offset = offset,
+            match bridge.read(far_end, sending.offset, &mut sending.unsent) {
+                Read::ContinueAt(offset) => sending.offset = offset,
                 other => return other,
             }
         }
-        Read::ContinueAt(sent.offset)
+        Read::ContinueAt(sending.offset)
     }
 }

@@ -8,6 +8,8 @@
 //! the messages of several links and their *marks*. A mark is the position in the log of a link's other end
 //! (its *far end*) up to which this node has stored the messages. For sending, the links take turns at
 //! reading pages of the room's log from disk. All access to the rooms goes through a [`Bridge`].
+//!
+//! `far_end.is_hub()` describes the other end of a link, so it is true at a leaf and false at a hub.
 
 use std::{
     collections::VecDeque,
@@ -64,7 +66,7 @@ const MIN_RETAINED_COST: usize = 512;
 pub(crate) struct Links {
     links: FlatMap<PeerId, Box<Link>>,
     /// The number of the latest link. It wraps around.
-    number: u32,
+    latest_link_number: u32,
     /// The state of the log of each room that has had a link.
     log_ends: FlatMap<Room, LogEnd>,
     /// The links that have something to do now.
@@ -80,7 +82,7 @@ pub(crate) struct Links {
     /// The commit under way that records links.
     recording: Option<Recording>,
     /// The senders of the round that is under way.
-    round: Vec<PeerId>,
+    round_senders: Vec<PeerId>,
     /// When the latest round ended.
     round_ended_at: Instant,
     /// When to start the next round, if messages wait for one.
@@ -114,7 +116,7 @@ struct LogEnd {
 struct Recording {
     result: Receiver<Result<Answer, Refusal>>,
     links: Vec<(PeerId, u32)>,
-    began: Instant,
+    began_at: Instant,
 }
 
 /// The part of a link that the task of its stream needs.
@@ -129,14 +131,14 @@ impl Links {
     pub(crate) fn new(faults: &FaultList, now: Instant) -> Self {
         Links {
             links: FlatMap::default(),
-            number: 0,
+            latest_link_number: 0,
             log_ends: FlatMap::default(),
             ready: FlatSet::default(),
             page_queue: VecDeque::new(),
             round_queue: VecDeque::new(),
             unrecorded: FlatSet::default(),
             recording: None,
-            round: Vec::new(),
+            round_senders: Vec::new(),
             round_ended_at: now,
             round_due: None,
             sweep_due: None,
@@ -178,37 +180,37 @@ impl Links {
     pub(super) fn greeting(
         &mut self,
         peer: &PeerId,
-        far: &FarEnd,
+        far_end: &FarEnd,
         bridge: &mut Bridge<'_>,
     ) -> Option<Greeting> {
         self.close(peer);
-        let mark = bridge.open(far)?.received();
-        let log = bridge.ledger(&far.room)?.id;
+        let mark = bridge.open(far_end)?.received();
+        let log = bridge.ledger(&far_end.room)?.id;
         let greeting = Greeting {
             log,
             stored_log: mark.log,
             stored_offset: mark.offset,
-            stored_gaps: bridge.crossing(far)?.stored_gaps,
-            name: far.name.clone(),
-            missed: bridge.crossing(far)?.missed.clone(),
-            clock_ms: (!far.is_hub()).then(|| bridge.steady()),
+            stored_gaps: bridge.crossing(far_end)?.stored_gaps,
+            name: far_end.name.clone(),
+            missed: bridge.crossing(far_end)?.missed.clone(),
+            clock_ms: (!far_end.is_hub()).then(|| bridge.steady()),
             ..Greeting::default()
         };
-        (!self.round.contains(peer)).then_some(greeting)
+        (!self.round_senders.contains(peer)).then_some(greeting)
     }
 
     /// Opens a link, and resumes sending at the position in the far end's greeting.
     pub(super) fn open(
         &mut self,
         peer: PeerId,
-        far: FarEnd,
+        far_end: FarEnd,
         greeting: &Greeting,
         bridge: &mut Bridge<'_>,
     ) -> Option<LinkOutput> {
-        let log = bridge.ledger(&far.room)?.id;
+        let log = bridge.ledger(&far_end.room)?.id;
         // The *crossing* is the stored record of how far messages have been exchanged with this far end.
-        let crossing = bridge.crossing(&far)?;
-        if far.is_hub() {
+        let crossing = bridge.crossing(&far_end)?;
+        if far_end.is_hub() {
             crossing.set_hub(author_of(&peer));
         }
         crossing.on_linked(greeting.stored(), greeting.stored_gaps, log);
@@ -217,28 +219,28 @@ impl Links {
         if crossing.received().log == 0 {
             crossing.set_received(Mark { log: greeting.log, offset: 0 });
         }
-        if !far.is_hub() {
+        if !far_end.is_hub() {
             crossing.missed = greeting.missed.iter().take(limits::MISSED_PAYLOADS).copied().collect();
         }
         let missed = crossing.missed.clone();
         // The large payloads that the leaf has missed, and that the hub can send again.
-        let values = bridge.missed_values(&far, &missed, greeting.largest);
+        let resendable = bridge.missed_values(&far_end, &missed, greeting.max_payload_bytes);
         // Set if messages for the far end may have been lost, for example in a crash or by a restore. The far
         // end is then owed a *gap*, a placeholder for those messages.
-        let gap = bridge.owed_gap(&far, greeting.stored());
-        let begins_with_gap = bridge.crossing(&far)?.report_gap(gap, greeting.stored_gaps);
+        let gap = bridge.owed_gap(&far_end, greeting.stored());
+        let begins_with_gap = bridge.crossing(&far_end)?.report_gap(gap, greeting.stored_gaps);
         let (output, frames) = async_channel::unbounded();
-        let mut offset = bridge.resume_offset(&far, greeting.stored())?;
-        let room = far.room.clone();
-        bridge.record_stored_up_to(&far, offset);
+        let mut offset = bridge.resume_offset(&far_end, greeting.stored())?;
+        let room = far_end.room.clone();
+        bridge.record_stored_up_to(&far_end, offset);
         // The leaf may have newer retained messages than the hub, so it gets all of the hub's again.
-        if gap.is_some() && !far.is_hub() {
+        if gap.is_some() && !far_end.is_hub() {
             offset = 0;
-            bridge.record_stored_up_to(&far, offset);
+            bridge.record_stored_up_to(&far_end, offset);
         }
-        self.number = self.number.wrapping_add(1);
-        self.log_ends.get_or_insert(room.clone(), LogEnd::default()).is_leaf = far.is_hub();
-        let mut link = Box::new(Link::new(far, self.number, output, greeting.log, offset));
+        self.latest_link_number = self.latest_link_number.wrapping_add(1);
+        self.log_ends.get_or_insert(room.clone(), LogEnd::default()).is_leaf = far_end.is_hub();
+        let mut link = Box::new(Link::new(far_end, self.latest_link_number, output, greeting.log, offset));
         link.set_clocks(bridge.steady(), greeting.clock_ms);
         // If the far end has stored messages that this node sent since it last started, an earlier link was
         // already recorded.
@@ -253,11 +255,11 @@ impl Links {
         if is_renamed {
             link.begin_with_new_name();
         }
-        link.begin_with_missed(missed, values);
+        link.begin_with_missed(missed, resendable);
         self.leaf_faults.remove(&peer);
         self.links.insert(peer, link);
         self.ready.insert(peer);
-        Some(LinkOutput { number: self.number, room, frames })
+        Some(LinkOutput { number: self.latest_link_number, room, frames })
     }
 
     pub(super) fn close(&mut self, peer: &PeerId) {
@@ -285,14 +287,16 @@ impl Links {
             Some(faults) => self.leaf_faults.insert(peer, faults),
             None => {}
         }
-        if frame.and_then(|(frame, bodies)| link.on_frame(frame, bodies, bridge)).is_none() {
+        // The link ends with its stream, or if the far end violates the protocol.
+        let is_alive = frame.is_some_and(|(frame, bodies)| link.on_frame(frame, bodies, bridge).is_some());
+        if !is_alive {
             logs::debug!("the link with {peer} has ended");
             return self.close(&peer);
         }
         self.ready.insert(peer);
         if link.waiting_cost() > 0 {
-            let due = self.round_ended_at
-                + if link.is_urgent() { URGENT_ROUND_INTERVAL } else { limits::ROUND_INTERVAL };
+            let interval = if link.is_urgent() { URGENT_ROUND_INTERVAL } else { limits::ROUND_INTERVAL };
+            let due = self.round_ended_at + interval;
             self.round_due = Some(self.round_due.map_or(due, |earlier| earlier.min(due)));
             if !self.round_queue.contains(&peer) {
                 self.round_queue.push_back(peer);
@@ -310,7 +314,8 @@ impl Links {
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
         match &self.recording {
-            Some(recording) if recording.has_ended() => Some(recording.began),
+            // That time has passed, so the node polls at once.
+            Some(recording) if recording.has_ended() => Some(recording.began_at),
             _ => self.due,
         }
     }
@@ -321,21 +326,22 @@ impl Links {
         if let Some(outcome) = bridge.take_outcome() {
             self.end_round(outcome, now);
         }
-        let mut has_grown = false;
+        let mut has_log_grown = false;
         self.log_ends.retain(|room, end| {
             let offset = bridge.sendable_end(room, end.is_leaf);
             if offset != end.offset {
                 end.offset = offset;
-                has_grown = true;
+                has_log_grown = true;
             }
             let is_usable = bridge.obstacle(room).is_none();
             if !is_usable {
-                self.links.retain(|_, link| link.far.room != *room);
+                self.links.retain(|_, link| link.far_end.room != *room);
             }
             is_usable
         });
         let is_clock_due = self.clock_due.take_if(|due| *due <= now).is_some();
-        if self.sweep_due.take_if(|due| *due <= now).is_some() || has_grown || is_clock_due {
+        let is_sweep_due = self.sweep_due.take_if(|due| *due <= now).is_some();
+        if is_sweep_due || has_log_grown || is_clock_due {
             self.ready = self.links.keys().copied().collect();
         }
         self.end_recording();
@@ -346,12 +352,12 @@ impl Links {
             self.begin_round(bridge, now);
         }
         // A round can finish at once, if its messages cannot be signed and encrypted.
-        let has_ended = !self.round.is_empty() && bridge.can_stage();
-        let has_work =
-            has_ended || !self.ready.is_empty() || !self.page_queue.is_empty() && !bridge.awaits_page();
-        let round = if bridge.can_stage() { self.round_due } else { None };
+        let has_round_ended = !self.round_senders.is_empty() && bridge.can_stage();
+        let can_request_page = !self.page_queue.is_empty() && !bridge.awaits_page();
+        let has_work = has_round_ended || !self.ready.is_empty() || can_request_page;
+        let round_due = if bridge.can_stage() { self.round_due } else { None };
         self.due =
-            [has_work.then_some(now), round, self.sweep_due, self.clock_due].into_iter().flatten().min();
+            [has_work.then_some(now), round_due, self.sweep_due, self.clock_due].into_iter().flatten().min();
     }
 
     /// Starts one commit for all links of one room that wait to be recorded.
@@ -363,13 +369,14 @@ impl Links {
         let mut links = Vec::new();
         for peer in std::mem::take(&mut self.unrecorded).iter() {
             let Some(link) = self.links.get(peer) else { continue };
-            if *room.get_or_insert(&link.far.room) == &link.far.room {
+            // The first link determines the room. The links of other rooms wait for the next commit.
+            if *room.get_or_insert(&link.far_end.room) == &link.far_end.room {
                 links.push((*peer, link.number));
             } else {
                 self.unrecorded.insert(*peer);
             }
         }
-        self.recording = room.map(|room| Recording { result: bridge.store(room), links, began: now });
+        self.recording = room.map(|room| Recording { result: bridge.store(room), links, began_at: now });
     }
 
     /// Allows the links of a commit to send once it has finished. They may also send if it has failed, so
@@ -396,7 +403,7 @@ impl Links {
                 self.close(peer);
                 continue;
             }
-            if !link.far.is_hub() {
+            if !link.far_end.is_hub() {
                 self.clock_due.get_or_insert(now + limits::CLOCK_INTERVAL);
             }
             match link.poll(bridge, self.own_faults, now) {
@@ -408,13 +415,13 @@ impl Links {
                 self.unrecorded.insert(*peer);
             }
             if link.owes_acknowledgement()
-                || link.offset() < bridge.sendable_end(&link.far.room, link.far.is_hub())
+                || link.offset() < bridge.sendable_end(&link.far_end.room, link.far_end.is_hub())
             {
                 self.sweep_due.get_or_insert(now + SWEEP_INTERVAL);
             }
         }
         if let Some(link) = self.page_queue.front().and_then(|peer| self.links.get(peer))
-            && bridge.request_page(&link.far.room, link.offset())
+            && bridge.request_page(&link.far_end.room, link.offset())
         {
             self.page_queue.rotate_left(1);
         }
@@ -429,14 +436,16 @@ impl Links {
         let mut pause = limits::ROUND_INTERVAL;
         for peer in std::mem::take(&mut self.round_queue) {
             let Some(link) = self.links.get_mut(&peer) else { continue };
-            let rate_limited_bytes = if link.far.is_hub() { 0 } else { link.waiting_cost() as u32 };
+            // Only a hub limits the rate.
+            let rate_limited_bytes = if link.far_end.is_hub() { 0 } else { link.waiting_cost() as u32 };
             let Some(bucket) =
                 LEAF_RATE.take_many(self.rate_buckets.get(&peer).copied(), rate_limited_bytes, now)
             else {
                 self.round_queue.push_back(peer);
                 continue;
             };
-            if cost >= ROUND_BYTES || *room.get_or_insert(link.far.room.clone()) != link.far.room {
+            // The first sender determines the room. The senders of other rooms wait for the next round.
+            if cost >= ROUND_BYTES || *room.get_or_insert(link.far_end.room.clone()) != link.far_end.room {
                 self.round_queue.push_back(peer);
                 pause = URGENT_ROUND_INTERVAL;
                 continue;
@@ -450,12 +459,12 @@ impl Links {
                 continue;
             }
             rate_limit::store(&mut self.rate_buckets, limits::LEAVES, peer, bucket);
-            if !link.far.is_hub() {
-                limit_retained(&mut sender_lines, &link.far, bridge, &self.faults);
+            if !link.far_end.is_hub() {
+                limit_retained(&mut sender_lines, &link.far_end, bridge, &self.faults);
             }
             lines.append(&mut sender_lines);
             marks.push(mark);
-            self.round.push(peer);
+            self.round_senders.push(peer);
         }
         self.round_due = (!self.round_queue.is_empty()).then_some(now + pause);
         if let Some(room) = room
@@ -469,7 +478,7 @@ impl Links {
     fn end_round(&mut self, outcome: Outcome, now: Instant) {
         self.round_ended_at = now;
         self.round_due = self.round_due.map(|due| due.max(now + URGENT_ROUND_INTERVAL));
-        for peer in std::mem::take(&mut self.round) {
+        for peer in std::mem::take(&mut self.round_senders) {
             match (outcome, self.links.get_mut(&peer)) {
                 (Outcome::Published, Some(link)) => link.on_stored(now),
                 // The next link resumes at the stored mark.
@@ -492,26 +501,26 @@ pub(super) fn fault_subject(name: &str) -> String {
 }
 
 /// Clears the retain flag of the messages that would exceed a leaf's quota, and reports a fault for them.
-fn limit_retained(lines: &mut [Arrival], far: &FarEnd, bridge: &mut Bridge<'_>, faults: &FaultList) {
-    let mut values = None;
-    // Once loaded, `values` has the subject's hash and the size of each retained message of this leaf.
+fn limit_retained(lines: &mut [Arrival], far_end: &FarEnd, bridge: &mut Bridge<'_>, faults: &FaultList) {
+    let mut retained = None;
+    // Once loaded, `retained` has the subject's hash and the size of each retained message of this leaf.
     for (line, _) in lines.iter_mut().filter(|(line, _)| line.is_retained) {
-        let values = values.get_or_insert_with(|| bridge.retained_of(far));
+        let retained = retained.get_or_insert_with(|| bridge.retained_of(far_end));
         let subject = line.subject.parse().map_or(0, |subject: Subject| subject.hash());
         let size = if line.bytes.is_empty() { 0 } else { line.bytes.len() + line.properties.len() };
-        let others = values.iter().filter(|(other, bytes)| *other != subject && *bytes > 0);
+        let others = retained.iter().filter(|(other, bytes)| *other != subject && *bytes > 0);
         let used: usize = others.map(|(_, bytes)| MIN_RETAINED_COST.max(*bytes)).sum();
         // An empty payload deletes the retained message, which is always allowed.
         line.is_retained = line.bytes.is_empty() || used + MIN_RETAINED_COST.max(size) <= RETAINED_BYTES;
         if line.is_retained {
-            values.retain(|(other, _)| *other != subject);
-            values.push((subject, size));
+            retained.retain(|(other, _)| *other != subject);
+            retained.push((subject, size));
         } else {
             let why = format!(
                 "the leaf '{}' has {} bytes of retained values, so further ones are not retained; delete some",
-                far.name, RETAINED_BYTES
+                far_end.name, RETAINED_BYTES
             );
-            faults!(faults, Kind::OverBudget).occur(&fault_subject(&far.name), why);
+            faults!(faults, Kind::OverBudget).occur(&fault_subject(&far_end.name), why);
         }
     }
 }

@@ -4,8 +4,8 @@
 //! its messages. It begins with a *greeting* from each end, and then carries *frames*, which are batches of
 //! messages (`lines` in the code).
 //!
-//! It also transfers large payloads, which only a hub sends. A frame has just a reference to such a payload,
-//! and the payload's *body* follows the frame in pieces.
+//! The task also transfers large payloads, which only a hub sends. A frame has just a reference to such a
+//! payload, and the payload's *body* follows the frame in pieces.
 
 use std::{io, sync::Arc};
 
@@ -82,8 +82,8 @@ impl Pumps {
     pub(super) fn add_payload_state(&self, greeting: Greeting) -> Greeting {
         let PartialBody { hash, bytes } = &*self.partial.lock();
         Greeting {
-            largest: self.node.largest_value() as u64,
-            partial: hash.into(),
+            max_payload_bytes: self.node.largest_value() as u64,
+            partial_hash: hash.into(),
             partial_bytes: bytes.len() as u64,
             ..greeting
         }
@@ -105,18 +105,18 @@ impl Pumps {
         let number = output.number;
         let is_leaf = greetings.is_none();
         let send = async {
-            let [mut leaf, own] = greetings.unwrap_or_default();
+            let [mut leaf_greeting, hub_greeting] = greetings.unwrap_or_default();
             if !is_leaf {
-                frame::write(&mut writer, &*own).await?;
+                frame::write(&mut writer, &*hub_greeting).await?;
             }
-            drop(own);
+            drop(hub_greeting);
             while let Ok(frame) = output.frames.recv().await {
                 frame::write(&mut writer, &*frame).await?;
                 if is_leaf {
                     continue;
                 }
                 for large in frame.lines.iter().filter_map(|line| Large::decode(&line.large)) {
-                    Box::pin(self.send_body(&mut writer, &output.room, large, &mut leaf)).await?;
+                    Box::pin(self.send_body(&mut writer, &output.room, large, &mut leaf_greeting)).await?;
                 }
             }
             io::Result::Ok(())
@@ -145,10 +145,10 @@ impl Pumps {
         writer: &mut WriteHalf<Stream>,
         room: &Room,
         large: Large,
-        leaf: &mut Greeting,
+        leaf_greeting: &mut Greeting,
     ) -> io::Result<()> {
-        let _turn = self.body_permits.acquire().await;
-        let body = if large.size as u64 <= leaf.largest {
+        let _permit = self.body_permits.acquire().await;
+        let body = if large.size as u64 <= leaf_greeting.max_payload_bytes {
             Some(self.node.body(room.clone(), &large).await)
         } else {
             None
@@ -162,9 +162,9 @@ impl Pumps {
         };
         // The leaf's greeting says how much it has of an interrupted download. `take` clears the hash, so
         // only the first payload that is sent on this stream can be resumed.
-        let is_resumed =
-            std::mem::take(&mut leaf.partial) == large.hash && leaf.partial_bytes < large.size as u64;
-        let start = if is_resumed { leaf.partial_bytes as usize } else { 0 };
+        let is_resumed = std::mem::take(&mut leaf_greeting.partial_hash) == large.hash
+            && leaf_greeting.partial_bytes < large.size as u64;
+        let start = if is_resumed { leaf_greeting.partial_bytes as usize } else { 0 };
         for offset in (start..large.size).step_by(BODY_PIECE_BYTES) {
             let piece = Piece { offset: offset as u64, bytes: body.read(offset, BODY_PIECE_BYTES).await? };
             io_timeout(limits::IO_TIMEOUT, frame::write(writer, &piece)).await?;

@@ -74,8 +74,8 @@ pub(crate) struct Registry {
     /// Counts the reads and writes of the file.
     revision: u64,
     /// The number of enrolments since the start.
-    enrolments: u64,
-    /// The leaves whose enrolments may not be on disk yet, each with the value of `enrolments` that its
+    enrolment_count: u64,
+    /// The leaves whose enrolments may not be on disk yet, each with the value of `enrolment_count` that its
     /// enrolment produced.
     unstored_enrolments: FlatMap<PeerId, u64>,
 }
@@ -189,18 +189,21 @@ impl Registry {
         let fleet = fleet.parse().ok()?;
         let id = InvitationId::parse(id)?;
         let group = group.parse().ok()?;
-        match (kind, first) {
-            ("invitation", "open" | "once" | "closed") => self.invitations.push(LeafInvitation {
-                fleet,
-                id,
-                group,
-                is_open: first != "closed",
-                is_once: first == "once",
-                hash: second.into(),
-                expires: third.parse().ok()?,
-            }),
-            ("leaf" | "removed" | "former", name)
-                if second.len() <= PEER_ID_CHARS && leaf::check_name(name).is_ok() =>
+        // The meaning of the last three fields depends on the kind of line.
+        match (kind, [first, second, third]) {
+            ("invitation", [state @ ("open" | "once" | "closed"), hash, expires]) => {
+                self.invitations.push(LeafInvitation {
+                    fleet,
+                    id,
+                    group,
+                    is_open: state != "closed",
+                    is_once: state == "once",
+                    hash: hash.into(),
+                    expires: expires.parse().ok()?,
+                })
+            }
+            ("leaf" | "removed" | "former", [name, peer, reported_version])
+                if peer.len() <= PEER_ID_CHARS && leaf::check_name(name).is_ok() =>
             {
                 let enrolment = Enrolment {
                     fleet,
@@ -208,10 +211,10 @@ impl Registry {
                     group,
                     name: name.parse().ok()?,
                     key: leaf::name_key(name),
-                    version: version(third),
+                    version: version(reported_version),
                     is_removed: kind != "leaf",
                 };
-                let peer = second.parse().ok()?;
+                let peer = peer.parse().ok()?;
                 if kind == "former" {
                     self.former.push_back((peer, enrolment));
                 } else {
@@ -235,11 +238,10 @@ impl Registry {
             };
             let _ = writeln!(text, "invitation {fleet} {id} {group} {state} {hash} {expires}");
         }
-        let leaves = self
-            .leaves
-            .iter()
-            .map(|(peer, one)| (if one.is_removed { "removed" } else { "leaf" }, peer, &**one));
-        let former = self.former.iter().map(|(peer, one)| ("former", peer, one));
+        let leaves = self.leaves.iter().map(|(peer, enrolment)| {
+            (if enrolment.is_removed { "removed" } else { "leaf" }, peer, &**enrolment)
+        });
+        let former = self.former.iter().map(|(peer, enrolment)| ("former", peer, enrolment));
         for (kind, peer, Enrolment { fleet, invitation, group, name, version, .. }) in leaves.chain(former) {
             let _ = writeln!(text, "{kind} {fleet} {invitation} {group} {name} {peer} {version}");
         }
@@ -267,7 +269,7 @@ impl Registry {
     /// Starts to store all enrolments so far. Returns the number to pass to [`Self::on_stored`] if the write
     /// succeeds.
     pub(super) fn store_enrolments(&mut self) -> (u64, Written) {
-        (self.enrolments, self.save().written())
+        (self.enrolment_count, self.save().written())
     }
 
     /// Notes that the enrolments up to a number are on disk.
@@ -282,7 +284,7 @@ impl Registry {
 
     /// Returns the enrolment of a leaf, unless the leaf was removed.
     pub(super) fn enrolled_leaf(&self, peer: &PeerId) -> Option<&Enrolment> {
-        self.leaves.get(peer).map(|one| &**one).filter(|one| !one.is_removed)
+        self.leaves.get(peer).map(|enrolment| &**enrolment).filter(|enrolment| !enrolment.is_removed)
     }
 
     /// Adds an invitation. Returns `None` if too many invitations are open. `unix_seconds` is the present
@@ -306,7 +308,9 @@ impl Registry {
         predicate: &dyn Fn(&LeafInvitation) -> bool,
     ) -> Vec<InvitationId> {
         let mut closed = Vec::new();
-        for invitation in self.invitations.iter_mut().filter(|one| one.is_open && predicate(one)) {
+        for invitation in
+            self.invitations.iter_mut().filter(|invitation| invitation.is_open && predicate(invitation))
+        {
             invitation.is_open = false;
             self.is_unsaved = true;
             closed.push(invitation.id);
@@ -430,13 +434,13 @@ impl Registry {
     /// Enrols a device as a leaf, and closes its invitation if that is for a single use.
     pub(super) fn enrol(&mut self, peer: PeerId, new: Enrolment) -> Result<(), AdmissionError> {
         let max_leaves = limits::LEAVES.min(memory::budget() / LEAF_BYTES).min(ports::max_served_peers());
-        if self.leaves.values().filter(|one| !one.is_removed).count() >= max_leaves
-            || self.leaves.len() >= MAX_LEAF_RECORDS
-        {
+        let enrolled_count = self.leaves.values().filter(|enrolment| !enrolment.is_removed).count();
+        if enrolled_count >= max_leaves || self.leaves.len() >= MAX_LEAF_RECORDS {
             return Err(AdmissionError::Full(max_leaves));
         }
         self.waiting.retain(|other| other.peer != peer);
-        self.close_invitations(&|one| one.id == new.invitation && one.is_once);
+        self.close_invitations(&|invitation| invitation.id == new.invitation && invitation.is_once);
+        // A device that is enrolled already is moving here from another fleet.
         if let Some(old) = self.enrolled_leaf(&peer).cloned() {
             self.moved.push((peer, old.fleet.clone()));
             self.add_former(peer, old);
@@ -447,6 +451,7 @@ impl Registry {
 
     /// Gives a leaf the name and the group of `new`.
     pub(super) fn rename(&mut self, peer: PeerId, new: Enrolment) {
+        // The user gives the name out again, so it is no longer withheld as a former name.
         self.former.retain(|(_, old)| old.key != new.key || old.fleet != new.fleet);
         if let Some(old) = self.enrolled_leaf(&peer).filter(|old| old.key != new.key).cloned() {
             self.add_former(peer, old);
@@ -466,8 +471,8 @@ impl Registry {
         self.leaves.insert(peer, Box::new(enrolment));
         self.is_unsaved = true;
         if self.file.is_on_disk() {
-            self.enrolments += 1;
-            self.unstored_enrolments.insert(peer, self.enrolments);
+            self.enrolment_count += 1;
+            self.unstored_enrolments.insert(peer, self.enrolment_count);
         }
     }
 
@@ -487,10 +492,12 @@ impl Registry {
 
     /// Returns all enrolled leaves, removed leaves and waiting devices.
     pub(super) fn devices(&self) -> impl Iterator<Item = (&PeerId, &Enrolment, LeafState)> + Clone {
-        let enrolled = self.leaves.iter().map(|(peer, one)| {
-            (peer, &**one, if one.is_removed { LeafState::Removed } else { LeafState::Enrolled })
+        let enrolled = self.leaves.iter().map(|(peer, enrolment)| {
+            (peer, &**enrolment, if enrolment.is_removed { LeafState::Removed } else { LeafState::Enrolled })
         });
-        enrolled.chain(self.waiting.iter().map(|one| (&one.peer, &one.enrolment, LeafState::Waiting)))
+        enrolled.chain(
+            self.waiting.iter().map(|applicant| (&applicant.peer, &applicant.enrolment, LeafState::Waiting)),
+        )
     }
 
     pub(super) fn applicant(&self, peer: &PeerId) -> Option<&Applicant> {
@@ -500,7 +507,7 @@ impl Registry {
     /// Returns the invitation whose seed a greeting presents.
     pub(super) fn invitation(&self, greeting: &Greeting) -> Option<&LeafInvitation> {
         let hash = hash_of(&greeting.seed);
-        self.invitations.iter().find(|one| one.hash == hash)
+        self.invitations.iter().find(|invitation| invitation.hash == hash)
     }
 }
 

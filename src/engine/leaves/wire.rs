@@ -39,10 +39,10 @@ pub(crate) struct Greeting {
     pub(super) version: String,
     /// The size in bytes of the largest payload that the leaf accepts.
     #[prost(uint64, tag = "7")]
-    pub(super) largest: u64,
+    pub(super) max_payload_bytes: u64,
     /// The hash of a large payload of which the leaf already has the first `partial_bytes` bytes.
     #[prost(bytes = "vec", tag = "8")]
-    pub(super) partial: Vec<u8>,
+    pub(super) partial_hash: Vec<u8>,
     #[prost(uint64, tag = "9")]
     pub(super) partial_bytes: u64,
     /// Why the hub refuses the leaf, or empty. After a refusal, the stream is closed.
@@ -72,7 +72,7 @@ pub(crate) struct Frame {
     /// The acknowledgement: how many of the receiver's messages the sender has stored in addition to those
     /// that it has acknowledged before.
     #[prost(uint32, tag = "2")]
-    pub(super) stored: u32,
+    pub(super) acknowledged_count: u32,
     /// Whether the sender waits for the acknowledgement of all its messages so far.
     #[prost(bool, tag = "3")]
     pub(super) is_urgent: bool,
