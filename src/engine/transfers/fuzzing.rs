@@ -110,7 +110,7 @@ fn receiver(Offer { token, name, traits, .. }: Offer, size: usize, scratch: &Scr
     let record = Record {
         transfer,
         token,
-        modified: 0,
+        source_version: 0,
         traits,
         skipped,
         list: None,

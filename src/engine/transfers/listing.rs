@@ -109,7 +109,7 @@ fn write(
 }
 
 /// Opens the stored list, and fails unless it matches the size and the fingerprint in the record. For a
-/// folder, the record keeps the fingerprint in its field `modified`.
+/// folder, the record keeps the fingerprint as its `source_version`.
 fn read(record: &Record) -> io::Result<(Packer, Exceptions)> {
     let mut input = BufReader::new(match &record.list {
         Some(file) => file.try_clone()?,
@@ -122,7 +122,8 @@ fn read(record: &Record) -> io::Result<(Packer, Exceptions)> {
     while let Some(head) = Head::read(&mut input)? {
         summary.add(&head);
     }
-    if magic != MAGIC || (summary.size, summary.fingerprint) != (record.transfer.size, record.modified) {
+    if magic != MAGIC || (summary.size, summary.fingerprint) != (record.transfer.size, record.source_version)
+    {
         return Err(changed());
     }
     input.seek(SeekFrom::Start(MAGIC.len() as u64))?;

@@ -91,10 +91,10 @@ impl PartialFile {
         let dir = os_text::decode(record.dir());
         files::make_private_dir(&dir)?;
         let mode = fs::metadata(dir)?.mode();
-        let group_mode = if mode & Mode::SGID.bits() == 0 { 0 } else { mode & 0o070 };
-        let path = record.hidden_path("part");
-        // A folder's checkpoint has the same suffix as a file's hashes.
-        let resume_path = record.hidden_path("hashes");
+        let is_setgid = mode & Mode::SGID.bits() != 0;
+        let group_mode = if is_setgid { mode & 0o070 } else { 0 };
+        let path = record.partial_path();
+        let resume_path = record.resume_path();
         let size = record.transfer.size;
         let mut offset = 0;
         let mut unverified_bytes = 0;
@@ -133,14 +133,14 @@ impl PartialFile {
             (create(&path)?, Contents::File(create(&resume_path)?))
         };
         let mut part = PartialFile { data, contents, size, group_mode, offset, unverified_bytes };
-        part.restore(buffer)?;
+        part.find_resume_offset(buffer)?;
         check_space(&part.data, size - part.offset)?;
         Ok(part)
     }
 
     /// Finds the offset at which a single file resumes. It verifies the pieces that may not have been synced,
     /// and truncates the file before the first damaged one.
-    fn restore(&mut self, buffer: &mut [u8]) -> io::Result<()> {
+    fn find_resume_offset(&mut self, buffer: &mut [u8]) -> io::Result<()> {
         let Contents::File(hashes) = &self.contents else { return Ok(()) };
         let length = self.data.metadata()?.len().min(self.size);
         // A byte after a multiple of `SYNC_BYTES` is written only when all bytes before that multiple are
@@ -150,14 +150,13 @@ impl PartialFile {
             let (hash, data) = wire::piece(buffer, self.offset, self.size).split_at_mut(HASH_BYTES);
             let count = (length - self.offset).min(PIECE) as usize;
             let is_read = self.data.read_exact_at(&mut data[..count], self.offset).is_ok();
+            // The file ends within this piece, which cannot be verified before the rest has arrived.
             if is_read && count < data.len() {
                 self.unverified_bytes = count;
                 break;
             }
-            if !is_read
-                || hashes.read_exact_at(hash, hash_offset(self.offset)).is_err()
-                || *hash != sha256(data)
-            {
+            let has_hash = is_read && hashes.read_exact_at(hash, hash_offset(self.offset)).is_ok();
+            if !has_hash || *hash != sha256(data) {
                 break;
             }
             self.offset += count as u64;
@@ -183,7 +182,9 @@ impl PartialFile {
                 unpacker.write_piece(&self.data, self.group_mode, data, marks)?;
                 // `is_resuming` means that files of an earlier attempt may be in the way. That attempt cannot
                 // have written beyond the next checkpoint, so the flag is cleared there.
-                unpacker.is_resuming &= !(self.offset + PIECE).is_multiple_of(SYNC_BYTES);
+                if (self.offset + PIECE).is_multiple_of(SYNC_BYTES) {
+                    unpacker.is_resuming = false;
+                }
             }
         }
         self.offset += data.len() as u64;
@@ -225,7 +226,7 @@ impl PartialFile {
         }
         unpacker::apply_traits(&self.data, record.traits, self.group_mode);
         self.sync(&[])?;
-        let part = record.hidden_path("part");
+        let part = record.partial_path();
         let dir = record.dir().to_owned();
         let kind = record.traits.kind;
         let name = record.transfer.name.clone();
@@ -237,7 +238,7 @@ impl PartialFile {
                 Contents::Archive(unpacker, _) if !unpacker.exceptions.is_empty() => {
                     record.set_partial(&unpacker.exceptions.to_string())
                 }
-                _ => record.set(TransferState::Done, ""),
+                _ => record.set_state(TransferState::Done, ""),
             }
             record.save();
         };
@@ -250,7 +251,8 @@ impl PartialFile {
                         entry.and_then(|entry| Ok((entry.path(), entry.file_type()?.is_dir())))?;
                     let name = from.file_name().unwrap_or_default().to_string_lossy();
                     // In a bundle, each name is preceded by a unique number and a space.
-                    let name = name::safe(name.split_once(' ').unwrap_or_default().1);
+                    let (_number, name) = name.split_once(' ').unwrap_or_default();
+                    let name = name::safe(name);
                     rename(&from, &dir, &name, is_folder, &mut |_| {})?;
                 }
             }
@@ -267,6 +269,7 @@ impl PartialFile {
 /// Parses a checkpoint. Returns the unpacker's state, the offset, and how many bytes of the next piece were
 /// copied to `buffer`, or `None` if the checkpoint is damaged.
 pub(super) fn read_checkpoint(bytes: &[u8], size: u64, buffer: &mut [u8]) -> Option<(Unpacker, u64, usize)> {
+    // `count` is how many of the six numbers this version has.
     let (mut rest, count) = match bytes.strip_prefix(CHECKPOINT_MAGIC) {
         Some(rest) => (rest, 6),
         None => (bytes.strip_prefix(CHECKPOINT_MAGIC_V1)?, 3),

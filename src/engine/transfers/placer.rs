@@ -78,11 +78,11 @@ impl Placer {
         created: Created,
     ) -> io::Result<OpenEntry> {
         let names: Vec<&[u8]> = path.split(|byte| *byte == b'/').collect();
-        let is_bad = |name: &&[u8]| matches!(*name, b"" | b"." | b"..") || name.contains(&0);
-        if names.len() > limits::FOLDER_DEPTH || names.iter().any(is_bad) {
+        let is_invalid = |name: &&[u8]| matches!(*name, b"" | b"." | b"..") || name.contains(&0);
+        if names.len() > limits::FOLDER_DEPTH || names.iter().any(is_invalid) {
             return Err(malformed());
         }
-        let (&wanted, folders) = names.split_last().ok_or_else(malformed)?;
+        let (&entry_name, folders) = names.split_last().ok_or_else(malformed)?;
         let mut parent = root.try_clone()?;
         for (depth, name) in folders.iter().enumerate() {
             let substitute = self.find_substitute(&parent, name, depth);
@@ -93,28 +93,32 @@ impl Placer {
             };
         }
         let depth = folders.len();
-        let folder = &path[..path.len() - wanted.len()];
-        let existing =
+        let folder = &path[..path.len() - entry_name.len()];
+        let open_existing =
             |name: &[u8]| open_in(&parent, name, if is_folder { OFlags::DIRECTORY } else { OFlags::WRONLY });
         let substitute =
-            if created == Created::No { None } else { self.find_substitute(&parent, wanted, depth) };
+            if created == Created::No { None } else { self.find_substitute(&parent, entry_name, depth) };
         let (file, name) = match substitute {
-            Some(name) => (existing(&name)?, name),
-            None => match create(&parent, wanted, is_folder) {
-                Err(Errno::EXIST) if type_of(&parent, wanted) == Some(FileType::Symlink) => {
+            Some(name) => (open_existing(&name)?, name),
+            None => match create(&parent, entry_name, is_folder) {
+                Err(Errno::EXIST) if type_of(&parent, entry_name) == Some(FileType::Symlink) => {
                     return Err(malformed());
                 }
+                // The existing name is this entry itself, and not another entry that the file system confuses
+                // with it.
                 Err(Errno::EXIST)
                     if created == Created::Yes
-                        || created == Created::Perhaps && self.is_listed(&parent, folder, wanted)? =>
+                        || created == Created::Perhaps && self.is_listed(&parent, folder, entry_name)? =>
                 {
-                    (existing(wanted)?, wanted.into())
+                    (open_existing(entry_name)?, entry_name.into())
                 }
-                Err(e) if is_name_error(e) => self.create_substitute(&parent, wanted, depth, is_folder)?,
-                file => (file?, wanted.into()),
+                Err(e) if is_name_error(e) => {
+                    self.create_substitute(&parent, entry_name, depth, is_folder)?
+                }
+                file => (file?, entry_name.into()),
             },
         };
-        Ok(OpenEntry { file, parent, is_renamed: name != wanted && !self.is_bundled(depth), name })
+        Ok(OpenEntry { file, parent, is_renamed: name != entry_name && !self.is_bundled(depth), name })
     }
 
     /// Whether a folder contains a name in exactly this spelling. If a name exists but is not listed, the
@@ -211,8 +215,8 @@ pub(super) fn is_name_error(error: Errno) -> bool {
 fn create(parent: &File, name: &[u8], is_folder: bool) -> Result<File, Errno> {
     // FAT silently drops the dots at the end of a name, and what remains may be the name of a later entry.
     // So if creating `a.` makes `a` appear, the new entry is removed, and the name counts as refused.
-    let trimmed =
-        &name[..name.iter().rposition(|byte| !b". ".contains(byte)).map_or(name.len(), |at| at + 1)];
+    let last_kept = name.iter().rposition(|byte| !b". ".contains(byte));
+    let trimmed = &name[..last_kept.map_or(name.len(), |at| at + 1)];
     let may_be_trimmed = trimmed != name && type_of(parent, trimmed).is_none();
     let file = if is_folder {
         rustix::fs::mkdirat(parent, name, Mode::RWXU)?;

@@ -44,7 +44,7 @@ pub(crate) struct Record {
     pub(super) token: u64,
     /// The modification time of the file to send in nanoseconds, or a hash of the list of a folder's entries.
     /// If it changes, the source counts as a different file.
-    pub(super) modified: u64,
+    pub(super) source_version: u64,
     /// The type and the modification time that are sent with the offer. The type is a file, an executable, a
     /// folder, or a *bundle* of several loose files.
     pub(super) traits: FileMetadata,
@@ -65,28 +65,28 @@ impl Record {
     /// Loads a record after a restart. If there is no readable record, the error is the handle to its file.
     /// If that file still exists, it must not be overwritten.
     pub(super) fn load(file: String, faults: &FaultList) -> Result<Self, StateFile> {
-        let (stored, bytes) =
+        let (state_file, bytes) =
             StateFile::open(Some(&os_text::decode(&file)), 8 * limits::FILE_PATH_BYTES as u64, faults);
-        bytes.and_then(|bytes| Self::restore(&bytes, &stored, file, faults)).ok_or(stored)
+        bytes.and_then(|bytes| Self::restore(&bytes, &state_file, file, faults)).ok_or(state_file)
     }
 
     /// Restores a record from the bytes of its file. A damaged file is set aside.
     pub(super) fn restore(
         bytes: &[u8],
-        stored: &StateFile,
+        state_file: &StateFile,
         file: String,
         faults: &FaultList,
     ) -> Option<Self> {
         let path = os_text::decode(&file);
         let Some(mut record) = Self::decode(bytes, &file, faults) else {
-            stored.set_damaged();
+            state_file.set_damaged();
             // If this fails, the file stays.
             let _ = store::set_aside(&path);
             return None;
         };
         files::remove_leftovers(&path);
         if record.transfer.state == State::Running {
-            record.set(State::Waiting, "");
+            record.set_state(State::Waiting, "");
         } else if record.has_arrived() && !record.transfer.is_inbound {
             record.transfer.offset = record.transfer.size;
         }
@@ -108,7 +108,7 @@ impl Record {
         if self.is_in_place() {
             self.transfer.offset = self.transfer.size;
         } else {
-            self.set(State::Waiting, "");
+            self.set_state(State::Waiting, "");
         }
     }
 
@@ -124,18 +124,18 @@ impl Record {
                 fs::metadata(&path).is_ok_and(|metadata| metadata.len() == self.transfer.size)
             }
         };
-        // The hidden file `part` is renamed to the final name, so it exists only before the rename. The file
-        // `hashes` is removed after the sync, so its absence shows that the sync has happened.
-        if self.hidden_path("part").exists() {
+        // The partial file is renamed to the final name, so it exists only before the rename. The resume file
+        // is removed after the sync, so its absence shows that the sync has happened.
+        if self.partial_path().exists() {
             return false;
         }
-        if !self.hidden_path("hashes").exists() {
+        if !self.resume_path().exists() {
             return true;
         }
         if !has_contents() || File::open(&path).and_then(|file| durable::settle(&file, &path)).is_err() {
             return false;
         }
-        self.clean();
+        self.remove_temporary_files();
         true
     }
 
@@ -146,7 +146,7 @@ impl Record {
         for number in &mut numbers {
             *number = fields.next()?.parse().ok()?;
         }
-        let [number, size, is_inbound, token, modified, has_begun] = numbers;
+        let [number, size, is_inbound, token, source_version, has_begun] = numbers;
         let peer = fields.next()?.parse().ok()?;
         let word = fields.next()?;
         let state = State::ALL.into_iter().find(|state| state.word() == word)?;
@@ -171,7 +171,7 @@ impl Record {
             transfer,
             first_number,
             token,
-            modified,
+            source_version,
             traits,
             skipped,
             list: None,
@@ -188,7 +188,8 @@ impl Record {
     pub(super) fn save(&self) -> Option<String> {
         let Transfer { number, peer, is_inbound, name, size, state, path, cause, .. } = &self.transfer;
         let mut bytes = Vec::new();
-        for number in [*number, *size, (*is_inbound).into(), self.token, self.modified, self.has_begun.into()]
+        for number in
+            [*number, *size, (*is_inbound).into(), self.token, self.source_version, self.has_begun.into()]
         {
             bytes.extend(format!("{number}\0").bytes());
         }
@@ -226,29 +227,30 @@ impl Record {
     }
 
     /// Removes the temporary files of a transfer that has ended. This blocks.
-    pub(super) fn clean(&self) {
+    pub(super) fn remove_temporary_files(&self) {
         // The files may never have been created.
         let remove = |path: PathBuf| drop(fs::remove_file(path));
-        // An outbound transfer without a path is an upload from a client, whose copy has to be removed.
-        match (self.transfer.is_inbound, self.transfer.path.is_empty()) {
-            (true, false) => {
-                if self.traits.kind.is_archive() {
-                    let _ = fs::remove_dir_all(self.hidden_path("part"));
-                }
-                remove(self.hidden_path("part"));
-                if fs::remove_file(self.hidden_path("hashes")).is_ok() {
-                    // If a power cut brings the hashes back, the next start only checks the received file
-                    // once more.
-                    let _ = durable::sync_path(&os_text::decode(self.dir()));
-                }
+        let has_path = !self.transfer.path.is_empty();
+        if !self.transfer.is_inbound {
+            if !has_path {
+                // This is an upload from a client, whose copy has to be removed.
+                remove(self.source());
+            } else if let Some(list) = self.list_path() {
+                remove(list);
             }
-            (false, true) => remove(self.source()),
-            (false, false) => {
-                if let Some(list) = self.list_path() {
-                    remove(list);
-                }
-            }
-            (true, true) => {}
+            return;
+        }
+        // Without a path, there was no directory to receive anything in.
+        if !has_path {
+            return;
+        }
+        if self.traits.kind.is_archive() {
+            let _ = fs::remove_dir_all(self.partial_path());
+        }
+        remove(self.partial_path());
+        if fs::remove_file(self.resume_path()).is_ok() {
+            // If a power cut brings that file back, the next start only checks the received file once more.
+            let _ = durable::sync_path(&os_text::decode(self.dir()));
         }
     }
 
@@ -268,14 +270,25 @@ impl Record {
 
     /// Returns the directory of the file to receive.
     pub(super) fn dir(&self) -> &str {
-        self.transfer.path.rsplit_once('/').unwrap_or_default().0
+        let (dir, _name) = self.transfer.path.rsplit_once('/').unwrap_or_default();
+        dir
     }
 
-    /// Returns the path of a hidden file with the extension `kind` in [`Self::dir`]. No received file has
-    /// such a name. `part` is the incomplete data, and `hashes` has what is needed to resume it.
-    pub(super) fn hidden_path(&self, kind: &str) -> PathBuf {
+    /// Returns the path of the incomplete file or folder that is being received.
+    pub(super) fn partial_path(&self) -> PathBuf {
+        self.hidden_path("part")
+    }
+
+    /// Returns the path of the file that is needed to resume receiving. It has the hashes of a file's pieces,
+    /// or the checkpoint of a folder.
+    pub(super) fn resume_path(&self) -> PathBuf {
+        self.hidden_path("hashes")
+    }
+
+    /// Returns the path of a hidden file in [`Self::dir`]. No received file has such a name.
+    fn hidden_path(&self, extension: &str) -> PathBuf {
         let number = self.first_number.unwrap_or(self.transfer.number);
-        os_text::decode(format!("{}/.warren-{number}-{}.{kind}", self.dir(), self.token))
+        os_text::decode(format!("{}/.warren-{number}-{}.{extension}", self.dir(), self.token))
     }
 
     /// Changes the number by which users know the transfer. What it has received so far stays in place.
@@ -284,7 +297,7 @@ impl Record {
         self.transfer.number = number;
     }
 
-    pub(super) fn set(&mut self, state: State, cause: &str) {
+    pub(super) fn set_state(&mut self, state: State, cause: &str) {
         self.transfer.state = state;
         self.transfer.cause = cause.into();
         if self.has_arrived() {
@@ -298,7 +311,7 @@ impl Record {
     /// Marks a folder as transferred, except for the entries that were left out or renamed. `exceptions`
     /// describes those.
     pub(super) fn set_partial(&mut self, exceptions: &str) {
-        self.set(State::Failed, &[obstacle::PARTIAL, exceptions].concat());
+        self.set_state(State::Failed, &[obstacle::PARTIAL, exceptions].concat());
     }
 
     /// Whether the file or folder is on the receiver's disk, perhaps without some entries.
@@ -332,7 +345,7 @@ impl Record {
             OfferStatus::Failed => (State::Failed, "the peer cannot store the file"),
             OfferStatus::Send => (State::Failed, "the peer sent a malformed message"),
         };
-        self.set(state, cause);
+        self.set_state(state, cause);
     }
 }
 

@@ -68,8 +68,8 @@ pub(crate) struct Transfers {
     streams: Streams,
     event_bus: EventBus,
     rules: Vec<FileRule>,
-    /// The directories for the records and for received files, or `None` if the node has no state directory.
-    dirs: Option<[String; 2]>,
+    /// `None` if the node has no state directory.
+    dirs: Option<Dirs>,
     /// At most [`limits::TRANSFERS`] transfers. A slot that is reused for another transfer keeps its index,
     /// and the file in which its record is saved.
     slots: Vec<Slot>,
@@ -83,11 +83,27 @@ pub(crate) struct Transfers {
     reporter: Sender<Box<Report>>,
     reports: Receiver<Box<Report>>,
     /// The number of changes that have been reported to frontends.
-    changes: u64,
+    change_count: u64,
     faults: FaultList,
     /// Runs the checks of the rules' directories off the node's thread.
     errands: Arc<Errands>,
     inboxes: Inboxes,
+}
+
+/// The directories of transfers within the state directory, as absolute paths.
+struct Dirs {
+    /// Has the saved records.
+    records: String,
+    /// Gets the received files, unless a rule names another directory.
+    received: String,
+}
+
+/// The terms on which a peer may send a file.
+struct Permission<'a> {
+    /// The directory for the file, or `None` for the default one.
+    dir: Option<&'a String>,
+    /// Whether the file is accepted without asking the user.
+    is_automatic: bool,
 }
 
 /// An event from [`Transfers::next`], to be passed to [`Transfers::on_event`].
@@ -113,8 +129,11 @@ impl Transfers {
         event_bus: &EventBus,
         faults: &FaultList,
     ) -> Self {
-        let dirs = dirs.and_then(|[list, files]| Some([absolute(list)?, absolute(files)?]));
-        let (slots, pending) = dirs.as_ref().map(|[dir, _]| saved::read(dir, faults)).unwrap_or_default();
+        let dirs = dirs.and_then(|[records, received]| {
+            Some(Dirs { records: absolute(records)?, received: absolute(received)? })
+        });
+        let (slots, pending) =
+            dirs.as_ref().map(|dirs| saved::read(&dirs.records, faults)).unwrap_or_default();
         let (reporter, reports) = async_channel::bounded(limits::TRANSFER_THREADS);
         // The protocols run no tasks, so their limit of 1 is unused. With `false`, they accept no streams
         // until `configure` offers them.
@@ -124,7 +143,10 @@ impl Transfers {
             streams: streams.clone(),
             event_bus: event_bus.clone(),
             rules: Vec::new(),
-            inboxes: Inboxes::new(dirs.as_ref().map(|[list, _]| os_text::decode(list).join("disks")), faults),
+            inboxes: Inboxes::new(
+                dirs.as_ref().map(|dirs| os_text::decode(&dirs.records).join("disks")),
+                faults,
+            ),
             dirs,
             slots,
             pending,
@@ -132,7 +154,7 @@ impl Transfers {
             offer_buckets: FlatMap::default(),
             reporter,
             reports,
-            changes: 0,
+            change_count: 0,
             faults: faults.clone(),
             errands: Errands::new(ERRAND_PATIENCE),
         }
@@ -188,8 +210,8 @@ impl Transfers {
     pub(crate) fn cancel(&mut self, grantee: &Grantee, cancels_all: bool, rooms: &Rooms) {
         for slot in &mut self.slots {
             let Transfer { peer, size, is_inbound, state, .. } = slot.record.transfer;
-            let is_automatic =
-                find_rule(&self.rules, &peer, size, rooms).is_some_and(|(_, is_automatic)| is_automatic);
+            let is_automatic = find_permission(&self.rules, &peer, size, rooms)
+                .is_some_and(|permission| permission.is_automatic);
             let has_lost_permission = is_inbound && state != State::Offered && !is_automatic;
             if (cancels_all || has_lost_permission) && rooms.membership().includes(grantee, &peer) {
                 slot.end(State::Cancelled, "");
@@ -222,7 +244,8 @@ impl Transfers {
                 }
             }
             for index in (0..callers.len()).rev() {
-                let Poll::Ready(step) = callers[index].1.as_mut().poll(cx) else { continue };
+                let (_, wait) = &mut callers[index];
+                let Poll::Ready(step) = wait.as_mut().poll(cx) else { continue };
                 let (peer, _) = callers.swap_remove(index);
                 if let Some(Ok(StreamProgress::OfferRead(stream, version, offer))) = step {
                     return Poll::Ready(Event::Offer(peer, Box::new((stream, offer)), version));
@@ -245,17 +268,20 @@ impl Transfers {
         let rooms = directory.rooms;
         match event {
             Event::Inbound(peer, stream, version) => return self.on_inbound(peer, *stream, version, rooms),
-            Event::Offer(peer, read, version) => match self.on_offer(peer, read.1, rooms) {
-                Ok(slot) => {
-                    // The sender has abandoned any earlier stream, although this node may not have noticed
-                    // its end.
-                    slot.abort_stream();
-                    slot.job = Some(Job::MovePieces(read.0, version));
+            Event::Offer(peer, stream_and_offer, version) => {
+                let (stream, offer) = *stream_and_offer;
+                match self.on_offer(peer, offer, rooms) {
+                    Ok(slot) => {
+                        // The sender has abandoned any earlier stream, although this node may not have
+                        // noticed its end.
+                        slot.abort_stream();
+                        slot.job = Some(Job::MovePieces(stream, version));
+                    }
+                    Err(verdict) => {
+                        self.callers.push((peer, slot::reply_and_close(stream, verdict.with_text(""))))
+                    }
                 }
-                Err(verdict) => {
-                    self.callers.push((peer, slot::reply_and_close(read.0, verdict.with_text(""))))
-                }
-            },
+            }
             Event::Report(report) => {
                 let slot = &mut self.slots[report.slot];
                 if report.is_finished {
@@ -288,20 +314,21 @@ impl Transfers {
     /// kept for it.
     fn on_inbound(&mut self, peer: PeerId, mut stream: Stream, version: Version, rooms: &Rooms) {
         let streams_of_peer = self.callers.iter().filter(|(caller, _)| *caller == peer).count();
-        if find_rule(&self.rules, &peer, 0, rooms).is_none() {
+        // With the size 0, this asks whether the peer may send any file at all.
+        if find_permission(&self.rules, &peer, 0, rooms).is_none() {
             logs::debug!("refused a file from {peer}, which --allow-files does not name");
-            OfferStatus::NotAllowed.end(stream);
+            OfferStatus::NotAllowed.send_and_close(stream);
         } else if streams_of_peer >= limits::TRANSFERS_PER_PEER
             || self.callers.len() >= limits::TRANSFERS_OPEN
         {
-            OfferStatus::Busy.end(stream);
+            OfferStatus::Busy.send_and_close(stream);
         } else {
             let read = async move {
                 Offer::read(&mut stream, version)
                     .await
                     .map(|offer| StreamProgress::OfferRead(stream, version, offer))
             };
-            self.callers.push((peer, slot::wait(limits::TRANSFER_STALL, Box::pin(read))));
+            self.callers.push((peer, slot::with_timeout(limits::TRANSFER_STALL, Box::pin(read))));
         }
     }
 
@@ -329,15 +356,17 @@ impl Transfers {
         if rooms.membership().is_silenced(&peer) {
             return Err(OfferStatus::NotAllowed);
         }
-        let (dir, is_automatic) =
-            find_rule(&self.rules, &peer, offer.size, rooms).ok_or(OfferStatus::TooLarge)?;
-        let dir = dir.or(self.dirs.as_ref().map(|[_, files]| files));
+        let Permission { dir, is_automatic } =
+            find_permission(&self.rules, &peer, offer.size, rooms).ok_or(OfferStatus::TooLarge)?;
+        let dir = dir.or(self.dirs.as_ref().map(|dirs| &dirs.received));
         let path = dir.map(|dir| format!("{dir}/{}", offer.name)).unwrap_or_default();
         let (state, cause) = match (dir, is_automatic) {
             (None, _) => (State::Failed, NO_STATE_DIR),
             (_, true) => (State::Waiting, ""),
             (_, false) => (State::Offered, ""),
         };
+        // Only offers that are not accepted automatically count against the rate limit. The bucket is stored
+        // only once the transfer has been added.
         let bucket = match state {
             State::Waiting => None,
             _ => Some(
@@ -351,7 +380,7 @@ impl Transfers {
             rate_limit::store(&mut self.offer_buckets, limits::TRANSFERS, peer, bucket);
         }
         let slot = &mut self.slots[index];
-        slot.record.set(state, cause);
+        slot.record.set_state(state, cause);
         slot.is_unsaved = true;
         Ok(slot)
     }
@@ -360,31 +389,32 @@ impl Transfers {
     /// full list, it replaces the finished transfer that has been unchanged longest.
     fn add(&mut self, peer: PeerId, is_inbound: bool, offer: Offer, path: String) -> Option<usize> {
         let is_of_peer = |slot: &&Slot| slot.record.transfer.is_inbound && slot.record.transfer.peer == peer;
-        let has_many = self.slots.iter().filter(is_of_peer).count() >= limits::TRANSFERS_LISTED_PER_PEER;
-        let mut open = 0;
-        let mut with_peer = 0;
+        let has_many_of_peer =
+            self.slots.iter().filter(is_of_peer).count() >= limits::TRANSFERS_LISTED_PER_PEER;
+        let mut open_count = 0;
+        let mut open_with_peer = 0;
         let mut number = 1;
         let mut replaceable = None;
         for (index, slot) in self.slots.iter().enumerate() {
             let transfer = &slot.record.transfer;
             number = transfer.number.saturating_add(1).max(number);
             if !transfer.state.has_ended() && transfer.is_inbound == is_inbound {
-                open += 1;
-                with_peer += usize::from(transfer.peer == peer);
+                open_count += 1;
+                open_with_peer += usize::from(transfer.peer == peer);
             }
             // The free slot with the lowest `eviction_order` is replaced. If the peer has many inbound
             // transfers, one of its own goes first, so that it cannot push out those of other peers.
-            let is_protected = has_many && !is_of_peer(&slot);
+            let is_protected = has_many_of_peer && !is_of_peer(&slot);
             let eviction_order = (is_protected, slot.last_change_number, transfer.number);
             if slot.is_free() && replaceable.is_none_or(|(_, oldest)| eviction_order < oldest) {
                 replaceable = Some((index, eviction_order));
             }
         }
-        if open >= limits::TRANSFERS_OPEN || with_peer >= limits::TRANSFERS_PER_PEER {
+        if open_count >= limits::TRANSFERS_OPEN || open_with_peer >= limits::TRANSFERS_PER_PEER {
             return None;
         }
         let has_space = self.slots.len() + self.pending.len() < limits::TRANSFERS;
-        let index = if has_space { self.slots.len() } else { replaceable?.0 };
+        let index = if has_space { self.slots.len() } else { replaceable.map(|(index, _)| index)? };
         let Offer { token, size, name, traits, .. } = offer;
         let traits = traits.unwrap_or_default();
         let skipped = String::new();
@@ -396,7 +426,7 @@ impl Transfers {
         let slot = Slot::new(Record {
             transfer,
             token,
-            modified: 0,
+            source_version: 0,
             traits,
             skipped,
             list: None,
@@ -414,7 +444,7 @@ impl Transfers {
 
     /// Returns the path of the record for a slot. A new slot gets the first file that is not in use.
     fn file_of(&self, index: usize) -> Option<String> {
-        let [dir, _] = self.dirs.as_ref()?;
+        let dir = &self.dirs.as_ref()?.records;
         let is_unused = |file: &String| self.slots.iter().all(|slot| slot.record.file != *file);
         match self.slots.get(index) {
             Some(slot) => Some(slot.record.file.clone()),
@@ -435,7 +465,7 @@ impl Transfers {
     ) {
         let rooms = directory.rooms;
         self.set_leaf_nicks(directory);
-        match self.run(command, details, directory) {
+        match self.run_command(command, details, directory) {
             Ok(Some(slot)) if slot.state() == State::Preparing => slot.client = Some(client),
             Ok(Some(slot)) => reply(&client, Ok(Answer::Transfers(vec![describe(slot, rooms)]))),
             Ok(None) => {
@@ -454,7 +484,7 @@ impl Transfers {
     }
 
     /// Runs a command, and returns the transfer that it concerns, or `None` if it lists all transfers.
-    fn run(
+    fn run_command(
         &mut self,
         command: FileCommand,
         details: UploadDetails,
@@ -472,7 +502,9 @@ impl Transfers {
             }
             FileCommand::SendCopy { .. } if self.dirs.is_none() => return Err(refuse(NO_STATE_DIR)),
             FileCommand::SendCopy { peer, name, size } => {
-                (peer, name, if details.has_more { 0 } else { size }, String::new())
+                // The client uploads the file, so it has no path. With `has_more`, its size is not known yet.
+                let size = if details.has_more { 0 } else { size };
+                (peer, name, size, String::new())
             }
             FileCommand::Send { peer, path } => {
                 let path = absolute(&os_text::decode(path))
@@ -491,7 +523,7 @@ impl Transfers {
         let index = index.ok_or_else(|| refuse(obstacle::TOO_MANY))?;
         self.set_leaf_nicks(directory);
         let slot = &mut self.slots[index];
-        slot.job = Some(Job::Prepare(Vec::new(), details.has_more));
+        slot.job = Some(Job::Prepare { bytes: Vec::new(), has_more: details.has_more });
         slot.has_unknown_size = details.has_more;
         Ok(Some(slot))
     }
@@ -501,14 +533,16 @@ impl Transfers {
         for index in 0..self.slots.len() {
             let slot = &mut self.slots[index];
             let Transfer { peer, size, is_inbound, state, .. } = slot.record.transfer;
-            if is_inbound && !state.has_ended() && find_rule(&self.rules, &peer, size, rooms).is_none() {
+            // If the peer has lost its permission, the transfer is interrupted, but stays in the list.
+            let is_receiving = is_inbound && !state.has_ended();
+            if is_receiving && find_permission(&self.rules, &peer, size, rooms).is_none() {
                 slot.abort_stream();
                 if let Some(Job::MovePieces(stream, _)) = slot.job.take() {
-                    OfferStatus::NotAllowed.end(stream);
+                    OfferStatus::NotAllowed.send_and_close(stream);
                 }
             }
             if let Some(lane) = slot.advance(&self.streams)
-                && let Err(e) = self.start(index, lane)
+                && let Err(e) = self.start_job(index, lane)
             {
                 self.slots[index].end(State::Failed, &format!("cannot start a thread: {e}"));
             }
@@ -520,7 +554,7 @@ impl Transfers {
     /// outbound) with its own limit of threads. Running jobs count towards that limit, and so do the waiting
     /// jobs of earlier transfers. Each running transfer holds a piece of its file in memory, so fewer run
     /// when memory is short.
-    fn start(&mut self, index: usize, lane: Lane) -> io::Result<()> {
+    fn start_job(&mut self, index: usize, lane: Lane) -> io::Result<()> {
         let number = self.slots[index].record.transfer.number;
         let is_in_lane = |slot: &&Slot| match &slot.worker {
             Some((other, _)) => *other == lane,
@@ -557,7 +591,10 @@ impl Transfers {
     fn report_changes(&mut self, index: usize, rooms: &Rooms) {
         let slot = &mut self.slots[index];
         let state = slot.state();
-        let is_prepared = state != State::Preparing || slot.job.is_none() && slot.worker.is_none();
+        // An upload stays in `Preparing` between its parts. Its client is answered whenever a part is
+        // written.
+        let is_idle = slot.job.is_none() && slot.worker.is_none();
+        let is_prepared = state != State::Preparing || is_idle;
         if is_prepared && let Some(client) = slot.client.take() {
             let transfer = describe(slot, rooms);
             if state == State::Failed {
@@ -571,8 +608,8 @@ impl Transfers {
         let is_progress = std::mem::take(&mut slot.has_progress);
         if is_prepared && (slot.reported_state != Some(state) || is_progress) {
             slot.reported_state = Some(state);
-            self.changes += 1;
-            slot.last_change_number = self.changes;
+            self.change_count += 1;
+            slot.last_change_number = self.change_count;
             let transfer = Box::new(describe(slot, rooms));
             if !is_progress {
                 logs::info!(
@@ -597,23 +634,23 @@ fn warn_unless_writable(dir: &str, inboxes: &Inboxes, event_bus: &EventBus) {
     }
 }
 
-/// Finds the first rule that lets a peer send `size` bytes. Returns its directory and whether it accepts
-/// files automatically, or `None` if the peer may not send such a file.
+/// Returns the terms of the first rule that lets a peer send `size` bytes, or `None` if the peer may not send
+/// such a file.
 ///
 /// Without a rule, a contact (a paired peer) or a member of a private room may still offer any file, unless a
 /// rule names that peer and so limits the size, or `--allow-files` lists who may send.
-fn find_rule<'a>(
+fn find_permission<'a>(
     rules: &'a [FileRule],
     peer: &PeerId,
     size: u64,
     rooms: &Rooms,
-) -> Option<(Option<&'a String>, bool)> {
-    let mut has_rule = false;
+) -> Option<Permission<'a>> {
+    let mut has_rule_for_peer = false;
     for rule in rules.iter().filter(|rule| rooms.membership().includes(&rule.from, peer)) {
         if size <= rule.most_bytes {
-            return Some((rule.dir.as_ref(), rule.is_automatic));
+            return Some(Permission { dir: rule.dir.as_ref(), is_automatic: rule.is_automatic });
         }
-        has_rule = true;
+        has_rule_for_peer = true;
     }
     let is_member = || {
         rooms
@@ -624,8 +661,11 @@ fn find_rule<'a>(
     };
     let is_known =
         features::PAIRING.is_built && (rooms.membership().contact_name(peer).is_some() || is_member());
-    let has_list = rules.iter().any(|rule| !rule.is_automatic);
-    (is_known && !has_rule && !has_list && size <= FILE_BYTES).then_some((None, false))
+    let has_allow_list = rules.iter().any(|rule| !rule.is_automatic);
+    if !is_known || has_rule_for_peer || has_allow_list {
+        return None;
+    }
+    (size <= FILE_BYTES).then_some(Permission { dir: None, is_automatic: false })
 }
 
 /// Returns a transfer as frontends show it, with the peer's name and with hints added to its cause.

@@ -54,29 +54,30 @@ impl Unpacker {
         piece: &[u8],
         marks: &[Mark],
     ) -> io::Result<()> {
-        let mut done = 0;
+        let mut unpacked = 0;
         for &(at, reason) in marks {
-            if at < done || at >= piece.len() {
+            if at < unpacked || at >= piece.len() {
                 return Err(malformed());
             }
-            self.write(root, group_mode, &piece[done..at])?;
+            self.write(root, group_mode, &piece[unpacked..at])?;
             self.drop_reason = Some(reason);
-            done = at;
+            unpacked = at;
         }
-        self.write(root, group_mode, &piece[done..])
+        self.write(root, group_mode, &piece[unpacked..])
     }
 
     /// Unpacks the next bytes of the archive below `root`. `group_mode` is passed to [`apply_traits`].
     pub(super) fn write(&mut self, root: &File, group_mode: u32, mut bytes: &[u8]) -> io::Result<()> {
         loop {
-            // The length of the head. Until the fixed part is complete, the path counts as empty. The last
-            // two bytes of that part are the path's length, which `number` decodes.
-            let length = FIXED_BYTES + self.head.get(FIXED_BYTES - 2..FIXED_BYTES).map_or(0, number) as usize;
-            if length > FIXED_BYTES + FILE_PATH_BYTES {
+            // The last two bytes of the head's fixed part are the length of the path. Until they have
+            // arrived, the path counts as empty.
+            let path_bytes = self.head.get(FIXED_BYTES - 2..FIXED_BYTES).map_or(0, number) as usize;
+            let head_bytes = FIXED_BYTES + path_bytes;
+            if path_bytes > FILE_PATH_BYTES {
                 return Err(malformed());
             }
-            if self.head.len() < length {
-                let (part, rest) = bytes.split_at(bytes.len().min(length - self.head.len()));
+            if self.head.len() < head_bytes {
+                let (part, rest) = bytes.split_at(bytes.len().min(head_bytes - self.head.len()));
                 if part.is_empty() {
                     return Ok(());
                 }

@@ -131,11 +131,13 @@ impl Offer {
     }
 
     pub(super) async fn read(stream: &mut (impl AsyncRead + Unpin), version: Version) -> io::Result<Self> {
+        // The kind (1 byte), the token (8), the size (8), and the length of the name (1).
         let mut head = [0; 18];
         stream.read_exact(&mut head).await?;
         let [kind @ (0 | 1), .., length] = head else { return Err(io::ErrorKind::InvalidData.into()) };
         // From version 2 on, the name is followed by the type (1 byte) and the modification time (8).
-        let mut rest = vec![0; usize::from(length) + if version == Version::One { 0 } else { 9 }];
+        let traits_bytes = if version == Version::One { 0 } else { 9 };
+        let mut rest = vec![0; usize::from(length) + traits_bytes];
         stream.read_exact(&mut rest).await?;
         let (name, traits) = rest.split_at(length.into());
         let traits = traits
@@ -162,7 +164,7 @@ impl OfferStatus {
 
     /// Writes this verdict and closes the stream, without waiting for either. A sender that misses the
     /// verdict offers again.
-    pub(super) fn end(self, mut stream: Stream) {
+    pub(super) fn send_and_close(self, mut stream: Stream) {
         stream.write_all(&self.encode(0)).now_or_never();
         stream.close().now_or_never();
     }
@@ -183,7 +185,9 @@ impl Reply {
         let offset = number(&head[1..]);
         // The limit is doubled, because a count of further exceptions follows the named ones.
         let max_bytes = 2 * EXCEPTIONS_BYTES;
-        let mut text = vec![0; if verdict == Partial { offset.min(max_bytes as u64) as usize } else { 0 }];
+        // The verdict `Partial` has the length of its text in place of the offset.
+        let text_bytes = if verdict == Partial { offset.min(max_bytes as u64) as usize } else { 0 };
+        let mut text = vec![0; text_bytes];
         stream.read_exact(&mut text).await?;
         let mut exceptions = printable(&text);
         exceptions.truncate(exceptions.floor_char_boundary(max_bytes));

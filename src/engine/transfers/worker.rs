@@ -51,9 +51,13 @@ pub(super) enum Job {
     /// Save the record.
     Save,
     /// Append these bytes to an *upload* (a file whose bytes a client passes to this node for sending), and
-    /// examine the file to send once it is complete. The flag is whether the client will pass more bytes. If
-    /// it is set, the upload is incomplete even if it has reached its declared size.
-    Prepare(Vec<u8>, bool),
+    /// examine the file to send once it is complete.
+    Prepare {
+        bytes: Vec<u8>,
+        /// Whether the client will pass more bytes. If so, the upload is incomplete even if it has reached
+        /// its declared size.
+        has_more: bool,
+    },
     /// Send or receive pieces.
     MovePieces(Stream, Version),
 }
@@ -105,12 +109,12 @@ impl Worker {
         let result = match job {
             Job::Save => {
                 if self.record.transfer.state.has_ended() {
-                    self.record.clean();
+                    self.record.remove_temporary_files();
                 }
                 self.is_unsaved = self.record.save().is_some();
                 return self.report(None, true);
             }
-            Job::Prepare(bytes, has_more) => self.prepare(&bytes, has_more).map_err(JobError::Disk),
+            Job::Prepare { bytes, has_more } => self.prepare(&bytes, has_more).map_err(JobError::Disk),
             Job::MovePieces(mut stream, version) => {
                 // Give the stream a lower priority than the connection's other streams, and a larger window.
                 crate::net::unread::bulk::mark_bulk(&mut stream);
@@ -130,10 +134,12 @@ impl Worker {
         };
         match result {
             Ok(()) => {}
-            Err(JobError::Interrupted(e)) => self.record.set(State::Waiting, &format!("interrupted: {e}")),
+            Err(JobError::Interrupted(e)) => {
+                self.record.set_state(State::Waiting, &format!("interrupted: {e}"))
+            }
             Err(JobError::Disk(e)) => {
                 let state = if self.can_wait(&e) { State::Waiting } else { State::Failed };
-                self.record.set(state, &format!("'{}': {e}", self.record.source().display()))
+                self.record.set_state(state, &format!("'{}': {e}", self.record.source().display()))
             }
         }
         self.report(Some(&self.record), true);
@@ -146,10 +152,10 @@ impl Worker {
             [Errno::NOSPC, Errno::DQUOT, Errno::MFILE, Errno::NFILE, Errno::NOENT, Errno::IO, Errno::ROFS];
         let record = &self.record;
         let has_pieces = if record.transfer.is_inbound {
-            // Both are extensions of hidden files: `part` is the incomplete data, and `hashes` has what is
-            // needed to resume, which for a folder is its checkpoint.
-            let progress_file = if record.traits.kind.is_archive() { "hashes" } else { "part" };
-            fs::metadata(record.hidden_path(progress_file)).is_ok_and(|part| part.len() > 0)
+            // A folder's progress is in its checkpoint.
+            let progress_file =
+                if record.traits.kind.is_archive() { record.resume_path() } else { record.partial_path() };
+            fs::metadata(progress_file).is_ok_and(|metadata| metadata.len() > 0)
         } else {
             record.has_begun && record.transfer.offset > 0
         };
@@ -183,9 +189,9 @@ impl Worker {
         // Listing a large folder takes long even on a healthy disk, so it is not watched.
         drop(watch);
         let mut notes = Vec::new();
-        // A change of `modified` reveals a changed source. It is the modification time of a file, or a hash
-        // of the list of a folder's entries.
-        let (size, modified) = if needs_packing(record) {
+        // A change of `source_version` reveals a changed source. It is the modification time of a file, or a
+        // hash of the list of a folder's entries.
+        let (size, source_version) = if needs_packing(record) {
             let summary = listing::make(record)?;
             if !summary.exceptions.is_empty() {
                 notes.push(format!("{}{}", obstacle::OFFERED_PARTLY, summary.exceptions));
@@ -194,17 +200,17 @@ impl Worker {
         } else {
             // `locked::check` refuses a file that is this node's open history.
             let file = files::open(files::locked::check(&source)?)?;
-            let version = size_and_time(&file)?;
+            let (size, time) = size_and_time(&file)?;
             // Try to read past the stated size. Files in /proc claim to be empty, but have contents.
-            if file.read_at(&mut [0], version.0)? > 0 {
+            if file.read_at(&mut [0], size)? > 0 {
                 return Err(changed());
             }
-            version
+            (size, time)
         };
         record.transfer.size = size;
-        record.modified = modified;
+        record.source_version = source_version;
         record.transfer.offset = 0;
-        record.set(State::Waiting, "");
+        record.set_state(State::Waiting, "");
         if let Some(failure) = record.save() {
             self.is_unsaved = true;
             notes.push(failure);
@@ -220,7 +226,7 @@ impl Worker {
         buffer: &mut [u8],
         version: Version,
     ) -> Result<(), JobError> {
-        let Record { transfer: Transfer { size, offset: mut sent, .. }, modified, .. } = self.record;
+        let Record { transfer: Transfer { size, offset: mut sent, .. }, source_version, .. } = self.record;
         let watch = self.watch();
         let mut source = Source::open(&mut self.record, version)?;
         // The receiver has `sent` bytes, which may end within a piece. `offset` is the start of that piece.
@@ -234,7 +240,7 @@ impl Worker {
             self.report_progress(sent);
             let piece = wire::piece(buffer, offset, size);
             let watch = self.watch();
-            source.read(&mut piece[HASH_BYTES..], offset, (size, modified))?;
+            source.read(&mut piece[HASH_BYTES..], offset, (size, source_version))?;
             drop(watch);
             let mut preface = Preface::default();
             if let Source::Folder(packer) = &mut source {
@@ -252,6 +258,8 @@ impl Worker {
             let length = piece.len() - HASH_BYTES;
             // The buffer is the space for a hash, and then the piece. Send the hash of the whole piece and
             // only the bytes that the receiver lacks, in one write: the hash overwrites what precedes those.
+            // If the receiver has the first 100 bytes of the piece, for example, the hash goes to
+            // `piece[100..132]`, and the 101st byte of the data follows it.
             let rest = &mut piece[(sent - offset) as usize..];
             rest[..HASH_BYTES].copy_from_slice(&hash);
             stream.write_all(if preface.is_blank { &hash } else { rest }).map_err(JobError::Interrupted)?;
@@ -288,7 +296,7 @@ impl Worker {
         }
         result?;
         part.finish(&mut self.record)?;
-        self.record.clean();
+        self.record.remove_temporary_files();
         Ok(())
     }
 
@@ -340,7 +348,7 @@ impl Worker {
         let now = Instant::now();
         if now >= self.next_report {
             self.next_report = now + limits::TRANSFER_REPORT;
-            self.record.set(State::Running, "");
+            self.record.set_state(State::Running, "");
             self.report(Some(&self.record), false);
         }
     }
@@ -373,11 +381,11 @@ impl Source {
 
     /// Reads the next piece. A file's size and time are checked after the read, so that the receiver never
     /// completes a mix of two versions.
-    fn read(&mut self, data: &mut [u8], offset: u64, (size, modified): (u64, u64)) -> io::Result<()> {
+    fn read(&mut self, data: &mut [u8], offset: u64, (size, source_version): (u64, u64)) -> io::Result<()> {
         match self {
             Source::File(file) => {
                 let read = file.read_exact_at(data, offset);
-                if size_and_time(file)? == (size, modified) { read } else { Err(changed()) }
+                if size_and_time(file)? == (size, source_version) { read } else { Err(changed()) }
             }
             Source::Folder(packer) => packer.read_exact(data),
         }

@@ -165,13 +165,13 @@ mod tests {
             let fields = format!("1|100|1|{token}|0|1|{}|waiting|photo|/inbox/photo||", peer(1));
             Record::decode(fields.replace('|', "\0").as_bytes(), &file, &faults).expect("a record")
         };
-        let partial = download(7).hidden_path("part");
+        let partial = download(7).partial_path();
 
         let late = late_slot(download(7), &[slot_of(download(8))]).record;
-        assert_eq!((late.transfer.number, late.hidden_path("part")), (2, partial.clone()));
+        assert_eq!((late.transfer.number, late.partial_path()), (2, partial.clone()));
 
         assert_eq!(late.save(), None);
         let loaded = Record::load(file.clone(), &faults).ok().expect("the saved record");
-        assert_eq!((loaded.transfer.number, loaded.hidden_path("part")), (2, partial));
+        assert_eq!((loaded.transfer.number, loaded.partial_path()), (2, partial));
     }
 }

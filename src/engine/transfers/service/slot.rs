@@ -30,9 +30,9 @@ use crate::{
 /// The pauses between the offers of one file.
 const RETRY: Backoff = Backoff { first: limits::TRANSFER_RETRY_FIRST, most: limits::TRANSFER_RETRY_MOST };
 
-/// The error kind by which `send` reports that an offer needs version 2 of the protocol, while the peer has
-/// only version 1. The kind is only a marker. `Unsupported` is taken: it means that the peer offers no
-/// version at all.
+/// The error kind by which `open_and_offer` reports that an offer needs version 2 of the protocol, while the
+/// peer has only version 1. The kind is only a marker. `Unsupported` is taken: it means that the peer offers
+/// no version at all.
 const TOO_OLD: io::ErrorKind = io::ErrorKind::NotADirectory;
 
 /// One transfer in the node's list.
@@ -64,7 +64,7 @@ pub(super) struct Slot {
     /// peer.
     pub(super) lease: Option<Arc<Lease>>,
     /// The pause before the next offer.
-    pause: Duration,
+    retry_pause: Duration,
     /// The offset that the receiver last asked for.
     confirmed_offset: u64,
 }
@@ -106,7 +106,7 @@ pub(crate) enum StreamProgress {
 }
 
 /// Adds a timeout to a step.
-pub(super) fn wait(
+pub(super) fn with_timeout(
     time: Duration,
     step: Pin<Box<dyn Future<Output = io::Result<StreamProgress>> + Send>>,
 ) -> Wait {
@@ -120,7 +120,7 @@ pub(super) fn reply_and_close(mut stream: Stream, reply: Vec<u8>) -> Wait {
         stream.write_all(&reply).await?;
         stream.close().await.map(|()| StreamProgress::Ended)
     };
-    wait(limits::TRANSFER_STALL, Box::pin(write))
+    with_timeout(limits::TRANSFER_STALL, Box::pin(write))
 }
 
 impl Slot {
@@ -138,7 +138,7 @@ impl Slot {
             wait: None,
             has_unknown_size: false,
             lease: None,
-            pause: Duration::ZERO,
+            retry_pause: Duration::ZERO,
             confirmed_offset: 0,
         }
     }
@@ -155,7 +155,7 @@ impl Slot {
     /// Ends the transfer with this state, unless it has ended already.
     pub(super) fn end(&mut self, state: State, cause: &str) {
         if !self.state().has_ended() {
-            self.record.set(state, cause);
+            self.record.set_state(state, cause);
             self.on_ended();
         }
     }
@@ -165,9 +165,9 @@ impl Slot {
     fn on_ended(&mut self) {
         self.abort_stream();
         self.is_unsaved = true;
-        let is_withdrawn = !self.record.transfer.is_inbound && !self.record.has_arrived();
+        let must_withdraw = !self.record.transfer.is_inbound && !self.record.has_arrived();
         self.wait = match self.lease.take() {
-            Some(lease) if is_withdrawn => Some(self.withdraw(lease)),
+            Some(lease) if must_withdraw => Some(self.withdraw(lease)),
             _ => None,
         };
     }
@@ -189,7 +189,7 @@ impl Slot {
         match command {
             _ if state.has_ended() => return Err(CommandError::Ended),
             FileCommand::Accept(_) if is_inbound && state == State::Offered => {
-                self.record.set(State::Waiting, "");
+                self.record.set_state(State::Waiting, "");
                 self.is_unsaved = true;
             }
             FileCommand::Accept(_) => return Err(CommandError::NotOffered),
@@ -197,7 +197,9 @@ impl Slot {
                 if state != State::Preparing {
                     return Err(CommandError::NotUploading);
                 }
-                if self.client.is_some() || !self.has_unknown_size && bytes.len() as u64 > size - offset {
+                // `client` is set while the previous bytes are still being written.
+                let is_too_early = self.client.is_some();
+                if is_too_early || !self.has_unknown_size && bytes.len() as u64 > size - offset {
                     // Later bytes would be written at the wrong offset.
                     self.end(State::Failed, "a broken upload");
                     return Err(CommandError::BrokenUpload);
@@ -206,8 +208,9 @@ impl Slot {
                     self.record.transfer.size = offset + bytes.len() as u64;
                     self.has_unknown_size = has_more;
                 }
-                self.job = Some(Job::Prepare(bytes, self.has_unknown_size));
+                self.job = Some(Job::Prepare { bytes, has_more: self.has_unknown_size });
             }
+            // The only other command for one transfer is `Cancel`.
             _ => self.end(State::Cancelled, ""),
         }
         Ok(self)
@@ -231,13 +234,13 @@ impl Slot {
             None => self.end(State::Failed, "it has waited too long"),
             Some(Ok(StreamProgress::OfferWritten(mut stream, version))) => {
                 if !self.record.has_begun {
-                    self.record.set(State::Offered, "");
+                    self.record.set_state(State::Offered, "");
                 }
                 let read = async move {
                     let reply = Reply::read(&mut stream).await?;
                     Ok(StreamProgress::ReplyRead(stream, version, reply))
                 };
-                self.wait = Some(wait(limits::TRANSFER_PATIENCE, Box::pin(read)));
+                self.wait = Some(with_timeout(limits::TRANSFER_PATIENCE, Box::pin(read)));
             }
             Some(Ok(StreamProgress::ReplyRead(stream, version, reply))) => {
                 self.on_reply(stream, version, &reply)
@@ -268,7 +271,7 @@ impl Slot {
         if has_advanced || !self.record.has_begun {
             // The transfer makes progress. The next interruption may only be a relay's limit, and no reason
             // to pause.
-            self.pause = Duration::ZERO;
+            self.retry_pause = Duration::ZERO;
             if let Some(lease) = &self.lease {
                 lease.on_progress();
             }
@@ -320,9 +323,9 @@ impl Slot {
             self.wait = Some(match lease {
                 Some(lease) if !is_inbound => self.offer(lease),
                 // Wait for the sender, or for acceptance.
-                Some(_) => wait(limits::TRANSFER_PATIENCE, Box::pin(std::future::pending())),
+                Some(_) => with_timeout(limits::TRANSFER_PATIENCE, Box::pin(std::future::pending())),
                 // Wait for the next bytes of an upload.
-                None => wait(limits::TRANSFER_STALL, Box::pin(std::future::pending())),
+                None => with_timeout(limits::TRANSFER_STALL, Box::pin(std::future::pending())),
             });
         }
         lane
@@ -341,15 +344,15 @@ impl Slot {
         }
     }
 
-    /// Offers the file after `self.pause`, and lengthens that pause for the next offer.
+    /// Offers the file after `retry_pause`, and lengthens that pause for the next offer.
     fn offer(&mut self, lease: Arc<Lease>) -> Wait {
         let offer = self.as_offer();
-        let pause = RETRY.advance(&mut self.pause);
+        let pause = RETRY.advance(&mut self.retry_pause);
         let write = async move {
-            let (stream, version) = send(&lease, &offer, pause).await?;
+            let (stream, version) = open_and_offer(&lease, &offer, pause).await?;
             Ok(StreamProgress::OfferWritten(stream, version))
         };
-        wait(limits::TRANSFER_PATIENCE, Box::pin(write))
+        with_timeout(limits::TRANSFER_PATIENCE, Box::pin(write))
     }
 
     /// Withdraws the offer, and retries until the receiver has read the withdrawal or the time is up.
@@ -358,7 +361,7 @@ impl Slot {
         let write = async move {
             let mut pause = Duration::ZERO;
             loop {
-                let sent = match send(&lease, &withdrawal, pause).await {
+                let sent = match open_and_offer(&lease, &withdrawal, pause).await {
                     Err(e) if matches!(e.kind(), io::ErrorKind::Unsupported | TOO_OLD) => return Err(e),
                     sent => sent,
                 };
@@ -371,7 +374,7 @@ impl Slot {
                 pause = RETRY.after(pause);
             }
         };
-        wait(limits::TRANSFER_STALL, Box::pin(write))
+        with_timeout(limits::TRANSFER_STALL, Box::pin(write))
     }
 
     fn as_offer(&self) -> Offer {
@@ -388,10 +391,11 @@ impl Slot {
 
 /// After a pause, opens a stream with the best version of the protocol that the peer has, and writes an
 /// offer.
-async fn send(lease: &Lease, offer: &Offer, pause: Duration) -> io::Result<(Stream, Version)> {
+async fn open_and_offer(lease: &Lease, offer: &Offer, pause: Duration) -> io::Result<(Stream, Version)> {
     Delay::new(pause).await;
     let kind = offer.traits.unwrap_or_default().kind;
     let mut version = if kind == Kind::Folder { Version::Three } else { Version::Two };
+    // Fall back to the next lower version for as long as the peer lacks the protocol.
     let mut stream = loop {
         version = match (lease.open(version.protocol()).await, version) {
             (Err(e), Version::Three) if e.kind() == io::ErrorKind::Unsupported => Version::Two,
