@@ -116,9 +116,10 @@ impl Tunnel {
         // Tell the peer how many channels this end takes. Each needs a file descriptor, so that is the number
         // of spare descriptors, within fixed bounds.
         session.announce(ports::spare_files().clamp(limits::TUNNEL_CHANNELS, TUNNEL_PLACES));
+        // The number by which the peer's datagrams address this end.
+        let (own_tag, _) = session.tags();
         Tunnel {
-            // The first tag is the number by which the peer's datagrams address this end.
-            carrier: carriers.map(|carriers| Carrier::new(carriers, peer, session.tags().0)),
+            carrier: carriers.map(|carriers| Carrier::new(carriers, peer, own_tag)),
             peer,
             inputs,
             lease,
@@ -139,7 +140,7 @@ impl Tunnel {
 
     /// Does all the work that is possible now, and returns the next deadline. An error ends the tunnel.
     fn step(&mut self, now: Instant, cx: &mut Context<'_>) -> Result<Option<Instant>, Reason> {
-        let inputs = self.poll_inputs(now, cx);
+        let inputs_result = self.poll_inputs(now, cx);
         if let Some(opener) = &mut self.opener
             && let Poll::Ready(stream) = opener.poll(&self.lease, now, cx)
         {
@@ -147,10 +148,10 @@ impl Tunnel {
         }
         // Errors are returned only after the data that came before them is delivered, as far as the sockets
         // accept it.
-        let read = self.poll_read(cx);
+        let read_result = self.poll_read(cx);
         self.poll_carrier(now, cx);
-        let mut channels = self.poll_channels(now, cx);
-        inputs.and(read)?;
+        let mut channels_due = self.poll_channels(now, cx);
+        inputs_result.and(read_result)?;
         // While the queue is short and the stream accepts all of it, refill the queue from the channels at
         // once. Otherwise this task and those that carry the stream would each have to be woken for every
         // refill. A long queue is not refilled like that: the tunnel would outrun those tasks, and other
@@ -160,11 +161,12 @@ impl Tunnel {
             if !self.session.log.is_queue_short() || !self.write_full_queue(cx)? {
                 break;
             }
-            channels = self.poll_channels(now, cx);
+            channels_due = self.poll_channels(now, cx);
         }
         // An idle tunnel frees its buffers.
-        let trim = Some(self.last_active + limits::TUNNEL_TRIM).filter(|trim| now < *trim);
-        if trim.is_none() {
+        let trim_at = self.last_active + limits::TUNNEL_TRIM;
+        let trim_due = if now < trim_at { Some(trim_at) } else { None };
+        if trim_due.is_none() {
             self.session.trim();
             self.buffer = Vec::new();
         }
@@ -174,15 +176,13 @@ impl Tunnel {
         let is_unused = self.opener.is_some() && self.session.channels.is_empty();
         self.is_unused.store(is_unused, Ordering::Relaxed);
         // The tunnel times out when it has had no working link, or as the initiator no channel, for too long.
-        let end = self
-            .down_since
-            .or(is_unused.then_some(self.last_active))
-            .map(|since| since + limits::TUNNEL_PATIENCE);
-        if end.is_some_and(|end| end <= now) {
+        let useless_since = self.down_since.or(is_unused.then_some(self.last_active));
+        let timeout_at = useless_since.map(|since| since + limits::TUNNEL_PATIENCE);
+        if timeout_at.is_some_and(|timeout_at| timeout_at <= now) {
             return Err(Reason::TimedOut);
         }
-        let retry = self.opener.as_ref().and_then(|opener| opener.retry_at);
-        Ok([channels, trim, end, retry].into_iter().flatten().min())
+        let retry_at = self.opener.as_ref().and_then(|opener| opener.retry_at);
+        Ok([channels_due, trim_due, timeout_at, retry_at].into_iter().flatten().min())
     }
 
     fn poll_inputs(&mut self, now: Instant, cx: &mut Context<'_>) -> Result<(), Reason> {
@@ -205,7 +205,7 @@ impl Tunnel {
                 }
                 TunnelInput::Permissions(permissions) => {
                     for (channel, _) in &mut self.session.channels {
-                        if find(&permissions, &channel.service).is_none() {
+                        if find_permission(&permissions, &channel.service).is_none() {
                             channel.abort(Reason::Denied, &mut self.session.log);
                         }
                     }
@@ -225,7 +225,7 @@ impl Tunnel {
 
     fn poll_write(&mut self, cx: &mut Context<'_>) -> Result<(), Reason> {
         let written = self.link.as_mut().map(|link| link.poll_write(&mut self.session.log, cx));
-        self.on_link(written, cx)
+        self.on_link_result(written, cx)
     }
 
     /// Writes to the link if the send queue is full. Returns whether it was full and now has space.
@@ -242,11 +242,11 @@ impl Tunnel {
             self.buffer = vec![0; TUNNEL_READ_BYTES];
         }
         let read = self.link.as_mut().map(|link| link.poll_read(&mut self.session, &mut self.buffer, cx));
-        self.on_link(read, cx)
+        self.on_link_result(read, cx)
     }
 
     /// Handles the result of polling the link, and drops the link if it has failed.
-    fn on_link(
+    fn on_link_result(
         &mut self,
         result: Option<Poll<Result<(), LinkError>>>,
         cx: &Context<'_>,
@@ -306,21 +306,20 @@ impl Tunnel {
         let total_bytes = total_memory.load(Ordering::Relaxed);
         let usage = memory::usage(now);
         let free_bytes = limits::TUNNEL_BYTES.saturating_sub(total_bytes);
-        // Both calls limit the flow-control windows: by the budget of all tunnels, and by the process's
-        // memory.
+        // The flow-control windows are limited by the budget of all tunnels, and by the process's memory.
         log.set_window_from_free_bytes(free_bytes);
-        log.limit(memory::window(), total_bytes);
+        log.limit_window(memory::window(), total_bytes);
         let mut gate = MemoryGate::new(usage, channels);
         let has_flows = channels.iter().any(|(_, endpoint)| endpoint.as_ref().is_some_and(TunnelEnd::is_udp));
         let route = match (carrier, peer_tag) {
             (Some(carrier), Some(tag)) if has_flows => carrier.route(tag, cx),
             _ => None,
         };
-        let mut resources =
-            PollResources { buffer, was_full: route.as_ref().is_some_and(|route| route.is_full), route };
-        let mut used = 0;
-        let before = log.len();
-        let count = channels.len();
+        let was_route_full = route.as_ref().is_some_and(|route| route.is_full);
+        let mut resources = PollResources { buffer, route, was_route_full };
+        let mut channel_bytes = 0;
+        let log_bytes_before = log.len();
+        let count_before = channels.len();
         channels.retain_mut(|(channel, endpoint)| {
             if endpoint.is_none() {
                 if channel.reset.is_none() && !gate.admits(&channel.service) {
@@ -353,25 +352,26 @@ impl Tunnel {
                 return false;
             }
             *last_active = endpoint.last_active.max(*last_active);
-            used += channel.memory().max(channel.min_window) + endpoint.memory();
+            channel_bytes += channel.memory().max(channel.min_window) + endpoint.memory();
             due = due.into_iter().chain(deadline).min();
             true
         });
-        if has_waiting_channels && channels.len() < count {
+        if has_waiting_channels && channels.len() < count_before {
             cx.waker().wake_by_ref();
         }
         // The first channel may have filled the log, so the channels take turns at being first.
-        if log.len() > before && !channels.is_empty() {
+        if log.len() > log_bytes_before && !channels.is_empty() {
             let first = channels.remove(0);
             channels.push(first);
         }
-        self.set_memory(used + self.session.log.len());
+        self.set_memory(channel_bytes + self.session.log.len());
         due
     }
 
     /// Records how many bytes this tunnel holds, and updates the total of all tunnels.
     fn set_memory(&mut self, bytes: usize) {
         let before = std::mem::replace(&mut self.own_memory, bytes);
+        // If the bytes have decreased, the wrapping addition subtracts the difference.
         self.total_memory.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
     }
 
@@ -407,7 +407,8 @@ impl Future for Tunnel {
         }
         if let Some(end) = self.end_deadline {
             // The peer drops the stream when it has read the last frame.
-            if self.poll_read(cx).and(self.poll_write(cx)).is_err() || self.link.is_none() || end <= now {
+            let has_failed = self.poll_read(cx).and(self.poll_write(cx)).is_err();
+            if has_failed || self.link.is_none() || end <= now {
                 return Poll::Ready(());
             }
             due = Some(end);
@@ -430,7 +431,7 @@ fn connect(
     now: Instant,
 ) -> Result<TunnelEnd, Reason> {
     let Permission { service, calls, includes_ipv6 } =
-        find(permissions, &channel.service).ok_or(Reason::Denied)?;
+        find_permission(permissions, &channel.service).ok_or(Reason::Denied)?;
     if channel.reset.is_some() {
         return Err(Reason::Denied);
     }
@@ -444,7 +445,7 @@ fn connect(
 }
 
 /// Returns the permission that covers the service with this name.
-fn find<'a>(permissions: &'a [Permission], name: &str) -> Option<&'a Permission> {
+fn find_permission<'a>(permissions: &'a [Permission], name: &str) -> Option<&'a Permission> {
     let service: Service = name.parse().ok()?;
     let granted = |service: &Service| permissions.iter().find(|permission| permission.service == *service);
     granted(&service).or_else(|| match &service {

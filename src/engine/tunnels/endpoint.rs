@@ -57,7 +57,7 @@ pub(super) struct PollResources<'a> {
     /// The QUIC connection that carries UDP datagrams outside the tunnel's stream, if there is one.
     pub(super) route: Option<Route<'a>>,
     /// Whether the send queue of `route` was full when the poll began.
-    pub(super) was_full: bool,
+    pub(super) was_route_full: bool,
 }
 
 /// The socket of one channel, with the state of its copying.
@@ -76,7 +76,7 @@ pub(super) struct TunnelEnd {
     /// greeting nor a `failure`.
     reports_break: bool,
     /// Whether a write to the socket has failed. The local program's last data may still be there to read.
-    is_broken: bool,
+    has_write_failed: bool,
     /// Whether a write has reported a reset. The kernel reports it only once, so a later read returns 0
     /// bytes, which must not be taken for a normal end.
     is_reset: bool,
@@ -151,7 +151,7 @@ impl TunnelEnd {
             failure,
             greeting: None,
             reports_break: false,
-            is_broken: false,
+            has_write_failed: false,
             is_reset: false,
             other_loopback: None,
             is_shut_down: false,
@@ -175,12 +175,17 @@ impl TunnelEnd {
         if is_queued && matches!(self.service, Service::Port(_)) {
             self.last_active = now;
         }
-        let time = match (channel.is_accepted, self.is_udp()) {
-            (false, _) => self.initiator.map_or(limits::TUNNEL_OPEN, |initiator| initiator.patience),
-            (true, true) => self.idle_time(channel, has_waiting_channels),
-            (true, false) => channel.is_lingering().then_some(limits::TUNNEL_PATIENCE)?,
+        let timeout = if !channel.is_accepted {
+            self.initiator.map_or(limits::TUNNEL_OPEN, |initiator| initiator.patience)
+        } else if self.is_udp() {
+            self.idle_time(channel, has_waiting_channels)
+        } else if channel.is_lingering() {
+            limits::TUNNEL_PATIENCE
+        } else {
+            // An open TCP connection may be idle for any time.
+            return None;
         };
-        Some(self.last_active + time)
+        Some(self.last_active + timeout)
     }
 
     pub(super) fn is_udp(&self) -> bool {
@@ -202,7 +207,7 @@ impl TunnelEnd {
         if !self.poll_accepted(channel, log, cx)? {
             return Ok(());
         }
-        if !resources.was_full {
+        if !resources.was_route_full {
             self.flow.sent_while_full = 0;
         }
         for _ in 0..TUNNEL_CALLS {
@@ -215,7 +220,12 @@ impl TunnelEnd {
                 self.read(channel, log, resources.buffer, cx)?
             };
             if written.is_pending() && read.is_pending() {
-                return if self.is_broken && channel.has_sent_all { Err(Reason::Lost) } else { Ok(()) };
+                // After a failed write, the channel is reset once the socket has been read to its end.
+                return if self.has_write_failed && channel.has_sent_all {
+                    Err(Reason::Lost)
+                } else {
+                    Ok(())
+                };
             }
             self.last_active = now;
         }
@@ -226,10 +236,14 @@ impl TunnelEnd {
     /// Reports the end of the channel to a frontend that still waits for it.
     pub(super) fn close(&self, peer: PeerId, reason: Reason) {
         if let Some(failure) = &self.failure {
+            // A frontend that has got all of the peer's data has no failure to report.
             failure.set(if self.is_shut_down { None } else { Some(reason) });
         }
+        // The greeting is taken when the channel is accepted, so until then the frontend still waits for its
+        // first answer.
+        let awaits_answer = self.greeting.is_some() || self.reports_break;
         if let (Some(reply), Some(Initiator { local, .. })) = (&self.reply, &self.initiator)
-            && (self.greeting.is_some() || self.reports_break)
+            && awaits_answer
         {
             // The frontend may have stopped waiting.
             let _ = reply.force_send(Err(refusal(local, peer, &self.service, reason)));
@@ -287,7 +301,7 @@ impl TunnelEnd {
         let has_data = !unread.is_empty();
         if has_data {
             let written = ready!(self.socket.poll_write(cx, |socket| socket.send(unread)));
-            self.is_broken |= written.is_err();
+            self.has_write_failed |= written.is_err();
             self.is_reset |= written.as_ref().is_err_and(|e| e.kind() != io::ErrorKind::BrokenPipe);
             channel.consume(written.unwrap_or(unread.len()), log);
         }
@@ -309,7 +323,7 @@ impl TunnelEnd {
         buffer: &mut [u8],
         cx: &mut Context<'_>,
     ) -> Poll<Result<(), Reason>> {
-        let sendable_bytes = channel.room(log).min(buffer.len());
+        let sendable_bytes = channel.sendable_bytes(log).min(buffer.len());
         if sendable_bytes == 0 {
             return Poll::Pending;
         }

@@ -204,7 +204,7 @@ impl Tunnels {
                 // stream.
                 Wakeup::Express(StreamEvent::Inbound(Caller { peer, .. }, stream)) => {
                     if let Some(tunnel) =
-                        self.tunnels.iter_mut().find(|it| it.peer == peer && !it.is_initiator)
+                        self.tunnels.iter_mut().find(|tunnel| tunnel.peer == peer && !tunnel.is_initiator)
                     {
                         let _ = tunnel.inputs.try_send(TunnelInput::Express(stream));
                     }
@@ -224,17 +224,17 @@ impl Tunnels {
         let permissions = self.permissions(&caller.peer, rooms);
         if !permissions.is_empty() {
             // If there are too many tunnels, the peer tries again.
-            self.send(caller.peer, false, TunnelInput::Permissions(permissions));
-            self.send(caller.peer, false, TunnelInput::Stream(stream));
+            let is_initiator = false;
+            self.send_to_tunnel(caller.peer, is_initiator, TunnelInput::Permissions(permissions));
+            self.send_to_tunnel(caller.peer, is_initiator, TunnelInput::Stream(stream));
             return;
         }
         logs::debug!("{} has no permission to open a tunnel", caller.peer);
         let refuse = async move {
             stream.write_all(&REFUSAL).await?;
             stream.flush().await?;
-            // A reset could overtake the refusal, so read past the peer's hello until the peer closes the
-            // stream.
-            // The buffer is longer than the hello, so the read ends only when the stream does.
+            // A reset could overtake the refusal, so wait until the peer closes the stream. The buffer is
+            // longer than the peer's hello, so the read ends only when the stream does.
             stream.read_exact(&mut [0; REFUSAL.len() + 1]).await
         };
         self.protocol.serve(caller, async { drop(io_timeout(STREAM_PATIENCE, refuse).await) }, ());
@@ -279,11 +279,16 @@ impl Tunnels {
     pub(crate) fn open(&mut self, open: OpenChannel, failure: Option<Arc<Failure>>, reply: &Reply) {
         let peer = open.peer;
         let service = open.service.clone();
-        let is_begun = self.memory.load(Ordering::Relaxed) < limits::TUNNEL_BYTES
-            && TunnelEnd::for_frontend(open, failure, (reply.clone(), self.initiator), Instant::now())
-                .is_ok_and(|endpoint| {
-                    self.send(peer, true, TunnelInput::Open(service.clone(), Box::new(endpoint))).is_some()
-                });
+        let has_memory = self.memory.load(Ordering::Relaxed) < limits::TUNNEL_BYTES;
+        let mut is_begun = false;
+        if has_memory
+            && let Ok(endpoint) =
+                TunnelEnd::for_frontend(open, failure, (reply.clone(), self.initiator), Instant::now())
+        {
+            let is_initiator = true;
+            let input = TunnelInput::Open(service.clone(), Box::new(endpoint));
+            is_begun = self.send_to_tunnel(peer, is_initiator, input).is_some();
+        }
         if !is_begun {
             // The frontend may have stopped waiting.
             let _ = reply.try_send(Err(refusal(&self.initiator.local, peer, &service, Reason::Busy)));
@@ -393,8 +398,12 @@ impl Tunnels {
             let lacks_name = namings
                 .iter()
                 .any(|naming| naming.peer == *peer && rooms.membership().validity(naming) != Validity::Holds);
-            for grantee in from.iter().filter(|grantee| !(lacks_name && **grantee == Grantee::Peer(*peer))) {
-                grant(service, grantee, Some(calls));
+            for grantee in from {
+                // A grant to the peer by its name is paused, but a grant to its room still applies.
+                let is_paused = lacks_name && *grantee == Grantee::Peer(*peer);
+                if !is_paused {
+                    grant(service, grantee, Some(calls));
+                }
             }
         }
         permissions
@@ -423,7 +432,7 @@ impl Tunnels {
 
     /// Sends an input to the tunnel with a peer, which is started if there is none. `is_initiator` selects
     /// the tunnel that this node has initiated, rather than the peer's. Returns `None` if a limit is reached.
-    fn send(&mut self, peer: PeerId, is_initiator: bool, input: TunnelInput) -> Option<()> {
+    fn send_to_tunnel(&mut self, peer: PeerId, is_initiator: bool, input: TunnelInput) -> Option<()> {
         self.tunnels.retain(|tunnel| !tunnel.inputs.is_closed());
         let mut other_tunnels = 0;
         for tunnel in self.tunnels.iter_mut().filter(|tunnel| tunnel.is_initiator == is_initiator) {

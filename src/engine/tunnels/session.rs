@@ -82,21 +82,34 @@ pub(super) struct Session<E> {
     is_initiator: bool,
     id: SessionId,
     /// The session of the other end, once its hello has arrived.
-    other: Option<SessionId>,
+    peer_session: Option<SessionId>,
     pub(super) log: SendLog,
     pub(super) channels: Vec<(Channel, Option<E>)>,
     /// The number of channels that each end accepts at once.
     places: PlaceCounts,
-    next_channel: u32,
+    latest_channel_id: u32,
     /// The number of bytes received from the other end's current session.
     received: u32,
     /// The bytes of an incomplete header, and of the service name that follows it.
-    frame: Vec<u8>,
-    /// The channel of the data frame that is being received, and how many of its bytes are missing.
-    data: (u32, usize),
+    partial_frame: Vec<u8>,
+    /// The data frame whose payload is being received.
+    data_frame: DataFrame,
+}
+
+/// A data frame whose header has arrived.
+#[derive(Clone, Copy, Default)]
+struct DataFrame {
+    channel: u32,
+    /// How much of the payload has yet to arrive. With 0, the next byte belongs to a header.
+    missing_bytes: usize,
 }
 
 /// The bytes that this end has queued, and that the other end has not acknowledged.
+///
+/// ```text
+///  ...acknowledged | in flight (`written`) | the queue, not written yet |
+///                  |<---------------------- `bytes` ------------------->|
+/// ```
 #[derive(Default)]
 pub(super) struct SendLog {
     bytes: VecDeque<u8>,
@@ -146,14 +159,14 @@ impl<E> Session<E> {
         Session {
             is_initiator,
             id: random.max(1).to_be_bytes(),
-            other: None,
+            peer_session: None,
             log: SendLog { max_window: limits::TUNNEL_WINDOW, ..SendLog::default() },
             channels: Vec::new(),
             places: PlaceCounts::default(),
-            next_channel: 0,
+            latest_channel_id: 0,
             received: 0,
-            frame: Vec::new(),
-            data: (0, 0),
+            partial_frame: Vec::new(),
+            data_frame: DataFrame::default(),
         }
     }
 
@@ -161,7 +174,7 @@ impl<E> Session<E> {
     pub(super) fn hello(&self) -> TunnelHello {
         let mut hello = REFUSAL;
         hello[..8].copy_from_slice(&self.id);
-        hello[8..16].copy_from_slice(&self.other.unwrap_or_default());
+        hello[8..16].copy_from_slice(&self.peer_session.unwrap_or_default());
         hello[16..].copy_from_slice(&self.received.to_be_bytes());
         hello
     }
@@ -170,12 +183,15 @@ impl<E> Session<E> {
     /// has overtaken cannot, because it asks for bytes that are gone.
     pub(super) fn on_hello(&mut self, hello: &TunnelHello) -> Result<bool, Reason> {
         let id = *hello.first_chunk().filter(|id| **id != [0; 8]).ok_or(Reason::Denied)?;
-        if self.other.replace(id).is_some_and(|other| other != id) {
+        if self.peer_session.replace(id).is_some_and(|known| known != id) {
             self.on_restart();
         }
+        // Everything that the other end has not acknowledged is written again on the new stream.
         self.log.written = 0;
         self.log.tunnel = number(&id[4..]) ^ number(&self.id[4..]);
-        let received = if hello[8..16] == self.id { number(&hello[16..]) } else { 0 };
+        // The hello's count of received bytes is valid only if it refers to this end's present session.
+        let knows_this_session = hello[8..16] == self.id;
+        let received = if knows_this_session { number(&hello[16..]) } else { 0 };
         Ok(self.log.acknowledge(received, self.log.bytes.len()))
     }
 
@@ -184,8 +200,8 @@ impl<E> Session<E> {
     fn on_restart(&mut self) {
         self.log = SendLog { max_window: self.log.max_window, ..SendLog::default() };
         self.received = 0;
-        self.data = (0, 0);
-        self.frame.clear();
+        self.data_frame = DataFrame::default();
+        self.partial_frame.clear();
         self.announce_again();
         for (channel, _) in &mut self.channels {
             if self.is_initiator && !channel.is_accepted && channel.reset.is_none() {
@@ -198,9 +214,13 @@ impl<E> Session<E> {
 
     /// Adds a channel to a service. The other end learns of it when [`Self::admit`] opens it.
     pub(super) fn open(&mut self, service: String, endpoint: E) {
-        self.next_channel = self.next_channel.wrapping_add(1);
-        let channel =
-            Channel { id: self.next_channel, service, admission: Admission::Waiting, ..Channel::default() };
+        self.latest_channel_id = self.latest_channel_id.wrapping_add(1);
+        let channel = Channel {
+            id: self.latest_channel_id,
+            service,
+            admission: Admission::Waiting,
+            ..Channel::default()
+        };
         self.channels.push((channel, Some(endpoint)));
     }
 
@@ -210,21 +230,21 @@ impl<E> Session<E> {
     /// The reason for which the tunnel must end.
     pub(super) fn receive(&mut self, mut bytes: &[u8]) -> Result<(), Reason> {
         while let [byte, ..] = bytes {
-            let (id, missing) = self.data;
+            let DataFrame { channel: id, missing_bytes } = self.data_frame;
             // Take the rest of a data frame's payload in one piece, and anything else byte by byte.
-            let (taken, rest) = bytes.split_at(missing.min(bytes.len()).max(1));
+            let (taken, rest) = bytes.split_at(missing_bytes.min(bytes.len()).max(1));
             self.received = self.received.wrapping_add(taken.len() as u32);
             bytes = rest;
-            if missing == 0 {
-                self.frame.push(*byte);
-                self.parse()?;
+            if missing_bytes == 0 {
+                self.partial_frame.push(*byte);
+                self.handle_frame()?;
                 continue;
             }
-            self.data.1 -= taken.len();
+            self.data_frame.missing_bytes -= taken.len();
             if let Some(channel) = find(&mut self.channels, id) {
                 // Skip the bytes that have already arrived as a copy on the express stream.
                 let new = channel.counters.on_data(taken);
-                channel.take(new)?;
+                channel.buffer_received(new)?;
             }
         }
         // Only a peer that sends requests and never acknowledges can fill the log this far. `Unsupported`
@@ -233,25 +253,30 @@ impl<E> Session<E> {
     }
 
     /// Handles the buffered frame if it is complete.
-    fn parse(&mut self) -> Result<(), Reason> {
-        let Some((header, name)) = self.frame.split_first_chunk::<HEADER_BYTES>() else { return Ok(()) };
+    fn handle_frame(&mut self) -> Result<(), Reason> {
+        let Some((header, name)) = self.partial_frame.split_first_chunk::<HEADER_BYTES>() else {
+            return Ok(());
+        };
         let id = number(&header[1..]);
         let value = number(&header[5..]);
         let length = value as usize;
         let is_full = self.is_full();
         let is_extra = header[0] == OPEN_EXTRA;
+        let kind = if is_extra { OPEN } else { header[0] };
         self.places.is_known = true;
-        match (if is_extra { OPEN } else { header[0] }, find(&mut self.channels, id)) {
-            (DATA, _) => self.data = (id, length),
+        match (kind, find(&mut self.channels, id)) {
+            (DATA, _) => self.data_frame = DataFrame { channel: id, missing_bytes: length },
+            // Only the initiator may open a channel, with an unused ID and a name of a valid length.
             (OPEN, known) if self.is_initiator || known.is_some() || length > SERVICE_NAME_BYTES => {
                 return Err(Reason::Unsupported);
             }
+            // The name has not arrived completely.
             (OPEN, _) if name.len() < length => return Ok(()),
             (OPEN, _) if is_full => self.log.push(RESET, id, Reason::Busy as u32),
             (OPEN, _) => {
                 let mut channel =
                     Channel { id, service: String::from_utf8_lossy(name).into(), ..Channel::default() };
-                channel.place(is_extra, is_extra);
+                channel.take_place(is_extra, is_extra);
                 self.channels.push((channel, None));
             }
             (PLACES, _) => self.places.theirs = Some(length),
@@ -272,13 +297,13 @@ impl<E> Session<E> {
             (END, _) => return Err(Reason::Lost),
             _ => {}
         }
-        self.frame.clear();
+        self.partial_frame.clear();
         Ok(())
     }
 
     /// Frees the unused capacity of the log, and requests an acknowledgement so that it can shrink further.
     pub(super) fn trim(&mut self) {
-        self.log.poll();
+        self.log.request_ack();
         self.log.bytes.shrink_to_fit();
     }
 }
@@ -289,18 +314,19 @@ impl SendLog {
     /// windows share the first half of the total, small ones the next quarter, and the rest is for new
     /// channels.
     pub(super) fn set_window_from_free_bytes(&mut self, free: usize) {
-        self.max_window = (free.saturating_sub(limits::TUNNEL_BYTES / 4) / 16)
-            .max(free.saturating_sub(limits::TUNNEL_BYTES / 2))
-            .clamp(limits::TUNNEL_WINDOW, limits::TUNNEL_WINDOW_MOST);
+        let small_window = free.saturating_sub(limits::TUNNEL_BYTES / 4) / 16;
+        let large_window = free.saturating_sub(limits::TUNNEL_BYTES / 2);
+        self.max_window =
+            small_window.max(large_window).clamp(limits::TUNNEL_WINDOW, limits::TUNNEL_WINDOW_MOST);
     }
 
     /// Lowers the maximum window to what the process can afford. `window` is the size of one window that its
     /// memory allows, and all tunnels hold `total_bytes`. The limit is what is left of two such windows,
     /// `2 * window - total_bytes`, but at least `window / 8` and at most `window`.
-    pub(super) fn limit(&mut self, window: usize, total_bytes: usize) {
+    pub(super) fn limit_window(&mut self, window: usize, total_bytes: usize) {
         let left = window.saturating_mul(2).saturating_sub(total_bytes).clamp(window / 8, window);
         self.max_window = self.max_window.min(left.max(limits::TUNNEL_WINDOW));
-        release(&mut self.bytes, window);
+        shrink_to_window(&mut self.bytes, window);
     }
 
     pub(super) fn len(&self) -> usize {
@@ -315,7 +341,9 @@ impl SendLog {
     /// Returns how many more bytes may be queued for the stream. The queue is short, because all later frames
     /// wait behind it.
     pub(super) fn queue_space(&self) -> usize {
-        TUNNEL_QUEUE_BYTES.max(self.written / 4).saturating_sub(self.len() - self.written)
+        let max_queued_bytes = TUNNEL_QUEUE_BYTES.max(self.written / 4);
+        let queued_bytes = self.len() - self.written;
+        max_queued_bytes.saturating_sub(queued_bytes)
     }
 
     /// Whether so little is in flight that the queue has its minimum size.
@@ -326,7 +354,7 @@ impl SendLog {
     /// Returns the next bytes to write to the stream.
     pub(super) fn unwritten(&mut self) -> &[u8] {
         if self.bytes_since_ack_request >= TUNNEL_STEP_BYTES.min(self.max_window / 4) {
-            self.poll();
+            self.request_ack();
         }
         match self.bytes.as_slices() {
             (first, _) if self.written < first.len() => &first[self.written..],
@@ -345,7 +373,7 @@ impl SendLog {
 
     /// Requests an acknowledgement, but only if that frees many bytes. Otherwise two ends would acknowledge
     /// each other for ever.
-    fn poll(&mut self) {
+    fn request_ack(&mut self) {
         if self.bytes_since_ack_request >= limits::TUNNEL_WINDOW / 4 {
             self.push(POLL, 0, 0);
             self.bytes_since_ack_request = 0;
@@ -355,13 +383,14 @@ impl SendLog {
     /// Drops the bytes up to the count `received`, which the other end has. Returns `false` and does nothing
     /// if those would be more than `max_bytes`.
     fn acknowledge(&mut self, received: u32, max_bytes: usize) -> bool {
-        let new = received.wrapping_sub(self.acknowledged) as usize;
-        if new <= max_bytes {
-            self.bytes.drain(..new);
-            self.acknowledged = received;
-            self.written = self.written.saturating_sub(new);
+        let newly_acknowledged = received.wrapping_sub(self.acknowledged) as usize;
+        if newly_acknowledged > max_bytes {
+            return false;
         }
-        new <= max_bytes
+        self.bytes.drain(..newly_acknowledged);
+        self.acknowledged = received;
+        self.written = self.written.saturating_sub(newly_acknowledged);
+        true
     }
 
     /// Queues the header of a frame.
@@ -390,7 +419,7 @@ impl Channel {
     }
 
     /// Returns how many bytes may be sent now.
-    pub(super) fn room(&self, log: &SendLog) -> usize {
+    pub(super) fn sendable_bytes(&self, log: &SendLog) -> usize {
         let is_open = self.is_accepted && !self.has_sent_all && self.reset.is_none();
         let mut sendable_bytes = log.max_window.saturating_sub(log.len()).min(log.queue_space());
         // A channel that sends little may exceed the limits by one small write, so that it is not held up by
@@ -401,16 +430,16 @@ impl Channel {
         if is_open { self.credit.min(sendable_bytes) } else { 0 }
     }
 
-    /// Queues bytes for the other end. They must be no more than [`Self::room`] allows.
+    /// Queues bytes for the other end. They must be no more than [`Self::sendable_bytes`] allows.
     pub(super) fn send(&mut self, bytes: &[u8], log: &mut SendLog) {
         self.credit -= bytes.len();
         // Also queue a copy for the express stream, if the bytes qualify.
-        self.copy(bytes, log);
+        self.queue_copy(bytes, log);
         log.push_bytes(DATA, self.id, bytes);
     }
 
     /// Buffers received bytes. Fails if the other end has exceeded its credit.
-    fn take(&mut self, bytes: &[u8]) -> Result<(), Reason> {
+    fn buffer_received(&mut self, bytes: &[u8]) -> Result<(), Reason> {
         self.granted = self.granted.checked_sub(bytes.len()).ok_or(Reason::Unsupported)?;
         append(&mut self.unread, bytes);
         Ok(())
@@ -428,7 +457,8 @@ impl Channel {
     /// Whether the channel is half-closed, and its open direction is not waiting for a slow reader. The
     /// program at its socket may then be gone without any sign, so such a channel needs a timeout.
     pub(super) fn is_lingering(&self) -> bool {
-        self.unread.is_empty() && (self.has_sent_all || self.has_received_all && self.credit > 0)
+        let is_waiting_for_socket = self.has_received_all && self.credit > 0;
+        self.unread.is_empty() && (self.has_sent_all || is_waiting_for_socket)
     }
 
     /// Tells the other end that this end has no more data.
@@ -457,9 +487,10 @@ impl Channel {
     pub(super) fn consume(&mut self, bytes: usize, log: &mut SendLog) {
         self.unread.drain(..bytes);
         self.window = (self.window + 2 * bytes).min(self.max_window(log));
-        release(&mut self.unread, self.window);
+        shrink_to_window(&mut self.unread, self.window);
         let free = self.window.saturating_sub(self.memory());
-        if free >= TUNNEL_STEP_BYTES.min(self.window / 4) && !self.has_received_all && self.reset.is_none() {
+        let expects_data = !self.has_received_all && self.reset.is_none();
+        if expects_data && free >= TUNNEL_STEP_BYTES.min(self.window / 4) {
             self.granted += free;
             log.push(CREDIT, self.id, free as u32);
         }
@@ -472,7 +503,8 @@ impl Channel {
 
     /// Whether the channel is closed in both directions or reset, and has nothing left to read.
     pub(super) fn is_closed(&self) -> bool {
-        self.unread.is_empty() && (self.reset.is_some() || self.has_sent_all && self.has_received_all)
+        let is_finished = self.has_sent_all && self.has_received_all;
+        self.unread.is_empty() && (self.reset.is_some() || is_finished)
     }
 }
 
@@ -503,7 +535,7 @@ fn append(queue: &mut VecDeque<u8>, bytes: &[u8]) {
 }
 
 /// Shrinks a ring buffer whose window has become much smaller than its capacity.
-fn release(queue: &mut VecDeque<u8>, window: usize) {
+fn shrink_to_window(queue: &mut VecDeque<u8>, window: usize) {
     if queue.capacity() / 2 > window.max(queue.len()) {
         queue.shrink_to(window);
     }

@@ -85,10 +85,11 @@ impl TunnelEnd {
     /// Returns how long the flow lasts without a datagram. An extra flow ends early while other channels wait
     /// for a place.
     pub(super) fn idle_time(&self, channel: &Channel, has_waiting_channels: bool) -> Duration {
-        match (&self.service, has_waiting_channels && channel.admission == Admission::Extra) {
-            (_, true) if self.flow.is_answered => ANSWERED_FLOW_IDLE,
-            (_, true) => UNANSWERED_FLOW_IDLE,
-            (Service::Port(port), _) if port.addr.port() == 53 => DNS_FLOW_IDLE,
+        if has_waiting_channels && channel.admission == Admission::Extra {
+            return if self.flow.is_answered { ANSWERED_FLOW_IDLE } else { UNANSWERED_FLOW_IDLE };
+        }
+        match &self.service {
+            Service::Port(port) if port.addr.port() == 53 => DNS_FLOW_IDLE,
             _ => limits::UDP_FLOW_IDLE,
         }
     }
@@ -101,6 +102,8 @@ impl TunnelEnd {
         log: &mut SendLog,
         cx: &mut Context<'_>,
     ) -> Poll<()> {
+        // Until both bytes of the length prefix have arrived, the length counts as 0, so that only the prefix
+        // is missing.
         let length = self.flow.partial_inbound.first_chunk().map_or(0, |length| u16::from_be_bytes(*length));
         let missing = 2 + usize::from(length) - self.flow.partial_inbound.len();
         if missing == 0 {
@@ -143,7 +146,7 @@ impl TunnelEnd {
         now: Instant,
         cx: &mut Context<'_>,
     ) -> Poll<Result<(), Reason>> {
-        let sendable_bytes = channel.room(log);
+        let sendable_bytes = channel.sendable_bytes(log);
         let flow = &mut self.flow;
         if sendable_bytes > 0 && !flow.partial_outbound.is_empty() {
             let (sent, rest) =
@@ -163,11 +166,11 @@ impl TunnelEnd {
         }
         // While no datagram can be sent, only peek, to learn whether any are waiting. `route` is the way to
         // send QUIC datagrams, if the tunnel has one.
-        let is_blocked = !flow.partial_outbound.is_empty()
-            || channel.reset.is_some()
-            || resources.route.as_ref().map_or(sendable_bytes == 0, |route| {
-                route.is_full && flow.sent_while_full >= DATAGRAMS_WHILE_FULL
-            });
+        let is_path_full = match &resources.route {
+            Some(route) => route.is_full && flow.sent_while_full >= DATAGRAMS_WHILE_FULL,
+            None => sendable_bytes == 0,
+        };
+        let is_blocked = is_path_full || !flow.partial_outbound.is_empty() || channel.reset.is_some();
         let (flags, buffer) = if is_blocked {
             (RecvFlags::PEEK, &mut [][..])
         } else {

@@ -66,13 +66,12 @@ impl CopyCounters {
 
 impl Channel {
     /// Counts bytes that are about to enter the log, and queues a copy if there may be bulk data to overtake.
-    pub(super) fn copy(&mut self, bytes: &[u8], log: &mut SendLog) {
+    pub(super) fn queue_copy(&mut self, bytes: &[u8], log: &mut SendLog) {
         let counters = &mut self.counters;
-        if counters.is_sparse(log)
-            && bytes.len() <= limits::TUNNEL_COPY_BYTES
-            && log.len() >= TUNNEL_SPARSE_BYTES
-            && log.copies.len() < limits::TUNNEL_WINDOW
-        {
+        let is_small_write = counters.is_sparse(log) && bytes.len() <= limits::TUNNEL_COPY_BYTES;
+        let has_bulk_data = log.len() >= TUNNEL_SPARSE_BYTES;
+        let has_space = log.copies.len() < limits::TUNNEL_WINDOW;
+        if is_small_write && has_bulk_data && has_space {
             for number in [log.tunnel, self.id, counters.sent, bytes.len() as u32] {
                 log.copies.extend_from_slice(&number.to_be_bytes());
             }
@@ -91,18 +90,21 @@ impl<E> Session<E> {
     pub(in crate::engine::tunnels) fn receive_copies(&mut self, bytes: &mut Vec<u8>) -> bool {
         let mut rest = &bytes[..];
         while let Some((header, body)) = rest.split_first_chunk::<HEADER_BYTES>() {
+            let tunnel = number(header);
+            let channel_id = number(&header[4..]);
+            let offset = number(&header[8..]);
             let length = number(&header[12..]) as usize;
-            if number(header) != self.log.tunnel || length > limits::TUNNEL_COPY_BYTES {
+            if tunnel != self.log.tunnel || length > limits::TUNNEL_COPY_BYTES {
                 return false;
             }
             let Some((data, others)) = body.split_at_checked(length) else { break };
             rest = others;
             // A copy is used only if it begins exactly at the channel's next byte. Any other is dropped,
             // since the main stream carries the same bytes.
-            if let Some(channel) = find(&mut self.channels, number(&header[4..]))
+            if let Some(channel) = find(&mut self.channels, channel_id)
                 && channel.is_accepted
-                && channel.counters.received == number(&header[8..])
-                && channel.take(data).is_ok()
+                && channel.counters.received == offset
+                && channel.buffer_received(data).is_ok()
             {
                 channel.counters.received = channel.counters.received.wrapping_add(length as u32);
                 channel.counters.copy_only_bytes += length;

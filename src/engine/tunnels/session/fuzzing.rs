@@ -61,7 +61,9 @@ pub fn tunnel(script: &[u8]) {
         session.admit(now);
         assert!(session.is_initiator || session.channels.len() <= places);
         assert!(session.channels.iter().all(|(channel, _)| channel.memory() <= limits::TUNNEL_WINDOW_MOST));
-        assert!(session.log.written <= session.log.len() && session.frame.len() <= 9 + SERVICE_NAME_BYTES);
+        assert!(
+            session.log.written <= session.log.len() && session.partial_frame.len() <= 9 + SERVICE_NAME_BYTES
+        );
     }
 }
 
@@ -112,7 +114,7 @@ fn act(channel: &mut Channel, log: &mut SendLog, is_initiator: bool, kind: u8, c
         1 if !channel.has_sent_all => channel.finish(log),
         2 => channel.trim(log),
         3..=9 => channel.consume(channel.unread().len().min(count), log),
-        _ => channel.send(&vec![7; channel.room(log).min(count)], log),
+        _ => channel.send(&vec![7; channel.sendable_bytes(log).min(count)], log),
     }
 }
 

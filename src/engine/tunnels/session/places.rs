@@ -7,8 +7,9 @@
 //!
 //! Each open channel occupies one *place*. Each end announces its number of places in its first frame. An end
 //! that does not is of version 0.2, and has 128. A service may take a place while its open channels number
-//! less than 16 times the free places, so some places always remain for other services. A channel without a
-//! place waits at the initiator, and so does a channel to a port that the other end has refused as busy.
+//! less than 16 times the free places, so some places always remain for other services. Of 1,280 places, for
+//! example, one service gets 1,205. A channel without a place waits at the initiator, and so does a channel
+//! to a port that the other end has refused as busy.
 //!
 //! The first 32 channels of a service behave as in 0.2. Further ones are *extra*. If both ends know of extra
 //! channels, their windows start small, and stay small while memory is scarce, so that a thousand of them fit
@@ -44,7 +45,7 @@ pub(super) struct PlaceCounts {
     /// Whether any frame of the other end has arrived, so that `theirs` is final.
     pub(super) is_known: bool,
     /// When to retry the channels that were refused.
-    retry: Option<Instant>,
+    retry_at: Option<Instant>,
 }
 
 /// Whether a channel has a place, and of which kind.
@@ -80,7 +81,9 @@ impl<E> Session<E> {
     /// which datagrams that travel outside the tunnel's stream address that end. The second is `None` unless
     /// the other end accepts such datagrams, which it shows by announcing its places.
     pub(in crate::engine::tunnels) fn tags(&self) -> (u32, Option<u32>) {
-        (super::number(&self.id[4..]), self.places.theirs.and(self.other).map(|id| super::number(&id[4..])))
+        let own_tag = super::number(&self.id[4..]);
+        let peer_session = if self.places.theirs.is_some() { self.peer_session } else { None };
+        (own_tag, peer_session.map(|id| super::number(&id[4..])))
     }
 
     /// Whether the other end may not open another channel.
@@ -93,53 +96,55 @@ impl<E> Session<E> {
     pub(in crate::engine::tunnels) fn admit(&mut self, now: Instant) -> (bool, Option<Instant>) {
         let Session { channels, places, log, .. } = self;
         // The number of refused channels that this call may open again: none until the retry is due.
-        let mut retries = if places.retry.take_if(|at| *at <= now).is_some() { SERVICE_CHANNELS } else { 0 };
-        let taken = channels.iter().filter(|(channel, _)| !channel.is_waiting()).count();
+        let mut retries_left =
+            if places.retry_at.take_if(|at| *at <= now).is_some() { SERVICE_CHANNELS } else { 0 };
+        let used_places = channels.iter().filter(|(channel, _)| !channel.is_waiting()).count();
         let max_channels = places.theirs.unwrap_or(limits::TUNNEL_CHANNELS).min(TUNNEL_PLACES);
-        let mut left = max_channels.saturating_sub(taken);
+        let mut free_places = max_channels.saturating_sub(used_places);
         // The index of one channel of each service that gets no more places in this call.
         let mut blocked = Vec::new();
         for at in 0..channels.len() {
-            let channel = &channels[at].0;
-            let is_same = |other: &Channel| other.service == channel.service;
-            match channel.admission {
-                Admission::Refused if retries == 0 => {
-                    places.retry.get_or_insert(now + limits::TUNNEL_REOPEN);
-                }
-                _ if !channel.is_waiting() || channel.reset.is_some() => {}
-                _ if blocked.iter().any(|other: &usize| is_same(&channels[*other].0)) => {}
-                admission => {
-                    let open_count =
-                        channels.iter().filter(|(other, _)| !other.is_waiting() && is_same(other)).count();
-                    let is_extra = open_count >= SERVICE_CHANNELS;
-                    // An extra channel also waits until it is known whether the other end supports those.
-                    if open_count >= FREE_PLACES_FACTOR * left || is_extra && !places.is_known {
-                        blocked.push(at);
-                        continue;
-                    }
-                    left -= 1;
-                    if admission == Admission::Refused {
-                        retries -= 1;
-                    }
-                    let channel = &mut channels[at].0;
-                    let is_narrow = is_extra && places.theirs.is_some();
-                    channel.place(is_extra, is_narrow);
-                    log.push_bytes(
-                        if is_narrow { OPEN_EXTRA } else { OPEN },
-                        channel.id,
-                        channel.service.as_bytes(),
-                    );
-                }
+            let (channel, _) = &channels[at];
+            let admission = channel.admission;
+            if admission == Admission::Refused && retries_left == 0 {
+                places.retry_at.get_or_insert(now + limits::TUNNEL_REOPEN);
+                continue;
             }
+            if !channel.is_waiting() || channel.reset.is_some() {
+                continue;
+            }
+            let has_same_service = |other: &Channel| other.service == channel.service;
+            if blocked.iter().any(|other: &usize| has_same_service(&channels[*other].0)) {
+                continue;
+            }
+            let open_count =
+                channels.iter().filter(|(other, _)| !other.is_waiting() && has_same_service(other)).count();
+            let is_extra = open_count >= SERVICE_CHANNELS;
+            let has_used_its_share = open_count >= FREE_PLACES_FACTOR * free_places;
+            // An extra channel also waits until it is known whether the other end supports those.
+            if has_used_its_share || is_extra && !places.is_known {
+                blocked.push(at);
+                continue;
+            }
+            free_places -= 1;
+            if admission == Admission::Refused {
+                retries_left -= 1;
+            }
+            let (channel, _) = &mut channels[at];
+            let is_narrow = is_extra && places.theirs.is_some();
+            channel.take_place(is_extra, is_narrow);
+            let kind = if is_narrow { OPEN_EXTRA } else { OPEN };
+            log.push_bytes(kind, channel.id, channel.service.as_bytes());
         }
-        (!blocked.is_empty() || places.retry.is_some(), places.retry)
+        let has_waiting_channels = !blocked.is_empty() || places.retry_at.is_some();
+        (has_waiting_channels, places.retry_at)
     }
 }
 
 impl Channel {
     /// Gives the channel a place, and its initial window in both directions. With `is_narrow`, that is the
     /// small window of an extra channel.
-    pub(super) fn place(&mut self, is_extra: bool, is_narrow: bool) {
+    pub(super) fn take_place(&mut self, is_extra: bool, is_narrow: bool) {
         self.admission = if is_extra { Admission::Extra } else { Admission::Ordinary };
         self.min_window = if is_narrow { EXTRA_WINDOW } else { limits::TUNNEL_WINDOW };
         self.credit = self.min_window;

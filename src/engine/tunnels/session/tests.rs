@@ -41,7 +41,7 @@ fn pair(channels: usize) -> (End, End) {
 /// Sends what fits, and returns it.
 fn send(end: &mut End, at: usize, most: usize) -> Vec<u8> {
     let channel = &mut end.channels[at].0;
-    let mut bytes = vec![0; most.min(channel.room(&end.log))];
+    let mut bytes = vec![0; most.min(channel.sendable_bytes(&end.log))];
     fastrand::fill(&mut bytes);
     channel.send(&bytes, &mut end.log);
     bytes
@@ -145,7 +145,7 @@ fn pass_copies(from: &mut End, to: &mut End) {
 fn a_keystroke_overtakes_the_data_of_another_channel() {
     let (mut a, mut b) = pair(2);
     send(&mut a, 0, usize::MAX);
-    assert_eq!(a.channels[0].0.room(&a.log), 0, "the log is full");
+    assert_eq!(a.channels[0].0.sendable_bytes(&a.log), 0, "the log is full");
     let key = send(&mut a, 1, 1);
     assert_eq!(a.log.copies, [&b"\0\0\0\x03\0\0\0\x02\0\0\0\0\0\0\0\x01"[..], &key].concat());
     pass_copies(&mut a, &mut b);
@@ -214,7 +214,7 @@ proptest! {
         received.extend(read(&mut b, 0));
         settle(&mut a, &mut b);
         prop_assert!(sent == received);
-        prop_assert!(a.channels[0].0.room(&a.log) > 0, "the sender can go on");
+        prop_assert!(a.channels[0].0.sendable_bytes(&a.log) > 0, "the sender can go on");
     }
 
     #[test]
