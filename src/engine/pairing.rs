@@ -75,8 +75,8 @@ pub(crate) struct Pairing {
     /// The protocol, which is offered only while this node hosts a pairing.
     protocol: Protocol<TaskResult>,
     open: Vec<Open>,
-    /// The number of pairings opened so far, from which each gets its number.
-    count: u32,
+    /// The number of the pairing that was opened last. It wraps around.
+    latest_number: u32,
     /// When a build without Kademlia next asks its relays and bootstrap peers.
     servers_due: Instant,
 }
@@ -96,16 +96,21 @@ pub(crate) struct Open {
     relation: Relation,
     /// This node's end of the exchange: the code as a key, and the greeting to send.
     end: Arc<LocalEnd>,
-    /// The deadline by both clocks, since the monotonic clock stands still while the machine sleeps.
-    deadline: (Instant, SystemTime),
+    deadline: Deadline,
     /// Peers that may be the host, and when to ask each. `None` means that the peer is being asked, or has
     /// been asked and need not be asked again.
-    peers: FlatMap<PeerId, Option<Instant>>,
+    possible_hosts: FlatMap<PeerId, Option<Instant>>,
     /// The other end's greeting in the first exchange. A greeting can contain an invitation to a room. The
     /// first one is kept so that a guest that repeats the exchange cannot name another room.
-    greeting: Option<String>,
+    first_greeting: Option<String>,
     /// Cancels the task that confirms the latest exchange.
     cancel_confirmation: Option<Sender<()>>,
+}
+
+/// A deadline by both clocks, since the monotonic clock stands still while the machine sleeps.
+struct Deadline {
+    monotonic: Instant,
+    wall: SystemTime,
 }
 
 /// The other end of a pairing, after it has proved that it knows the code.
@@ -159,7 +164,7 @@ impl Pairing {
             streams: streams.clone(),
             protocol,
             open: Vec::new(),
-            count: 0,
+            latest_number: 0,
             servers_due: Instant::now(),
         }
     }
@@ -172,9 +177,9 @@ impl Pairing {
     /// Returns why a client cannot open a pairing with this code. The client's present pairing does not count
     /// towards the limit, since the new one replaces it.
     pub(crate) fn obstacle(&self, code: &Code, client: u32) -> Option<&'static str> {
-        let own =
+        let relation_as_host =
             Relation { secret: meeting_secret(&LocalEnd::new(code, String::new())), with: With::Guests };
-        if self.relations().any(|relation| relation == own) {
+        if self.relations().any(|relation| relation == relation_as_host) {
             return Some("this node has made that code; give it to the other machine");
         }
         let others = self.open.iter().filter(|open| open.client != client).count();
@@ -193,15 +198,15 @@ impl Pairing {
     ) -> &mut Open {
         let end = LocalEnd::new(code, greeting + "\n" + wire::RECEIPT);
         let with = if request.code.is_some() { With::Host } else { With::Guests };
-        self.count = self.count.wrapping_add(1);
+        self.latest_number = self.latest_number.wrapping_add(1);
         self.open.push(Open {
-            number: self.count,
+            number: self.latest_number,
             client,
             meeting_point: Room::of_key(&end.derive("kademlia", &[])),
             relation: Relation { secret: meeting_secret(&end), with },
             deadline: deadline_after(request.wait),
-            peers: FlatMap::default(),
-            greeting: None,
+            possible_hosts: FlatMap::default(),
+            first_greeting: None,
             cancel_confirmation: None,
             unused_invitation: None,
             request,
@@ -241,9 +246,10 @@ impl Pairing {
     /// `None`, the peer is added to every pairing in which this node is the guest.
     pub(crate) fn add_possible_host(&mut self, peer: PeerId, point: Option<&Room>, now: Instant) {
         for open in self.open.iter_mut().filter(|open| !open.is_host() && peer != self.local) {
-            let max_peers = MAX_ASKED_PEERS + point.map_or(0, |_| CANDIDATES);
-            if open.peers.len() < max_peers && point.is_none_or(|point| *point == open.meeting_point) {
-                open.peers.get_or_insert(peer, Some(now));
+            let max_peers = if point.is_some() { MAX_ASKED_PEERS + CANDIDATES } else { MAX_ASKED_PEERS };
+            if open.possible_hosts.len() < max_peers && point.is_none_or(|point| *point == open.meeting_point)
+            {
+                open.possible_hosts.get_or_insert(peer, Some(now));
             }
         }
     }
@@ -255,7 +261,7 @@ impl Pairing {
         } else {
             None
         };
-        self.open.iter().map(|open| open.deadline.0).chain(ask).chain(self.servers_due()).min()
+        self.open.iter().map(|open| open.deadline.monotonic).chain(ask).chain(self.servers_due()).min()
     }
 
     /// Starts an exchange with each possible host that is due.
@@ -264,7 +270,7 @@ impl Pairing {
             while let Some((_, peer)) = open.next_ask().filter(|(due, _)| *due <= now)
                 && self.protocol.has_room()
             {
-                open.peers.insert(peer, None);
+                open.possible_hosts.insert(peer, None);
                 let lease = self.streams.lease(peer);
                 let end = Arc::downgrade(&open.end);
                 let ends = vec![end.clone()];
@@ -283,8 +289,8 @@ impl Pairing {
 
     /// Waits for the next event.
     pub(crate) async fn next(&mut self) -> Event {
-        let step = match self.protocol.next().await {
-            StreamEvent::Done(step) => step,
+        let result = match self.protocol.next().await {
+            StreamEvent::Done(result) => result,
             StreamEvent::Inbound(caller, stream) => {
                 let hosts = self.open.iter().filter(|open| open.is_host());
                 let ends = hosts.map(|open| Arc::downgrade(&open.end)).collect();
@@ -296,18 +302,19 @@ impl Pairing {
                 TaskResult::Nothing
             }
         };
-        match step {
+        match result {
             TaskResult::Met(end, mut partner) => {
                 let Some(open) = self.find(&end) else { return Event::Changed };
                 if !open.has_met() {
                     open.deadline = deadline_after(RECEIPT_TIMEOUT);
                 }
-                partner.greeting = open.greeting.get_or_insert(partner.greeting).clone();
+                // If the exchange is repeated, the greeting of the first one applies.
+                partner.greeting = open.first_greeting.get_or_insert(partner.greeting).clone();
                 Event::Met(open.number, Box::new(open.request.clone()), partner)
             }
             TaskResult::Interrupted(end, peer) => {
                 if let Some(open) = self.find(&end) {
-                    open.peers.insert(peer, Some(Instant::now() + RETRY_PAUSE));
+                    open.possible_hosts.insert(peer, Some(Instant::now() + RETRY_PAUSE));
                 }
                 Event::Changed
             }
@@ -328,7 +335,7 @@ impl Pairing {
     ) {
         let Some(open) = self.open.iter_mut().find(|open| open.number == outcome.number) else { return };
         let is_host = open.is_host();
-        let deadline = open.deadline.0;
+        let deadline = open.deadline.monotonic;
         let (cancel, cancelled) = async_channel::bounded(1);
         if let Some(earlier) = open.cancel_confirmation.replace(cancel) {
             // The earlier task may already have finished.
@@ -377,27 +384,29 @@ impl Open {
     /// Whether the other end has proved that it knows the code. The outcome then comes from
     /// [`Pairing::confirm`].
     pub(crate) fn has_met(&self) -> bool {
-        self.greeting.is_some()
+        self.first_greeting.is_some()
     }
 
     pub(crate) fn has_expired(&self, now: Instant) -> bool {
-        now >= self.deadline.0 || SystemTime::now() >= self.deadline.1
+        now >= self.deadline.monotonic || SystemTime::now() >= self.deadline.wall
     }
 
     /// Whether an expired pairing has expired only by the system clock, as after the machine has slept.
     pub(crate) fn expired_only_by_wall_clock(&self, now: Instant) -> bool {
-        self.deadline.0.saturating_duration_since(now).as_secs() > 0
+        self.deadline.monotonic.saturating_duration_since(now).as_secs() > 0
     }
 
     /// Returns the peer that is due to be asked first, with its time.
     fn next_ask(&self) -> Option<(Instant, PeerId)> {
-        self.peers.iter().filter_map(|(peer, due)| Some(((*due)?, *peer))).min_by_key(|(due, _)| *due)
+        self.possible_hosts
+            .iter()
+            .filter_map(|(peer, due)| Some(((*due)?, *peer)))
+            .min_by_key(|(due, _)| *due)
     }
 }
 
-/// Returns the time after `wait` by the monotonic clock and by the system clock.
-fn deadline_after(wait: Duration) -> (Instant, SystemTime) {
-    (Instant::now() + wait, SystemTime::now() + wait)
+fn deadline_after(wait: Duration) -> Deadline {
+    Deadline { monotonic: Instant::now() + wait, wall: SystemTime::now() + wait }
 }
 
 fn meeting_secret(end: &LocalEnd) -> [u8; 32] {
@@ -415,5 +424,6 @@ async fn meet(
 ) -> io::Result<TaskResult> {
     let Met { end, secret, greeting } = wire::exchange(&mut stream, is_host, peers, &ends).await?;
     let has_refused = !is_host && !wire::confirm(&mut stream, None).await?;
-    Ok(TaskResult::Met(end, Box::new(Partner { peer: peers[1], secret, greeting, has_refused, stream })))
+    let [_local, peer] = peers;
+    Ok(TaskResult::Met(end, Box::new(Partner { peer, secret, greeting, has_refused, stream })))
 }

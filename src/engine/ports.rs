@@ -67,7 +67,7 @@ pub(crate) struct Listener {
     /// The clients that have a channel. For UDP, they are ordered by their latest datagram, the oldest first.
     clients: Vec<Client>,
     /// The sender of datagrams for which [`Self::poll`] has just requested a channel.
-    newcomer: Option<Flow>,
+    new_flow: Option<Flow>,
     /// No client is accepted until this timer fires.
     pause: Option<Delay>,
 }
@@ -137,7 +137,9 @@ pub(crate) fn served_peers_within(files: u64) -> usize {
 
 /// Returns the limit of open files after [`raise_file_limit`].
 fn raised_file_limit(Rlimit { current, maximum }: Rlimit) -> u64 {
-    maximum.unwrap_or(u64::MAX).min(FILES_WANTED).max(current.unwrap_or(u64::MAX))
+    // `None` means that there is no limit. A limit that is higher already is not lowered.
+    let wanted = maximum.unwrap_or(u64::MAX).min(FILES_WANTED);
+    wanted.max(current.unwrap_or(u64::MAX))
 }
 
 /// Estimates how many more files channels may open, from the descriptor of a probe socket. A new file gets
@@ -167,7 +169,7 @@ impl Listener {
             let socket = PolledSocket::new(Arc::new(socket)).map_err(|e| Refusal::Tunnel(e.to_string()))?;
             let service = service.clone();
             let clients = Vec::new();
-            listeners.push(Listener { peer, service, socket, udp, clients, newcomer: None, pause: None });
+            listeners.push(Listener { peer, service, socket, udp, clients, new_flow: None, pause: None });
         }
         Ok(listeners)
     }
@@ -194,7 +196,7 @@ impl Listener {
             last.clients.push(Client {
                 answers: Box::pin(answers),
                 is_open: false,
-                flow: last.newcomer.take(),
+                flow: last.new_flow.take(),
             });
         }
     }
@@ -219,6 +221,12 @@ impl Listener {
                 Poll::Pending => break,
             }
         }
+        self.poll_clients(cx).map(Err)
+    }
+
+    /// Sends the answering datagrams to their clients, and forgets the clients whose channels have ended.
+    /// Returns the refusal of a channel that could not be opened.
+    fn poll_clients(&mut self, cx: &mut Context<'_>) -> Poll<Refusal> {
         let mut at = 0;
         while let Some(Client { answers, is_open, flow }) = self.clients.get_mut(at) {
             if let (Some(flow), Some(udp)) = (flow, &mut self.udp) {
@@ -230,7 +238,7 @@ impl Listener {
                 }
             }
             match answers.poll_next_unpin(cx) {
-                Poll::Ready(Some(Err(refusal))) if !*is_open => return Poll::Ready(Err(refusal)),
+                Poll::Ready(Some(Err(refusal))) if !*is_open => return Poll::Ready(refusal),
                 Poll::Ready(Some(_)) => *is_open = true,
                 Poll::Ready(None) => drop(self.clients.remove(at)),
                 Poll::Pending => at += 1,
@@ -246,15 +254,16 @@ impl Listener {
             ready!(Pin::new(pause).poll(cx));
             self.pause = None;
         }
-        let count = self.clients.len();
+        let client_count = self.clients.len();
         // The scarcer descriptors are, the fewer clients fit: `max_clients`, then `SERVICE_CHANNELS`, then
         // one.
         let is_full = |max_clients| {
-            count >= max_clients
-                || count >= limits::SERVICE_CHANNELS && spare_files() == 0
-                || count > 0 && would_use_reserved_file()
+            client_count >= max_clients
+                || (client_count >= limits::SERVICE_CHANNELS && spare_files() == 0)
+                || (client_count > 0 && would_use_reserved_file())
         };
         let Some(udp) = &mut self.udp else {
+            // This is a TCP port.
             let mut accepted = None;
             ready!(self.socket.poll_read(cx, |socket| {
                 // Further clients wait in the kernel's queue.
@@ -282,7 +291,7 @@ impl Listener {
         let (ours, theirs) = Socket::pair(Domain::UNIX, Type::DGRAM, None)?;
         let socket = PolledSocket::new(Arc::new(ours))?;
         udp.forward(length, socket.get_ref());
-        self.newcomer = Some(Flow { origin: udp.origin, socket });
+        self.new_flow = Some(Flow { origin: udp.origin, socket });
         Poll::Ready(Ok(Some(theirs)))
     }
 }

@@ -60,9 +60,9 @@ pub(crate) struct Pulse {
     watchers: FlatSet<PeerId>,
     /// The neighbours that are watchers because they have requested it.
     requesters: FlatSet<PeerId>,
-    /// When this node last had no reason to request beats: it had a peer to watch, had no watcher to ask, or
-    /// had just sent a request.
-    last_watching: Instant,
+    /// Since when this node has had reason to request beats. It is the last time at which the node had a peer
+    /// to watch, had no watcher to ask, or had just sent a request.
+    without_beats_since: Instant,
     /// The neighbours that took part in this protocol at the latest *review*, the regular pass in which this
     /// node chooses its watchers.
     reviewed_neighbours: FlatSet<PeerId>,
@@ -72,7 +72,7 @@ pub(crate) struct Pulse {
     /// When to review the neighbours, and look for further watchers.
     review_due: Instant,
     /// The earliest time for the next round of pings.
-    next_pings: Instant,
+    next_ping_round: Instant,
 }
 
 /// The result of a task. An `OfflineAfter` is the patience that applied to the task.
@@ -95,6 +95,14 @@ pub(crate) enum PulseResult {
     NotPinged(PeerId),
 }
 
+/// What became of a peer's previous beat, when a task begins to wait for the next one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum PreviousBeat {
+    Missed,
+    /// The beat has arrived, or the stream is new.
+    NotMissed,
+}
+
 impl Pulse {
     pub(crate) fn new(offline_after: Option<OfflineAfter>, streams: &Streams, now: Instant) -> Self {
         let protocol = Protocol::new(streams, PROTOCOL, MAX_WATCHED_PEERS, offline_after.is_some());
@@ -106,9 +114,9 @@ impl Pulse {
             streams: streams.clone(),
             watchers: FlatSet::default(),
             requesters: FlatSet::default(),
-            last_watching: now,
+            without_beats_since: now,
             review_due: now,
-            next_pings: now,
+            next_ping_round: now,
         }
     }
 
@@ -151,36 +159,44 @@ impl Pulse {
         rooms.membership_mut().set_patience(own_timeout);
         if now >= self.review_due {
             self.review_due = now + patience.configured().beat();
-            let neighbours = successors(rooms, usize::MAX);
-            for peer in neighbours.iter() {
-                // A new member may hang before it has a watcher.
-                if !self.reviewed_neighbours.contains(peer) && !self.is_strained() {
-                    self.ping(*peer, own_timeout.beat(), own_timeout);
-                }
-            }
-            self.reviewed_neighbours = neighbours;
-            if self.protocol.is_serving() || self.watchers.is_empty() {
-                self.last_watching = now;
-            }
-            for peer in self.wanted_watchers(rooms).iter().copied() {
-                if self.watchers.insert(peer) {
-                    let stream = self.protocol.open(peer);
-                    self.spawn(
-                        async move { beat(peer, stream.await.ok().map(Box::new), own_timeout, false).await }
-                            .boxed(),
-                    );
-                }
-            }
+            self.review(rooms, own_timeout, now);
         }
         for peer in rooms.membership_mut().take_doubted_neighbours() {
             self.ping(peer, Duration::ZERO, own_timeout);
         }
     }
 
+    /// Pings the neighbours that are new since the previous review, and starts sending beats to new watchers.
+    fn review(&mut self, rooms: &Rooms, own_timeout: OfflineAfter, now: Instant) {
+        let neighbours = all_neighbours(rooms);
+        for peer in neighbours.iter() {
+            // A new member may hang before it has a watcher.
+            if !self.reviewed_neighbours.contains(peer) && !self.is_strained() {
+                self.ping(*peer, own_timeout.beat(), own_timeout);
+            }
+        }
+        self.reviewed_neighbours = neighbours;
+        let receives_beats = self.protocol.is_serving();
+        if receives_beats || self.watchers.is_empty() {
+            self.without_beats_since = now;
+        }
+        for peer in self.wanted_watchers(rooms).iter().copied() {
+            if self.watchers.insert(peer) {
+                let stream = self.protocol.open(peer);
+                let first_beat = async move {
+                    let stream = stream.await.ok().map(Box::new);
+                    let requests_beats = false;
+                    beat(peer, stream, own_timeout, requests_beats).await
+                };
+                self.spawn(first_beat.boxed());
+            }
+        }
+    }
+
     pub(crate) fn on_event(&mut self, event: StreamEvent<PulseResult>, rooms: &mut Rooms, now: Instant) {
         let Some(patience) = &mut self.patience else { return };
         let own_timeout = patience.timeout();
-        let has_grown = patience.has_grown();
+        let is_strained = patience.has_grown();
         if let StreamEvent::Done(
             PulseResult::Pinged(peer, _) | PulseResult::Unanswered(peer, _) | PulseResult::NotPinged(peer),
         ) = &event
@@ -188,13 +204,15 @@ impl Pulse {
             self.pings_under_way.remove(peer);
         }
         match event {
-            StreamEvent::Inbound(caller, stream) => self.watch(caller, stream, own_timeout, false),
+            StreamEvent::Inbound(caller, stream) => {
+                self.watch(caller, stream, own_timeout, PreviousBeat::NotMissed)
+            }
             // The patience has grown since these waits began, so wait again. Asking the room would add to the
             // load.
             StreamEvent::Done(PulseResult::Missed(caller, stream, applied_timeout))
-                if has_grown && applied_timeout < own_timeout =>
+                if is_strained && applied_timeout < own_timeout =>
             {
-                self.watch(caller, stream, own_timeout, true)
+                self.watch(caller, stream, own_timeout, PreviousBeat::Missed)
             }
             StreamEvent::Done(PulseResult::Unanswered(peer, applied_timeout))
                 if applied_timeout < own_timeout =>
@@ -203,13 +221,15 @@ impl Pulse {
             }
             StreamEvent::Done(PulseResult::Missed(caller, stream, applied_timeout)) => {
                 rooms.membership_mut().on_silent(&caller.peer, now);
-                if now >= self.next_pings && !has_grown && self.reviewed_neighbours.contains(&caller.peer) {
-                    self.next_pings = now + 2 * own_timeout.silence();
-                    for peer in successors(rooms, usize::MAX).iter() {
+                // Other neighbours may have failed together with this one, so all are pinged.
+                let is_neighbour = self.reviewed_neighbours.contains(&caller.peer);
+                if is_neighbour && !is_strained && now >= self.next_ping_round {
+                    self.next_ping_round = now + 2 * own_timeout.silence();
+                    for peer in all_neighbours(rooms).iter() {
                         self.ping(*peer, Duration::ZERO, own_timeout);
                     }
                 }
-                self.watch(caller, stream, applied_timeout, true);
+                self.watch(caller, stream, applied_timeout, PreviousBeat::Missed);
             }
             StreamEvent::Done(PulseResult::Recovered(caller, stream, applied_timeout)) => {
                 // Any peer can send beats, and a stranger must not slow the room down.
@@ -217,7 +237,7 @@ impl Pulse {
                     patience.on_late(now);
                 }
                 rooms.membership_mut().on_alive(&caller.peer);
-                self.watch(caller, stream, applied_timeout, false);
+                self.watch(caller, stream, applied_timeout, PreviousBeat::NotMissed);
             }
             StreamEvent::Done(PulseResult::Pinged(peer, took)) => {
                 if took > own_timeout.ping() {
@@ -232,11 +252,11 @@ impl Pulse {
                 if self.reviewed_neighbours.contains(&caller.peer) {
                     self.requesters.insert(caller.peer);
                 }
-                self.watch(caller, stream, applied_timeout, false);
+                self.watch(caller, stream, applied_timeout, PreviousBeat::NotMissed);
             }
             StreamEvent::Done(PulseResult::Ended(peer)) => {
                 self.requesters.remove(&peer);
-                if self.reviewed_neighbours.contains(&peer) && !has_grown {
+                if self.reviewed_neighbours.contains(&peer) && !is_strained {
                     self.ping(peer, Duration::ZERO, own_timeout);
                 }
             }
@@ -262,9 +282,9 @@ impl Pulse {
             return;
         }
         // The neighbours of a newcomer need a moment to choose it as a watcher by themselves.
-        let requests_beats = now >= self.last_watching + 2 * own_timeout.silence();
+        let requests_beats = now >= self.without_beats_since + 2 * own_timeout.silence();
         if requests_beats {
-            self.last_watching = now;
+            self.without_beats_since = now;
         }
         self.spawn(beat(peer, stream, own_timeout, requests_beats).boxed());
     }
@@ -290,9 +310,8 @@ impl Pulse {
             let began = Instant::now();
             // The timeout is random, 1.5 to 2.5 times `ping()`, so that one neighbour times out first and
             // asks the room on behalf of all.
-            match timeout_awake(own_timeout.ping() / 100 * fastrand::u32(150..250), own_timeout, exchange)
-                .await
-            {
+            let limit = own_timeout.ping() / 100 * fastrand::u32(150..250);
+            match timeout_awake(limit, own_timeout, exchange).await {
                 Some(Ok(_)) => PulseResult::Pinged(peer, began.elapsed()),
                 Some(Err(_)) => PulseResult::NotPinged(peer),
                 None => PulseResult::Unanswered(peer, own_timeout),
@@ -304,14 +323,14 @@ impl Pulse {
         self.protocol.spawn(task);
     }
 
-    /// Starts a task that reads a peer's beats until one is missed. `has_missed` says that the previous beat
-    /// was missed already: the task then also ends at the next beat, with `Recovered`.
+    /// Starts a task that reads a peer's beats until one is missed. If the previous beat was missed already,
+    /// the task also ends at the next beat, with `Recovered`.
     fn watch(
         &mut self,
         caller: Caller,
         mut stream: Box<Stream>,
         mut peer_timeout: OfflineAfter,
-        has_missed: bool,
+        previous_beat: PreviousBeat,
     ) {
         let watch = async move {
             let mut byte = [0];
@@ -319,7 +338,7 @@ impl Pulse {
             loop {
                 let limit = if is_late { peer_timeout.slack() } else { peer_timeout.silence() };
                 match timeout_awake(limit, peer_timeout, stream.read_exact(&mut byte)).await {
-                    Some(Ok(())) if has_missed => {
+                    Some(Ok(())) if previous_beat == PreviousBeat::Missed => {
                         return PulseResult::Recovered(
                             caller,
                             stream,
@@ -380,18 +399,25 @@ async fn beat(
     PulseResult::BeatDue(peer, stream)
 }
 
+/// Returns the neighbours with this protocol, from all rooms.
+fn all_neighbours(rooms: &Rooms) -> FlatSet<PeerId> {
+    successors(rooms, usize::MAX)
+}
+
 /// Returns up to `count` neighbours with this protocol from each room: those whose IDs follow this node's ID,
 /// wrapping around. That spreads the work evenly.
 fn successors(rooms: &Rooms, count: usize) -> FlatSet<PeerId> {
     let local = rooms.membership().local();
     let mut all = FlatSet::default();
     for (_, members) in rooms.membership().iter() {
-        let side = |is_later| {
+        let with_id_above = |is_above| {
             members
                 .iter_neighbours()
-                .filter(move |peer| (**peer > local) == is_later && members.has_pulse(peer))
+                .filter(move |peer| (**peer > local) == is_above && members.has_pulse(peer))
         };
-        for peer in side(true).chain(side(false)).take(count) {
+        let following = with_id_above(true);
+        let wrapped_around = with_id_above(false);
+        for peer in following.chain(wrapped_around).take(count) {
             all.insert(*peer);
         }
     }

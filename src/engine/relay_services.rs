@@ -99,18 +99,18 @@ impl RelayServices {
             .addresses(|peer| *peer == client)
             .map(|(_, addr)| addr)
             .find(|addr| !scope::is_circuit(addr));
-        let dials = direct_addr
+        let targets = direct_addr
             .ok_or(DialBackError::Refused)
-            .and_then(|direct_addr| v1::targets(&request.bytes, direct_addr, &policy))
-            .and_then(|targets| {
-                if autonat.admit(&policy, now) {
-                    return autonat.dial_for_v1(client, targets);
-                }
-                self.refused_dials = self.refused_dials.wrapping_add(1);
-                Err(DialBackError::Refused)
-            });
-        self.dial_backs
-            .respond(request, dials.unwrap_or_else(|error| future::ready(v1::response(Err(error))).boxed()));
+            .and_then(|direct_addr| v1::targets(&request.bytes, direct_addr, &policy));
+        let dials = targets.and_then(|targets| {
+            if autonat.admit(&policy, now) {
+                return autonat.dial_for_v1(client, targets);
+            }
+            self.refused_dials = self.refused_dials.wrapping_add(1);
+            Err(DialBackError::Refused)
+        });
+        let response = dials.unwrap_or_else(|error| future::ready(v1::response(Err(error))).boxed());
+        self.dial_backs.respond(request, response);
     }
 
     pub(crate) fn registrations(&self, now: Instant) -> usize {
@@ -128,11 +128,8 @@ impl RelayServices {
     pub(crate) fn review(&mut self, relay_refusals: [u32; 2], faults: &FaultList) {
         let refusals = self.refusals(relay_refusals);
         let before = std::mem::replace(&mut self.reported_refusals, refusals);
-        let Some(request) =
-            (0..REQUESTS.len()).find(|at| before[*at] != refusals[*at]).map(|at| REQUESTS[at])
-        else {
-            return;
-        };
+        let Some(changed) = (0..REQUESTS.len()).find(|at| before[*at] != refusals[*at]) else { return };
+        let request = REQUESTS[changed];
         let remedy = match request {
             "reservation" => "raise --max-reservations",
             "registration" => "have peers use fewer namespaces, raise --max-reservations",

@@ -79,13 +79,13 @@ impl Patience {
 
     /// Halves the patience after a calm period, and returns whether it has done so.
     pub(super) fn relax(&mut self, now: Instant) -> bool {
-        let is_quiet = self.doublings > 0
-            && now >= self.changed_at + Duration::from_secs(self.timeout().seconds().into());
-        if is_quiet {
-            self.doublings -= 1;
-            self.changed_at = now;
+        let calm_period = Duration::from_secs(self.timeout().seconds().into());
+        if !self.has_grown() || now < self.changed_at + calm_period {
+            return false;
         }
-        is_quiet
+        self.doublings -= 1;
+        self.changed_at = now;
+        true
     }
 }
 
