@@ -90,9 +90,9 @@ impl Account {
 
     /// Makes this the thread's current account until the guard is dropped.
     pub fn enter(self) -> Entered {
-        let before = Entered(Account::current());
+        let guard = Entered(Account::current());
         self.switch();
-        before
+        guard
     }
 
     /// Makes this the thread's current account until the innermost [`Entered`] is dropped.
@@ -125,7 +125,8 @@ impl<F: Future + Unpin> Future for Charged<F> {
 }
 
 /// Adds `bytes` to the account with the given number, or else to the current account, and returns the
-/// account's number. The addition wraps, so a negated size subtracts.
+/// account's number, which is its position in [`Account`]. The addition wraps, so the allocator credits a
+/// freed block by passing that number and the block's negated size.
 pub fn charge(number: Option<u8>, bytes: usize) -> u8 {
     let number = number.unwrap_or_else(|| Account::current() as u8);
     if let Some(total) = BYTES.get(usize::from(number)) {

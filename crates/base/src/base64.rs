@@ -11,8 +11,8 @@ pub fn encode(bytes: &[u8]) -> String {
 pub fn decode(text: &str) -> Option<Vec<u8>> {
     let digits = if text.len().is_multiple_of(4) { text.trim_end_matches('=') } else { text };
     // Padding is at most two `=`. A text without any passes this test, too.
-    let is_padded = text.len() - digits.len() <= 2;
-    if is_padded { decode_url(&digits.replace('+', "-").replace('/', "_")) } else { None }
+    let is_padding_valid = text.len() - digits.len() <= 2;
+    if is_padding_valid { decode_url(&digits.replace('+', "-").replace('/', "_")) } else { None }
 }
 
 /// Encodes as base64url without padding (section 5).

@@ -28,8 +28,8 @@ impl<'a, T> WhenWoken<'a, T> {
 
     /// Whether the next poll would reach the inner future. If not, the task is woken when that changes.
     pub fn is_woken(&self, cx: &Context<'_>) -> bool {
-        self.bell.event.task.register(cx.waker());
-        self.bell.event.happened.load(Ordering::Acquire)
+        self.bell.state.task.register(cx.waker());
+        self.bell.state.has_rung.load(Ordering::Acquire)
     }
 }
 
@@ -46,40 +46,40 @@ impl<T> Future for WhenWoken<'_, T> {
 /// A notification flag for one task. Unlike a channel, it allocates nothing while the task waits.
 #[derive(Debug)]
 pub struct Bell {
-    event: Arc<Event>,
+    state: Arc<BellState>,
     /// Waking this rings the bell.
     pub waker: Waker,
 }
 
 /// The state that a bell shares with its waker.
 #[derive(Debug)]
-struct Event {
+struct BellState {
     /// Whether the bell has rung since a poll last returned `Ready`.
-    happened: AtomicBool,
+    has_rung: AtomicBool,
     /// The task that polled last, which is woken when the bell rings.
     task: AtomicWaker,
 }
 
 // A panic leaves neither field half changed. Public types that hold a bell depend on this.
-impl RefUnwindSafe for Event {}
+impl RefUnwindSafe for BellState {}
 
 impl Bell {
     /// Creates a bell that has already rung, so that the first poll is ready.
     pub fn new() -> Self {
-        let event = Arc::new(Event { happened: AtomicBool::new(true), task: AtomicWaker::new() });
-        Bell { waker: Waker::from(event.clone()), event }
+        let state = Arc::new(BellState { has_rung: AtomicBool::new(true), task: AtomicWaker::new() });
+        Bell { waker: Waker::from(state.clone()), state }
     }
 
     /// Makes the next poll ready, without waking a task.
     pub fn keep_ready(&self) {
-        self.event.happened.store(true, Ordering::Release);
+        self.state.has_rung.store(true, Ordering::Release);
     }
 
     /// Returns `Ready` if the bell has rung since the last `Ready`.
     pub fn poll(&self, cx: &mut Context<'_>) -> Poll<()> {
         // Register first, or an event in between would wake no task.
-        self.event.task.register(cx.waker());
-        if self.event.happened.swap(false, Ordering::AcqRel) { Poll::Ready(()) } else { Poll::Pending }
+        self.state.task.register(cx.waker());
+        if self.state.has_rung.swap(false, Ordering::AcqRel) { Poll::Ready(()) } else { Poll::Pending }
     }
 }
 
@@ -89,13 +89,13 @@ impl Default for Bell {
     }
 }
 
-impl Wake for Event {
+impl Wake for BellState {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        self.happened.store(true, Ordering::Release);
+        self.has_rung.store(true, Ordering::Release);
         self.task.wake();
     }
 }

@@ -47,16 +47,22 @@ impl Delay {
 
     /// Moves the deadline; `None` is never. The task is woken for the new deadline only after another poll.
     pub fn set(&mut self, due: Option<Instant>) {
+        let previous_due = mem::replace(&mut self.due, due);
+        if previous_due == due {
+            return;
+        }
+        let Some((fires_at, _)) = self.timer else { return };
         // The running timer is needless if the new deadline is never, or more than `SOON` after it fires.
-        if mem::replace(&mut self.due, due) != due
-            && let Some((fires, _)) = self.timer
-            && due.is_none_or(|due| fires + SOON < due)
-        {
-            let now = Instant::now();
-            if (now..now + SOON).contains(&fires) && self.cancelled.is_none_or(|at| at + SOON <= now) {
-                self.timer = None;
-                self.cancelled = Some(now);
-            }
+        let is_needless = due.is_none_or(|due| fires_at + SOON < due);
+        if !is_needless {
+            return;
+        }
+        let now = Instant::now();
+        let fires_soon = (now..now + SOON).contains(&fires_at);
+        let has_cancelled_recently = self.cancelled.is_some_and(|at| now < at + SOON);
+        if fires_soon && !has_cancelled_recently {
+            self.timer = None;
+            self.cancelled = Some(now);
         }
     }
 }
@@ -69,7 +75,9 @@ impl Future for Delay {
         loop {
             // Poll the timer before reading the clock, which is a system call on many routers. The timer
             // reads the clock itself, so a second reading is wasted while the timer is pending.
-            if let Some((_, timer)) = self.timer.as_mut().filter(|(fires, _)| *fires <= due) {
+            if let Some((fires_at, timer)) = &mut self.timer
+                && *fires_at <= due
+            {
                 ready!(Pin::new(timer).poll(cx));
                 self.timer = None;
             }
@@ -77,8 +85,8 @@ impl Future for Delay {
             if due <= now {
                 return Poll::Ready(());
             }
-            let at = due.min(now + LONGEST_WAIT);
-            self.timer = Some((at, Timer::at(at)));
+            let fires_at = due.min(now + LONGEST_WAIT);
+            self.timer = Some((fires_at, Timer::at(fires_at)));
         }
     }
 }

@@ -28,10 +28,11 @@ pub enum Caller {
 }
 
 impl Caller {
-    /// Fails with `EMFILE` if `new` is among the descriptors that this kind of caller must leave free.
-    pub fn admit(self, new: &impl AsRawFd) -> io::Result<()> {
+    /// Fails with `EMFILE` if `descriptor` is among the descriptors that this kind of caller must leave free.
+    pub fn admit(self, descriptor: &impl AsRawFd) -> io::Result<()> {
         let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         let reserve = self as u64 * limit.min(SMALL_LIMIT) / SMALL_LIMIT;
-        if new.as_raw_fd() as u64 + reserve < limit { Ok(()) } else { Err(Errno::MFILE.into()) }
+        let leaves_reserve_free = descriptor.as_raw_fd() as u64 + reserve < limit;
+        if leaves_reserve_free { Ok(()) } else { Err(Errno::MFILE.into()) }
     }
 }

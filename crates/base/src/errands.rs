@@ -15,7 +15,7 @@ use futures::channel::oneshot;
 use crate::{mutex::Mutex, on_thread};
 
 /// Maximum number of unfinished errands, which pile up if one hangs. As log lines, they take some 50 kB.
-const ERRANDS: usize = 256;
+const MAX_UNFINISHED: usize = 256;
 
 /// How long the idle thread waits before it exits, so that a burst of log lines starts only one thread.
 const ERRAND_LINGER: Duration = Duration::from_millis(20);
@@ -33,7 +33,7 @@ pub struct Errands {
 
 #[derive(Default)]
 struct Queue {
-    waiting: VecDeque<Errand>,
+    not_started: VecDeque<Errand>,
     /// Number of errands that are queued or running.
     unfinished: usize,
     /// Whether a caller's wait has timed out, and the queue has not been empty since.
@@ -62,18 +62,20 @@ impl Errands {
     /// dropped because the queue is full.
     pub fn run(self: &Arc<Self>, errand: Errand) -> bool {
         let mut queue = self.queue.lock();
-        if queue.unfinished >= ERRANDS && self.patience.is_some() {
+        // A queue for async tasks, which has no patience, is bounded by the number of tasks instead.
+        let has_limit = self.patience.is_some();
+        if has_limit && queue.unfinished >= MAX_UNFINISHED {
             return false;
         }
         let shared = self.clone();
-        if !queue.has_thread && on_thread::detach(move || shared.work()).is_err() {
+        if !queue.has_thread && on_thread::detach(move || shared.run_queued()).is_err() {
             drop(queue);
             // No thread can be spawned, so run the errand here: blocking the node is better than losing the
             // work.
             errand();
             return true;
         }
-        queue.waiting.push_back(errand);
+        queue.not_started.push_back(errand);
         queue.unfinished += 1;
         queue.has_thread = true;
         let is_behind = queue.is_behind;
@@ -112,12 +114,12 @@ impl Errands {
     }
 
     /// The body of the thread: runs the queued errands, and returns when none has come for `ERRAND_LINGER`.
-    fn work(&self) {
+    fn run_queued(&self) {
         loop {
-            let is_idle = |queue: &mut Queue| queue.waiting.is_empty();
+            let is_idle = |queue: &mut Queue| queue.not_started.is_empty();
             let waited = self.changed.wait_timeout_while(self.queue.lock(), ERRAND_LINGER, is_idle);
             let mut queue = waited.unwrap_or_else(PoisonError::into_inner).0;
-            let Some(errand) = queue.waiting.pop_front() else {
+            let Some(errand) = queue.not_started.pop_front() else {
                 queue.has_thread = false;
                 return;
             };
@@ -148,12 +150,12 @@ mod tests {
         let errands = Errands::new(Duration::from_millis(1));
         let ((release, hang), (done, order)) = (async_channel::bounded::<()>(1), std::sync::mpsc::channel());
         assert!(errands.fetch(move || hang.recv_blocking()).try_recv() == Ok(None) && errands.is_behind());
-        for number in 1..2 * ERRANDS {
+        for number in 1..2 * MAX_UNFINISHED {
             let done = done.clone();
             let is_taken = errands.run(Box::new(move || done.send(number).expect("a receiver")));
-            assert_eq!(is_taken, number < ERRANDS);
+            assert_eq!(is_taken, number < MAX_UNFINISHED);
         }
         drop((release, done));
-        assert!(order.iter().eq(1..ERRANDS));
+        assert!(order.iter().eq(1..MAX_UNFINISHED));
     }
 }

@@ -198,7 +198,7 @@ impl FaultList {
     /// Runs the probes, and ends the faults that have expired or whose cause is gone. The callbacks run on
     /// the background thread, and are skipped while that thread is stuck (`is_behind`).
     pub fn probe(&self, now: Instant) {
-        self.end(&|entry| matches!(entry.probe, Some(Probe::Until(end)) if end <= now));
+        self.end_matching(&|entry| matches!(entry.probe, Some(Probe::Until(expiry)) if expiry <= now));
         let probes: Vec<Probe> = self.entries.lock().iter().filter_map(|entry| entry.probe.clone()).collect();
         for probe in probes {
             if let Probe::While(is_active) = probe
@@ -206,9 +206,15 @@ impl FaultList {
             {
                 let list = self.clone();
                 self.errands.run(Box::new(move || {
-                    if !is_active() {
-                        list.end(&|entry| matches!(&entry.probe, Some(Probe::While(own)) if Arc::ptr_eq(own, &is_active)));
+                    if is_active() {
+                        return;
                     }
+                    // The fault is identified by its callback. If it was reported again in the meantime, it
+                    // has another callback, and stays active.
+                    list.end_matching(&|entry| match &entry.probe {
+                        Some(Probe::While(callback)) => Arc::ptr_eq(callback, &is_active),
+                        _ => false,
+                    });
                 }));
             }
         }
@@ -242,7 +248,8 @@ impl FaultList {
         (!messages.is_empty()).then(|| messages.join("; "))
     }
 
-    fn end(&self, is_over: &dyn Fn(&Entry) -> bool) {
+    /// Removes the faults that `is_over` accepts, and logs the end of each.
+    fn end_matching(&self, is_over: &dyn Fn(&Entry) -> bool) {
         let ended: Vec<Entry> = self.entries.lock().extract_if(.., |entry| is_over(entry)).collect();
         for Entry { target, level, kind, subject, .. } in ended {
             log::log!(target: target, level, "the fault {} of '{subject}' has ended", kind.word());
@@ -251,10 +258,10 @@ impl FaultList {
 }
 
 impl Reporter {
-    /// Logs at the info level instead of as a warning if `is_shown`, which means that the chat shows the same
-    /// message as an event.
-    pub fn shown(self, is_shown: bool) -> Self {
-        Reporter { level: if is_shown { Level::Info } else { Level::Warn }, ..self }
+    /// Returns a reporter that logs at the info level instead of as a warning if `is_shown_in_chat`, which
+    /// means that the user already sees the same message there, as an event.
+    pub fn shown(self, is_shown_in_chat: bool) -> Self {
+        Reporter { level: if is_shown_in_chat { Level::Info } else { Level::Warn }, ..self }
     }
 
     /// Begins a fault that is active until [`Self::end`] is called.
@@ -281,7 +288,7 @@ impl Reporter {
     /// Ends the fault of a subject, if it has one.
     pub fn end(&self, subject: &dyn Display) {
         let subject = subject.to_string();
-        self.list.end(&|entry| entry.kind == self.kind && entry.subject == subject);
+        self.list.end_matching(&|entry| entry.kind == self.kind && entry.subject == subject);
     }
 
     /// Begins a fault if there is a message, and ends it otherwise.
@@ -295,31 +302,33 @@ impl Reporter {
     /// Replaces all faults of this kind with the given pairs of subject and message.
     pub fn set_all(&self, all: Vec<(String, String)>) {
         let is_active = |entry: &Entry| all.iter().any(|(subject, _)| *subject == entry.subject);
-        self.list.end(&|entry| entry.kind == self.kind && !is_active(entry));
+        self.list.end_matching(&|entry| entry.kind == self.kind && !is_active(entry));
         for (subject, message) in all {
             self.begin(&subject, message);
         }
     }
 
+    /// Adds the fault of a subject, or updates it if it is listed already. Logs the message unless the listed
+    /// fault has the same one. A fault that exceeds the limit for its kind is only logged.
     fn insert(&self, subject: &dyn Display, message: &str, probe: Option<Probe>) {
         let Reporter { kind, target, level, .. } = *self;
+        let subject = subject.to_string();
         // Redact the message: a configuration error may quote an invitation, which is a secret, and the peers
         // that control this node remotely can see the list.
-        let subject = subject.to_string();
         let message = (self.list.redact)(message);
         let mut entries = self.list.entries.lock();
-        let start = entries.partition_point(|entry| entry.kind < kind);
-        let end = entries.partition_point(|entry| entry.kind <= kind);
-        if let Some(entry) = entries[start..end].iter_mut().find(|entry| entry.subject == subject) {
+        let kind_start = entries.partition_point(|entry| entry.kind < kind);
+        let kind_end = entries.partition_point(|entry| entry.kind <= kind);
+        if let Some(entry) = entries[kind_start..kind_end].iter_mut().find(|entry| entry.subject == subject) {
             entry.probe = probe;
             if entry.message == message {
                 return;
             }
             entry.message.clone_from(&message);
-        } else if end - start < limits::FAULTS_OF_KIND {
+        } else if kind_end - kind_start < limits::FAULTS_OF_KIND {
             let message = message.clone();
             let since = Instant::now();
-            entries.insert(end, Entry { kind, subject, message, since, target, level, probe });
+            entries.insert(kind_end, Entry { kind, subject, message, since, target, level, probe });
         }
         drop(entries);
         log::log!(target: target, level, "{message}");

@@ -30,25 +30,26 @@ use crate::{limits, spelling::is_quote};
 /// Those of the file system; [`io::ErrorKind::InvalidInput`] if it is not a regular file.
 pub fn open(path: &Path) -> io::Result<fs::File> {
     let file = open_any(path)?;
-    if file.metadata()?.is_file() { Ok(file) } else { Err(irregular()) }
+    if file.metadata()?.is_file() { Ok(file) } else { Err(not_regular_error()) }
 }
 
-/// Reads a file, or a pipe or device such as `/dev/stdin` or a shell's `<(...)`. Stops soon after `most`
-/// bytes, so a longer result means that the input is too large.
+/// Reads a file, or a pipe or device such as `/dev/stdin` or a shell's `<(...)`. Stops soon after
+/// `max_bytes`, so a longer result means that the input is too large.
 ///
 /// # Errors
-/// Those of the file system; [`io::ErrorKind::TimedOut`] if nothing more is written to a pipe for [`limits::PIPE_WAIT`], and
-/// [`io::ErrorKind::UnexpectedEof`] if it was empty: it can be read only once.
-pub fn read_any(path: &Path, most: u64) -> io::Result<Vec<u8>> {
+/// Those of the file system; [`io::ErrorKind::TimedOut`] if nothing more is written to a pipe for
+/// [`limits::PIPE_WAIT`], and [`io::ErrorKind::UnexpectedEof`] if the pipe was empty: it can be read only
+/// once.
+pub fn read_any(path: &Path, max_bytes: u64) -> io::Result<Vec<u8>> {
     let mut file = open_any(path)?;
     let kind = file.metadata()?.file_type();
     let mut bytes = Vec::new();
     if kind.is_file() || kind.is_dir() {
-        file.take(most + 1).read_to_end(&mut bytes)?;
+        file.take(max_bytes + 1).read_to_end(&mut bytes)?;
         return Ok(bytes);
     }
     let mut buffer = [0; 4096];
-    while bytes.len() as u64 <= most {
+    while bytes.len() as u64 <= max_bytes {
         // Poll first: reading a named pipe that has no writer yet would report the end of the file.
         let wait = Timespec { tv_sec: limits::PIPE_WAIT.as_secs().cast_signed(), tv_nsec: 0 };
         if poll(&mut [PollFd::new(&file, PollFlags::IN)], Some(&wait))? == 0 {
@@ -100,7 +101,7 @@ pub fn open_any(path: &Path) -> io::Result<fs::File> {
     fs::OpenOptions::new().read(true).custom_flags(OFlags::NONBLOCK.bits().cast_signed()).open(path)
 }
 
-fn irregular() -> io::Error {
+fn not_regular_error() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, "it is not a regular file")
 }
 
@@ -114,29 +115,30 @@ pub fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
     replace(path, bytes, None)
 }
 
-/// Like [`write_atomically`], but calls `make_way` to move the old file away once the new one is complete.
+/// Like [`write_atomically`], but calls `move_old_file` once the new file is complete, so that the caller can
+/// keep the old one under another name.
 pub(crate) fn replace(
     path: &Path,
     bytes: &[u8],
-    make_way: Option<fn(&Path) -> io::Result<()>>,
+    move_old_file: Option<fn(&Path) -> io::Result<()>>,
 ) -> io::Result<()> {
     let mut fill = |file: &mut fs::File, temporary: &Path| {
         // If root runs this, the new file gets the owner of the old file, or else that of the directory.
         owner::succeed(temporary, fs::symlink_metadata(path).ok());
         file.write_all(bytes)
     };
-    replace_with(path, &mut fill, make_way)
+    replace_with(path, &mut fill, move_old_file)
 }
 
 /// Replaces a file atomically with the contents that `fill` writes. `fill` also gets the temporary path, and
-/// `make_way` can move the old file away before the rename. The new file is owned by the current user.
+/// `move_old_file` can move the old file away before the rename. The new file is owned by the current user.
 pub fn replace_with(
     path: &Path,
     fill: &mut dyn FnMut(&mut fs::File, &Path) -> io::Result<()>,
-    make_way: Option<fn(&Path) -> io::Result<()>>,
+    move_old_file: Option<fn(&Path) -> io::Result<()>>,
 ) -> io::Result<()> {
-    if fs::metadata(path).is_ok_and(|there| !there.is_file()) {
-        return Err(irregular());
+    if fs::metadata(path).is_ok_and(|existing| !existing.is_file()) {
+        return Err(not_regular_error());
     }
     let dir = durable::dir_of(path);
     if !dir.exists() {
@@ -153,7 +155,9 @@ pub fn replace_with(
         let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
         fill(&mut file, &temporary)?;
         durable::sync(&file)?;
-        make_way.map_or(Ok(()), |make_way| make_way(path))?;
+        if let Some(move_old_file) = move_old_file {
+            move_old_file(path)?;
+        }
         durable::rename(&temporary, path)
     };
     write().inspect_err(|_| {
@@ -180,8 +184,10 @@ pub fn remove_leftovers(path: &Path) {
 
 /// If this is the name of a temporary file of [`write_atomically`], returns the name of its target.
 pub fn target_of(temporary: &str) -> Option<&str> {
-    let (name, id) = temporary.strip_suffix(".tmp")?.rsplit_once('.')?;
-    (!id.is_empty() && id.bytes().all(|b| b.is_ascii_digit())).then_some(name)
+    // The name has the form `TARGET.PID.tmp`.
+    let (target, process_id) = temporary.strip_suffix(".tmp")?.rsplit_once('.')?;
+    let is_number = !process_id.is_empty() && process_id.bytes().all(|b| b.is_ascii_digit());
+    is_number.then_some(target)
 }
 
 /// Creates a directory and its missing parents, accessible only to the owner.
@@ -196,11 +202,15 @@ pub fn make_private_dir(dir: &Path) -> io::Result<()> {
 pub fn expanded(text: &str) -> String {
     let is_edge = |c: char| c.is_whitespace() || is_quote(c);
     let path = if text.starts_with(is_edge) { text.trim_matches(is_edge) } else { text };
-    match (path.split_at(path.find('/').unwrap_or(path.len())), env::var_os("HOME").map(os_text::encode)) {
-        (("~" | "$HOME" | "${HOME}", rest), Some(home)) if !home.is_empty() => home + rest,
-        (("", rest), _) if !rest.is_empty() => path.into(),
-        _ => text.into(),
+    let (first_component, rest) = path.split_at(path.find('/').unwrap_or(path.len()));
+    if matches!(first_component, "~" | "$HOME" | "${HOME}")
+        && let Some(home) = env::var_os("HOME").map(os_text::encode)
+        && !home.is_empty()
+    {
+        return home + rest;
     }
+    // Any other relative path is returned as it was given, with its quotes.
+    if path.starts_with('/') { path.into() } else { text.into() }
 }
 
 /// Opens one name in a directory, without following a symbolic link. Opening each component of a path in this

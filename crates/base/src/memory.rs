@@ -81,8 +81,8 @@ pub fn usage(now: Instant) -> Option<Usage> {
         if now >= *sockets_due {
             let began = Instant::now();
             usage.sockets = socket_bytes();
-            // `INTERVAL[1]` is the maximum time between two measurements.
-            *sockets_due = now + (began.elapsed() * SOCKETS_PAUSE).min(limits::INTERVAL[1]);
+            let [_, max_interval] = limits::INTERVAL;
+            *sockets_due = now + (began.elapsed() * SOCKETS_PAUSE).min(max_interval);
         }
         usage.process = machine::process_bytes();
         usage.serial = usage.serial.wrapping_add(1);

@@ -61,20 +61,23 @@ pub fn start_reactor() -> io::Result<()> {
     if STARTED.is_completed() {
         return Ok(());
     }
-    let (end, ended) = bounded::<()>(1);
-    let attempt = |stack_bytes| {
-        let ended = ended.clone();
-        // It returns when the channel is closed.
-        start(Box::new(move || _ = ended.recv_blocking()), stack_bytes)
+    // The test threads all exist at once, since each blocks until this channel is closed.
+    let (stop_sender, stop_receiver) = bounded::<()>(1);
+    let start_test_thread = |stack_bytes| {
+        let stop_receiver = stop_receiver.clone();
+        start(Box::new(move || _ = stop_receiver.recv_blocking()), stack_bytes)
     };
-    let attempts =
-        [attempt(REACTOR_STACK_BYTES)?, attempt(REACTOR_STACK_BYTES)?, attempt(THREAD_STACK_BYTES)?];
-    drop(end);
-    for thread in attempts {
+    let test_threads = [
+        start_test_thread(REACTOR_STACK_BYTES)?,
+        start_test_thread(REACTOR_STACK_BYTES)?,
+        start_test_thread(THREAD_STACK_BYTES)?,
+    ];
+    drop(stop_sender);
+    for thread in test_threads {
         // It cannot panic.
         let _ = thread.join();
     }
-    // async-io also panics if it cannot have its three descriptors.
+    // async-io also panics if it cannot have its three descriptors, so test that three can be opened.
     let (file, _) = io::pipe()?;
     drop([file.try_clone()?, file.try_clone()?, file.try_clone()?]);
     Async::new_nonblocking(file)?;

@@ -15,51 +15,56 @@ pub struct Rate {
 }
 
 /// The state of a token bucket: the time at which it is full again. Each event adds one interval to that
-/// time.
+/// time. For example, with a burst of 3 and an interval of 1 s, a bucket that is full again in 2 s has one
+/// token left.
 pub type Bucket = Instant;
 
 impl Rate {
-    /// Takes one token, and returns the new state of the bucket, or `None` if it has no token.
+    /// Returns the state of the bucket after one token is taken, or `None` if it has no token. The token is
+    /// spent only if the caller stores the result.
     pub fn take(&self, bucket: Option<Bucket>, now: Instant) -> Option<Bucket> {
         self.take_many(bucket, 1, now)
     }
 
     /// Like [`Self::take`], but takes `count` tokens, as for an amount of data.
     pub fn take_many(&self, bucket: Option<Bucket>, count: u32, now: Instant) -> Option<Bucket> {
-        let full = bucket.map_or(now, |full| full.max(now)) + self.interval * count;
-        (full <= now + self.interval * self.burst).then_some(full)
+        let full_at = bucket.map_or(now, |full_at| full_at.max(now));
+        let full_at_afterwards = full_at + self.interval * count;
+        let empty_bucket_full_at = now + self.interval * self.burst;
+        (full_at_afterwards <= empty_bucket_full_at).then_some(full_at_afterwards)
     }
 
     /// Takes a token if the bucket has one, and returns whether it did.
     pub fn admit(&self, bucket: &mut Option<Bucket>, now: Instant) -> bool {
-        let used = self.take(*bucket, now);
-        *bucket = used.or(*bucket);
-        used.is_some()
+        let Some(charged) = self.take(*bucket, now) else { return false };
+        *bucket = Some(charged);
+        true
     }
 
-    /// Like [`Self::admit`], for the bucket of `key` in a table that [`store`] limits to `most` keys.
+    /// Like [`Self::admit`], for the bucket of `key` in a table that [`store`] limits to `max_keys`.
     pub fn admit_key<K: Ord>(
         &self,
         table: &mut FlatMap<K, Bucket>,
-        most: usize,
+        max_keys: usize,
         key: K,
         now: Instant,
     ) -> bool {
         let Some(bucket) = self.take(table.get(&key).copied(), now) else { return false };
-        store(table, most, key, bucket);
+        store(table, max_keys, key, bucket);
         true
     }
 
     /// Returns when the bucket next has a token, but no time before `earliest`.
     pub fn next_token(&self, bucket: Option<Bucket>, earliest: Instant) -> Instant {
-        let first = bucket.and_then(|full| full.checked_sub(self.interval * (self.burst - 1)));
-        first.map_or(earliest, |first| first.max(earliest))
+        // A bucket has its first token `burst - 1` intervals before it is full.
+        let token_at = bucket.and_then(|full_at| full_at.checked_sub(self.interval * (self.burst - 1)));
+        token_at.map_or(earliest, |token_at| token_at.max(earliest))
     }
 
     /// Returns the number of tokens that a bucket lacks.
-    fn used(&self, bucket: Option<Bucket>, now: Instant) -> u32 {
-        let lack = bucket.map_or(Duration::ZERO, |full| full.saturating_duration_since(now));
-        lack.as_micros().div_ceil(self.interval.as_micros().max(1)) as u32
+    fn tokens_used(&self, bucket: Option<Bucket>, now: Instant) -> u32 {
+        let until_full = bucket.map_or(Duration::ZERO, |full_at| full_at.saturating_duration_since(now));
+        until_full.as_micros().div_ceil(self.interval.as_micros().max(1)) as u32
     }
 }
 
@@ -68,21 +73,26 @@ impl Rate {
 /// 3 is thus refused once only 3 are left, which keeps the last tokens for the networks that have used least.
 /// `shares::has_slot` in `warren-net` applies this rule to slots.
 pub fn has_share(own: (&Rate, Option<Bucket>), all: (&Rate, Option<Bucket>), now: Instant) -> bool {
-    own.0.used(own.1, now) < all.0.burst.saturating_sub(all.0.used(all.1, now))
+    let (own_rate, own_bucket) = own;
+    let (shared_rate, shared_bucket) = all;
+    let used_by_network = own_rate.tokens_used(own_bucket, now);
+    let left_in_shared = shared_rate.burst.saturating_sub(shared_rate.tokens_used(shared_bucket, now));
+    used_by_network < left_in_shared
 }
 
 /// How long a table of rate limits keeps a key whose bucket has refilled. Any time far above the longest
 /// refill, which takes hours, will do. The value is borrowed from the history, which is otherwise unrelated.
 const BUCKET_AGE: Duration = limits::HISTORY_AGE;
 
-/// Stores the bucket of a key. Before a new key is added, a table that already has `most` keys evicts the
+/// Stores the bucket of a key. Before a new key is added, a table that already has `max_keys` evicts the
 /// bucket that refills first, since forgetting it gives away the fewest tokens. A table with fewer keys
 /// evicts only the buckets that refilled long ago.
-pub fn store<K: Ord>(table: &mut FlatMap<K, Bucket>, most: usize, key: K, bucket: Bucket) {
+pub fn store<K: Ord>(table: &mut FlatMap<K, Bucket>, max_keys: usize, key: K, bucket: Bucket) {
     if !table.contains_key(&key) {
-        let is_full = table.len() >= most;
-        let first = if is_full { table.values().min().copied() } else { bucket.checked_sub(BUCKET_AGE) };
-        table.retain(|_, full| Some(*full) > first);
+        let is_table_full = table.len() >= max_keys;
+        let evict_up_to =
+            if is_table_full { table.values().min().copied() } else { bucket.checked_sub(BUCKET_AGE) };
+        table.retain(|_, full_at| evict_up_to.is_none_or(|limit| *full_at > limit));
     }
     table.insert(key, bucket);
 }
@@ -113,12 +123,13 @@ impl<T: Copy + Ord> Tally<T> {
     }
 
     /// If a warning is due, returns and resets the count. The following warning is then held back until
-    /// `next`.
-    pub fn take(&mut self, now: T, next: T) -> Option<usize> {
-        if self.count == 0 || Some(now) < self.quiet_until {
+    /// `pause_end`.
+    pub fn take(&mut self, now: T, pause_end: T) -> Option<usize> {
+        let is_pausing = self.quiet_until.is_some_and(|until| now < until);
+        if self.count == 0 || is_pausing {
             return None;
         }
-        self.quiet_until = Some(next);
+        self.quiet_until = Some(pause_end);
         Some(std::mem::take(&mut self.count))
     }
 

@@ -17,14 +17,17 @@ pub fn is_quote(c: char) -> bool {
 /// Removes invisible characters from a value, and strips the white space, quotes, brackets, Markdown and
 /// final punctuation around it.
 pub fn bare(text: &str) -> String {
+    // Control characters stay, although they count as invisible.
     let visible: String = text.chars().filter(|c| c.is_control() || !is_invisible(*c)).collect();
     let mut text = visible.as_str();
     let is_edge = |c: char| c.is_whitespace() || is_quote(c);
     loop {
         text = text.trim_start_matches(is_edge).trim_end_matches(|c| is_edge(c) || ".,;".contains(c));
+        // The text without its first and last byte.
         let inside = text.get(1..text.len().max(1) - 1).unwrap_or_default();
         text = match text.as_bytes() {
             [b'<', .., b'>'] | [b'(', .., b')'] | [b'*', .., b'*'] | [b'_', .., b'_'] => inside,
+            // The brackets around an IPv6 address belong to it.
             [b'[', .., b']'] if inside.parse::<Ipv6Addr>().is_err() => inside,
             _ => return text.into(),
         };
@@ -50,16 +53,24 @@ pub fn host_and_port(text: &str) -> Option<(String, Option<String>)> {
         }
         None => text.trim_end_matches('/'),
     };
+    // An IPv6 address may end with a zone, as in `fe80::1%eth0`.
     let is_ipv6 = |host: &str| host.split('%').next().is_some_and(|ip| ip.parse::<Ipv6Addr>().is_ok());
-    let (host, port) = match text.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+    let bracketed_and_rest = text.strip_prefix('[').and_then(|rest| rest.split_once(']'));
+    let (host, port) = match bracketed_and_rest {
         Some((host, "")) if is_ipv6(host) => (host, None),
-        Some((host, port)) if is_ipv6(host) => (host, Some(port.strip_prefix(':')?)),
+        Some((host, rest)) if is_ipv6(host) => (host, Some(rest.strip_prefix(':')?)),
         _ if is_ipv6(text) => (text, None),
-        _ => text.split_once(':').map_or((text, None), |(host, port)| (host.trim(), Some(port))),
+        _ => match text.split_once(':') {
+            Some((host, port)) => (host.trim(), Some(port)),
+            None => (text, None),
+        },
     };
-    let is_name = host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
-    let is_host = host.len() <= limits::HOST_NAME_BYTES && (is_name || host == "*" || is_ipv6(host));
-    is_host.then(|| (host.into(), port.map(|port| port.trim().into())))
+    let is_name_or_ipv4 = host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
+    let has_valid_form = is_name_or_ipv4 || host == "*" || is_ipv6(host);
+    if host.len() > limits::HOST_NAME_BYTES || !has_valid_form {
+        return None;
+    }
+    Some((host.into(), port.map(|port| port.trim().into())))
 }
 
 /// Decodes percent-encoding. Returns `None` if an escape is malformed or the result is not UTF-8.
@@ -97,9 +108,10 @@ pub fn multiaddr(text: &str) -> Result<Multiaddr, String> {
     if let Ok(addr) = text.parse() {
         return Ok(addr);
     }
-    let (host, peer) = text.split_at(text.to_ascii_lowercase().find("/p2p/").unwrap_or(text.len()));
-    if let Some(host) = expand_host_and_port(host)? {
-        text = host + peer;
+    let peer_start = text.to_ascii_lowercase().find("/p2p/").unwrap_or(text.len());
+    let (host, peer) = text.split_at(peer_start);
+    if let Some(expanded) = expand_host_and_port(host)? {
+        text = expanded + peer;
     }
     let mut addr = String::new();
     let mut is_case_sensitive = false;
@@ -109,42 +121,49 @@ pub fn multiaddr(text: &str) -> Result<Multiaddr, String> {
         is_case_sensitive = ["p2p", "ipfs", "certhash", "ip6zone"].contains(&part.as_str());
         addr = addr + "/" + &part;
     }
-    if addr.is_empty() { "/" } else { &addr }.parse().map_err(|e| format!("{e}"))
+    // An empty text would parse as the empty multiaddr, whereas `/` gives an error.
+    let normalized: &str = if addr.is_empty() { "/" } else { &addr };
+    normalized.parse().map_err(|e| format!("{e}"))
 }
 
-/// Converts a host and a port to the text of a multiaddr. Returns `None` if the text has another form.
+/// Converts a host and a port to the text of a multiaddr, such as `quic://example.org:7` to
+/// `/dns/example.org/udp/7/quic-v1`. Returns `None` if the text has another form.
 fn expand_host_and_port(text: &str) -> Result<Option<String>, &'static str> {
     if text.is_empty() {
         return Ok(None);
     }
     let Some((host, port)) = host_and_port(text) else { return Ok(None) };
     let is_number = |word: &str| word.parse::<u16>().is_ok();
-    let (host, port) = match (port, host.rsplit_once(':')) {
-        (Some(port), _) => (host.as_str(), port),
-        (None, _) if is_number(&host) => ("", host.clone()),
-        (None, Some((ip, end)))
-            if !text.contains('[') && is_number(end) && ip.parse::<Ipv6Addr>().is_ok() =>
-        {
+    // In `fd00::1:4001`, the last group may be a part of the address or a port.
+    let may_end_with_port = |host: &str| match host.rsplit_once(':') {
+        Some((ip, last_group)) => is_number(last_group) && ip.parse::<Ipv6Addr>().is_ok(),
+        None => false,
+    };
+    let (host, port) = match port {
+        Some(port) => (host.as_str(), port),
+        // A number alone is a port.
+        None if is_number(&host) => ("", host.clone()),
+        None if !text.contains('[') && may_end_with_port(&host) => {
             return Err("its last number may be a port; put the IPv6 address in [ ]");
         }
-        (None, _) if host.contains(['.', ':']) || ip(&host).is_some() => {
-            (host.as_str(), PEER_PORT.to_string())
-        }
+        None if host.contains(['.', ':']) || ip(&host).is_some() => (host.as_str(), PEER_PORT.to_string()),
         // More likely the name of a room or a peer.
-        (None, _) => return Err("a name without a dot needs its port"),
+        None => return Err("a name without a dot needs its port"),
     };
     let (host, zone) = host.split_once('%').unwrap_or((host, ""));
     let host = match ip(host) {
         Some(ip) => Multiaddr::from(ip).to_string(),
+        // No DNS name ends with a number, so this is a mistyped IPv4 address.
         None if host.rsplit('.').next().is_some_and(is_number) => return Err("it has no valid IP address"),
         None => ["/dns/", host].concat(),
     };
-    let [before, after] = match keyword(text).split_once("://") {
+    let [before_port, after_port] = match keyword(text).split_once("://") {
         Some(("udp" | "quic", _)) => ["/udp/", "/quic-v1"],
         Some(("ws", _)) => ["/tcp/", "/ws"],
         _ => ["/tcp/", ""],
     };
-    Ok(Some([if zone.is_empty() { "" } else { "/ip6zone/" }, zone, &host, before, &port, after].concat()))
+    let before_zone = if zone.is_empty() { "" } else { "/ip6zone/" };
+    Ok(Some([before_zone, zone, &host, before_port, &port, after_port].concat()))
 }
 
 /// Whether `c` is [`unprintable`], a Unicode `Default_Ignorable_Code_Point`, or the empty Braille pattern.

@@ -56,11 +56,11 @@ const APPEND_PATIENCE: Duration = Duration::from_secs(2);
 /// The error for a lock that another process holds.
 pub struct InUse;
 
-/// Locks a file or directory until the returned file is dropped. `patience` is the timeout for getting the
-/// lock. Returns `Ok(None)` if the path cannot be opened. A file system without locks is not an error.
-pub fn lock(path: &Path, patience: Duration) -> Result<Option<fs::File>, InUse> {
+/// Locks a file or directory until the returned file is dropped. Waits up to `timeout` for the lock. Returns
+/// `Ok(None)` if the path cannot be opened. A file system without locks is not an error.
+pub fn lock(path: &Path, timeout: Duration) -> Result<Option<fs::File>, InUse> {
     let Ok(file) = fs::File::open(path) else { return Ok(None) };
-    if try_lock(&file, FlockOperation::NonBlockingLockExclusive, patience) {
+    if try_lock(&file, FlockOperation::NonBlockingLockExclusive, timeout) {
         Ok(Some(file))
     } else {
         Err(InUse)
@@ -68,11 +68,11 @@ pub fn lock(path: &Path, patience: Duration) -> Result<Option<fs::File>, InUse> 
 }
 
 /// Tries to take a lock, again every `CONTROL_LOCK`. Returns `false` if another process holds it for all of
-/// `patience`.
-fn try_lock(file: &fs::File, operation: FlockOperation, patience: Duration) -> bool {
+/// `timeout`.
+fn try_lock(file: &fs::File, operation: FlockOperation, timeout: Duration) -> bool {
     let began = Instant::now();
     while rustix::fs::flock(file.as_fd(), operation) == Err(Errno::WOULDBLOCK) {
-        if began.elapsed() >= patience {
+        if began.elapsed() >= timeout {
             return false;
         }
         thread::sleep(limits::CONTROL_LOCK);
@@ -80,10 +80,10 @@ fn try_lock(file: &fs::File, operation: FlockOperation, patience: Duration) -> b
     true
 }
 
-/// Reads at most `most` bytes of a regular file.
-pub fn read(path: &Path, most: u64) -> io::Result<Vec<u8>> {
+/// Reads at most `max_bytes` of a regular file.
+pub fn read(path: &Path, max_bytes: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    files::open(path)?.take(most).read_to_end(&mut bytes)?;
+    files::open(path)?.take(max_bytes).read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 
@@ -129,9 +129,11 @@ pub fn is_later(bytes: &[u8]) -> bool {
     let start = text_input::decode(&bytes[..bytes.len().min(VERSION_LINE_BYTES)]);
     let line = start.as_bytes().split(|byte| *byte == b'\n').next().unwrap_or_default();
     let version = line.rsplit(|byte| *byte == b' ').next().unwrap_or_default();
-    line.strip_prefix(b"# ").unwrap_or(line).starts_with(b"warren ")
-        && version.iter().all(u8::is_ascii_digit)
-        && version > b"1".as_slice()
+    let is_version_line = line.strip_prefix(b"# ").unwrap_or(line).starts_with(b"warren ")
+        && version.iter().all(u8::is_ascii_digit);
+    // The digits are compared as text, which needs no limit on their number: `2` and `10` both sort after
+    // `1`.
+    is_version_line && version > b"1".as_slice()
 }
 
 /// Appends a suffix to a path's file name.
@@ -148,25 +150,31 @@ pub fn set_aside(path: &Path) -> io::Result<()> {
 
 /// Like [`set_aside`], but derives the new name from `name`, a path on the same disk.
 pub fn set_aside_as(path: &Path, name: &Path) -> io::Result<()> {
-    match find_aside(name, false) {
-        _ if !exists(path) => Ok(()),
-        Some(aside) => files::durable::rename(path, &aside),
+    let unused_path = damaged_copy_paths(name).find(|copy| !exists(copy));
+    if !exists(path) {
+        return Ok(());
+    }
+    match unused_path {
+        Some(copy) => files::durable::rename(path, &copy),
         None => Err(io::Error::other("too many of its damaged copies are beside it; remove them")),
     }
 }
 
 /// Returns a copy that [`set_aside`] has made of this file, if the user has not removed it yet.
 pub fn damaged_copy(path: &Path) -> Option<PathBuf> {
-    find_aside(path, true)
+    damaged_copy_paths(path).find(|copy| exists(copy))
 }
 
 /// Reports a damaged file. The fault is active until the file has changed and its damaged copies are removed.
 pub fn report_damage(reporter: &Reporter, path: &Path, message: String) {
     // The size and the modification time show whether the file is still the damaged one.
-    let stamp = |path: &Path| fs::metadata(path).ok().map(|file| (file.len(), file.modified().ok()));
+    let size_and_time = |path: &Path| fs::metadata(path).ok().map(|file| (file.len(), file.modified().ok()));
     let file = path.to_owned();
-    let damaged = stamp(path);
-    let is_active = move || damaged.is_some() && stamp(&file) == damaged || damaged_copy(&file).is_some();
+    let when_damaged = size_and_time(path);
+    let is_active = move || {
+        let is_unchanged = when_damaged.is_some() && size_and_time(&file) == when_damaged;
+        is_unchanged || damaged_copy(&file).is_some()
+    };
     reporter.begin_while(&path.display(), message, is_active);
 }
 
@@ -182,14 +190,12 @@ pub fn report_damaged_copy(path: &Path, faults: &FaultList) {
     }
 }
 
-/// Goes through `NAME.damaged`, `NAME.damaged-2` and so on. Returns the first of these paths that exists if
-/// `is_taken` is true, and the first that does not exist if it is false.
-fn find_aside(path: &Path, is_taken: bool) -> Option<PathBuf> {
-    let aside = |number| match number {
+/// Returns the paths that damaged copies of a file may have: `NAME.damaged`, `NAME.damaged-2` and so on.
+fn damaged_copy_paths(path: &Path) -> impl Iterator<Item = PathBuf> {
+    (1..DAMAGED_COPIES + 1).map(move |number| match number {
         1 => with_suffix(path, ".damaged"),
         _ => with_suffix(path, &format!(".damaged-{number}")),
-    };
-    (1..DAMAGED_COPIES + 1).map(aside).find(|aside| exists(aside) == is_taken)
+    })
 }
 
 #[cfg(test)]

@@ -19,18 +19,19 @@ use crate::files;
 pub const NOT_TEXT: &str =
     "not UTF-8, but perhaps Windows-1252 (ANSI), a mix with UTF-16, or binary; save it as UTF-8";
 
-/// Reads a file or a pipe of at most `most` bytes, as [`decode`] does.
+/// Reads a file or a pipe of at most `max_bytes`, as [`decode`] does.
 ///
 /// # Errors
 /// A message without the file's name, if the file is unreadable or too large, or a line is not valid text.
-pub fn read(path: &Path, most: u64) -> Result<String, String> {
-    let bytes = files::read_any(path, most).map_err(|e| e.to_string())?;
-    if bytes.len() as u64 > most {
-        return Err(format!("it has more than {most} bytes"));
+pub fn read(path: &Path, max_bytes: u64) -> Result<String, String> {
+    let bytes = files::read_any(path, max_bytes).map_err(|e| e.to_string())?;
+    if bytes.len() as u64 > max_bytes {
+        return Err(format!("it has more than {max_bytes} bytes"));
     }
-    let (text, is_whole) = tidy(&bytes);
-    // Invalid bytes in a comment do not matter.
-    let is_bad = |line: &str| line.contains('\0') || !is_whole && without_comment(line).contains('\u{fffd}');
+    let (text, is_valid_encoding) = normalize(&bytes);
+    // Invalid bytes have become U+FFFD. In a comment they do not matter.
+    let has_invalid_bytes = |line: &str| !is_valid_encoding && without_comment(line).contains('\u{fffd}');
+    let is_bad = |line: &str| line.contains('\0') || has_invalid_bytes(line);
     if let Some((number, _)) = entries(&text).find(|(_, line)| is_bad(line)) {
         return Err(format!("line {number} is {NOT_TEXT}"));
     }
@@ -39,20 +40,20 @@ pub fn read(path: &Path, most: u64) -> Result<String, String> {
 
 /// Decodes a file, converts its line ends to LF, and trims each line. Invalid bytes become U+FFFD.
 pub fn decode(bytes: &[u8]) -> String {
-    tidy(bytes).0
+    normalize(bytes).0
 }
 
 /// Calls `read` for each line of a state file, except the header and empty lines. Returns whether the file
 /// starts with `header` and `read` accepted every line.
 pub fn read_lines(bytes: &[u8], header: &str, read: &mut dyn FnMut(&str) -> Option<()>) -> bool {
     let text = decode(bytes);
-    let mut is_whole = text.starts_with(header);
+    let mut is_intact = text.starts_with(header);
     for line in text.lines().filter(|line| *line != header && !line.is_empty()) {
         if read(line).is_none() {
-            is_whole = false;
+            is_intact = false;
         }
     }
-    is_whole
+    is_intact
 }
 
 /// Returns the lines of a decoded text that are neither empty nor comments, with their numbers from 1.
@@ -80,16 +81,18 @@ pub(crate) fn is_blank(c: char) -> bool {
 }
 
 /// Like [`decode`], but also returns whether all bytes were valid.
-fn tidy(bytes: &[u8]) -> (String, bool) {
+fn normalize(bytes: &[u8]) -> (String, bool) {
     let bytes = to_utf8(bytes);
     let text = String::from_utf8_lossy(&bytes);
-    let mut tidy = String::with_capacity(bytes.len());
+    let mut normalized = String::with_capacity(bytes.len());
     for line in text.replace("\r\n", "\n").split(['\n', '\r']) {
-        tidy += line.trim_matches(is_blank);
-        tidy.push('\n');
+        normalized += line.trim_matches(is_blank);
+        normalized.push('\n');
     }
-    tidy.pop();
-    (tidy, matches!(text, Cow::Borrowed(_)))
+    normalized.pop();
+    // `from_utf8_lossy` copies its input only if it has to replace invalid bytes.
+    let is_valid_encoding = matches!(text, Cow::Borrowed(_));
+    (normalized, is_valid_encoding)
 }
 
 #[cfg(test)]

@@ -54,13 +54,14 @@ pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
 
 /// Durably creates a directory and its missing parents, accessible only to the owner.
 pub(super) fn make_dirs(dir: &Path) -> io::Result<()> {
-    let missing = dir.ancestors().take_while(|dir| !dir.as_os_str().is_empty() && !dir.exists()).count();
+    let missing_count =
+        dir.ancestors().take_while(|dir| !dir.as_os_str().is_empty() && !dir.exists()).count();
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     // Start with the outermost directory, since each inherits the owner of its parent.
-    for made in (0..missing).rev().filter_map(|up| dir.ancestors().nth(up)) {
-        super::owner::inherit(made);
+    for new_dir in (0..missing_count).rev().filter_map(|levels_up| dir.ancestors().nth(levels_up)) {
+        super::owner::inherit(new_dir);
     }
-    dir.ancestors().take(missing).try_for_each(|made| settle(&File::open(made)?, made))
+    dir.ancestors().take(missing_count).try_for_each(|new_dir| settle(&File::open(new_dir)?, new_dir))
 }
 
 /// Returns the parent directory of a path, or `.` if it has none.

@@ -73,7 +73,7 @@ impl Mount {
 
     /// Whether this mount changes nothing: it shows the directory that the mount `lower` beneath it has at
     /// that path anyway, as after `mount --bind /srv /srv`.
-    fn repeats(&self, lower: &Mount) -> bool {
+    fn is_redundant_over(&self, lower: &Mount) -> bool {
         self.device == lower.device
             && self.point.strip_prefix(&lower.point).is_ok_and(|rest| lower.root.join(rest) == self.root)
     }
@@ -91,17 +91,17 @@ impl MountTable {
 
     /// Returns the mount that supplies the files of an absolute path without links.
     ///
-    /// A directory that is bound onto itself does not count. systemd makes such mounts for `ReadWritePaths=`, whether or not a
-    /// disk is mounted there.
+    /// A directory that is bound onto itself does not count. systemd makes such mounts for
+    /// `ReadWritePaths=`, whether or not a disk is mounted there.
     pub fn disk(&self, path: &Path) -> Option<&Mount> {
-        let stack = self.stack(path);
-        let top = stack.last()?;
-        Some(stack.iter().find(|lower| top.repeats(lower)).unwrap_or(top))
+        let mounts = self.mounts_along(path);
+        let topmost = mounts.last()?;
+        Some(mounts.iter().find(|lower| topmost.is_redundant_over(lower)).unwrap_or(topmost))
     }
 
     /// Returns the topmost mount of an absolute path without links, even if that only binds a directory onto itself.
     pub(crate) fn top(&self, path: &Path) -> Option<&Mount> {
-        self.stack(path).pop()
+        self.mounts_along(path).pop()
     }
 
     /// Resolves the links in an absolute path, but looks only at the root file system and at the mounts that `may_read`
@@ -109,48 +109,51 @@ impl MountTable {
     pub fn resolve(&self, path: &Path, may_read: fn(&Mount) -> bool) -> PathBuf {
         let is_readable = |mount: &Mount| mount.point == Path::new("/") || may_read(mount);
         let mut resolved = PathBuf::new();
-        let mut rest = path.to_owned();
-        let mut links = 0;
+        let mut unresolved = path.to_owned();
+        let mut links_followed = 0;
         loop {
-            let mut components = rest.components();
+            let mut components = unresolved.components();
             let Some(component) = components.next() else { return resolved };
-            let mut next = components.as_path().to_owned();
+            let mut remainder = components.as_path().to_owned();
             if component == Component::ParentDir {
                 resolved.pop();
             } else if component != Component::CurDir {
                 resolved.push(component);
-                if links < MOST_LINKS
+                if links_followed < MOST_LINKS
                     && self.disk(&resolved).is_some_and(is_readable)
                     && let Ok(target) = fs::read_link(&resolved)
                 {
-                    links += 1;
+                    links_followed += 1;
+                    // Replace the link by its target, whose components are resolved next.
                     resolved.pop();
-                    next = target.join(next);
+                    remainder = target.join(remainder);
                 }
             }
-            rest = next;
+            unresolved = remainder;
         }
     }
 
-    /// Returns the mounts that a lookup of the path passes, the root first.
-    fn stack(&self, path: &Path) -> Vec<&Mount> {
+    /// Returns the mounts that a lookup of the path passes, the root first. For `/mnt/usb/file`, these may be
+    /// the mounts at `/`, `/mnt` and `/mnt/usb`.
+    fn mounts_along(&self, path: &Path) -> Vec<&Mount> {
         let mut candidates: Vec<&Mount> =
             self.0.iter().filter(|mount| path.starts_with(&mount.point)).collect();
-        let mut stack: Vec<&Mount> = Vec::new();
+        let mut passed: Vec<&Mount> = Vec::new();
         loop {
             // The next mount is a child of the previous one. The first has no parent among the other
             // candidates.
-            let is_next = |mount: &Mount| match stack.last() {
+            let may_be_next = |mount: &Mount| match passed.last() {
                 Some(lower) => mount.parent == lower.id,
                 None => !candidates.iter().any(|other| other.id == mount.parent && other.id != mount.id),
             };
-            // A mount hides its siblings further down the path, and earlier ones at the same point.
-            let next = (0..candidates.len())
+            // A mount hides its siblings further down the path, and earlier ones at the same point. So the
+            // shortest mount point wins, and of equal ones the last in the table.
+            let next_index = (0..candidates.len())
                 .rev()
-                .filter(|at| is_next(candidates[*at]))
-                .min_by_key(|at| candidates[*at].point.as_os_str().len());
-            let Some(at) = next else { return stack };
-            stack.push(candidates.remove(at));
+                .filter(|index| may_be_next(candidates[*index]))
+                .min_by_key(|index| candidates[*index].point.as_os_str().len());
+            let Some(index) = next_index else { return passed };
+            passed.push(candidates.remove(index));
         }
     }
 }
@@ -166,6 +169,7 @@ fn unescape(field: &str) -> PathBuf {
     for (number, part) in field.split('\\').enumerate() {
         let escaped = part.get(..3).and_then(|digits| u8::from_str_radix(digits, 8).ok());
         let rest = match escaped {
+            // The first part follows no backslash.
             Some(byte) if number > 0 => {
                 bytes.push(byte);
                 &part[3..]

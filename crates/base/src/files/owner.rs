@@ -27,7 +27,8 @@ pub fn inherit_in(folder: &File, name: &[u8]) {
     let _ = hand_over(folder, name, None);
 }
 
-/// Like [`inherit`], but a file that is the successor of a `former` file gets that file's owner.
+/// Like [`inherit`], for a file that will replace another one. If `former`, the metadata of the replaced
+/// file, is given, the new file gets that file's owner.
 pub fn succeed(path: &Path, former: Option<Metadata>) {
     let name = path.file_name().unwrap_or_default().as_bytes();
     // Some file systems keep no owners.
@@ -39,14 +40,17 @@ pub fn succeed(path: &Path, former: Option<Metadata>) {
 fn hand_over(folder: &File, name: &[u8], former: Option<Metadata>) -> io::Result<()> {
     let parent = folder.metadata()?;
     let owner = former.as_ref().unwrap_or(&parent);
-    // `0o002` means that anybody may write to the directory, as in /tmp. Any user could then have made the
-    // former file.
-    if !geteuid().is_root() || owner.uid() == 0 || parent.mode() & 0o002 != 0 {
+    if !geteuid().is_root() || owner.uid() == 0 {
+        return Ok(());
+    }
+    // If anybody may write to the directory, as in /tmp, any user could have made the former file.
+    let is_world_writable = parent.mode() & 0o002 != 0;
+    if is_world_writable {
         return Ok(());
     }
     let file = open_in(folder, name, OFlags::RDONLY)?;
     let metadata = file.metadata()?;
     // The directory's owner may have replaced the new file with a hard link to another file.
-    let is_new = metadata.is_dir() || metadata.len() == 0 && metadata.nlink() == 1;
-    if is_new { fchown(file, Some(owner.uid()), Some(owner.gid())) } else { Ok(()) }
+    let is_new_file = metadata.len() == 0 && metadata.nlink() == 1;
+    if metadata.is_dir() || is_new_file { fchown(file, Some(owner.uid()), Some(owner.gid())) } else { Ok(()) }
 }

@@ -54,21 +54,24 @@ macro_rules! __log_target {
 }
 pub use __log_target as target;
 
-/// Returns three strings whose concatenation is the target of a module.
+/// Returns three strings whose concatenation is the target of a module. For example,
+/// `warren_net::nat::stun` gives `warren::`, `nat` and `::stun`.
 pub const fn parts(module: &'static str) -> [&'static str; 3] {
-    let (folder, path) = locate(module);
+    let (crate_path, path) = locate(module);
     let mut row = MOVED.len();
     while row > 0 {
         row -= 1;
-        let (old, new) = MOVED[row];
-        if let Some(within_folder) = strip_prefix(new, folder)
-            && let Some(rest) = strip_prefix(path, within_folder)
+        let (released_target, current_path) = MOVED[row];
+        // The row applies to the module at `current_path` and to its submodules, but not to a module whose
+        // name merely begins alike.
+        if let Some(within_crate) = strip_prefix(current_path, crate_path)
+            && let Some(rest) = strip_prefix(path, within_crate)
             && matches!(rest.as_bytes(), [] | [b':', ..])
         {
-            return [CRATE, old, rest];
+            return [CRATE, released_target, rest];
         }
     }
-    [CRATE, folder, path]
+    [CRATE, crate_path, path]
 }
 
 /// Splits a module's path into its crate's module path from `CRATES`, which is empty for the main crate, and
@@ -76,9 +79,9 @@ pub const fn parts(module: &'static str) -> [&'static str; 3] {
 const fn locate(module: &'static str) -> (&'static str, &'static str) {
     let mut row = 0;
     while row < CRATES.len() {
-        let (name, folder) = CRATES[row];
+        let (name, crate_path) = CRATES[row];
         if let Some(path) = strip_prefix(module, name) {
-            return (folder, path);
+            return (crate_path, path);
         }
         row += 1;
     }
@@ -107,7 +110,8 @@ pub const fn join<const N: usize>(mut parts: &[&str]) -> [u8; N] {
     bytes
 }
 
-/// Adds rules to a `RUST_LOG` filter, so that it can also name modules by their actual paths.
+/// Adds rules to a `RUST_LOG` filter, so that it can also name modules by their actual paths. For example,
+/// `warren::engine::blobs=debug` gets the rule `warren::bodies=debug` put in front of it.
 pub fn translate(filter: &str) -> String {
     // A filter has the form `RULE,RULE/TEXT`, where the optional `TEXT` is searched for in the messages.
     let rules = filter.split('/').next().unwrap_or_default().split(',').map(str::trim);
@@ -119,11 +123,15 @@ pub fn translate(filter: &str) -> String {
         if "net".starts_with(target) {
             continue;
         }
-        for (old, new) in MOVED {
-            // A target matches every path that begins with it.
-            if let Some(rest) = target.strip_prefix(new).or(new.starts_with(target).then_some("")) {
-                added.push((target.len(), format!("{CRATE}{old}{rest}{level},")));
-            }
+        for (released_target, current_path) in MOVED {
+            // The rule names either this module or something within it, or else a prefix of its path. A
+            // target matches every path that begins with it.
+            let submodule = match target.strip_prefix(current_path) {
+                Some(submodule) => submodule,
+                None if current_path.starts_with(target) => "",
+                None => continue,
+            };
+            added.push((target.len(), format!("{CRATE}{released_target}{submodule}{level},")));
         }
     }
     // The rule with the longest target has to win. Of two rules for one module, the logger applies the later
@@ -184,16 +192,16 @@ mod tests {
 
     #[test]
     fn each_module_of_the_table_exists() {
-        for (_, new) in MOVED {
+        for (_, current_path) in MOVED {
             let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-            let path = new.replace("::", "/");
+            let path = current_path.replace("::", "/");
             let in_crate = match path.split_once('/') {
                 Some(("net", "gossip")) => "crates/gossip/src/lib.rs".into(),
                 Some((name, rest)) => format!("crates/{name}/src/{rest}.rs"),
                 None => unreachable!("each module is in a folder"),
             };
             let exists = root.join(format!("src/{path}.rs")).exists() || root.join(in_crate).exists();
-            assert!(exists, "{new} has moved");
+            assert!(exists, "{current_path} has moved");
         }
     }
 }

@@ -39,23 +39,23 @@ pub(super) const LAST_MARK: usize = 15;
 #[derive(Clone, Copy)]
 pub struct Terms {
     /// The mark up to which the store may grow.
-    pub(super) stops: usize,
+    pub(super) grow_until_mark: usize,
     /// The mark above which the store shrinks. A burst of traffic between the two marks evicts nothing.
-    pub(super) shrinks: usize,
+    pub(super) shrink_above_mark: usize,
     /// The store may hold at least `budget / floor_part` bytes, unless usage is above [`LAST_MARK`].
     pub(super) floor_part: usize,
 }
 
 /// Terms for old messages, which are evicted first: other members or the disk may have them. A router keeps a
 /// thousand messages.
-pub const MESSAGES: Terms = Terms { stops: FULL_MARK, shrinks: 12, floor_part: 24 };
+pub const MESSAGES: Terms = Terms { grow_until_mark: FULL_MARK, shrink_above_mark: 12, floor_part: 24 };
 
 /// Terms for large payloads, which can be fetched again. A router keeps one of 500 kB and its successor.
-pub const LARGE_VALUES: Terms = Terms { stops: 12, shrinks: 13, floor_part: 12 };
+pub const LARGE_VALUES: Terms = Terms { grow_until_mark: 12, shrink_above_mark: 13, floor_part: 12 };
 
 /// Terms for the queues of absent MQTT clients, which are evicted last because nobody else has them.
 #[allow(dead_code, reason = "only the MQTT server uses it")]
-pub const SESSIONS: Terms = Terms { stops: 13, shrinks: EXHAUSTED_MARK, floor_part: 24 };
+pub const SESSIONS: Terms = Terms { grow_until_mark: 13, shrink_above_mark: EXHAUSTED_MARK, floor_part: 24 };
 
 /// Minimum and maximum time between two measurements of the memory in use. Each costs a router half a
 /// millisecond.

@@ -26,21 +26,23 @@ impl Machine {
     /// Reads the sizes through `read`, which returns the text of a system file, or an empty string.
     pub fn read(read: &dyn Fn(&str) -> String) -> Self {
         // OpenWrt limits the service by `RLIMIT_DATA`, which this file calls "Max data size".
-        let data = number(files::system_field(&read("/proc/self/limits"), "Max data size"));
-        let mut limit = data.unwrap_or(u64::MAX);
+        let data_limit = number(files::system_field(&read("/proc/self/limits"), "Max data size"));
+        let mut limit = data_limit.unwrap_or(u64::MAX);
         for line in read("/proc/self/cgroup").lines() {
-            // A line of cgroup v2 names no controller.
-            let (root, name, group) = match (line.split_once("::"), line.split_once(":memory:")) {
-                (Some((_, group)), _) => ("", "max", group),
-                (_, Some((_, group))) => ("/memory", "limit_in_bytes", group),
-                _ => continue,
+            // A line is `0::GROUP` in cgroup v2, and `ID:memory:GROUP` for the memory controller of v1.
+            let (controller_dir, limit_file, group) = if let Some((_, group)) = line.split_once("::") {
+                ("", "max", group)
+            } else if let Some((_, group)) = line.split_once(":memory:") {
+                ("/memory", "limit_in_bytes", group)
+            } else {
+                continue;
             };
             // The limits of parent groups apply too, and a container may see its own group as the root.
             let mut group = Some(group);
             while let Some(path) = group {
-                let text = read(&format!("/sys/fs/cgroup{root}{path}/memory.{name}"));
+                let text = read(&format!("/sys/fs/cgroup{controller_dir}{path}/memory.{limit_file}"));
                 limit = limit.min(number(Some(&text)).unwrap_or(limit));
-                group = path.rsplit_once('/').map(|(above, _)| above);
+                group = path.rsplit_once('/').map(|(parent, _)| parent);
             }
         }
         Machine { total: bytes_of(&read("/proc/meminfo"), "MemTotal:"), limit }

@@ -57,10 +57,12 @@ impl Usage {
     }
 
     pub fn pressure(&self) -> Pressure {
-        match (self.left(limits::TIGHT_MARK), self.left(limits::FULL_MARK)) {
-            (_, 0) => Pressure::Full,
-            (0, _) => Pressure::Tight,
-            _ => Pressure::None,
+        if self.free_below(limits::FULL_MARK) == 0 {
+            Pressure::Full
+        } else if self.free_below(limits::TIGHT_MARK) == 0 {
+            Pressure::Tight
+        } else {
+            Pressure::None
         }
     }
 
@@ -71,29 +73,29 @@ impl Usage {
 
     /// Whether memory is so short that work which can wait should wait.
     pub fn is_exhausted(&self) -> bool {
-        self.left(limits::EXHAUSTED_MARK) == 0
+        self.free_below(limits::EXHAUSTED_MARK) == 0
     }
 
     /// Returns the maximum size of one cache, or of one window of data in flight. A smaller window makes its
     /// sender wait.
     pub fn window(&self) -> usize {
-        (self.left(limits::FULL_MARK) / WINDOW_PART).max(WINDOW_LEAST_BYTES)
+        (self.free_below(limits::FULL_MARK) / WINDOW_PART).max(WINDOW_LEAST_BYTES)
     }
 
     /// Returns how long this measurement stays valid.
     pub(super) fn interval(&self) -> Duration {
         let [least, most] = limits::INTERVAL;
-        Duration::from_millis((self.left(limits::FULL_MARK) / GROWTH_RATE) as u64).clamp(least, most)
+        Duration::from_millis((self.free_below(limits::FULL_MARK) / GROWTH_RATE) as u64).clamp(least, most)
     }
 
     /// Converts a mark to bytes.
-    fn mark(&self, parts: usize) -> usize {
-        self.budget / limits::PARTS * parts
+    fn mark_bytes(&self, mark: usize) -> usize {
+        self.budget / limits::PARTS * mark
     }
 
     /// Returns the bytes that are left below a mark.
-    fn left(&self, parts: usize) -> usize {
-        self.mark(parts).saturating_sub(self.used())
+    fn free_below(&self, mark: usize) -> usize {
+        self.mark_bytes(mark).saturating_sub(self.used())
     }
 }
 
@@ -109,22 +111,22 @@ impl Pressure {
 }
 
 impl Share {
-    /// Returns how many bytes the store may hold, or `None` if this measurement was already applied. `held`
-    /// returns the store's current size.
-    pub fn follow(&mut self, usage: &Usage, terms: Terms, held: &dyn Fn() -> usize) -> Option<usize> {
+    /// Returns how many bytes the store may hold, or `None` if this measurement was already applied.
+    /// `store_size` returns how many bytes it holds at present.
+    pub fn follow(&mut self, usage: &Usage, terms: Terms, store_size: &dyn Fn() -> usize) -> Option<usize> {
         if self.serial == usage.serial {
             return None;
         }
         self.serial = usage.serial;
-        let held = held();
-        // Above the mark `shrinks`, the store gives up the excess, up to `held / SHRINK_PART`. Below the mark
-        // `stops`, it may grow by all that is left. It may always hold its floor, or half of that once the
-        // usage has reached `LAST_MARK`.
-        let excess = usage.used().saturating_sub(usage.mark(terms.shrinks));
-        let kept = held - excess.min(held / SHRINK_PART);
+        let size = store_size();
+        // At most one of `to_evict` and `growth` is nonzero. Between the store's two marks, both are zero.
+        let excess = usage.used().saturating_sub(usage.mark_bytes(terms.shrink_above_mark));
+        let to_evict = excess.min(size / SHRINK_PART);
+        let growth = usage.free_below(terms.grow_until_mark);
+        // The store may always hold its floor, or half of that once the usage has reached `LAST_MARK`.
         let floor = usage.floor(terms);
-        let floor = if usage.left(limits::LAST_MARK) == 0 { floor / 2 } else { floor };
-        Some(kept.saturating_add(usage.left(terms.stops)).max(floor))
+        let floor = if usage.free_below(limits::LAST_MARK) == 0 { floor / 2 } else { floor };
+        Some((size - to_evict).saturating_add(growth).max(floor))
     }
 }
 

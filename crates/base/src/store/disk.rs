@@ -25,9 +25,9 @@ impl Disk {
         (disk.f_blocks > 0).then(|| Disk { size: bytes(blocks), free: bytes(disk.f_bavail) })
     }
 
-    /// Returns the maximum total size of a store that currently uses `taken` bytes.
-    pub fn allows(self, taken: u64) -> u64 {
-        self.free.saturating_add(taken).saturating_sub(self.size.div_ceil(FREE_PART))
+    /// Returns the maximum total size of a store that currently uses `store_bytes`.
+    pub fn allows(self, store_bytes: u64) -> u64 {
+        self.free.saturating_add(store_bytes).saturating_sub(self.size.div_ceil(FREE_PART))
     }
 }
 
@@ -35,7 +35,7 @@ impl Disk {
 /// device number, it stays the same when a USB stick is plugged in again.
 pub(super) fn mount_point(dir: &Path) -> Option<PathBuf> {
     let device = |path: &Path| path.metadata().ok().map(|metadata| metadata.dev());
-    let own = device(dir);
+    let dir_device = device(dir);
     let dir = dir.canonicalize().ok()?;
-    dir.ancestors().take_while(|above| device(above) == own).last().map(Path::to_owned)
+    dir.ancestors().take_while(|ancestor| device(ancestor) == dir_device).last().map(Path::to_owned)
 }

@@ -25,7 +25,7 @@ pub struct Drive {
     /// The timeout of each operation.
     patience: Duration,
     /// Whether an operation has timed out, and the thread has not caught up since.
-    is_silent: Arc<AtomicBool>,
+    is_unresponsive: Arc<AtomicBool>,
 }
 
 /// An open file on a [`Drive`], with offsets relative to `start`. The drive's thread also closes the file,
@@ -40,7 +40,7 @@ pub struct DriveFile {
 
 impl Drive {
     pub fn new(patience: Duration) -> Self {
-        Drive { errands: Errands::for_tasks(), patience, is_silent: Arc::default() }
+        Drive { errands: Errands::for_tasks(), patience, is_unresponsive: Arc::default() }
     }
 
     /// Queues `work` at once, and returns a future of its result. Fails with [`io::ErrorKind::TimedOut`] if
@@ -49,13 +49,14 @@ impl Drive {
         &self,
         work: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> BoxFuture<'static, io::Result<T>> {
-        let result = (!self.is_silent.load(Ordering::Relaxed)).then(|| self.errands.fetch(work));
+        let receiver =
+            if self.is_unresponsive.load(Ordering::Relaxed) { None } else { Some(self.errands.fetch(work)) };
         let drive = self.clone();
         Box::pin(async move {
-            let result = result.ok_or_else(silence)?;
-            match timeout(drive.patience, result).await {
+            let receiver = receiver.ok_or_else(unresponsive_error)?;
+            match timeout(drive.patience, receiver).await {
                 Some(result) => result.map_err(io::Error::other)?,
-                None => Err(drive.give_up()),
+                None => Err(drive.mark_unresponsive()),
             }
         })
     }
@@ -71,16 +72,17 @@ impl Drive {
     }
 
     /// Rejects further calls until the thread has caught up, and returns the timeout error.
-    fn give_up(&self) -> io::Error {
-        let is_silent = self.is_silent.clone();
-        if !self.is_silent.swap(true, Ordering::Relaxed) {
-            self.detach(move || is_silent.store(false, Ordering::Relaxed));
+    fn mark_unresponsive(&self) -> io::Error {
+        let is_unresponsive = self.is_unresponsive.clone();
+        if !self.is_unresponsive.swap(true, Ordering::Relaxed) {
+            // This runs after all operations that are queued so far, that is, when the thread has caught up.
+            self.detach(move || is_unresponsive.store(false, Ordering::Relaxed));
         }
-        silence()
+        unresponsive_error()
     }
 }
 
-fn silence() -> io::Error {
+fn unresponsive_error() -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, "the disk does not answer; check that disk")
 }
 

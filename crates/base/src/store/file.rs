@@ -39,6 +39,13 @@ pub struct StateFile {
     blockage: Arc<Mutex<Blockage>>,
 }
 
+/// How a write changes the file.
+#[derive(Clone, Copy)]
+enum WriteMode {
+    Replace,
+    Append,
+}
+
 /// The state of a file that could not be read, and so must not be overwritten.
 #[derive(Default)]
 struct Blockage {
@@ -46,7 +53,7 @@ struct Blockage {
     obstacle: Option<String>,
     /// `Some` once the file has become readable: its bytes, or `None` inside if it is now missing. See
     /// [`StateFile::take_recovered`].
-    returned: Option<Option<Vec<u8>>>,
+    recovered: Option<Option<Vec<u8>>>,
 }
 
 /// The state that is shared with the writer thread, which runs only while there is something to write.
@@ -92,23 +99,24 @@ impl Queue {
 }
 
 impl StateFile {
-    /// Opens and reads a file of at most `most` bytes. Returns no bytes if it is missing, unreadable or of a
-    /// later version. The last two cases cause a fault and an [obstacle](Self::obstacle).
-    pub fn open(path: Option<&Path>, most: u64, faults: &FaultList) -> (Self, Option<Vec<u8>>) {
-        Self::open_as(Kind::NotStored, path, most, faults)
+    /// Opens and reads a file. Returns no bytes if it is missing, unreadable or of a later version. The last
+    /// two cases cause a fault and an [obstacle](Self::obstacle). A file that is longer than `max_bytes`
+    /// counts as damaged.
+    pub fn open(path: Option<&Path>, max_bytes: u64, faults: &FaultList) -> (Self, Option<Vec<u8>>) {
+        Self::open_as(Kind::NotStored, path, max_bytes, faults)
     }
 
     /// Like [`Self::open`], for a file that the next start can do without. A node that could not write it
     /// still exits with success.
-    pub fn open_cache(path: Option<&Path>, most: u64, faults: &FaultList) -> (Self, Option<Vec<u8>>) {
-        Self::open_as(Kind::NotCached, path, most, faults)
+    pub fn open_cache(path: Option<&Path>, max_bytes: u64, faults: &FaultList) -> (Self, Option<Vec<u8>>) {
+        Self::open_as(Kind::NotCached, path, max_bytes, faults)
     }
 
     /// Opens a file whose failed writes cause a fault of the kind `failure_kind`.
     fn open_as(
         failure_kind: Kind,
         path: Option<&Path>,
-        most: u64,
+        max_bytes: u64,
         faults: &FaultList,
     ) -> (Self, Option<Vec<u8>>) {
         let Some(path) = path else { return (Self::default(), None) };
@@ -125,14 +133,14 @@ impl StateFile {
             wake: Condvar::new(),
         };
         let file = StateFile { writer: Some(Arc::new(writer)), blockage: Arc::default() };
-        let bytes = match read(path, most) {
+        let bytes = match read(path, max_bytes) {
             Ok(bytes) => bytes,
             Err(why) => {
-                file.block(why, most);
+                file.reject_writes(why, max_bytes);
                 None
             }
         };
-        if bytes.as_ref().is_some_and(|bytes| bytes.len() as u64 > most) {
+        if bytes.as_ref().is_some_and(|bytes| bytes.len() as u64 > max_bytes) {
             file.set_damaged();
         }
         (file, bytes)
@@ -143,22 +151,22 @@ impl StateFile {
     pub fn refusing(why: String) -> Self {
         StateFile {
             writer: None,
-            blockage: Arc::new(Mutex::new(Blockage { obstacle: Some(why), returned: None })),
+            blockage: Arc::new(Mutex::new(Blockage { obstacle: Some(why), recovered: None })),
         }
     }
 
     /// Rejects further writes, and reports a fault. Each check of whether that fault is still active tries to
     /// read the file again.
-    fn block(&self, why: String, most: u64) {
+    fn reject_writes(&self, why: String, max_bytes: u64) {
         let Some(writer) = &self.writer else { return };
         self.blockage.lock().obstacle = Some(why.clone());
         let path = writer.path.clone();
         let blockage = self.blockage.clone();
         let is_cache = writer.failure_kind == Kind::NotCached;
         let is_active = move || {
-            let Ok(bytes) = read(&path, most) else { return true };
+            let Ok(bytes) = read(&path, max_bytes) else { return true };
             let mut blockage = blockage.lock();
-            blockage.returned = Some(bytes);
+            blockage.recovered = Some(bytes);
             // The owner of a cache may have no use for the old contents, and so never call `take_recovered`.
             // Writes are therefore allowed again at once.
             if is_cache {
@@ -173,7 +181,7 @@ impl StateFile {
     /// once. Writes work from then on, and the owner has to repeat the rejected ones.
     pub fn take_recovered(&self) -> Option<Option<Vec<u8>>> {
         let mut blockage = self.blockage.lock();
-        let bytes = blockage.returned.take()?;
+        let bytes = blockage.recovered.take()?;
         blockage.obstacle = None;
         Some(bytes)
     }
@@ -223,13 +231,13 @@ impl StateFile {
 
     /// Queues a write that replaces the file.
     pub fn write(&self, bytes: Vec<u8>) {
-        self.enqueue(Some((bytes, false)), None);
+        self.enqueue(Some((bytes, WriteMode::Replace)), None);
     }
 
     /// Queues an append. A failed append is not retried, so the owner must then [write](Self::write) the
     /// whole file.
     pub fn append(&self, bytes: Vec<u8>) {
-        self.enqueue(Some((bytes, true)), None);
+        self.enqueue(Some((bytes, WriteMode::Append)), None);
     }
 
     /// Calls `waiter`, possibly on another thread, when all writes so far have finished. A failed write is
@@ -265,18 +273,19 @@ impl StateFile {
         let _ = future::block_on(self.written());
     }
 
-    /// Queues a write, a waiter or both, and starts the thread if needed. The `bool` is `true` for an append.
-    fn enqueue(&self, write: Option<(Vec<u8>, bool)>, waiter: Option<Waiter>) {
+    /// Queues a write, a waiter or both, and starts the thread if needed.
+    fn enqueue(&self, write: Option<(Vec<u8>, WriteMode)>, waiter: Option<Waiter>) {
         let Some(writer) = &self.writer else { return };
         if !self.is_on_disk() {
             return;
         }
         let mut queue = writer.queue.lock();
         match (write, &mut queue.bytes) {
-            (Some((more, true)), Some(bytes)) => bytes.extend_from_slice(&more),
-            (Some((bytes, is_appended)), _) => {
+            // An append extends the queued write, whichever mode that has.
+            (Some((more, WriteMode::Append)), Some(bytes)) => bytes.extend_from_slice(&more),
+            (Some((bytes, mode)), _) => {
                 queue.bytes = Some(bytes);
-                queue.is_appended = is_appended;
+                queue.is_appended = matches!(mode, WriteMode::Append);
             }
             (None, _) => {}
         }
@@ -289,18 +298,18 @@ impl StateFile {
             let shared = writer.clone();
             // If no thread can be started, write on this one, without pausing for retries: blocking the node
             // is better than losing the data.
-            if on_thread::detach(move || shared.work(true)).is_err() {
-                writer.work(false);
+            if on_thread::detach(move || shared.write_queued(true)).is_err() {
+                writer.write_queued(false);
             }
         }
     }
 }
 
-/// Reads up to `most + 1` bytes, so that the caller can detect an oversized file. Returns `None` for a
+/// Reads up to `max_bytes + 1` bytes, so that the caller can detect an oversized file. Returns `None` for a
 /// missing file. The error says why the file must not be overwritten.
-fn read(path: &Path, most: u64) -> Result<Option<Vec<u8>>, String> {
+fn read(path: &Path, max_bytes: u64) -> Result<Option<Vec<u8>>, String> {
     let name = path.display();
-    match super::read(path, most + 1) {
+    match super::read(path, max_bytes + 1) {
         Ok(bytes) if super::is_later(&bytes) => Err(format!("'{name}' {IS_LATER}")),
         Ok(bytes) => Ok(Some(bytes)),
         Err(e) if is_missing(path, &e) => Ok(None),
@@ -312,7 +321,8 @@ fn read(path: &Path, most: u64) -> Result<Option<Vec<u8>>, String> {
 /// it. If even the directory is not visible, as in another user's home, the file is not this user's.
 pub(super) fn is_missing(path: &Path, error: &io::Error) -> bool {
     let is_absent = matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory);
-    !super::exists(path) && (is_absent || !path.parent().is_some_and(super::exists))
+    let is_dir_visible = || path.parent().is_some_and(super::exists);
+    !super::exists(path) && (is_absent || !is_dir_visible())
 }
 
 impl Drop for StateFile {
@@ -326,7 +336,7 @@ impl Drop for StateFile {
 
 impl Writer {
     /// Writes until the queue is empty. If `may_pause`, it waits and retries after a failure.
-    fn work(self: &Arc<Self>, may_pause: bool) {
+    fn write_queued(self: &Arc<Self>, may_pause: bool) {
         let mut queue = self.queue.lock();
         let mut retry = None;
         while queue.bytes.is_some() || !queue.waiters.is_empty() {
@@ -337,9 +347,11 @@ impl Writer {
                 let is_damaged = queue.is_damaged;
                 // After a failure, appended bytes could land behind a torn record. So the append is skipped,
                 // and fails with the earlier error.
-                let earlier = if is_appended { queue.failure.clone() } else { None };
+                let earlier_failure = if is_appended { queue.failure.clone() } else { None };
                 drop(queue);
-                let failure = earlier.or_else(|| self.write(&bytes, is_appended, is_damaged));
+                let failure = earlier_failure.or_else(|| self.write(&bytes, is_appended, is_damaged));
+                // A failure begins the fault. A success ends it, unless data still waits behind a failed
+                // write.
                 if failure.is_some() || !self.queue.lock().has_backlog() {
                     faults!(self.faults, self.failure_kind).set(&self.path.display(), failure.clone());
                 }
@@ -347,7 +359,9 @@ impl Writer {
                 if failure.is_none() {
                     queue.is_damaged = false;
                 }
-                will_retry = failure.is_some() && !is_appended && queue.bytes.is_none();
+                // Only a write of the whole file is retried, and only if no later write has been queued.
+                let is_superseded = queue.bytes.is_some();
+                will_retry = failure.is_some() && !is_appended && !is_superseded;
                 if will_retry {
                     queue.bytes = Some(bytes);
                     queue.is_appended = false;
@@ -357,10 +371,12 @@ impl Writer {
             for waiter in std::mem::take(&mut queue.current_waiters) {
                 waiter(queue.failure.as_deref());
             }
+            // A new waiter gets its retry at once. Otherwise the retry follows a pause, during which the file
+            // may be closed.
             if will_retry && queue.waiters.is_empty() {
                 if may_pause && !queue.is_closed {
-                    let next = Retry::after(retry.take(), Instant::now());
-                    queue = self.pause(queue, retry.insert(next));
+                    let next_retry = Retry::after(retry.take(), Instant::now());
+                    queue = self.pause(queue, retry.insert(next_retry));
                 }
                 if !may_pause || queue.is_closed {
                     break;
@@ -377,13 +393,13 @@ impl Writer {
         retry: &mut Retry,
     ) -> MutexGuard<'a, Queue> {
         while queue.waiters.is_empty() && !queue.is_closed {
-            let rest = retry.next.saturating_duration_since(Instant::now());
-            queue = self.wake.wait_timeout(queue, rest).unwrap_or_else(PoisonError::into_inner).0;
-            let bytes = queue.bytes.as_ref().map_or(0, Vec::len);
+            let until_retry = retry.next.saturating_duration_since(Instant::now());
+            queue = self.wake.wait_timeout(queue, until_retry).unwrap_or_else(PoisonError::into_inner).0;
+            let queued_length = queue.bytes.as_ref().map_or(0, Vec::len);
             // Release the lock, since the disk may be slow and the node must not wait for it.
             drop(queue);
             let watch = self.watch();
-            let is_due = retry.is_due(&self.path, bytes, Instant::now());
+            let is_due = retry.is_due(&self.path, queued_length, Instant::now());
             drop(watch);
             queue = self.queue.lock();
             if is_due {
@@ -409,16 +425,17 @@ impl Writer {
     }
 
     /// Whether the directory is still on the mount on which the file was read.
-    fn is_in_place(&self) -> bool {
-        let Some(then) = &self.mount else { return true };
-        mount_point(dir_of(&self.path))
-            .is_some_and(|now| now == *then || self.follows_mounts && now.starts_with(then))
+    fn is_on_original_mount(&self) -> bool {
+        let Some(original) = &self.mount else { return true };
+        let Some(current) = mount_point(dir_of(&self.path)) else { return false };
+        // A disk that is later mounted over the directory has its mount point below the original one.
+        current == *original || (self.follows_mounts && current.starts_with(original))
     }
 
     /// Performs one write. Returns the error message if it fails.
     fn write(self: &Arc<Self>, bytes: &[u8], is_appended: bool, is_damaged: bool) -> Option<String> {
         let _watch = self.watch();
-        let result = if !self.is_in_place() {
+        let result = if !self.is_on_original_mount() {
             Err(io::Error::other(
                 "its directory is gone or on another disk now; bring that back, since a restart loses what waits",
             ))

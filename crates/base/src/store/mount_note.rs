@@ -62,14 +62,14 @@ struct Entry {
 impl MountNote {
     pub fn read(path: Option<PathBuf>) -> Self {
         let mut note = MountNote { path, entries: FlatMap::default(), is_read: false, is_damaged: false };
-        // `check_readable` is called again where a failure matters.
-        let _ = note.check_readable();
+        // `ensure_read` is called again where a failure matters.
+        let _ = note.ensure_read();
         note
     }
 
     /// Reads the file unless that was already done. Fails while it is unreadable, since a missing disk cannot
     /// be told from a new directory then.
-    fn check_readable(&mut self) -> io::Result<()> {
+    fn ensure_read(&mut self) -> io::Result<()> {
         if self.is_read {
             return Ok(());
         }
@@ -111,36 +111,36 @@ impl MountNote {
 
     /// Returns the entry of a directory that has been on another disk than the note.
     fn entry(&mut self, dir: &Path) -> io::Result<Option<&Entry>> {
-        self.check_readable()?;
-        let by_link = || self.entries.get(&name_of(&resolved(dir)?));
-        let entry = self.entries.get(&name_of(dir)).or_else(by_link);
+        self.ensure_read()?;
+        let by_resolved_path = || self.entries.get(&entry_key(&resolved(dir)?));
+        let entry = self.entries.get(&entry_key(dir)).or_else(by_resolved_path);
         Ok(entry.filter(|entry| !entry.point.as_os_str().is_empty()))
     }
 
     pub fn has(&self, dir: &Path) -> bool {
-        self.entries.contains_key(&name_of(dir))
+        self.entries.contains_key(&entry_key(dir))
     }
 
     /// Records the current mount point of a directory, or removes its entry if it is on the note's own disk.
     pub fn update(&mut self, dir: &Path, faults: &FaultList) {
-        self.set(dir, self.other_disk(dir), faults);
+        self.set(dir, self.foreign_mount_point(dir), faults);
     }
 
     /// Like [`Self::update`], but a directory on the note's own disk gets an entry with an empty mount point,
     /// so that `has` finds it.
     pub fn enter(&mut self, dir: &Path, faults: &FaultList) {
-        self.set(dir, Some(self.other_disk(dir).unwrap_or_default()), faults);
+        self.set(dir, Some(self.foreign_mount_point(dir).unwrap_or_default()), faults);
     }
 
     /// Returns the mount point of a directory, unless it is on the note's own disk.
-    fn other_disk(&self, dir: &Path) -> Option<PathBuf> {
-        let own = self.path.as_deref().and_then(mount_point);
-        mount_point(dir).filter(|point| Some(point) != own.as_ref())
+    fn foreign_mount_point(&self, dir: &Path) -> Option<PathBuf> {
+        let note_point = self.path.as_deref().and_then(mount_point);
+        mount_point(dir).filter(|point| Some(point) != note_point.as_ref())
     }
 
     /// Sets the entry of a directory, or removes it if `point` is `None`. Writes the file after a change.
     fn set(&mut self, dir: &Path, point: Option<PathBuf>, faults: &FaultList) {
-        if self.check_readable().is_err() {
+        if self.ensure_read().is_err() {
             return;
         }
         if let Some(path) = &self.path
@@ -158,10 +158,11 @@ impl MountNote {
         if encode(&self.entries).len() as u64 > MOUNT_NOTE_BYTES / 2 {
             self.entries.retain(|dir, _| Path::new(dir).exists());
         }
+        // An empty point stands for the note's own disk, so there is nothing to confirm.
         let entry = point.map(|point| Entry { is_confirmed: !point.as_os_str().is_empty(), point });
-        let earlier = self.entries.remove(&name_of(dir));
+        let earlier = self.entries.remove(&entry_key(dir));
         if let Some(entry) = &entry {
-            self.entries.insert(name_of(dir), entry.clone());
+            self.entries.insert(entry_key(dir), entry.clone());
         }
         if earlier != entry
             && let Some(path) = &self.path
@@ -176,7 +177,7 @@ impl MountNote {
 impl Entry {
     /// Whether no disk is mounted at the point. A directory that is bound onto itself is no disk.
     fn lacks_disk(&self, mounts: &MountTable) -> bool {
-        self.is_elsewhere(nearest_existing(&self.point).and_then(|path| mounts.disk(&path)))
+        self.is_mounted_elsewhere(nearest_existing(&self.point).and_then(|path| mounts.disk(&path)))
     }
 
     /// Like `lacks_disk`, but for an unconfirmed entry any mount at the point counts as its disk.
@@ -184,13 +185,13 @@ impl Entry {
         if self.is_confirmed {
             return self.lacks_disk(mounts);
         }
-        self.is_elsewhere(nearest_existing(&self.point).and_then(|path| mounts.top(&path)))
+        self.is_mounted_elsewhere(nearest_existing(&self.point).and_then(|path| mounts.top(&path)))
     }
 
     /// Whether `mount`, on which this entry's point lies now, is mounted at a different path, so that nothing
     /// is mounted at the point itself. Without `/proc`, `mount` is `None`: nothing is known, and this is
     /// `false`.
-    fn is_elsewhere(&self, mount: Option<&Mount>) -> bool {
+    fn is_mounted_elsewhere(&self, mount: Option<&Mount>) -> bool {
         mount.is_some_and(|mount| mount.point != self.point)
     }
 }
@@ -231,7 +232,7 @@ fn encode(entries: &FlatMap<String, Entry>) -> Vec<u8> {
 }
 
 /// Returns the key of a directory's entry: its absolute path, without resolving links.
-fn name_of(dir: &Path) -> String {
+fn entry_key(dir: &Path) -> String {
     path::absolute(dir).unwrap_or_default().components().collect::<PathBuf>().display().to_string()
 }
 

@@ -15,6 +15,23 @@ use crate::limits;
 /// since an input such as `/dev/zero` has no line end.
 const LINE_SKIP_BYTES: usize = 1 << 31;
 
+/// Factor by which a line with escapes may exceed the maximum length: `\x00` takes four bytes for one.
+const ESCAPE_FACTOR: usize = 4;
+
+/// Number of bytes from which the encoding is detected: a byte-order mark of UTF-16, and the two bytes that
+/// tell it from the mark of UTF-32.
+const DETECTION_BYTES: usize = 4;
+
+/// The encoding of a stream.
+#[derive(Clone, Copy, Default)]
+enum Encoding {
+    /// Too few bytes have arrived to detect it.
+    #[default]
+    Unknown,
+    Utf8,
+    Utf16(Order),
+}
+
 /// Reads a stream incrementally and yields its lines. UTF-16 is converted to UTF-8.
 ///
 /// The first line decides whether a lone CR ends lines. It does if that line contains a CR, and either is too
@@ -22,28 +39,25 @@ const LINE_SKIP_BYTES: usize = 1 << 31;
 /// output of a progress bar.
 #[derive(Default)]
 pub struct Splitter {
-    /// Maximum length of a line in bytes.
-    most: usize,
+    max_line_bytes: usize,
     /// Whether the lines are data for programs. If so, zero bytes are not taken as a sign of UTF-16, and a
     /// lone CR never ends a line.
     pub is_data: bool,
     /// Whether a line with a backslash may be four times as long, to allow for escapes such as `\x00`.
     pub is_escaped: bool,
-    /// `None` until the encoding is detected. The inner value is the byte order of UTF-16, or `None` for
-    /// UTF-8.
-    encoding: Option<Option<Order>>,
+    encoding: Encoding,
     /// Input that waits for the detection of the encoding, or for the rest of its character.
-    held: Vec<u8>,
+    unconverted: Vec<u8>,
     /// The converted input.
     buffer: Vec<u8>,
     /// The length of the lines at the start of `buffer` that were returned already.
-    taken: usize,
+    returned_bytes: usize,
     /// The length of the part of `buffer` that was searched for the end of a line.
-    searched: usize,
+    searched_bytes: usize,
     /// Number of bytes discarded so far of an overlong line whose end has not arrived.
-    skipped: usize,
+    skipped_bytes: usize,
     /// Whether a lone CR ends a line; `None` until the first line has ended.
-    ends_with_cr: Option<bool>,
+    does_cr_end_lines: Option<bool>,
     has_ended: bool,
 }
 
@@ -53,23 +67,22 @@ pub struct Splitter {
 pub struct TooLong;
 
 impl Splitter {
-    /// Creates a splitter for lines of at most `most` bytes.
-    pub fn new(most: usize) -> Self {
-        Splitter { most, ..Splitter::default() }
+    pub fn new(max_line_bytes: usize) -> Self {
+        Splitter { max_line_bytes, ..Splitter::default() }
     }
 
-    /// Reads once, at most `most` bytes. Call this when [`next`](Self::next) has no line. Returns the number
+    /// Reads once, at most `max_bytes`. Call this when [`next`](Self::next) has no line. Returns the number
     /// of bytes, and whether all of them were white space.
     ///
     /// # Errors
     /// The read failed, or a line has no end within 2 GiB.
-    pub fn read(&mut self, input: BorrowedFd<'_>, most: usize) -> io::Result<(usize, bool)> {
-        if self.skipped > LINE_SKIP_BYTES {
+    pub fn read(&mut self, input: BorrowedFd<'_>, max_bytes: usize) -> io::Result<(usize, bool)> {
+        if self.skipped_bytes > LINE_SKIP_BYTES {
             let why = format!("a line has no end after {} bytes", LINE_SKIP_BYTES);
             return Err(io::Error::other(why));
         }
         let mut space = [MaybeUninit::uninit(); limits::LINES_READ_BYTES];
-        match rustix::io::read(input, &mut space[..most]) {
+        match rustix::io::read(input, &mut space[..max_bytes]) {
             Ok((bytes, _)) => self.feed(bytes).map(|()| (bytes.len(), bytes.trim_ascii().is_empty())),
             Err(rustix::io::Errno::AGAIN | rustix::io::Errno::INTR) => Ok((0, true)),
             Err(e) => Err(e.into()),
@@ -80,33 +93,36 @@ impl Splitter {
     /// lines.
     pub(super) fn feed(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.has_ended = bytes.is_empty();
-        self.buffer.drain(..self.taken);
-        self.searched -= mem::take(&mut self.taken);
-        let length = self.buffer.len();
-        let mut held = mem::take(&mut self.held);
+        self.buffer.drain(..self.returned_bytes);
+        self.searched_bytes -= mem::take(&mut self.returned_bytes);
+        let new_text_start = self.buffer.len();
+        let mut unconverted = mem::take(&mut self.unconverted);
         let mut bytes = bytes;
-        if !matches!(self.encoding, Some(None)) {
-            held.extend_from_slice(bytes);
-            bytes = &held;
+        // Nothing is ever held back from UTF-8.
+        if !matches!(self.encoding, Encoding::Utf8) {
+            unconverted.extend_from_slice(bytes);
+            bytes = &unconverted;
         }
-        // Detecting the encoding takes four bytes, but a shorter first line is not held back for that.
-        let is_line = bytes.ends_with(b"\n") && !bytes.contains(&0);
-        if self.encoding.is_none() && (bytes.len() >= 4 || is_line || self.has_ended) {
-            self.encoding = Some(encoding::order(bytes, !self.is_data));
+        // A first line that is shorter than `DETECTION_BYTES` is not held back for the detection.
+        let is_complete_utf8_line = bytes.ends_with(b"\n") && !bytes.contains(&0);
+        let can_detect = bytes.len() >= DETECTION_BYTES || is_complete_utf8_line || self.has_ended;
+        if matches!(self.encoding, Encoding::Unknown) && can_detect {
+            let may_guess = !self.is_data;
+            self.encoding = encoding::detect_utf16(bytes, may_guess).map_or(Encoding::Utf8, Encoding::Utf16);
         }
         // Two bytes of UTF-16 become at most three of UTF-8. Reserve exactly: doubling the capacity would
         // take 32 MB for a line of 16 MB.
         self.buffer.try_reserve_exact(bytes.len() * 3 / 2).map_err(|_| io::ErrorKind::OutOfMemory)?;
-        let used = match self.encoding {
-            None => 0,
-            Some(Some(order)) => encoding::convert(bytes, order, self.has_ended, &mut self.buffer),
-            Some(None) => {
+        let consumed = match self.encoding {
+            Encoding::Unknown => 0,
+            Encoding::Utf16(order) => encoding::convert(bytes, order, self.has_ended, &mut self.buffer),
+            Encoding::Utf8 => {
                 self.buffer.extend_from_slice(bytes);
                 bytes.len()
             }
         };
-        self.held = bytes[used..].to_vec();
-        self.normalize_line_ends(length);
+        self.unconverted = bytes[consumed..].to_vec();
+        self.normalize_line_ends(new_text_start);
         Ok(())
     }
 
@@ -115,46 +131,61 @@ impl Splitter {
     #[allow(clippy::should_implement_trait, reason = "more lines can follow `None`, after another read")]
     pub fn next(&mut self) -> Option<Result<Range<usize>, TooLong>> {
         loop {
-            // This is a `memchr`, and cannot fail.
-            self.searched += (&self.buffer[self.searched..]).skip_until(b'\n').unwrap_or_default();
-            let whole = &self.buffer[self.taken..self.searched];
-            let is_complete = whole.ends_with(b"\n");
+            // Advance to just behind the next LF, or to the end. This is a `memchr`, and cannot fail.
+            self.searched_bytes +=
+                (&self.buffer[self.searched_bytes..]).skip_until(b'\n').unwrap_or_default();
+            let raw_line = &self.buffer[self.returned_bytes..self.searched_bytes];
+            let has_lf = raw_line.ends_with(b"\n");
             // Concatenated files have a byte-order mark each.
-            let rest = whole.strip_prefix(MARK).unwrap_or(whole);
-            let line = &rest[..rest.len() - usize::from(is_complete)];
-            let length = line.len() - usize::from(line.ends_with(b"\r"));
-            let is_long =
-                length > self.most && !(self.is_escaped && length <= 4 * self.most && line.contains(&b'\\'));
-            let was_skipping = self.skipped > 0;
-            if whole.is_empty() || !(is_complete || is_long || was_skipping || self.has_ended) {
+            let without_mark = raw_line.strip_prefix(MARK).unwrap_or(raw_line);
+            let without_lf = &without_mark[..without_mark.len() - usize::from(has_lf)];
+            let line = without_lf.strip_suffix(b"\r").unwrap_or(without_lf);
+            let length = line.len();
+            let is_too_long = self.is_too_long(line);
+            let was_skipping = self.skipped_bytes > 0;
+            // An overlong line is reported, and its rest is discarded, without waiting for its end.
+            let can_finish = has_lf || self.has_ended || is_too_long || was_skipping;
+            if raw_line.is_empty() || !can_finish {
                 return None;
             }
-            let start = self.searched - rest.len();
-            if self.ends_with_cr.is_none() {
-                // A long first line is judged by its beginning, however much of it has been read.
-                let first = &line[..length.min(self.most + 1)];
-                let ends_with_cr = !self.is_data && (is_long || !is_complete) && first.contains(&b'\r');
-                self.ends_with_cr = Some(ends_with_cr);
-                self.searched = 0;
+            let start = self.searched_bytes - without_mark.len();
+            if self.does_cr_end_lines.is_none() {
+                // This is the first line, which decides whether a lone CR ends lines. A long one is judged by
+                // its beginning, however much of it has been read. The search then starts again.
+                let beginning = &line[..length.min(self.max_line_bytes + 1)];
+                let is_ordinary_line = has_lf && !is_too_long;
+                self.does_cr_end_lines =
+                    Some(!self.is_data && !is_ordinary_line && beginning.contains(&b'\r'));
+                self.searched_bytes = 0;
                 self.normalize_line_ends(0);
                 continue;
             }
-            self.skipped = if is_complete { 0 } else { self.skipped + whole.len() };
-            self.taken = self.searched;
+            self.skipped_bytes = if has_lf { 0 } else { self.skipped_bytes + raw_line.len() };
+            self.returned_bytes = self.searched_bytes;
             if !was_skipping {
-                return Some(if is_long { Err(TooLong) } else { Ok(start..start + length) });
+                return Some(if is_too_long { Err(TooLong) } else { Ok(start..start + length) });
             }
         }
     }
 
+    /// Whether a line, given without its line end, exceeds the maximum length.
+    fn is_too_long(&self, line: &[u8]) -> bool {
+        if line.len() <= self.max_line_bytes {
+            return false;
+        }
+        let may_fit_unescaped =
+            self.is_escaped && line.len() <= ESCAPE_FACTOR * self.max_line_bytes && line.contains(&b'\\');
+        !may_fit_unescaped
+    }
+
     /// Whether the end of another line has been read.
     pub fn has_line(&self) -> bool {
-        self.buffer[self.searched..].contains(&b'\n')
+        self.buffer[self.searched_bytes..].contains(&b'\n')
     }
 
     /// Returns the bytes of a line. The range is valid until the next read.
-    pub fn line(&self, place: Range<usize>) -> &[u8] {
-        &self.buffer[place]
+    pub fn line(&self, range: Range<usize>) -> &[u8] {
+        &self.buffer[range]
     }
 
     /// Whether the stream has ended. Its last lines may not have been returned yet.
@@ -164,12 +195,12 @@ impl Splitter {
 
     /// Whether the rest of a line that is too long is being dropped.
     pub fn is_skipping(&self) -> bool {
-        self.skipped > 0
+        self.skipped_bytes > 0
     }
 
     /// Replaces each CR from the offset `from` on with LF, if lines in this stream end with a lone CR.
     fn normalize_line_ends(&mut self, from: usize) {
-        if self.ends_with_cr == Some(true) {
+        if self.does_cr_end_lines == Some(true) {
             for byte in &mut self.buffer[from..] {
                 if *byte == b'\r' {
                     *byte = b'\n';
