@@ -105,7 +105,7 @@ pub struct Traversal {
     pub port_mapping: PortMapping,
     pub autonat: AutoNat,
     /// Tracks the listen addresses that may lead to the Internet.
-    outer: OuterAddresses,
+    outer_addresses: OuterAddresses,
     pub hole_punch: HolePunch,
     uplinks: Option<Uplinks>,
     /// Hole punches that do not use a relay. They run only in a build with BitTorrent's mainline DHT, and are
@@ -135,13 +135,13 @@ impl Traversal {
         outbound: &Outbound,
     ) -> Self {
         let _entered = Account::Nat.enter();
-        let (stun, punch) = Side::split(side);
+        let (stun_datagrams, punch_datagrams) = Side::split(side);
         Traversal {
-            stun: StunService::from_settings(settings, stun, streams),
+            stun: StunService::from_settings(settings, stun_datagrams, streams),
             port_mapping: PortMapping::from_settings(settings, Some(key), streams),
-            outer: OuterAddresses::default(),
+            outer_addresses: OuterAddresses::default(),
             autonat: AutoNat::from_settings(settings, key, streams, outbound),
-            hole_punch: HolePunch::new(streams, punch),
+            hole_punch: HolePunch::new(streams, punch_datagrams),
             uplinks: Uplinks::from_settings(settings, &outbound.uplinks),
             approaches: hole_punch::Approaches::default(),
         }
@@ -200,17 +200,17 @@ impl Traversal {
 
     /// Returns the next time at which [`Self::poll`] or `poll_approaches` has work to do.
     pub fn next_timeout(&self) -> Option<Instant> {
-        self.autonat.next_timeout().into_iter().chain(self.next_punch()).min()
+        self.autonat.next_timeout().into_iter().chain(self.next_punch_timeout()).min()
     }
 
-    fn next_punch(&self) -> Option<Instant> {
+    fn next_punch_timeout(&self) -> Option<Instant> {
         let due = self.hole_punch.next_timeout();
         if features::MAINLINE { due.into_iter().chain(self.approaches.next_timeout()).min() } else { due }
     }
 
     /// Whether [`Self::poll`] or `poll_approaches` has work to do now. Check this after each event, too.
     pub fn is_due(&self, now: Instant) -> bool {
-        self.autonat.is_due(now) || self.next_punch().is_some_and(|due| due <= now)
+        self.autonat.is_due(now) || self.next_punch_timeout().is_some_and(|due| due <= now)
     }
 
     /// Starts the AutoNAT tests and hole punches that are due.
@@ -235,6 +235,7 @@ impl Traversal {
                 self.autonat.retest(now);
                 self.port_mapping.on_relayed();
             }
+            // A hole punch may follow, which needs recently observed external ports.
             self.stun.refresh();
         }
     }
@@ -269,8 +270,8 @@ impl Traversal {
 
     /// Handles a change of the listen addresses, or of which address leads to the Internet.
     pub fn on_listeners_changed(&mut self, listeners: &[Multiaddr], now: Instant) {
-        if self.outer.update(&mut listeners.iter()) {
-            self.autonat.on_listeners_changed(self.outer.all(), now);
+        if self.outer_addresses.update(&mut listeners.iter()) {
+            self.autonat.on_listeners_changed(self.outer_addresses.all(), now);
             self.stun.on_listeners_changed();
         }
         self.port_mapping.on_listeners_changed(listeners);

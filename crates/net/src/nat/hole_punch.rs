@@ -49,7 +49,7 @@ pub struct HolePunch {
     /// Addresses at which peers and STUN servers see this node, the latest first.
     observed: Deque<Multiaddr, { limits::DCUTR_ADDRESSES }>,
     /// The number of the latest agreement; wraps.
-    number: u32,
+    latest_number: u32,
 }
 
 /// The attempts at a direct connection to one peer.
@@ -62,9 +62,9 @@ struct Attempts {
     /// When this node starts the next attempt, if any.
     due: Option<Instant>,
     /// The number and role of the agreement in progress. Results of other agreements are ignored.
-    current: Option<(u32, DcutrRole)>,
+    agreement: Option<(u32, DcutrRole)>,
     /// When both peers last dialled.
-    dialled: Option<Instant>,
+    dialled_at: Option<Instant>,
     /// Dials that are still in progress.
     dials: Vec<ConnectionId>,
 }
@@ -80,10 +80,11 @@ pub struct Agreement {
 /// Which of the specification's two roles this node has in an agreement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum DcutrRole {
-    /// This node responds. Usually it is the one that reached the peer through the relay.
-    A,
-    /// This node initiates: it was reached through the relay, or has lost its direct connection to the peer.
-    B,
+    /// The specification's A. Usually it is the peer that reached the other one through the relay.
+    Responder,
+    /// The specification's B. It was reached through the relay, or has lost its direct connection to the
+    /// peer.
+    Initiator,
 }
 
 /// An event from [`HolePunch::next`].
@@ -94,21 +95,27 @@ pub enum Event {
 
 impl Attempts {
     /// Whether an agreement is in progress, or led to dials a moment ago.
-    fn is_fresh(&self, now: Instant) -> bool {
-        self.current.is_some() || self.dialled.is_some_and(|at| now < at + limits::DCUTR_RETRY)
+    fn is_under_way(&self, now: Instant) -> bool {
+        self.agreement.is_some() || self.dialled_at.is_some_and(|at| now < at + limits::DCUTR_RETRY)
+    }
+
+    /// Whether the latest attempt of this node is a UDP punch. DCUtR would fail again where it failed before,
+    /// so every second attempt is one.
+    fn is_udp_attempt(&self) -> bool {
+        self.count > 0 && self.count.is_multiple_of(2)
     }
 }
 
 impl HolePunch {
     /// Creates the subsystem. `datagrams` receives the punch packets that arrive at the QUIC sockets.
     pub fn new(streams: &Streams, datagrams: Option<Datagrams>) -> Self {
-        // The `true` below makes the node accept inbound DCUtR streams from the start.
+        let accepts_inbound = true;
         HolePunch {
-            dcutr: Protocol::new(streams, dcutr::PROTOCOL, limits::DCUTR_AT_ONCE, true),
+            dcutr: Protocol::new(streams, dcutr::PROTOCOL, limits::DCUTR_AT_ONCE, accepts_inbound),
             udp: UdpPunch::new(streams, datagrams),
             relayed: FlatMap::default(),
             observed: Deque::new(),
-            number: 0,
+            latest_number: 0,
         }
     }
 
@@ -130,15 +137,15 @@ impl HolePunch {
         metrics: &mut impl PunchCounter,
     ) {
         if is_direct {
-            let made = self.relayed.remove(&peer);
+            let Some(attempts) = self.relayed.remove(&peer) else { return };
             // The peer's dial may arrive before this node has begun its own.
-            if made.is_some_and(|attempts| attempts.is_fresh(now) || !attempts.dials.is_empty()) {
+            if attempts.is_under_way(now) || !attempts.dials.is_empty() {
                 metrics.punched(PunchMethod::Dcutr, PunchOutcome::Opened);
             }
             return;
         }
         let attempts = self.relayed.get_or_insert(peer, Attempts::default());
-        if is_inbound && attempts.count == 0 && !attempts.is_fresh(now) {
+        if is_inbound && attempts.count == 0 && !attempts.is_under_way(now) {
             attempts.due = Some(now);
         }
     }
@@ -199,6 +206,7 @@ impl HolePunch {
     /// Resumes each peer's first UDP punch if it was postponed. Call this when STUN has classified the NAT.
     pub fn resume(&mut self, now: Instant) {
         for (_, attempts) in self.relayed.iter_mut() {
+            // The first UDP punch is attempt 2, and postponing it has set the count back.
             if attempts.count == 1 && attempts.postponed > 0 {
                 attempts.due = Some(self.udp.exhausted_until(now).unwrap_or(now));
             }
@@ -224,32 +232,28 @@ impl HolePunch {
             };
             attempts.count += 1;
             attempts.due = dcutr::retry(attempts.count).map(|delay| now + delay);
-            if attempts.current.is_some() {
+            if attempts.agreement.is_some() {
                 continue;
             }
             let peer = *peer;
             let count = attempts.count;
-            // DCUtR would fail again where it failed before, so every second attempt is a UDP punch.
-            if udp::IS_BUILT && count.is_multiple_of(2) {
+            if udp::IS_BUILT && attempts.is_udp_attempt() {
                 if !self.udp.propose(peer, view) {
                     // The punch cannot start yet. If earlier punches hold all the mappings that the NAT can
                     // spare, wait until some of those expire.
-                    self.postpone(
-                        peer,
-                        self.udp.exhausted_until(now).unwrap_or(now + limits::DCUTR_POSTPONE),
-                    );
+                    let retry_at = self.udp.exhausted_until(now).unwrap_or(now + limits::DCUTR_POSTPONE);
+                    self.postpone(peer, retry_at);
                 }
                 continue;
             }
             logs::debug!("attempt {count} at a direct connection to {peer}");
-            let own = self.own_addresses(view);
+            let own_addrs = self.own_addresses(view);
             let stream = self.dcutr.open(peer);
-            let number = self.begin(peer, DcutrRole::B);
-            // `open` sends packets that open this node's NAT towards the peer's addresses.
-            let open = self.udp.opener(view);
+            let number = self.begin_agreement(peer, DcutrRole::Initiator);
+            let open_nat = self.udp.opener(view);
             self.dcutr.spawn(async move {
-                let addrs = async { dcutr::initiate_with(stream.await?, &own, open).await };
-                Agreement { peer, number, role: DcutrRole::B, addrs: addrs.await }
+                let addrs = async { dcutr::initiate_with(stream.await?, &own_addrs, open_nat).await };
+                Agreement { peer, number, role: DcutrRole::Initiator, addrs: addrs.await }
             });
         }
     }
@@ -265,7 +269,7 @@ impl HolePunch {
         match event {
             Event::Dcutr(StreamEvent::Inbound(caller, stream)) => {
                 let is_relayed = view.connections.is_relayed(&caller.peer);
-                if is_relayed && self.dcutr.has_slot(caller) && self.yields_to(&caller.peer, view) {
+                if is_relayed && self.dcutr.has_slot(caller) && self.should_respond_to(&caller.peer, view) {
                     self.respond(caller, *stream, view);
                 }
             }
@@ -298,26 +302,23 @@ impl HolePunch {
         actions: &mut Vec<Action>,
     ) {
         let attempts = self.relayed.get_mut(&peer);
-        let Some(attempts) = attempts.filter(|attempts| attempts.current == Some((number, role))) else {
+        let Some(attempts) = attempts.filter(|attempts| attempts.agreement == Some((number, role))) else {
             return;
         };
-        attempts.current = None;
+        attempts.agreement = None;
         match addrs {
             Ok(addrs) => {
-                attempts.dialled = Some(view.now);
+                attempts.dialled_at = Some(view.now);
                 // These dials get at least `DCUTR_RETRY` to succeed before the next attempt starts.
                 attempts.due = attempts.due.map(|due| due.max(view.now + limits::DCUTR_RETRY));
-                match dials(peer, role, addrs, attempts.count > 1, view) {
-                    dials if dials.is_empty() => {
-                        metrics.punched(PunchMethod::Dcutr, PunchOutcome::Failed);
-                        logs::debug!(
-                            "no direct connection to {peer}: it sent no address that may be dialled"
-                        );
-                    }
-                    dials => {
-                        attempts.dials = dials.iter().map(DialOpts::connection_id).collect();
-                        actions.extend(dials.into_iter().map(Action::Dial));
-                    }
+                let is_retry = attempts.count > 1;
+                let new_dials = dials_for_role(peer, role, addrs, is_retry, view);
+                if new_dials.is_empty() {
+                    metrics.punched(PunchMethod::Dcutr, PunchOutcome::Failed);
+                    logs::debug!("no direct connection to {peer}: it sent no address that may be dialled");
+                } else {
+                    attempts.dials = new_dials.iter().map(DialOpts::connection_id).collect();
+                    actions.extend(new_dials.into_iter().map(Action::Dial));
                 }
             }
             Err(e) => {
@@ -331,8 +332,7 @@ impl HolePunch {
     /// [`limits::DCUTR_POSTPONED`] times. A node that only responds has no attempt to repeat.
     fn postpone(&mut self, peer: PeerId, due: Instant) {
         if let Some(attempts) = self.relayed.get_mut(&peer)
-            && attempts.count > 0
-            && attempts.count.is_multiple_of(2)
+            && attempts.is_udp_attempt()
             && attempts.postponed < limits::DCUTR_POSTPONED
         {
             attempts.postponed += 1;
@@ -343,31 +343,31 @@ impl HolePunch {
 
     /// Whether to respond to a peer that initiates. If both initiate at once, the one with the greater peer
     /// ID continues. A node that is already responding to the peer ignores a second request.
-    fn yields_to(&self, peer: &PeerId, view: &View<'_>) -> bool {
-        let current = self.relayed.get(peer).and_then(|attempts| attempts.current);
+    fn should_respond_to(&self, peer: &PeerId, view: &View<'_>) -> bool {
+        let current = self.relayed.get(peer).and_then(|attempts| attempts.agreement);
         match current {
             None => true,
-            Some((_, DcutrRole::A)) => false,
-            Some((_, DcutrRole::B)) => view.local < *peer,
+            Some((_, DcutrRole::Responder)) => false,
+            Some((_, DcutrRole::Initiator)) => view.local < *peer,
         }
     }
 
     /// Responds to a DCUtR exchange that the peer has initiated.
     fn respond(&mut self, caller: Caller, stream: Stream, view: &View<'_>) {
-        let own = self.own_addresses(view);
+        let own_addrs = self.own_addresses(view);
         let peer = caller.peer;
-        let number = self.begin(peer, DcutrRole::A);
-        let open = self.udp.opener(view);
-        let agreement = move |addrs| Agreement { peer, number, role: DcutrRole::A, addrs };
-        let respond = async move { agreement(dcutr::respond_with(stream, &own, open).await) };
+        let number = self.begin_agreement(peer, DcutrRole::Responder);
+        let open_nat = self.udp.opener(view);
+        let agreement = move |addrs| Agreement { peer, number, role: DcutrRole::Responder, addrs };
+        let respond = async move { agreement(dcutr::respond_with(stream, &own_addrs, open_nat).await) };
         self.dcutr.serve(caller, respond, agreement(Err(dcutr::Error::Timeout)));
     }
 
     /// Registers a new agreement as the current one, and returns its number.
-    fn begin(&mut self, peer: PeerId, role: DcutrRole) -> u32 {
-        self.number = self.number.wrapping_add(1);
-        self.relayed.get_or_insert(peer, Attempts::default()).current = Some((self.number, role));
-        self.number
+    fn begin_agreement(&mut self, peer: PeerId, role: DcutrRole) -> u32 {
+        self.latest_number = self.latest_number.wrapping_add(1);
+        self.relayed.get_or_insert(peer, Attempts::default()).agreement = Some((self.latest_number, role));
+        self.latest_number
     }
 
     /// The addresses for the peer to dial: the observed external ones, a guessed TCP address, and then the
@@ -375,8 +375,8 @@ impl HolePunch {
     fn own_addresses(&self, view: &View<'_>) -> Vec<Multiaddr> {
         let mut addrs: Vec<Multiaddr> = Vec::new();
         let guessed = guessed_tcp(&self.observed, &view.listeners);
-        let own = view.addresses();
-        let all = self.observed.iter().chain(&guessed).chain(&own);
+        let own_addrs = view.addresses();
+        let all = self.observed.iter().chain(&guessed).chain(&own_addrs);
         for addr in all.filter(|addr| !scope::is_circuit(addr)) {
             if !addrs.contains(addr) {
                 addrs.push(addr.clone());
@@ -391,20 +391,21 @@ impl HolePunch {
 /// Many NATs preserve the port (RFC 7857, section 3.1), and a peer whose firewall blocks UDP has no other
 /// way.
 fn guessed_tcp(observed: &DequeView<Multiaddr>, listeners: &[Multiaddr]) -> Option<Multiaddr> {
-    let port_of = |addr: &Multiaddr| addr.iter().find(|part| matches!(part, Part::Tcp(_))).map(Part::acquire);
+    let tcp_port_of =
+        |addr: &Multiaddr| addr.iter().find(|part| matches!(part, Part::Tcp(_))).map(Part::acquire);
     let ipv4_of = |addr: &Multiaddr| scope::ip_of(addr).filter(|ip| ip.is_ipv4() && !scope::is_circuit(addr));
     let external = observed.iter().find_map(ipv4_of)?;
     // A TCP address with a different IP address does not count: it may predate a change by the provider.
-    if observed.iter().any(|addr| port_of(addr).is_some() && ipv4_of(addr) == Some(external)) {
+    if observed.iter().any(|addr| tcp_port_of(addr).is_some() && ipv4_of(addr) == Some(external)) {
         return None;
     }
-    let port = listeners.iter().find_map(|addr| ipv4_of(addr).and(port_of(addr)))?;
+    let port = listeners.iter().find_map(|addr| ipv4_of(addr).and(tcp_port_of(addr)))?;
     Some(Multiaddr::from(external).with(port))
 }
 
 /// Returns the dials for this node's role, to those of `addrs` that may be dialled. The peer dials at the
 /// same moment.
-fn dials(
+fn dials_for_role(
     peer: PeerId,
     role: DcutrRole,
     mut addrs: Vec<Multiaddr>,
@@ -421,19 +422,20 @@ fn dials(
     let opts = |addrs| DialOpts::peer_id(peer).addresses(addrs).condition(PeerCondition::Always);
     let quic: Vec<Multiaddr> = addrs.iter().filter(|addr| scope::is_quic(addr)).cloned().collect();
     let tcp: Vec<Multiaddr> = addrs.iter().filter(|addr| !scope::is_quic(addr)).cloned().collect();
-    // `override_role` makes B dial, but take the listener's part in the handshake.
+    // `override_role` makes the initiator dial, but take the listener's part in the handshake.
     let mut dials = match role {
-        DcutrRole::A => vec![opts(addrs).build()],
-        DcutrRole::B => vec![opts(addrs).override_role().build()],
+        DcutrRole::Responder => vec![opts(addrs).build()],
+        DcutrRole::Initiator => vec![opts(addrs).override_role().build()],
     };
-    // With QUIC, B only opens its NAT, and A dials. If B's NAT maps each destination to another port, A's dial fails;
-    // then B's own dial succeeds if A's NAT admits it.
-    if role == DcutrRole::B && !quic.is_empty() {
+    // With QUIC, the dial above only opens the initiator's NAT, and the responder connects. That fails if the
+    // initiator's NAT maps each destination to another port. An ordinary dial by the initiator then succeeds
+    // if the responder's NAT admits it.
+    if role == DcutrRole::Initiator && !quic.is_empty() {
         dials.push(opts(quic).build());
     }
-    // If A has no NAT, its listener may accept B's TCP connection, and each end then waits for the other to
-    // start the handshake. So a retry adds an ordinary dial from a new port.
-    if role == DcutrRole::B && is_retry && !tcp.is_empty() {
+    // If the responder has no NAT, its listener may accept the initiator's TCP connection, and each end then
+    // waits for the other to start the handshake. So a retry adds an ordinary dial from a new port.
+    if role == DcutrRole::Initiator && is_retry && !tcp.is_empty() {
         dials.push(opts(tcp).allocate_new_port().build());
     }
     dials

@@ -157,10 +157,11 @@ impl PortMapper {
         config: Config,
         secret: Option<pcp::Secret>,
     ) -> (Self, impl Future<Output = ()> + Send + 'static) {
-        let (wanted, receiver) = async_channel::bounded(1);
-        let (commands, commanded) = async_channel::bounded(limits::PORTMAP_EVENTS);
-        let (sender, events) = async_channel::bounded(limits::PORTMAP_EVENTS);
-        (Self { wanted, commands, events }, Driver::new(config, secret, receiver, commanded, sender).run())
+        let (wanted, wanted_receiver) = async_channel::bounded(1);
+        let (commands, command_receiver) = async_channel::bounded(limits::PORTMAP_EVENTS);
+        let (event_sender, events) = async_channel::bounded(limits::PORTMAP_EVENTS);
+        let driver = Driver::new(config, secret, wanted_receiver, command_receiver, event_sender);
+        (Self { wanted, commands, events }, driver.run())
     }
 
     /// Replaces the list of ports to map. Ignores entries beyond [`limits::PORTMAP_MAPPINGS`]. No request is
@@ -181,7 +182,7 @@ impl PortMapper {
     }
 
     /// Reports a sign that mappings may be lost, which causes an early renewal.
-    fn check(&self, suspicion: Suspicion) {
+    fn report_suspicion(&self, suspicion: Suspicion) {
         // A full queue causes a renewal anyway.
         let _ = self.commands.try_send(Box::new(Command::Check(suspicion)));
     }
@@ -248,7 +249,7 @@ impl RouterReport {
     }
 
     /// Returns the field that records whether the gateway supports `method`.
-    fn support(&mut self, method: Method) -> &mut Support {
+    fn support_mut(&mut self, method: Method) -> &mut Support {
         match method {
             Method::Pcp => &mut self.pcp,
             Method::NatPmp => &mut self.natpmp,

@@ -46,31 +46,31 @@ pub struct Uplinks {
     /// Notifications of route and link changes. `None` if the kernel does not provide them.
     changes: Option<Changes>,
     /// The configured addresses of bootstrap peers and relays.
-    named: Vec<Multiaddr>,
+    configured_addrs: Vec<Multiaddr>,
     /// The resolved addresses of those peers, to which probes are sent.
     targets: Vec<ProbeTarget>,
     /// Number of consecutive examinations that found no working uplink.
-    failures: u8,
+    failed_examinations: u8,
     /// The uplinks, best first.
     links: Vec<UplinkEntry>,
     /// An uplink whose route has been removed. Connections that used it must not send through another uplink:
     /// in the NAT of that other uplink, they would occupy the external port that the next hole punch needs.
-    removed: Option<Exit>,
+    removed_exit: Option<Exit>,
     /// This machine's address, if it has IPv6 only.
-    ipv6_only: Option<IpAddr>,
+    ipv6_only_addr: Option<IpAddr>,
     /// The NAT64 prefix from a router advertisement, and its expiry.
-    advertised: Option<(nat64::Prefix, Instant)>,
+    advertised_nat64: Option<(nat64::Prefix, Instant)>,
     /// The NAT64 prefix discovered through DNS.
-    resolved: Option<nat64::Prefix>,
+    dns_nat64: Option<nat64::Prefix>,
     /// The egress in use. [`Egress::Kernel`] if no usable uplink or NAT64 is known.
     egress: Egress,
     /// Fires when the routes should be read again after a change.
-    settle: Option<Delay>,
+    reread_timer: Option<Delay>,
     /// Whether the routes were too many, or could not be read.
     lacks_routes: bool,
     examination: Option<BoxFuture<'static, Examination>>,
     /// Whether another examination should start once `pause` has elapsed.
-    is_suspect: bool,
+    needs_examination: bool,
     /// The minimum delay before the next examination.
     pause: Option<Delay>,
     /// The table that the node's sockets consult.
@@ -119,33 +119,33 @@ impl Uplinks {
         let mut uplinks = Uplinks {
             // The connection manager logs the same failure.
             changes: Changes::new().ok(),
-            named: Vec::new(),
+            configured_addrs: Vec::new(),
             targets: Vec::new(),
-            failures: 0,
+            failed_examinations: 0,
             links: Vec::new(),
-            removed: None,
-            ipv6_only: None,
-            advertised: None,
-            resolved: None,
+            removed_exit: None,
+            ipv6_only_addr: None,
+            advertised_nat64: None,
+            dns_nat64: None,
             egress: Egress::Kernel,
-            settle: None,
+            reread_timer: None,
             lacks_routes: false,
             examination: None,
-            is_suspect: false,
+            needs_examination: false,
             pause: None,
             table,
         };
-        uplinks.choose();
+        uplinks.select_egress();
         uplinks
     }
 
     /// Applies the configured relays and bootstrap peers, and requests a new examination.
     #[doc(hidden)]
     pub fn reconfigure(&mut self, settings: &Settings<'_>) {
-        let mut named: Vec<_> = settings.relays.iter().map(|(_, addr)| addr.clone()).collect();
-        named.extend_from_slice(settings.bootstrap);
-        if named != self.named {
-            self.named = named;
+        let mut configured_addrs: Vec<_> = settings.relays.iter().map(|(_, addr)| addr.clone()).collect();
+        configured_addrs.extend_from_slice(settings.bootstrap);
+        if configured_addrs != self.configured_addrs {
+            self.configured_addrs = configured_addrs;
             self.targets.clear();
         }
         self.start_over();
@@ -155,19 +155,19 @@ impl Uplinks {
     fn start_over(&mut self) {
         self.examination = None;
         self.pause = None;
-        self.failures = 0;
-        self.is_suspect = true;
+        self.failed_examinations = 0;
+        self.needs_examination = true;
     }
 
     /// Requests an examination because a dial failed or a peer was lost. Over TCP, these are the only signs
     /// of a dead uplink.
     pub fn suspect(&mut self) {
-        self.is_suspect = true;
+        self.needs_examination = true;
     }
 
     /// Whether IPv4 peers are out of reach until a NAT64 is found.
     pub fn lacks_nat64(&self) -> bool {
-        self.ipv6_only.is_some() && self.egress == Egress::Kernel
+        self.ipv6_only_addr.is_some() && self.egress == Egress::Kernel
     }
 
     /// Returns the IPv4 QUIC addresses of the configured peers, for use as STUN servers. A connection to
@@ -199,21 +199,20 @@ impl Uplinks {
     /// Processes route changes and runs examinations. Ready whenever the egress has been selected anew.
     pub fn poll(&mut self, cx: &mut Context<'_>) -> Poll<UplinkChange> {
         self.poll_kernel(cx);
-        if let Some(delay) = &mut self.settle
+        if let Some(delay) = &mut self.reread_timer
             && delay.poll_unpin(cx).is_ready()
         {
-            self.settle = None;
-            return Poll::Ready(self.choose());
+            self.reread_timer = None;
+            return Poll::Ready(self.select_egress());
         }
         // The sockets have noticed that packets go out and none comes back.
         if self.table.take_suspicion(cx) {
-            self.is_suspect = true;
+            self.needs_examination = true;
         }
-        if self.is_suspect
-            && self.examination.is_none()
-            && (self.links.len() > 1 || self.ipv6_only.is_some())
-            && self.pause.as_mut().is_none_or(|pause| pause.poll_unpin(cx).is_ready())
-        {
+        // An examination is of use only if there are several uplinks, or a NAT64 is needed.
+        let has_choice = self.links.len() > 1 || self.ipv6_only_addr.is_some();
+        let may_examine = self.needs_examination && has_choice && self.examination.is_none();
+        if may_examine && self.pause.as_mut().is_none_or(|pause| pause.poll_unpin(cx).is_ready()) {
             self.examine();
         }
         match self.examination.as_mut().map(|examination| examination.poll_unpin(cx)) {
@@ -222,26 +221,27 @@ impl Uplinks {
         }
     }
 
-    /// Reads the kernel's notifications, and starts the `settle` timer if the routes need to be read again.
+    /// Reads the kernel's notifications, and starts `reread_timer` if the routes need to be read again.
     fn poll_kernel(&mut self, cx: &mut Context<'_>) {
         // Handles an option of a router advertisement. Returns whether the egress may have to change.
         let mut on_option = |option: &[u8]| {
+            let Some((prefix, lifetime)) = nat64::Prefix::of_option(option) else { return false };
+            let is_withdrawn = lifetime.is_zero();
+            let is_known = self.advertised_nat64.is_some_and(|(known, _)| known == prefix);
             // A router may withdraw an old prefix while it advertises the current one.
-            if let Some((prefix, lifetime)) = nat64::Prefix::of_option(option)
-                && (!lifetime.is_zero() || self.advertised.is_some_and(|(known, _)| known == prefix))
-            {
-                self.advertised = Some((prefix, Instant::now() + lifetime));
-                return self.ipv6_only.is_some()
-                    && (lifetime.is_zero() || self.egress != Egress::Nat64(prefix));
+            if is_withdrawn && !is_known {
+                return false;
             }
-            false
+            self.advertised_nat64 = Some((prefix, Instant::now() + lifetime));
+            let is_in_use = self.egress == Egress::Nat64(prefix);
+            self.ipv6_only_addr.is_some() && (is_withdrawn || !is_in_use)
         };
         let is_uplink = |interface| self.links.iter().any(|link| link.exit.interface.get() == interface);
-        let settle = if self.lacks_routes { limits::UPLINK_SETTLE_LONG } else { limits::UPLINK_SETTLE };
+        let delay = if self.lacks_routes { limits::UPLINK_SETTLE_LONG } else { limits::UPLINK_SETTLE };
         while let Some(Poll::Ready(changed)) =
             self.changes.as_mut().map(|changes| changes.poll(cx, &is_uplink, &mut on_option))
         {
-            self.settle.get_or_insert_with(|| Delay::new(settle));
+            self.reread_timer.get_or_insert_with(|| Delay::new(delay));
             if changed.is_err() {
                 self.changes = None;
             }
@@ -253,12 +253,12 @@ impl Uplinks {
         let connected = self.links.iter().filter(|link| link.state != UplinkState::Down);
         let solicitations = if self.lacks_nat64() { limits::NAT64_SOLICITATIONS } else { 1 };
         let examination = Examination {
-            named: self.named.clone(),
+            unresolved: self.configured_addrs.clone(),
             targets: self.targets.clone(),
             interfaces: connected.map(|link| link.exit.interface).collect(),
             active: if let Egress::Uplink(exit) = self.egress { Some(exit.interface) } else { None },
-            needs_advertisement: self.ipv6_only.is_some() && self.failures < solicitations,
-            needs_nat64: self.ipv6_only.is_some(),
+            needs_advertisement: self.ipv6_only_addr.is_some() && self.failed_examinations < solicitations,
+            needs_nat64: self.ipv6_only_addr.is_some(),
             ..Examination::default()
         };
         self.examination = Some(examination.run(self.table.clone()).boxed());
@@ -269,7 +269,7 @@ impl Uplinks {
     fn on_examined(&mut self, found: Examination) -> UplinkChange {
         self.examination = None;
         self.targets = found.targets;
-        self.resolved = found.nat64.or(self.resolved);
+        self.dns_nat64 = found.nat64.or(self.dns_nat64);
         // If no uplink works, the peers may be down instead, so the states are left unchanged.
         if let Some(working) = self.links.iter().position(|link| Some(link.exit.interface) == found.working) {
             for (index, link) in
@@ -278,59 +278,62 @@ impl Uplinks {
                 link.state = if index < working { UplinkState::Silent } else { UplinkState::Standby };
             }
         }
-        self.is_suspect = self.links.iter().any(|link| link.state == UplinkState::Silent);
-        self.failures = if found.working.is_some() { 0 } else { self.failures.saturating_add(1) };
-        let retry = RETRY.nth(self.failures.saturating_sub(1).into());
-        let is_healthy = found.has_answer && !self.is_suspect;
+        // A silent uplink is examined again and again, so that its recovery is noticed.
+        self.needs_examination = self.links.iter().any(|link| link.state == UplinkState::Silent);
+        self.failed_examinations =
+            if found.working.is_some() { 0 } else { self.failed_examinations.saturating_add(1) };
+        let retry = RETRY.nth(self.failed_examinations.saturating_sub(1).into());
+        let is_healthy = found.has_answer && !self.needs_examination;
         self.pause = Some(Delay::new(if is_healthy { limits::UPLINK_PAUSE } else { retry }));
-        self.choose()
+        self.select_egress()
     }
 
     /// Reads the routes, selects the egress, and updates the sockets' table.
-    fn choose(&mut self) -> UplinkChange {
+    fn select_egress(&mut self) -> UplinkChange {
         let routes = routes();
         self.lacks_routes = routes.routed.is_empty();
         // The source addresses that the kernel itself would choose for IPv4 and for IPv6. The port is
         // arbitrary.
-        let [kernel, ipv6] = INTERNET.map(|ip| source(SocketAddr::new(ip, 1)).ok());
-        let ipv6_only = if kernel.is_none() { ipv6 } else { None };
-        let links = self.links_of(&routes.defaults, kernel);
+        let [kernel_ipv4, kernel_ipv6] = INTERNET.map(|ip| source(SocketAddr::new(ip, 1)).ok());
+        let ipv6_only_addr = if kernel_ipv4.is_none() { kernel_ipv6 } else { None };
+        let links = self.links_of(&routes.defaults, kernel_ipv4);
         let is_same = |(a, b): (&UplinkEntry, &UplinkEntry)| a.exit == b.exit && a.state == b.state;
-        if ipv6_only != self.ipv6_only
-            || links.len() != self.links.len()
-            || !links.iter().zip(&self.links).all(is_same)
-        {
+        let has_same_links = links.len() == self.links.len() && links.iter().zip(&self.links).all(is_same);
+        if !has_same_links || ipv6_only_addr != self.ipv6_only_addr {
             self.start_over();
         }
-        if ipv6.is_none() {
+        if kernel_ipv6.is_none() {
             // The next network will have a different NAT64.
-            self.advertised = None;
-            self.resolved = None;
+            self.advertised_nat64 = None;
+            self.dns_nat64 = None;
         }
+        // The sockets' table lists the present uplinks, and one that has disappeared; see `removed_exit`.
         let mut exits: Vec<Exit> = links.iter().map(|link| link.exit).collect();
         let is_gone =
             |old: &Exit| exits.iter().all(|exit| exit.ip != old.ip && exit.interface != old.interface);
-        self.removed = self.links.iter().map(|link| link.exit).chain(self.removed).find(is_gone);
-        exits.extend(self.removed);
+        self.removed_exit = self.links.iter().map(|link| link.exit).chain(self.removed_exit).find(is_gone);
+        exits.extend(self.removed_exit);
         self.links = links;
-        self.ipv6_only = ipv6_only;
-        let advertised = self.advertised.filter(|(_, expiry)| Instant::now() < *expiry);
-        let nat64 =
-            if ipv6_only.is_some() { advertised.map(|(prefix, _)| prefix).or(self.resolved) } else { None };
-        let first = |state| self.links.iter().find(|link| link.state == state);
-        let exit = first(UplinkState::Standby).or(first(UplinkState::Silent)).map(|link| link.exit);
-        let egress = exit.map(Egress::Uplink).or(nat64.map(Egress::Nat64)).unwrap_or(Egress::Kernel);
+        self.ipv6_only_addr = ipv6_only_addr;
+        let nat64 = self.usable_nat64();
+        let best_exit = self.best_exit();
+        let egress = match (best_exit, nat64) {
+            (Some(exit), _) => Egress::Uplink(exit),
+            (None, Some(prefix)) => Egress::Nat64(prefix),
+            (None, None) => Egress::Kernel,
+        };
         // If the selected uplink is the one that the kernel takes anyway, the sockets leave the choice to it.
-        let is_other = |exit: &Exit| kernel != Some(exit.ip.into());
+        let is_kernels_choice = best_exit.is_some_and(|exit| kernel_ipv4 == Some(exit.ip.into()));
         self.table.set(Table {
-            default: if exit.as_ref().is_none_or(is_other) { egress } else { Egress::Kernel },
-            active: exit.map(|exit| exit.ip.into()),
+            default: if is_kernels_choice { Egress::Kernel } else { egress },
+            active: best_exit.map(|exit| exit.ip.into()),
             exits: if exits.len() > 1 { exits } else { Vec::new() },
             routed: routes.routed,
         });
-        let before = std::mem::replace(&mut self.egress, egress);
-        let has_moved =
-            egress != before && egress != Egress::Kernel && (before != Egress::Kernel || nat64.is_some());
+        let previous = std::mem::replace(&mut self.egress, egress);
+        let has_new_egress = egress != previous && egress != Egress::Kernel;
+        let had_egress = previous != Egress::Kernel;
+        let has_moved = has_new_egress && (had_egress || nat64.is_some());
         if has_moved {
             for uplink in self.infos() {
                 logs::info!("uplink {uplink}");
@@ -339,12 +342,30 @@ impl Uplinks {
         UplinkChange { has_moved }
     }
 
+    /// Returns the best uplink that has a carrier. A silent one is used only if there is no other.
+    fn best_exit(&self) -> Option<Exit> {
+        let first_in_state = |state| self.links.iter().find(|link| link.state == state);
+        first_in_state(UplinkState::Standby).or(first_in_state(UplinkState::Silent)).map(|link| link.exit)
+    }
+
+    /// Returns the NAT64 prefix if the machine has IPv6 only. An unexpired router advertisement takes
+    /// precedence over DNS.
+    fn usable_nat64(&self) -> Option<nat64::Prefix> {
+        let advertised_nat64 = self.advertised_nat64.filter(|(_, expiry)| Instant::now() < *expiry);
+        if self.ipv6_only_addr.is_some() {
+            advertised_nat64.map(|(prefix, _)| prefix).or(self.dns_nat64)
+        } else {
+            None
+        }
+    }
+
     /// Builds the list of uplinks from the default routes, each an interface index and whether it has a
     /// carrier.
     ///
-    /// `kernel` is the source address that the kernel chooses. If it belongs to no uplink, the administrator
-    /// routes everything into a VPN. The list is then empty, so that no packet bypasses the VPN.
-    fn links_of(&self, defaults: &[(u32, bool)], kernel: Option<IpAddr>) -> Vec<UplinkEntry> {
+    /// `kernel_ipv4` is the source address that the kernel chooses. If it belongs to no uplink, the
+    /// administrator routes everything into a VPN. The list is then empty, so that no packet bypasses the
+    /// VPN.
+    fn links_of(&self, defaults: &[(u32, bool)], kernel_ipv4: Option<IpAddr>) -> Vec<UplinkEntry> {
         let mut links: Vec<UplinkEntry> = Vec::new();
         for (interface, has_carrier) in defaults.iter().take(limits::UPLINKS) {
             let Some((exit, name)) = exit_at(*interface) else { continue };
@@ -355,11 +376,11 @@ impl Uplinks {
             };
             if links.iter().all(|link| link.exit != exit) {
                 // Routing rules may prefer a different uplink than the metrics do.
-                let index = if kernel == Some(exit.ip.into()) { 0 } else { links.len() };
+                let index = if kernel_ipv4 == Some(exit.ip.into()) { 0 } else { links.len() };
                 links.insert(index, UplinkEntry { exit, name, state });
             }
         }
-        if links.first().map(|link| link.exit.ip.into()) != kernel {
+        if links.first().map(|link| link.exit.ip.into()) != kernel_ipv4 {
             links.clear();
         }
         links
@@ -376,7 +397,9 @@ fn exit_at(interface: u32) -> Option<(Exit, String)> {
     let ip = *socket.local_addr().ok()?.as_socket_ipv4()?.ip();
     let name = rustix::net::netdevice::index_to_name(&socket, interface.get()).ok()?;
     let read = |file: &str| fs::read_to_string(format!("/sys/class/net/{name}/{file}")).ok();
-    // Detects TUN and TAP, and WireGuard: type `ARPHRD_NONE` without the hardware device that a modem has.
-    let is_vpn = read("tun_flags").is_some() || read("type")? == "65534\n" && read("device/uevent").is_none();
+    // A VPN is a TUN or TAP device, or WireGuard. WireGuard has the type `ARPHRD_NONE` (65534), like some
+    // modems, but no hardware device.
+    let is_tun_or_tap = read("tun_flags").is_some();
+    let is_vpn = is_tun_or_tap || (read("type")? == "65534\n" && read("device/uevent").is_none());
     (!is_vpn).then_some((Exit { interface, ip }, name))
 }

@@ -34,6 +34,13 @@ const ROUND_BACKOFF: Backoff = Backoff { first: limits::AUTONAT_REST, most: limi
 /// port was opened.
 const AUTONAT_REST_CLOSED: Duration = Duration::from_secs(6 * 60 * 60);
 
+/// Largest fraction by which the wait for the next round is shortened at random, so that nodes which have
+/// started together do not test together.
+const JITTER_SHARE: f64 = 0.25;
+
+/// Divisor of the wait after an inconclusive round, for an address that has never had a result.
+const NO_RESULT_DIVISOR: u32 = 5;
+
 /// Backoff between requests to a server that is busy or fails.
 const SERVER_BACKOFF: Backoff =
     Backoff { first: limits::AUTONAT_SERVER_RETRY, most: limits::AUTONAT_REST_MOST };
@@ -132,30 +139,28 @@ impl Client {
     /// addresses to be tested sooner.
     pub fn add_server(&mut self, peer: PeerId, ip: IpAddr, now: Instant) {
         let is_new_owner = self.servers.values().all(|server| server.owner() != Prefix::of_owner(ip));
-        let interval = limits::AUTONAT_SERVER_RETRY;
         if let Some(server) = self.servers.get_mut(&peer) {
             server.ip = ip;
-        } else if self
-            .servers
-            .insert(peer, KnownServer { ip, pending: None, available: now, interval, last_used: None })
-            .is_err()
-        {
-            // The table is full, so there are enough servers.
+        } else {
+            let interval = limits::AUTONAT_SERVER_RETRY;
+            let server = KnownServer { ip, pending: None, available: now, interval, last_used: None };
+            if self.servers.insert(peer, server).is_err() {
+                // The table is full, so there are enough servers.
+                return;
+            }
+        }
+        if !is_new_owner {
             return;
         }
-        if is_new_owner {
-            let needs_confirmation =
-                |candidate: &&mut Candidate| candidate.confirmations < limits::AUTONAT_CONFIRMATIONS;
-            for candidate in self.candidates.iter_mut().filter(needs_confirmation) {
-                // The first server is often a bootstrap peer or relay, which is busy when many nodes start.
-                let pause = if candidate.reachable.is_some() {
-                    limits::AUTONAT_AGAIN
-                } else {
-                    limits::AUTONAT_SETTLE
-                };
-                let since = candidate.concluded.map(|concluded| concluded + pause);
-                candidate.due = candidate.due.min(since.map_or(now, |since| since.max(now)));
+        for candidate in &mut self.candidates {
+            if candidate.confirmations >= limits::AUTONAT_CONFIRMATIONS {
+                continue;
             }
+            // An address without any result is retested sooner. The first server is often a bootstrap peer or
+            // relay, which is busy when many nodes start.
+            let has_result = candidate.reachable.is_some();
+            let pause = if has_result { limits::AUTONAT_AGAIN } else { limits::AUTONAT_SETTLE };
+            candidate.bring_round_forward(pause, now);
         }
     }
 
@@ -167,18 +172,23 @@ impl Client {
     /// Replaces the addresses to test, most likely first. An address with a new IP address causes all to be
     /// retested.
     pub fn set_candidates(&mut self, addrs: impl IntoIterator<Item = Multiaddr>, now: Instant) {
-        let mut known = std::mem::take(&mut self.candidates);
-        let before: Vec<Option<IpAddr>> =
-            known.iter().map(|candidate| scope::ip_of(&candidate.addr)).collect();
+        let mut previous = std::mem::take(&mut self.candidates);
+        let previous_ips: Vec<Option<IpAddr>> =
+            previous.iter().map(|candidate| scope::ip_of(&candidate.addr)).collect();
         for addr in addrs {
-            if self.candidates.iter().all(|candidate| candidate.addr != addr) {
-                let known =
-                    known.iter().position(|candidate| candidate.addr == addr).map(|i| known.swap_remove(i));
-                // The least likely ones are left out of a full table.
-                let _ = self.candidates.push(known.unwrap_or_else(|| Candidate::new(addr, now)));
+            if self.candidates.iter().any(|candidate| candidate.addr == addr) {
+                continue;
             }
+            // An address that stays in the list keeps its results.
+            let candidate = match previous.iter().position(|candidate| candidate.addr == addr) {
+                Some(index) => previous.swap_remove(index),
+                None => Candidate::new(addr, now),
+            };
+            // The least likely ones are left out of a full table.
+            let _ = self.candidates.push(candidate);
         }
-        if self.candidates.iter().any(|candidate| !before.contains(&scope::ip_of(&candidate.addr))) {
+        let has_new_ip = |candidate: &Candidate| !previous_ips.contains(&scope::ip_of(&candidate.addr));
+        if self.candidates.iter().any(has_new_ip) {
             self.invalidate(now);
         }
         self.update_verdict();
@@ -201,16 +211,14 @@ impl Client {
     /// that it could not dial this node.
     pub fn retest(&mut self, now: Instant) {
         for candidate in self.candidates.iter_mut().filter(|candidate| candidate.reachable == Some(true)) {
-            let least =
-                candidate.concluded.map_or(now, |concluded| (concluded + limits::AUTONAT_DOUBT).max(now));
-            candidate.due = candidate.due.min(least);
+            candidate.bring_round_forward(limits::AUTONAT_DOUBT, now);
         }
     }
 
     /// Returns the next request to send. Call it until it returns `None`. `jitter`, from 0 to 1, spreads
     /// later requests over time.
     pub fn poll(&mut self, now: Instant, jitter: f64) -> Option<Test> {
-        while self.running < limits::AUTONAT_REQUESTS && !self.servers.is_empty() {
+        while self.can_request() {
             let due = self.candidates.iter().enumerate().filter(|(_, candidate)| candidate.is_due(now));
             let (index, _) = due.min_by_key(|(_, candidate)| candidate.due)?;
             let candidate = &mut self.candidates[index];
@@ -237,16 +245,23 @@ impl Client {
 
     /// Returns the next time at which [`Self::poll`] has work to do.
     pub fn next_timeout(&self) -> Option<Instant> {
-        let can_request = self.running < limits::AUTONAT_REQUESTS && !self.servers.is_empty();
-        let available = self.candidates.iter().filter(|candidate| can_request && candidate.pending.is_none());
-        available.map(|candidate| candidate.due).min()
+        if !self.can_request() {
+            return None;
+        }
+        let idle = self.candidates.iter().filter(|candidate| candidate.pending.is_none());
+        idle.map(|candidate| candidate.due).min()
+    }
+
+    /// Whether a server is known, and the limit on simultaneous requests allows another one.
+    fn can_request(&self) -> bool {
+        self.running < limits::AUTONAT_REQUESTS && !self.servers.is_empty()
     }
 
     /// Records the outcome of a request, for which `sent` bytes of dial data were sent.
     pub fn on_outcome(&mut self, test: &Test, outcome: TestOutcome, sent: u32, now: Instant, jitter: f64) {
         self.running = self.running.saturating_sub(1);
-        if let Some((_, sum)) = &mut self.data_sent {
-            *sum = sum.saturating_add(sent);
+        if let Some((_, bytes_sent)) = &mut self.data_sent {
+            *bytes_sent = bytes_sent.saturating_add(sent);
         }
         // A server that has reconnected in the meantime counts as a new one.
         let owner = match self.servers.get_mut(&test.server) {
@@ -256,15 +271,15 @@ impl Client {
             }
             _ => None,
         };
-        let candidate =
-            self.candidates.iter_mut().enumerate().find(|(_, candidate)| candidate.addr == test.addr);
-        let Some((index, candidate)) =
-            candidate.filter(|(_, candidate)| candidate.pending == Some(test.number))
-        else {
+        let Some(index) = self.candidates.iter().position(|candidate| candidate.addr == test.addr) else {
             return;
         };
+        let candidate = &mut self.candidates[index];
+        if candidate.pending != Some(test.number) {
+            return;
+        }
         candidate.pending = None;
-        // The addresses have changed in the meantime: the result is outdated.
+        // `invalidate` has cleared the round in the meantime, so the result is outdated.
         if !candidate.tried.contains(&test.server) {
             return;
         }
@@ -275,8 +290,7 @@ impl Client {
         };
         if let (Some(vote), Some(owner)) = (vote, owner) {
             candidate.votes.push((owner, vote));
-            let agreeing = candidate.votes.iter().filter(|(_, other)| *other == vote).count();
-            if agreeing >= candidate.needed(vote) {
+            if candidate.count_votes(vote) >= candidate.votes_needed(vote) {
                 self.conclude(index, now, jitter);
             }
         }
@@ -310,16 +324,16 @@ impl Client {
     /// Ends the round of the candidate at `index`, and updates the verdict.
     fn conclude(&mut self, index: usize, now: Instant, jitter: f64) {
         let candidate = &mut self.candidates[index];
-        let before = candidate.reachable;
+        let previous_result = candidate.reachable;
         candidate.conclude(now, jitter);
         if candidate.reachable == Some(true) {
             self.expects_closed = false;
         }
         // The address is unreachable as expected, and this round has confirmed that again.
-        if self.expects_closed && before == Some(false) && candidate.confirmations > 0 {
-            candidate.due = now + backoff::shorten(AUTONAT_REST_CLOSED, 0.25, jitter);
+        if self.expects_closed && previous_result == Some(false) && candidate.confirmations > 0 {
+            candidate.due = now + backoff::shorten(AUTONAT_REST_CLOSED, JITTER_SHARE, jitter);
         }
-        if candidate.reachable != before {
+        if candidate.reachable != previous_result {
             let found = if candidate.reachable == Some(true) { "can" } else { "cannot" };
             logs::debug!("peers {found} dial this node at {}", candidate.addr);
         }
@@ -328,35 +342,34 @@ impl Client {
 
     fn update_verdict(&mut self) {
         self.has_changed = true;
-        let is_ipv4 = |candidate: &Candidate| scope::ip_of(&candidate.addr).is_some_and(|ip| ip.is_ipv4());
-        let count = |reachable: bool, among: &dyn Fn(&Candidate) -> bool| {
-            let of = |candidate: &&Candidate| candidate.reachable == Some(reachable) && among(candidate);
-            self.candidates.iter().filter(of).count()
-        };
-        let has_untested = self
-            .candidates
-            .iter()
-            .any(|candidate| candidate.reachable.is_none() && candidate.concluded.is_none());
-        // Match on the numbers of reachable and of unreachable addresses. The verdict does not turn to
-        // `Unreachable` while an address awaits its first round. `Partly` means that only IPv6 works, and
-        // that IPv4 was tested and has failed.
-        self.verdict = match (count(true, &|_| true), count(false, &|_| true)) {
-            (0, 0) => Reachability::Unknown,
-            (0, _) if has_untested && self.verdict != Reachability::Unreachable => Reachability::Unknown,
-            (0, _) => Reachability::Unreachable,
-            _ if count(true, &is_ipv4) == 0 && count(false, &is_ipv4) > 0 => Reachability::Partly,
-            _ => Reachability::Reachable,
+        let is_reachable = |candidate: &Candidate| candidate.reachable == Some(true);
+        let is_unreachable = |candidate: &Candidate| candidate.reachable == Some(false);
+        let awaits_first_round =
+            |candidate: &Candidate| candidate.reachable.is_none() && candidate.concluded.is_none();
+        let all = || self.candidates.iter();
+        let ipv4 = || all().filter(|candidate| candidate.is_ipv4());
+        self.verdict = if all().any(is_reachable) {
+            // `Partly` means that only IPv6 works, and that IPv4 was tested and has failed.
+            let has_ipv4_failed = !ipv4().any(is_reachable) && ipv4().any(is_unreachable);
+            if has_ipv4_failed { Reachability::Partly } else { Reachability::Reachable }
+        } else if !all().any(is_unreachable) {
+            Reachability::Unknown
+        } else if all().any(awaits_first_round) && self.verdict != Reachability::Unreachable {
+            // The verdict does not turn to `Unreachable` while an untested address may still work.
+            Reachability::Unknown
+        } else {
+            Reachability::Unreachable
         };
     }
 
     /// Returns how many bytes of dial data the budget allows for the next request.
     fn allowance(&mut self, now: Instant) -> u32 {
-        let (since, sum) = self.data_sent.get_or_insert((now, 0));
-        if now.saturating_duration_since(*since) >= limits::AUTONAT_DATA_PERIOD {
-            *since = now;
-            *sum = 0;
+        let (period_start, bytes_sent) = self.data_sent.get_or_insert((now, 0));
+        if now.saturating_duration_since(*period_start) >= limits::AUTONAT_DATA_PERIOD {
+            *period_start = now;
+            *bytes_sent = 0;
         }
-        limits::AUTONAT_DATA_BUDGET.saturating_sub(*sum).min(limits::AUTONAT_DATA_MOST)
+        limits::AUTONAT_DATA_BUDGET.saturating_sub(*bytes_sent).min(limits::AUTONAT_DATA_MOST)
     }
 }
 
@@ -372,24 +385,25 @@ enum NextStep {
 
 /// Chooses the next server for a candidate, among those whose owner has no result in this round yet.
 fn next_step(servers: &Servers, candidate: &Candidate, now: Instant) -> NextStep {
-    let is_left = |(peer, server): &(&PeerId, &KnownServer)| {
+    let is_eligible = |(peer, server): &(&PeerId, &KnownServer)| {
         !candidate.tried.contains(peer) && candidate.votes.iter().all(|(owner, _)| *owner != server.owner())
     };
-    let left = || servers.iter().filter(is_left);
+    let eligible = || servers.iter().filter(is_eligible);
     // Prefer a server of the same IP family, which demands no dial data; then the least recently used one.
-    let is_ipv4 = scope::ip_of(&candidate.addr).is_some_and(|ip| ip.is_ipv4());
-    let idle = left().filter(|(_, server)| server.pending.is_none() && server.available <= now);
-    let next = idle.min_by_key(|&(peer, server)| (server.ip.is_ipv4() != is_ipv4, server.last_used, peer));
-    if let Some((peer, _)) = next {
+    let is_ipv4 = candidate.is_ipv4();
+    let idle = eligible().filter(|(_, server)| server.pending.is_none() && server.available <= now);
+    let best = idle.min_by_key(|&(peer, server)| (server.ip.is_ipv4() != is_ipv4, server.last_used, peer));
+    if let Some((peer, _)) = best {
         return NextStep::Test(*peer);
     }
     // No server is free now. Wait for one that is testing another address, or whose backoff ends within
     // `AUTONAT_PATIENCE`.
-    let soon = |(_, server): (&PeerId, &KnownServer)| match server.pending {
+    let retry_time = |(_, server): (&PeerId, &KnownServer)| match server.pending {
         Some(_) => Some(now + limits::AUTONAT_SERVER_PAUSE),
-        None => Some(server.available).filter(|available| *available <= now + limits::AUTONAT_PATIENCE),
+        None if server.available <= now + limits::AUTONAT_PATIENCE => Some(server.available),
+        None => None,
     };
-    left().filter_map(soon).min().map_or(NextStep::NoServer, NextStep::Wait)
+    eligible().filter_map(retry_time).min().map_or(NextStep::NoServer, NextStep::Wait)
 }
 
 impl Candidate {
@@ -412,48 +426,69 @@ impl Candidate {
         self.pending.is_none() && self.due <= now
     }
 
+    fn is_ipv4(&self) -> bool {
+        scope::ip_of(&self.addr).is_some_and(|ip| ip.is_ipv4())
+    }
+
+    /// Brings the next round forward to `pause` after the previous one, or to `now` if that time has passed
+    /// or there was no previous round. It never postpones a round.
+    fn bring_round_forward(&mut self, pause: Duration, now: Instant) {
+        let earliest = self.concluded.map_or(now, |concluded| (concluded + pause).max(now));
+        self.due = self.due.min(earliest);
+    }
+
+    /// Returns how many servers have reported `result` in this round.
+    fn count_votes(&self, result: bool) -> usize {
+        self.votes.iter().filter(|(_, vote)| *vote == result).count()
+    }
+
     /// Returns how many servers must report `result` to end the round. One suffices to repeat a result that
     /// several have confirmed.
-    fn needed(&self, result: bool) -> usize {
+    fn votes_needed(&self, result: bool) -> usize {
         let is_known = self.reachable == Some(result) && self.confirmations >= limits::AUTONAT_CONFIRMATIONS;
         if is_known { 1 } else { limits::AUTONAT_CONFIRMATIONS }
     }
 
     /// Evaluates the results of this round, and sets the time of the next one.
     fn conclude(&mut self, now: Instant, jitter: f64) {
-        let count = |vote: bool| self.votes.iter().filter(|(_, other)| *other == vote).count();
-        let result = match (count(true), count(false)) {
+        let reached = self.count_votes(true);
+        let unreached = self.count_votes(false);
+        let result = match (reached, unreached) {
             (limits::AUTONAT_CONFIRMATIONS.., _) => Some(true),
             (_, limits::AUTONAT_CONFIRMATIONS..) => Some(false),
+            // With too few servers for a confirmation, a result counts if none contradicts it.
             (1.., 0) => Some(true),
             (0, 1..) => Some(false),
             // There is no result, or the servers do not agree.
             _ => None,
         };
-        let confirmations = result.map_or(0, count);
+        let confirmations = result.map_or(0, |result| self.count_votes(result));
         let is_repeated = result.is_some() && result == self.reachable;
         self.confirmations = if is_repeated { confirmations.max(self.confirmations) } else { confirmations };
         self.votes.clear();
         self.tried.clear();
         self.concluded = Some(now);
-        // `interval` is the wait after this round, and `self.interval` the usual wait after the next one.
-        let mut interval = self.interval;
+        // `wait` is the time until the next round, and `self.interval` the usual wait after that one.
+        let mut wait = self.interval;
         match (result, self.reachable) {
+            // The first result is accepted at once.
             (Some(result), None) => self.reachable = Some(result),
+            // The opposite result is accepted only once further rounds have repeated it.
             (Some(result), Some(reachable)) if result != reachable => {
                 self.contradictions += 1;
-                interval = limits::AUTONAT_AGAIN;
+                wait = limits::AUTONAT_AGAIN;
                 if self.contradictions >= limits::AUTONAT_CONTRADICTIONS {
                     self.reachable = Some(result);
-                    interval = limits::AUTONAT_REST;
+                    wait = limits::AUTONAT_REST;
                 }
                 self.interval = limits::AUTONAT_REST;
             }
+            // The same result as before.
             (Some(_), Some(_)) => self.interval = ROUND_BACKOFF.after(self.interval),
             (None, reachable) => {
                 // This round has decided nothing. Retry sooner if the address has never had a result.
                 if reachable.is_none() {
-                    interval = self.interval / 5;
+                    wait = self.interval / NO_RESULT_DIVISOR;
                 }
                 self.interval = ROUND_BACKOFF.after(self.interval);
             }
@@ -463,7 +498,7 @@ impl Candidate {
         } else {
             self.confirmations = 0;
         }
-        self.due = now + backoff::shorten(interval, 0.25, jitter);
+        self.due = now + backoff::shorten(wait, JITTER_SHARE, jitter);
     }
 }
 

@@ -69,9 +69,10 @@ async fn exchange(
     // The request has one address, so the only index is 0. The server may require data once.
     let response = match read::<Message>(&mut stream).await?.part {
         Some(Part::DataRequest(DialDataRequest { index: 0, bytes })) if *sent == 0 => {
-            let bytes = u32::try_from(bytes).ok().filter(|bytes| *bytes <= limits::AUTONAT_DATA_MOST);
-            let bytes =
-                bytes.ok_or_else(|| invalid("a request for more data than the specification allows"))?;
+            let bytes = match u32::try_from(bytes) {
+                Ok(bytes) if bytes <= limits::AUTONAT_DATA_MOST => bytes,
+                _ => return Err(invalid("a request for more data than the specification allows")),
+            };
             if bytes > allowance {
                 // Dropping the stream resets it, which declines the request for data.
                 return Ok(TestOutcome::Declined);

@@ -39,20 +39,21 @@ impl Server {
         let owner = Prefix::of_owner(ip);
         // `take` changes nothing: it returns the bucket as it would be without one token. The buckets are
         // stored only if all three limits allow the request.
-        let peer_used = PEER.take(self.peers.get(&peer).copied(), now);
-        let of_owner = self.owners.get(&owner).copied();
+        let charged_peer = PEER.take(self.peers.get(&peer).copied(), now);
+        let owner_bucket = self.owners.get(&owner).copied();
         // When few shared tokens are left, they are kept for the owners that have used the fewest.
-        if !rate_limit::has_share((&OWNER, of_owner), (&ALL, self.all), now) {
+        if !rate_limit::has_share((&OWNER, owner_bucket), (&ALL, self.all), now) {
             return false;
         }
-        let owner_used = OWNER.take(of_owner, now);
-        let (Some(peer_used), Some(owner_used), Some(all)) = (peer_used, owner_used, ALL.take(self.all, now))
+        let charged_owner = OWNER.take(owner_bucket, now);
+        let (Some(charged_peer), Some(charged_owner), Some(all)) =
+            (charged_peer, charged_owner, ALL.take(self.all, now))
         else {
             return false;
         };
         self.all = Some(all);
-        rate_limit::store(&mut self.peers, limits::AUTONAT_CLIENTS, peer, peer_used);
-        rate_limit::store(&mut self.owners, limits::AUTONAT_CLIENTS, owner, owner_used);
+        rate_limit::store(&mut self.peers, limits::AUTONAT_CLIENTS, peer, charged_peer);
+        rate_limit::store(&mut self.owners, limits::AUTONAT_CLIENTS, owner, charged_owner);
         true
     }
 }
@@ -84,14 +85,14 @@ impl DialPolicy {
             let addr = Multiaddr::try_from(bytes.clone()).ok()?;
             let ip = scope::ip_of(&addr)?;
             let needs_data = !self.observed.contains(&ip);
-            let named = addr.iter().find_map(|part| match part {
+            let stated_peer = addr.iter().find_map(|part| match part {
                 Protocol::P2p(peer) => Some(peer),
                 _ => None,
             });
-            let may = self.networks.may_dial(&addr)
-                && (scope::is_public(ip) || !needs_data)
-                && named.is_none_or(|peer| peer == self.client);
-            (may && has_route(ip)).then_some(DialTarget { addr, index, needs_data })
+            let is_for_client = stated_peer.is_none_or(|peer| peer == self.client);
+            let is_foreign_private_ip = needs_data && !scope::is_public(ip);
+            let is_allowed = self.networks.may_dial(&addr) && is_for_client && !is_foreign_private_ip;
+            (is_allowed && has_route(ip)).then_some(DialTarget { addr, index, needs_data })
         };
         // The client identifies the tested address by its index, so number the addresses before filtering
         // them.

@@ -60,14 +60,14 @@ pub struct AutoNat {
     transports: TransportSet,
     is_relay: bool,
     /// The external addresses that the user configured. They need no test.
-    named: Vec<Multiaddr>,
+    configured_addrs: Vec<Multiaddr>,
     /// Decides which address to test with which server, and draws the conclusions.
     client: Client,
     /// This node's requests that await a response.
     pending: Vec<Pending>,
     /// The latest inbound connections since a request became pending, for verifying dial-backs. Boxed, since
     /// a full buffer has 3 kB.
-    inbound: Box<HistoryBuf<(PeerId, ConnectionKind), { limits::AUTONAT_SERVERS }>>,
+    recent_inbound: Box<HistoryBuf<(PeerId, ConnectionKind), { limits::AUTONAT_SERVERS }>>,
     /// Streams on which servers return nonces.
     dial_backs: Protocol<DialBack>,
     /// Addresses that the router maps to this node.
@@ -75,21 +75,21 @@ pub struct AutoNat {
     /// Addresses that peers reached, and that are published.
     confirmed: Vec<Multiaddr>,
     /// The IP addresses of the listeners, for detecting a change of network.
-    listening: FlatSet<IpAddr>,
+    listen_ips: FlatSet<IpAddr>,
     /// Whether the addresses to test may have changed.
-    is_stale: bool,
+    are_candidates_stale: bool,
     /// The latest verdict, as published.
     verdict: Reachability,
     /// When [`Reachability::Reachable`] will have lasted long enough to do without relays.
-    settles_at: Option<Instant>,
-    /// Whether that time has passed.
-    is_settled: bool,
+    stable_at: Option<Instant>,
+    /// Whether the verdict has been `Reachable` for that long.
+    is_stably_reachable: bool,
     /// The rate limits for the requests of other peers.
     server: Server,
     /// Requests of this node, and those that it serves.
     requests: Protocol<RequestResult>,
     /// Number of rejections that are being sent.
-    rejecting: usize,
+    rejections_in_progress: usize,
     /// The transport for dial-backs, which uses new ports. Created for the first request.
     dialler: Option<Authenticated>,
     /// The node's choice of network interface and its proxy, which `dialler` has to use too.
@@ -156,28 +156,28 @@ impl AutoNat {
         // A relay or a configured external address suggests an open port. Without either, the client retests
         // unreachable addresses only rarely.
         client.expects_closed = !settings.is_relay && settings.external.is_empty();
-        // The last argument of `Protocol::new` says whether inbound streams are accepted. Requests of peers
-        // are accepted only once `poll` finds that this node can be dialled.
+        // Requests of peers are accepted only once `poll` finds that this node can be dialled.
+        let offers_server = false;
         AutoNat {
             streams: streams.clone(),
             key: key.clone(),
             transports: settings.transports,
             is_relay: settings.is_relay,
-            named: settings.external.to_vec(),
+            configured_addrs: settings.external.to_vec(),
             client,
             pending: Vec::new(),
-            inbound: Box::default(),
+            recent_inbound: Box::default(),
             dial_backs: Protocol::new(streams, DIAL_BACK, limits::AUTONAT_DIAL_BACKS, features::AUTONAT),
             mapped: heapless::Vec::new(),
             confirmed: Vec::new(),
-            listening: FlatSet::default(),
-            is_stale: true,
+            listen_ips: FlatSet::default(),
+            are_candidates_stale: true,
             verdict: Reachability::Unknown,
-            settles_at: None,
-            is_settled: false,
+            stable_at: None,
+            is_stably_reachable: false,
             server: Server::default(),
-            requests: Protocol::new(streams, DIAL_REQUEST, limits::AUTONAT_SERVING, false),
-            rejecting: 0,
+            requests: Protocol::new(streams, DIAL_REQUEST, limits::AUTONAT_SERVING, offers_server),
+            rejections_in_progress: 0,
             dialler: None,
             outbound: outbound.clone(),
         }
@@ -198,7 +198,7 @@ impl AutoNat {
 
     /// Whether peers have been able to dial this node for long enough to do without relays.
     pub fn is_reachable(&self) -> bool {
-        self.is_settled
+        self.is_stably_reachable
     }
 
     /// Whether some or all peers cannot dial this node.
@@ -213,7 +213,7 @@ impl AutoNat {
 
     /// Notes that the addresses to test may have changed.
     pub fn addresses_changed(&mut self) {
-        self.is_stale = true;
+        self.are_candidates_stale = true;
     }
 
     /// Adds an address that the router maps to this node to the addresses to test.
@@ -231,12 +231,12 @@ impl AutoNat {
         }
         // This node requests no more mappings than fit.
         let _ = self.mapped.push(addr);
-        self.is_stale = true;
+        self.are_candidates_stale = true;
     }
 
     pub fn on_unmapped(&mut self, addr: &Multiaddr) {
         self.mapped.retain(|other| other != addr);
-        self.is_stale = true;
+        self.are_candidates_stale = true;
     }
 
     /// Handles new listen addresses. If their IP addresses differ, the machine may be in another network, so
@@ -245,12 +245,12 @@ impl AutoNat {
         if !features::AUTONAT {
             return;
         }
-        let listening: FlatSet<IpAddr> = listeners.iter().filter_map(scope::ip_of).collect();
-        if self.listening != listening {
-            self.listening = listening;
+        let listen_ips: FlatSet<IpAddr> = listeners.iter().filter_map(scope::ip_of).collect();
+        if self.listen_ips != listen_ips {
+            self.listen_ips = listen_ips;
             self.client.invalidate(now);
         }
-        self.is_stale = true;
+        self.are_candidates_stale = true;
     }
 
     /// Schedules a retest, because a peer that knows this node's addresses still connected through a relay.
@@ -276,7 +276,7 @@ impl AutoNat {
         if !self.pending.is_empty()
             && let Some(kind) = ConnectionKind::of(addr)
         {
-            self.inbound.write((peer, kind));
+            self.recent_inbound.write((peer, kind));
         }
         self.pending.iter().any(|pending| pending.test.server == peer)
     }
@@ -302,7 +302,7 @@ impl AutoNat {
         if !features::AUTONAT {
             return None;
         }
-        self.client.next_timeout().into_iter().chain(self.settles_at).min()
+        self.client.next_timeout().into_iter().chain(self.stable_at).min()
     }
 
     /// Whether [`Self::poll`] has work to do now.
@@ -310,7 +310,9 @@ impl AutoNat {
         if !features::AUTONAT {
             return false;
         }
-        self.is_stale || self.client.has_changed() || self.next_timeout().is_some_and(|due| due <= now)
+        self.are_candidates_stale
+            || self.client.has_changed()
+            || self.next_timeout().is_some_and(|due| due <= now)
     }
 
     /// Sends the requests that are due, publishes changed results, and offers the server while peers can dial
@@ -325,21 +327,22 @@ impl AutoNat {
             return;
         }
         let now = view.now;
-        if std::mem::take(&mut self.is_stale) {
+        if std::mem::take(&mut self.are_candidates_stale) {
             let candidates = self.candidates(view, observed);
             self.client.set_candidates(candidates, now);
         }
-        if self.settles_at.is_some_and(|at| at <= now) {
-            self.settles_at = None;
-            self.is_settled = true;
+        if self.stable_at.is_some_and(|at| at <= now) {
+            self.stable_at = None;
+            self.is_stably_reachable = true;
         }
         while let Some(test) = self.client.poll(now, fastrand::f64()) {
             self.request(test);
         }
         if self.client.take_change() {
-            self.on_change(view, actions);
+            self.publish_results(view, actions);
         }
-        let is_dialable = self.is_relay || !self.named.is_empty() || self.verdict == Reachability::Reachable;
+        let is_dialable =
+            self.is_relay || !self.configured_addrs.is_empty() || self.verdict == Reachability::Reachable;
         self.requests.offer(is_dialable);
     }
 
@@ -354,12 +357,8 @@ impl AutoNat {
             Event::Request(StreamEvent::Done(done)) => match done {
                 RequestResult::Tested { test, nonce, outcome, sent } => {
                     let has_nonce = self.finish_request(nonce);
-                    if matches!(outcome, TestOutcome::Unreached)
-                        && self.mapped.contains(&test.addr)
-                        && self.client.is_reachable(&test.addr) == Some(true)
-                        && let Some(ip) = scope::ip_of(&test.addr)
-                    {
-                        ports.on_unreached(ip);
+                    if outcome == TestOutcome::Unreached {
+                        self.report_lost_mapping(&test.addr, ports);
                     }
                     let outcome = match outcome {
                         // The server claims success, but has not proved it with the nonce.
@@ -375,7 +374,7 @@ impl AutoNat {
                 }
                 RequestResult::Received(caller, request) => self.serve(caller, request),
                 RequestResult::Served => {}
-                RequestResult::Rejected => self.rejecting -= 1,
+                RequestResult::Rejected => self.rejections_in_progress -= 1,
             },
             Event::DialBack(StreamEvent::Inbound(caller, mut stream)) => {
                 if !self.pending.is_empty() {
@@ -405,16 +404,28 @@ impl AutoNat {
         }
     }
 
+    /// Notifies the port mapper that a server could not reach `addr`, if that is a mapped address which has
+    /// been reachable so far.
+    fn report_lost_mapping(&self, addr: &Multiaddr, ports: &PortMapping) {
+        let was_reachable = self.client.is_reachable(addr) == Some(true);
+        if was_reachable
+            && self.mapped.contains(addr)
+            && let Some(ip) = scope::ip_of(addr)
+        {
+            ports.on_unreached(ip);
+        }
+    }
+
     /// Accepts a returned nonce if it belongs to a pending request and `peer` has dialled this kind of
     /// address. Without the second check, a server could claim success over a connection that it did not have
     /// to dial.
     fn accept_nonce(&mut self, peer: PeerId, nonce: u64) -> bool {
-        let Self { pending, inbound, .. } = self;
+        let Self { pending, recent_inbound, .. } = self;
         let expected = pending.iter_mut().find(|pending| pending.nonce == nonce && !pending.has_nonce);
         let Some(expected) = expected else { return false };
         let kind = ConnectionKind::of(&expected.test.addr);
         expected.has_nonce =
-            inbound.iter().any(|(other, other_kind)| *other == peer && Some(*other_kind) == kind);
+            recent_inbound.iter().any(|(other, other_kind)| *other == peer && Some(*other_kind) == kind);
         expected.has_nonce
     }
 
@@ -444,19 +455,23 @@ impl AutoNat {
         let index = self.pending.iter().position(|pending| pending.nonce == nonce);
         let has_nonce = index.is_some_and(|index| self.pending.swap_remove(index).has_nonce);
         if self.pending.is_empty() {
-            self.inbound.clear();
+            self.recent_inbound.clear();
         }
         has_nonce
     }
 
     /// Publishes the addresses that servers reach, and withdraws those that they do not reach any more.
-    fn on_change(&mut self, view: &View<'_>, actions: &mut Vec<Action>) {
+    fn publish_results(&mut self, view: &View<'_>, actions: &mut Vec<Action>) {
         let reachable: Vec<Multiaddr> = self.client.reachable().cloned().collect();
         let previous = std::mem::replace(&mut self.confirmed, reachable.clone());
         let is_lost = |addr: &&Multiaddr| {
-            let was_reachable = previous.contains(addr) && !reachable.contains(addr);
             // A relay's addresses are configured by the user, and are never withdrawn.
-            !self.is_relay && view.external.contains(addr) && (was_reachable || self.is_unreachable(addr))
+            if self.is_relay || !view.external.contains(addr) {
+                return false;
+            }
+            // A mapped address is published without a test, so it may fail without ever having been reached.
+            let is_no_longer_reachable = previous.contains(addr) && !reachable.contains(addr);
+            is_no_longer_reachable || self.is_unreachable(addr)
         };
         let lost: Vec<Multiaddr> = previous.iter().chain(&self.mapped).filter(is_lost).cloned().collect();
         let gained: Vec<Multiaddr> =
@@ -483,8 +498,8 @@ impl AutoNat {
     fn on_verdict(&mut self, verdict: Reachability, now: Instant) {
         logs::info!("{}", verdict.sentence());
         self.verdict = verdict;
-        self.is_settled = false;
-        self.settles_at = (verdict == Reachability::Reachable).then_some(now + limits::AUTONAT_CONFIRMED_FOR);
+        self.is_stably_reachable = false;
+        self.stable_at = (verdict == Reachability::Reachable).then_some(now + limits::AUTONAT_CONFIRMED_FOR);
     }
 
     /// Returns the addresses to test, the most likely first: mapped, listen and observed addresses that any
@@ -494,13 +509,17 @@ impl AutoNat {
         view: &View<'_>,
         observed: impl Iterator<Item = &'a Multiaddr>,
     ) -> Vec<Multiaddr> {
-        let is_public = |addr: &&Multiaddr| {
+        let is_candidate = |addr: &&Multiaddr| {
+            if scope::is_circuit(addr) || self.configured_addrs.contains(addr) {
+                return false;
+            }
+            // With no local networks, only public addresses may be dialled.
+            let is_public = Networks::default().may_dial(addr);
             let is_loopback = scope::ip_of(addr).is_some_and(|ip| ip.is_loopback());
-            let may = Networks::default().may_dial(addr) || is_loopback && view.networks.may_dial(addr);
-            may && !scope::is_circuit(addr) && !self.named.contains(addr)
+            is_public || (is_loopback && view.networks.may_dial(addr))
         };
-        let own = self.mapped.iter().chain(&view.listeners).filter(is_public).cloned();
-        own.chain(observed.filter(is_public).cloned()).collect()
+        let own = self.mapped.iter().chain(&view.listeners).filter(is_candidate).cloned();
+        own.chain(observed.filter(is_candidate).cloned()).collect()
     }
 
     /// Starts reading a peer's request, or rejects it if the server is overloaded.
@@ -516,8 +535,8 @@ impl AutoNat {
                 received.map_or(RequestResult::Served, |request| RequestResult::Received(caller, request))
             };
             self.requests.serve_for(limits::AUTONAT_RECEIVE, caller, receive, RequestResult::Served);
-        } else if self.rejecting < limits::AUTONAT_SERVING {
-            self.rejecting += 1;
+        } else if self.rejections_in_progress < limits::AUTONAT_SERVING {
+            self.rejections_in_progress += 1;
             self.requests.spawn(async move {
                 // It does not matter whether the peer reads the rejection.
                 timeout(limits::AUTONAT_HANDOVER, exchange::reject(stream)).await;

@@ -22,6 +22,15 @@ pub const PROTOCOL: StreamProtocol = StreamProtocol::new("/libp2p/autonat/1.0.0"
 /// families.
 const AUTONAT_V1_DIALS: usize = 4;
 
+/// Which IP address is dialled for an address that the client has requested.
+#[derive(Clone, Copy)]
+enum IpChoice {
+    /// The requested one, provided that the client is connected from it.
+    Requested,
+    /// One of the same family from which the client is connected.
+    Observed,
+}
+
 /// The statuses other than OK.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DialBackError {
@@ -38,24 +47,28 @@ pub enum DialBackError {
 /// Only IP addresses from which the client is connected are dialled. If a requested address has another IP
 /// address, that is replaced and the port is kept, since a router may forward it.
 ///
-/// `seen` is the remote address of a connection of the client. It is dialled although it was not requested,
-/// because go-libp2p lists no address until several peers have observed one.
+/// `connection_addr` is the remote address of a connection of the client. It is dialled although it was not
+/// requested, because go-libp2p lists no address until several peers have observed one.
 pub fn targets(
     request: &[u8],
-    seen: &Multiaddr,
+    connection_addr: &Multiaddr,
     policy: &DialPolicy,
 ) -> Result<Vec<Multiaddr>, DialBackError> {
-    // `Fields` reads protobuf fields by their numbers. This is `Message.dial.peer`.
-    let info = Fields(Fields(Fields(request).bytes(2)).bytes(1));
-    if Fields(request).number(1).unwrap_or(0) != 0 || info.bytes(1) != policy.client.to_bytes() {
+    // `Fields` reads protobuf fields by their tags, which the module's header lists.
+    let message = Fields(request);
+    let is_dial = message.number(1).unwrap_or(0) == 0;
+    let dial = Fields(message.bytes(2));
+    let peer_info = Fields(dial.bytes(1));
+    let peer_id = peer_info.bytes(1);
+    if !is_dial || peer_id != policy.client.to_bytes() {
         return Err(DialBackError::BadRequest);
     }
     let mut targets = Vec::new();
     // The addresses that already have an IP address of the client come first.
-    for is_own in [true, false] {
-        for field in info.take(limits::AUTONAT_ADDRESSES) {
-            if let (2, Value::Bytes(bytes)) = field
-                && let Some(addr) = target(bytes, is_own, policy)
+    for ip_choice in [IpChoice::Requested, IpChoice::Observed] {
+        for field in peer_info.take(limits::AUTONAT_ADDRESSES) {
+            if let (2, Value::Bytes(requested)) = field
+                && let Some(addr) = target(requested, ip_choice, policy)
                 && !targets.contains(&addr)
             {
                 targets.push(addr);
@@ -63,35 +76,42 @@ pub fn targets(
         }
     }
     targets.truncate(AUTONAT_V1_DIALS);
-    targets.extend(target(seen.as_ref(), true, policy).filter(|seen| !targets.contains(seen)));
+    if let Some(addr) = target(connection_addr.as_ref(), IpChoice::Requested, policy)
+        && !targets.contains(&addr)
+    {
+        targets.push(addr);
+    }
     if targets.is_empty() { Err(DialBackError::Unreached) } else { Ok(targets) }
 }
 
-/// Parses a requested address, and returns the address to dial for it. With `is_own`, its IP address must be
-/// one from which the client is connected. Without, it is replaced by such an address of the same family.
-fn target(bytes: &[u8], is_own: bool, policy: &DialPolicy) -> Option<Multiaddr> {
+/// Parses a requested address, and returns the address to dial for it, if that is allowed.
+fn target(bytes: &[u8], ip_choice: IpChoice, policy: &DialPolicy) -> Option<Multiaddr> {
     let mut addr = Multiaddr::try_from(bytes.to_vec()).ok()?;
-    let named = scope::ip_of(&addr)?;
+    let requested_ip = scope::ip_of(&addr)?;
     if let Some(Protocol::P2p(_)) = addr.iter().last() {
         addr.pop();
     }
-    let ip = policy
-        .observed
-        .iter()
-        .find(|ip| if is_own { **ip == named } else { ip.is_ipv4() == named.is_ipv4() })?;
+    let ip = policy.observed.iter().find(|ip| match ip_choice {
+        IpChoice::Requested => **ip == requested_ip,
+        IpChoice::Observed => ip.is_ipv4() == requested_ip.is_ipv4(),
+    })?;
     addr.replace(0, |_| Some((*ip).into())).filter(|addr| policy.networks.may_dial_peer(addr))
 }
 
 /// Encodes the response. `result` is the address at which the client was reached.
 pub fn response(result: Result<Multiaddr, DialBackError>) -> Vec<u8> {
     let mut message = Vec::new();
-    let mut inner = Vec::new();
-    write_number(&mut inner, 1, result.as_ref().map_or_else(|error| *error as u64, |_| 0));
+    let mut dial_response = Vec::new();
+    let status = match &result {
+        Ok(_) => 0,
+        Err(error) => *error as u64,
+    };
+    write_number(&mut dial_response, 1, status);
     if let Ok(addr) = result {
-        write_bytes(&mut inner, 3, addr.as_ref());
+        write_bytes(&mut dial_response, 3, addr.as_ref());
     }
     // `Message.type` is 1 for a response, and field 3 is `Message.response`.
     write_number(&mut message, 1, 1);
-    write_bytes(&mut message, 3, &inner);
+    write_bytes(&mut message, 3, &dial_response);
     message
 }

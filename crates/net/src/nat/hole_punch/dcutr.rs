@@ -54,7 +54,9 @@ struct HolePunch {
     addrs: Vec<Vec<u8>>,
 }
 
+/// The type of the messages that carry addresses, from the specification.
 const CONNECT: u32 = 100;
+/// The type of the message that starts the dials, from the specification.
 const SYNC: u32 = 300;
 
 /// Runs B's side of the exchange. Returns A's addresses at the moment when they should be dialled.
@@ -63,28 +65,29 @@ const SYNC: u32 = 300;
 /// See [`Error`].
 pub async fn initiate(
     stream: impl AsyncRead + AsyncWrite + Unpin,
-    own: &[Multiaddr],
+    own_addrs: &[Multiaddr],
 ) -> Result<Vec<Multiaddr>, Error> {
-    initiate_with(stream, own, |_| {}).await
+    initiate_with(stream, own_addrs, |_| {}).await
 }
 
-/// Like [`initiate`], but calls `open` to open this node's NAT towards A's addresses before A dials.
+/// Like [`initiate`], but calls `open_nat` to open this node's NAT towards A's addresses before A dials.
 pub(super) async fn initiate_with(
     stream: impl AsyncRead + AsyncWrite + Unpin,
-    own: &[Multiaddr],
-    open: impl Fn(&[Multiaddr]),
+    own_addrs: &[Multiaddr],
+    open_nat: impl Fn(&[Multiaddr]),
 ) -> Result<Vec<Multiaddr>, Error> {
     let exchange = async {
         let mut stream = stream;
-        write(&mut stream, CONNECT, own).await?;
-        let sent = Instant::now();
+        write(&mut stream, CONNECT, own_addrs).await?;
+        let sent_at = Instant::now();
         let addrs = read(&mut stream, CONNECT).await?;
-        let round_trip = sent.elapsed();
-        open(&addrs);
+        let round_trip = sent_at.elapsed();
+        open_nat(&addrs);
         write(&mut stream, SYNC, &[]).await?;
         if addrs.is_empty() {
             return Err(Error::NoAddresses);
         }
+        // SYNC takes about this long to reach A, so both peers dial at the same moment.
         Delay::new(round_trip / 2).await;
         Ok(addrs)
     };
@@ -97,22 +100,22 @@ pub(super) async fn initiate_with(
 /// See [`Error`].
 pub async fn respond(
     stream: impl AsyncRead + AsyncWrite + Unpin,
-    own: &[Multiaddr],
+    own_addrs: &[Multiaddr],
 ) -> Result<Vec<Multiaddr>, Error> {
-    respond_with(stream, own, |_| {}).await
+    respond_with(stream, own_addrs, |_| {}).await
 }
 
-/// Like [`respond`], but calls `open` to open this node's NAT towards B's addresses before B dials.
+/// Like [`respond`], but calls `open_nat` to open this node's NAT towards B's addresses before B dials.
 pub(super) async fn respond_with(
     stream: impl AsyncRead + AsyncWrite + Unpin,
-    own: &[Multiaddr],
-    open: impl Fn(&[Multiaddr]),
+    own_addrs: &[Multiaddr],
+    open_nat: impl Fn(&[Multiaddr]),
 ) -> Result<Vec<Multiaddr>, Error> {
     let exchange = async {
         let mut stream = stream;
         let addrs = read(&mut stream, CONNECT).await?;
-        open(&addrs);
-        write(&mut stream, CONNECT, own).await?;
+        open_nat(&addrs);
+        write(&mut stream, CONNECT, own_addrs).await?;
         read(&mut stream, SYNC).await?;
         if addrs.is_empty() { Err(Error::NoAddresses) } else { Ok(addrs) }
     };
@@ -169,9 +172,9 @@ mod tests {
     fn both_nats_are_open_before_either_peer_dials() {
         let ((a, b), of_a, of_b) = (duplex(), addrs(1..2), addrs(7..8));
         let opened = std::cell::RefCell::new(Vec::new());
-        let open = |addrs: &[Multiaddr]| opened.borrow_mut().extend_from_slice(addrs);
-        let at_b = async { initiate_with(b, &of_b, open).await.map(|_| opened.borrow().clone()) };
-        let at_a = async { respond_with(a, &of_a, open).await.map(|_| opened.borrow().clone()) };
+        let open_nat = |addrs: &[Multiaddr]| opened.borrow_mut().extend_from_slice(addrs);
+        let at_b = async { initiate_with(b, &of_b, open_nat).await.map(|_| opened.borrow().clone()) };
+        let at_a = async { respond_with(a, &of_a, open_nat).await.map(|_| opened.borrow().clone()) };
         let (at_b, at_a) = smol::block_on(future::join(at_b, at_a));
         let both = [&of_b[..], &of_a[..]].concat();
         assert_eq!((at_b.expect("agreed"), at_a.expect("agreed")), (both.clone(), both));

@@ -109,6 +109,16 @@ pub enum PunchedPath {
     Accepting(SocketAddr, UdpSocket),
 }
 
+/// How [`Part::Open`] begins if the peer may not have sent its probes yet. The first round then consists of
+/// *openers*: packets that open this node's NAT, but expire before they reach the peer's.
+#[derive(Clone, Copy)]
+struct EarlyStart {
+    /// The TTL of the openers.
+    opener_ttl: u8,
+    /// The interval between all rounds.
+    round_interval: Duration,
+}
+
 /// Negotiates a punch as the initiator. Returns at the moment when the plan should be executed.
 ///
 /// `admits` decides whether to punch towards the peer's NAT; if not, the stream closes before either peer
@@ -173,25 +183,26 @@ fn agreement(own: Nat, other: Nat, token: PunchToken, is_attested: bool) -> Resu
         return Err(Error::NotAttested);
     }
     let seed = u64::from_le_bytes(std::array::from_fn(|i| token[i]));
-    // `needs_none` only chooses the error: no punch applies behind one NAT, or between two NATs that are
-    // endpoint-independent. Otherwise a plan is missing because there are too many ports to guess.
-    let needs_none = own.ip() == other.ip() || matches!(own, Nat::EndpointIndependent { .. });
-    let plan =
-        plan::plan(own, other, seed).ok_or(if needs_none { Error::NoPlan } else { Error::TooManyPorts })?;
-    Ok(Agreement { plan, token })
+    if let Some(plan) = plan::plan(own, other, seed) {
+        return Ok(Agreement { plan, token });
+    }
+    // No punch applies behind one NAT, or between two NATs that are endpoint-independent. Otherwise a plan is
+    // missing because there are too many ports to guess.
+    let is_punch_pointless = own.ip() == other.ip() || matches!(own, Nat::EndpointIndependent { .. });
+    Err(if is_punch_pointless { Error::NoPlan } else { Error::TooManyPorts })
 }
 
 /// Executes this node's part of the plan.
 ///
-/// `datagrams` sends and receives on the node's listening QUIC sockets. `spare` is the number of mappings
-/// that this node's NAT can spare; those that the punch creates are subtracted.
+/// `datagrams` sends and receives on the node's listening QUIC sockets. `spare_mappings` is the number of
+/// mappings that this node's NAT can spare; those that the punch creates are subtracted.
 ///
 /// # Errors
 /// [`Error::Missed`] after [`limits::PUNCH_PATIENCE`] or a whole search, or errors of the kernel.
 pub async fn execute(
     agreement: Agreement,
     datagrams: &Datagrams,
-    spare: &mut usize,
+    spare_mappings: &mut usize,
 ) -> Result<PunchedPath, Error> {
     let Agreement { plan, token } = agreement;
     let deadline = async {
@@ -206,13 +217,15 @@ pub async fn execute(
         match plan.part {
             Part::Probe { ip, ports } => probe(ip, &ports, token, datagrams).await,
             Part::Open { sockets, to } => {
-                let sockets = sockets.min(*spare).max(1);
-                *spare = spare.saturating_sub(sockets);
-                let early = (plan.kind == PlanKind::Birthday).then_some((limits::OPENER_HOPS, PUNCH_PROBING));
-                open(sockets, to, token, early, datagrams.uplinks()).await
+                let sockets = sockets.min(*spare_mappings).max(1);
+                *spare_mappings = spare_mappings.saturating_sub(sockets);
+                let early_start =
+                    EarlyStart { opener_ttl: limits::OPENER_HOPS, round_interval: PUNCH_PROBING };
+                let early = (plan.kind == PlanKind::Birthday).then_some(early_start);
+                open_sockets(sockets, to, token, early, datagrams.uplinks()).await
             }
             Part::Search { ip, ports, is_dialer } => {
-                search::search(ip, &ports, is_dialer, token, spare, datagrams.uplinks()).await
+                search::search(ip, &ports, is_dialer, token, spare_mappings, datagrams.uplinks()).await
             }
             Part::Sweep { ip, ports } => sweep(ip, &ports, token, datagrams.uplinks()).await,
         }
@@ -283,16 +296,12 @@ fn acknowledge(socket: &Polled<UdpSocket>, to: SocketAddr, token: PunchToken) {
 }
 
 /// Executes [`Part::Open`]: sends probes from `count` new sockets to one port, until a packet arrives from
-/// there.
-///
-/// `early` is set if the peer may not have sent its probes yet. Its first value is a low TTL for the first
-/// round of packets, which then open this node's NAT without reaching the peer's. Its second value is the
-/// interval between rounds.
-async fn open(
+/// there. The probes are repeated in rounds. `early` is set if the peer may not have sent its probes yet.
+async fn open_sockets(
     count: usize,
     to: SocketAddr,
     token: PunchToken,
-    early: Option<(u8, Duration)>,
+    early: Option<EarlyStart>,
     uplinks: &UplinkTable,
 ) -> Result<PunchedPath, Error> {
     let mut sockets = Vec::with_capacity(count);
@@ -304,28 +313,33 @@ async fn open(
             Err(_) => break,
         }
     }
-    let winner = {
+    let winner_index = {
         let send = async {
-            let (mut hops, pause) = early.unzip();
+            let mut opener_ttl = early.map(|early| early.opener_ttl);
+            let round_interval = early.map_or(limits::PUNCH_REPEAT, |early| early.round_interval);
             loop {
                 for burst in sockets.chunks(limits::PUNCH_BURST) {
                     for socket in burst {
-                        let _ = match hops {
-                            Some(hops) => egress::send_opener(socket.get_ref(), None, to, hops),
+                        let _ = match opener_ttl {
+                            Some(ttl) => egress::send_opener(socket.get_ref(), None, to, ttl),
                             None => socket.get_ref().send_to(&packet(PacketType::Probe, token), to).map(drop),
                         };
                     }
                     Delay::new(limits::PUNCH_PACE).await;
                 }
-                hops = None;
-                Delay::new(pause.unwrap_or(limits::PUNCH_REPEAT)).await;
+                // Only the first round consists of openers.
+                opener_ttl = None;
+                Delay::new(round_interval).await;
             }
         };
         let received = sockets.iter().map(|socket| receive(socket, |from| from == to, token).boxed());
-        let received = async { select_all(received).await.1 };
-        smol::future::or(received, send).await
+        let first_to_receive = async {
+            let (_, index, _) = select_all(received).await;
+            index
+        };
+        smol::future::or(first_to_receive, send).await
     };
-    let socket = sockets.swap_remove(winner);
+    let socket = sockets.swap_remove(winner_index);
     // Cloning the socket below needs a file descriptor, and these sockets may have used them all.
     drop(sockets);
     acknowledge(&socket, to, token);
@@ -468,7 +482,7 @@ mod tests {
             let datagrams = transport.datagrams(crate::transport::quic::DatagramKind::Punch);
             let main = datagrams.local_addrs()[0];
             let uplinks = UplinkTable::default();
-            let symmetric = open(3, main, [9; 16], None, &uplinks);
+            let symmetric = open_sockets(3, main, [9; 16], None, &uplinks);
             let independent = async {
                 // The source of the first probe stands for a port that was guessed correctly.
                 let first = datagrams.recv().await.expect("a probe");
@@ -503,9 +517,9 @@ mod tests {
                     }
                 }
             };
-            let early = Some((limits::OPENER_HOPS, Duration::ZERO));
+            let early = Some(EarlyStart { opener_ttl: limits::OPENER_HOPS, round_interval: Duration::ZERO });
             let uplinks = UplinkTable::default();
-            let (path, received) = future::join(open(2, to, [9; 16], early, &uplinks), answer).await;
+            let (path, received) = future::join(open_sockets(2, to, [9; 16], early, &uplinks), answer).await;
             assert_eq!(received, [None, None, Some(PacketType::Probe)]);
             let Ok(PunchedPath::Outbound(_, socket)) = path else { panic!("{path:?}") };
             assert_eq!(socket.ttl().ok(), peer.get_ref().ttl().ok(), "QUIC goes all the way");

@@ -48,6 +48,9 @@ const PAUSE: Backoff = Backoff { first: limits::PORTMAP_PAUSE, most: limits::POR
 const REQUESTS: Rate =
     Rate { burst: limits::PORTMAP_REQUEST_BURST, interval: limits::PORTMAP_REQUEST_INTERVAL };
 
+/// Number of quick transmissions of a request. They suffice for a gateway that is working.
+const QUICK_TRIES: u32 = limits::PORTMAP_QUICK.len() as u32;
+
 /// An action for the driver.
 #[derive(Debug)]
 pub(super) enum GatewayAction {
@@ -64,14 +67,14 @@ pub(super) struct GatewayCore {
     /// The index of the method in use. Out of range once all methods have failed.
     method_index: usize,
     /// Whether the method in use has granted a mapping.
-    is_supported: bool,
+    has_granted: bool,
     /// Whether a response has arrived after its method was abandoned. If so, methods get more time.
     is_slow: bool,
     /// The requested lifetime in seconds.
     lease: u32,
     gateway: IpAddr,
     /// The local address from which the gateway is reached.
-    own: IpAddr,
+    local_ip: IpAddr,
     /// The secret from which the nonces of PCP requests are derived.
     secret: Secret,
     rng: Rng,
@@ -82,27 +85,27 @@ pub(super) struct GatewayCore {
     /// The gateway's latest count of seconds since its start, which reveals a restart.
     epoch: Epoch,
     /// Spaces out the renewals that apparent restarts and failed reachability tests cause.
-    restarts: Spacing,
+    restart_renewals: Spacing,
     /// Spaces out the renewals that relayed connections cause. A peer that needs a relay to reach this node
     /// suggests that a mapping was lost.
-    relayed: Spacing,
+    relayed_renewals: Spacing,
     /// The token bucket for [`REQUESTS`].
-    requests: Option<Bucket>,
+    request_bucket: Option<Bucket>,
     /// The protocol and internal port of the mapping whose UPnP job is running.
     job_mapping: Option<(Protocol, u16)>,
     /// Number of consecutive rounds in which all methods failed.
-    failures: u32,
+    failed_rounds: u32,
     /// When to try all methods again.
-    resume: Option<Instant>,
+    next_round_at: Option<Instant>,
     /// When the gateway's refusal expires, if it has refused a request before granting anything. The next
     /// round does not begin before then.
     refused_until: Option<Instant>,
     /// When the latest restart was announced.
-    announced: Option<Instant>,
+    restart_announced_at: Option<Instant>,
     /// What is known about the gateway, for display to the user.
     report: RouterReport,
     /// The latest published report.
-    published: Option<RouterReport>,
+    published_report: Option<RouterReport>,
     actions: VecDeque<GatewayAction>,
 }
 
@@ -140,40 +143,44 @@ struct ExternalAddress {
 }
 
 impl GatewayCore {
-    /// Creates the state for `gateway`, which is reached from the local address `own`. `lease` is in seconds.
+    /// Creates the state for `gateway`, which is reached from the local address `local_ip`. `lease` is in
+    /// seconds.
     pub(super) fn new(
         methods: Vec<Method>,
         lease: u32,
         gateway: IpAddr,
-        own: IpAddr,
+        local_ip: IpAddr,
         secret: Secret,
         rng: Rng,
     ) -> Self {
-        let report =
-            RouterReport { gateway: Some(gateway), own: Some(own), ..RouterReport::new(own.is_ipv6()) };
+        let report = RouterReport {
+            gateway: Some(gateway),
+            own: Some(local_ip),
+            ..RouterReport::new(local_ip.is_ipv6())
+        };
         let mut core = Self {
             methods,
             method_index: 0,
-            is_supported: false,
+            has_granted: false,
             is_slow: false,
             lease,
             gateway,
-            own,
+            local_ip,
             secret,
             rng,
             mappings: heapless::Vec::new(),
             address: ExternalAddress::default(),
             epoch: Epoch::default(),
-            restarts: Spacing::new(limits::PORTMAP_RESTARTS),
-            relayed: Spacing::new(limits::PORTMAP_RESTARTS),
-            requests: None,
+            restart_renewals: Spacing::new(limits::PORTMAP_RESTARTS),
+            relayed_renewals: Spacing::new(limits::PORTMAP_RESTARTS),
+            request_bucket: None,
             job_mapping: None,
-            failures: 0,
-            resume: None,
+            failed_rounds: 0,
+            next_round_at: None,
             refused_until: None,
-            announced: None,
+            restart_announced_at: None,
             report,
-            published: None,
+            published_report: None,
             actions: VecDeque::new(),
         };
         core.publish_report();
@@ -187,32 +194,33 @@ impl GatewayCore {
 
     /// Returns when to call [`GatewayCore::handle_timeout`] next.
     pub(super) fn timeout(&self) -> Option<Instant> {
-        if self.resume.is_some() {
-            return self.resume;
+        if self.next_round_at.is_some() {
+            return self.next_round_at;
         }
-        let ends = self.mappings.iter().filter_map(|mapping| mapping.grant.as_ref()).map(|grant| grant.until);
+        let grants = self.mappings.iter().filter_map(|mapping| mapping.grant.as_ref());
+        let deadlines = grants.map(|grant| grant.until).chain(self.address.due);
+        // A request that cannot be sent yet sets no timer. The job's result or the address triggers it.
         let waits_for_job = self.method() == Some(Method::Upnp) && self.job_mapping.is_some();
-        let next = ends.chain(self.address.due);
         if waits_for_job || !self.can_request() {
-            return next.min();
+            return deadlines.min();
         }
-        next.chain(self.mappings.iter().filter_map(|mapping| mapping.due)).min()
+        deadlines.chain(self.mappings.iter().filter_map(|mapping| mapping.due)).min()
     }
 
     /// Replaces the list of requested mappings. Mappings that are no longer listed will be deleted at the
     /// gateway.
     pub(super) fn set_wanted(&mut self, wanted: &[RequestedMapping], now: Instant) {
         for mapping in &mut self.mappings {
-            let stays = wanted.iter().any(|other| is_same(other, &mapping.requested));
+            let is_unwanted = !wanted.iter().any(|other| is_same_port(other, &mapping.requested));
             // The mapping changes from wanted to unwanted or back, so a new request is due.
-            if mapping.is_unwanted == stays {
-                mapping.is_unwanted = !stays;
+            if mapping.is_unwanted != is_unwanted {
+                mapping.is_unwanted = is_unwanted;
                 mapping.due = Some(now);
                 mapping.tries = 0;
             }
         }
         for &requested in wanted {
-            if !self.mappings.iter().any(|mapping| is_same(&requested, &mapping.requested)) {
+            if !self.mappings.iter().any(|mapping| is_same_port(&requested, &mapping.requested)) {
                 let nonce = pcp::nonce(&self.secret, self.gateway, requested.protocol, requested.internal);
                 let due = Some(now);
                 let renewal_limit = limits::PORTMAP_LEASE_MAX;
@@ -240,7 +248,7 @@ impl GatewayCore {
     /// Stops using the gateway. Returns the remaining events, with an [`Event::Lost`] for each published
     /// mapping.
     pub(super) fn abandon(mut self) -> impl Iterator<Item = Event> {
-        self.lose_all();
+        self.drop_all_grants();
         self.actions.into_iter().filter_map(|action| match action {
             GatewayAction::Event(event) => Some(event),
             _ => None,
@@ -250,32 +258,40 @@ impl GatewayCore {
     /// Expires leases, sends the requests that are due, and falls back to the next method if the current one
     /// is silent.
     pub(super) fn handle_timeout(&mut self, now: Instant) {
-        if self.resume.is_some_and(|resume| resume <= now) {
-            self.restart(now);
+        if self.next_round_at.is_some_and(|at| at <= now) {
+            self.start_round(now);
         }
-        let ended = |mapping: &Mapping| mapping.grant.as_ref().is_some_and(|grant| grant.until <= now);
-        if self.mappings.iter().any(ended) {
+        let has_expired = |mapping: &Mapping| mapping.grant.as_ref().is_some_and(|grant| grant.until <= now);
+        if self.mappings.iter().any(has_expired) {
             // The gateway did not renew the mapping within half of the lease.
-            self.restart(now);
+            self.start_round(now);
         }
-        // Remove unwanted mappings that were never granted, or whose deletion the gateway does not
-        // acknowledge.
-        let patience = limits::PORTMAP_QUICK.len() as u32;
-        let is_active = self.resume.is_none();
-        let job_mapping = self.job_mapping;
-        self.mappings.retain(|mapping| {
-            let is_due = mapping.due.is_some_and(|due| due <= now) || !is_active;
-            let is_busy = job_mapping == Some((mapping.requested.protocol, mapping.requested.internal));
-            let may_stay = is_busy || mapping.grant.is_some() && !(is_due && mapping.tries >= patience);
-            !mapping.is_unwanted || may_stay
-        });
+        self.forget_unwanted(now);
         while let Some(method) = self.method() {
-            if self.send_requests(method, now) {
+            let may_still_respond = self.send_requests(method, now);
+            if may_still_respond {
                 break;
             }
             self.next_method(Support::Silent, now);
         }
         self.publish_report();
+    }
+
+    /// Removes the unwanted mappings that were never granted, or whose deletion the gateway does not
+    /// acknowledge.
+    fn forget_unwanted(&mut self, now: Instant) {
+        let is_between_rounds = self.next_round_at.is_some();
+        let job_mapping = self.job_mapping;
+        self.mappings.retain(|mapping| {
+            let has_running_job =
+                job_mapping == Some((mapping.requested.protocol, mapping.requested.internal));
+            if !mapping.is_unwanted || has_running_job {
+                return true;
+            }
+            let has_stopped_waiting = is_between_rounds || mapping.due.is_some_and(|due| due <= now);
+            let is_deletion_unanswered = has_stopped_waiting && mapping.tries >= QUICK_TRIES;
+            mapping.grant.is_some() && !is_deletion_unanswered
+        });
     }
 
     /// Handles a datagram from the gateway's PCP and NAT-PMP port.
@@ -284,7 +300,7 @@ impl GatewayCore {
         match self.method() {
             Some(Method::Pcp) => match pcp::decode(bytes) {
                 Some(pcp::Reply::Mapped(reply)) => self.on_pcp(&reply, now),
-                Some(pcp::Reply::OtherVersion) if !self.is_supported => {
+                Some(pcp::Reply::OtherVersion) if !self.has_granted => {
                     self.next_method(Support::Refused("does not support PCP 2".into()), now);
                 }
                 _ => {}
@@ -304,7 +320,7 @@ impl GatewayCore {
         let closed = || Support::Refused("the port is closed".into());
         // PCP and NAT-PMP share the port, so both fail. But a gateway that has granted a mapping before is
         // only restarting.
-        while !self.is_supported && matches!(self.method(), Some(Method::Pcp | Method::NatPmp)) {
+        while !self.has_granted && matches!(self.method(), Some(Method::Pcp | Method::NatPmp)) {
             self.next_method(closed(), now);
         }
         self.handle_timeout(now);
@@ -321,19 +337,20 @@ impl GatewayCore {
                     self.on_lost_early();
                 }
                 self.report.permanent = permanent;
-                let renewal = Some(limits::PORTMAP_UPNP_RENEWAL);
-                self.grant(index, external, lease, renewal, now);
+                let max_renewal = Some(limits::PORTMAP_UPNP_RENEWAL);
+                self.on_granted(index, external, lease, max_renewal, now);
             }
             Ok(upnp::Done::Unmapped) => self.remove(index),
             // The deletion failed, so the mapping will expire with its lease.
             Err(_) if self.mappings[index].is_unwanted => self.remove(index),
-            Err(upnp::Failure::NoResponse) if !self.is_supported => self.next_method(Support::Silent, now),
-            Err(upnp::Failure::Refused(why)) if !self.is_supported => {
+            Err(upnp::Failure::NoResponse) if !self.has_granted => self.next_method(Support::Silent, now),
+            Err(upnp::Failure::Refused(why)) if !self.has_granted => {
                 self.report.double_nat = why == upnp::NO_PUBLIC_ADDRESS;
                 self.next_method(Support::Refused(why), now);
             }
+            // UPnP has worked before, so it stays in use, and the job is repeated later.
             Err(failure) => {
-                *self.report.support(Method::Upnp) = match failure {
+                *self.report.support_mut(Method::Upnp) = match failure {
                     upnp::Failure::NoResponse => Support::Silent,
                     upnp::Failure::Refused(why) => Support::Refused(why),
                 };
@@ -359,21 +376,8 @@ impl GatewayCore {
 
     /// Sends the requests that are due. Returns `false` if the method has timed out.
     fn send_requests(&mut self, method: Method, now: Instant) -> bool {
-        // The external address is requested first, and again with each renewal, since it may have changed.
-        let needs_address = self.mappings.iter().any(|mapping| {
-            let is_fresh = mapping.tries == 0 && mapping.due.is_some_and(|due| due <= now);
-            is_fresh && (mapping.grant.is_some() || self.address.known.is_none())
-        });
-        if method == Method::NatPmp && needs_address && self.address.due.is_none() {
-            self.address.due = Some(now);
-        }
-        if method == Method::NatPmp && self.address.due.is_some_and(|due| due <= now) {
-            if self.has_timed_out(self.address.tries) {
-                return false;
-            }
-            let is_sent = self.send(natpmp::ADDRESS.to_vec(), now);
-            self.address.tries += u32::from(is_sent);
-            self.address.due = Some(now + self.retry_delay(is_sent, self.address.tries));
+        if method == Method::NatPmp && !self.send_address_request(now) {
+            return false;
         }
         if !self.can_request() {
             return true;
@@ -389,7 +393,7 @@ impl GatewayCore {
             if self.has_timed_out(self.mappings[index].tries) {
                 return false;
             }
-            let is_sent = self.send(self.request(method, index), now);
+            let is_sent = self.send(self.encode_request(method, index), now);
             let tries = self.mappings[index].tries + u32::from(is_sent);
             let due = Some(now + self.retry_delay(is_sent, tries));
             self.mappings[index].tries = tries;
@@ -398,9 +402,32 @@ impl GatewayCore {
         true
     }
 
+    /// Sends NAT-PMP's request for the external address if it is due. Returns `false` if the method has timed
+    /// out.
+    fn send_address_request(&mut self, now: Instant) -> bool {
+        // The external address is requested first, and again with each renewal, since it may have changed.
+        let needs_address = self.mappings.iter().any(|mapping| {
+            let is_first_try_due = mapping.tries == 0 && mapping.due.is_some_and(|due| due <= now);
+            let is_renewal = mapping.grant.is_some();
+            is_first_try_due && (is_renewal || self.address.known.is_none())
+        });
+        if needs_address && self.address.due.is_none() {
+            self.address.due = Some(now);
+        }
+        if self.address.due.is_some_and(|due| due <= now) {
+            if self.has_timed_out(self.address.tries) {
+                return false;
+            }
+            let is_sent = self.send(natpmp::ADDRESS.to_vec(), now);
+            self.address.tries += u32::from(is_sent);
+            self.address.due = Some(now + self.retry_delay(is_sent, self.address.tries));
+        }
+        true
+    }
+
     /// Queues a request. Returns `false`, and drops the request, if the rate limit does not allow it now.
     fn send(&mut self, request: Vec<u8>, now: Instant) -> bool {
-        let is_allowed = REQUESTS.admit(&mut self.requests, now);
+        let is_allowed = REQUESTS.admit(&mut self.request_bucket, now);
         if is_allowed {
             self.actions.push_back(GatewayAction::Send(request));
         }
@@ -410,32 +437,37 @@ impl GatewayCore {
     /// Returns how long to wait for a response after `tries` requests, or for the rate limit if the last one
     /// was not sent.
     fn retry_delay(&mut self, is_sent: bool, tries: u32) -> Duration {
+        if !is_sent {
+            return limits::PORTMAP_REQUEST_INTERVAL;
+        }
         match limits::PORTMAP_QUICK.get(tries.saturating_sub(1) as usize) {
-            _ if !is_sent => limits::PORTMAP_REQUEST_INTERVAL,
             Some(wait) => *wait,
-            None => long_delay(tries - limits::PORTMAP_QUICK.len() as u32, &mut self.rng),
+            None => long_delay(tries - QUICK_TRIES, &mut self.rng),
         }
     }
 
     /// Whether a method that has never worked should be abandoned after `tries` unanswered requests.
     fn has_timed_out(&self, tries: u32) -> bool {
-        let more = if self.is_slow { limits::PORTMAP_SLOW_TRIES } else { 0 };
-        !self.is_supported && tries >= limits::PORTMAP_QUICK.len() as u32 + more
+        let extra_tries = if self.is_slow { limits::PORTMAP_SLOW_TRIES } else { 0 };
+        !self.has_granted && tries >= QUICK_TRIES + extra_tries
     }
 
     /// Encodes the PCP or NAT-PMP request that creates, renews or deletes a mapping.
-    fn request(&self, method: Method, index: usize) -> Vec<u8> {
+    fn encode_request(&self, method: Method, index: usize) -> Vec<u8> {
         let Mapping { requested, nonce, grant, is_unwanted, .. } = &self.mappings[index];
         let RequestedMapping { protocol, internal, external } = *requested;
-        // Request the same external port again.
-        let before = grant.as_ref().map(|grant| grant.external);
-        let external = before.unwrap_or((unspecified(self.own), external).into());
-        let (external, lifetime) =
-            if *is_unwanted { ((unspecified(self.own), 0).into(), 0) } else { (external, self.lease) };
+        let any_ip = unspecified(self.local_ip);
+        let (external, lifetime) = match grant {
+            // A lifetime of 0 deletes the mapping.
+            _ if *is_unwanted => (SocketAddr::from((any_ip, 0)), 0),
+            // A renewal requests the same external address again.
+            Some(grant) => (grant.external, self.lease),
+            None => (SocketAddr::from((any_ip, external)), self.lease),
+        };
         if method == Method::NatPmp {
             return natpmp::map(protocol, internal, external.port(), lifetime);
         }
-        pcp::Map { nonce: *nonce, protocol, internal, external, lifetime, client: self.own }.encode()
+        pcp::Map { nonce: *nonce, protocol, internal, external, lifetime, client: self.local_ip }.encode()
     }
 
     /// Starts the UPnP job for a mapping, unless another job is running.
@@ -456,13 +488,13 @@ impl GatewayCore {
         self.actions.push_back(GatewayAction::Job(job));
     }
 
-    /// Checks the epoch of a response. If it shows a restart, renews all mappings except `fresh`, which was
-    /// just granted.
-    fn on_epoch(&mut self, epoch: u32, fresh: Option<usize>, now: Instant) {
+    /// Checks the epoch of a response. If it shows a restart, renews all mappings except the one at the index
+    /// `just_granted`.
+    fn on_epoch(&mut self, epoch: u32, just_granted: Option<usize>, now: Instant) {
         if !self.epoch.update(epoch, now) {
             logs::debug!("the gateway was restarted, or its clock is wrong");
-            let at = self.restarts.schedule(now);
-            self.renew_all(at, fresh);
+            let at = self.restart_renewals.schedule(now);
+            self.renew_all(at, just_granted);
         }
     }
 
@@ -478,31 +510,34 @@ impl GatewayCore {
     }
 
     /// Records that the gateway granted a mapping for `seconds`. The renewal is due after half of that time,
-    /// but after `most` at the latest.
+    /// but after `max_renewal` at the latest.
     ///
     /// Some gateways grant 0 seconds to mean "unlimited". Such a mapping is assumed to last as long as
     /// requested, and is renewed as often as a UPnP mapping, in case it did expire.
-    fn grant(
+    fn on_granted(
         &mut self,
         index: usize,
         external: SocketAddr,
         seconds: u32,
-        most: Option<Duration>,
+        max_renewal: Option<Duration>,
         now: Instant,
     ) {
-        self.is_supported = true;
-        self.failures = 0;
+        self.has_granted = true;
+        self.failed_rounds = 0;
         if let Some(method) = self.method() {
-            *self.report.support(method) = Support::Supported;
+            *self.report.support_mut(method) = Support::Supported;
         }
-        let (seconds, most) = match seconds {
+        let (seconds, max_renewal) = match seconds {
             0 => (self.lease, Some(limits::PORTMAP_UPNP_RENEWAL)),
-            _ => (seconds, most),
+            _ => (seconds, max_renewal),
         };
         let lease = Duration::from_secs(seconds.into()).min(limits::PORTMAP_LEASE_MAX);
         // Between 1/2 and 5/8 of the lease (RFC 6887, section 11.2.1).
-        let renewal = lease.mul_f64(0.5 + self.rng.f64() / 8.0).max(limits::PORTMAP_RENEWAL_MIN);
-        let renewal = most.map_or(renewal, |most| renewal.min(most)).min(self.next_renewal_limit(index));
+        let mut renewal = lease.mul_f64(0.5 + self.rng.f64() / 8.0).max(limits::PORTMAP_RENEWAL_MIN);
+        if let Some(max_renewal) = max_renewal {
+            renewal = renewal.min(max_renewal);
+        }
+        renewal = renewal.min(self.next_renewal_limit(index));
         self.report.ends_early |= seconds < self.lease / 2;
         let mapping = &mut self.mappings[index];
         mapping.tries = 0;
@@ -517,9 +552,9 @@ impl GatewayCore {
 
     /// Stores a grant, and publishes it if its address is public and the mapping is still wanted.
     fn set_grant(&mut self, index: usize, external: SocketAddr, lease: Duration, now: Instant) {
-        let before = self.mappings[index].grant.as_ref().map(|grant| grant.external);
-        if before.is_some_and(|before| before != external) {
-            self.lose(index);
+        let previous_external = self.mappings[index].grant.as_ref().map(|grant| grant.external);
+        if previous_external.is_some_and(|previous| previous != external) {
+            self.drop_grant(index);
         }
         let is_published = scope::is_public(external.ip()) && !self.mappings[index].is_unwanted;
         self.set_external(external.ip());
@@ -540,15 +575,15 @@ impl GatewayCore {
 
     /// Handles the gateway's refusal of a mapping. The refusal holds for `seconds`. If this method has
     /// granted nothing yet, tries the next one.
-    fn refuse(&mut self, index: usize, why: &str, seconds: u32, now: Instant) {
-        let [least, most] = limits::PORTMAP_ERROR;
-        let until = now + Duration::from_secs(seconds.into()).clamp(least, most);
-        if !self.is_supported {
+    fn on_refused(&mut self, index: usize, why: &str, seconds: u32, now: Instant) {
+        let [shortest, longest] = limits::PORTMAP_ERROR;
+        let until = now + Duration::from_secs(seconds.into()).clamp(shortest, longest);
+        if !self.has_granted {
             self.refused_until = self.refused_until.max(Some(until));
             return self.next_method(Support::Refused(why.into()), now);
         }
         if let Some(method) = self.method() {
-            *self.report.support(method) = Support::Refused(why.into());
+            *self.report.support_mut(method) = Support::Refused(why.into());
         }
         let mapping = &mut self.mappings[index];
         mapping.tries = 0;
@@ -559,27 +594,28 @@ impl GatewayCore {
     /// round.
     fn next_method(&mut self, why: Support, now: Instant) {
         if let Some(method) = self.method() {
-            *self.report.support(method) = why;
+            *self.report.support_mut(method) = why;
         }
-        self.begin(self.method_index + 1, now);
+        self.switch_to_method(self.method_index + 1, now);
         if self.method().is_none() {
-            let resume = now + jitter(PAUSE.nth(self.failures), &mut self.rng);
-            self.resume = Some(resume).max(self.refused_until.take());
-            self.failures += 1;
+            let pause_end = now + jitter(PAUSE.nth(self.failed_rounds), &mut self.rng);
+            let refusal_end = self.refused_until.take().unwrap_or(pause_end);
+            self.next_round_at = Some(pause_end.max(refusal_end));
+            self.failed_rounds += 1;
         }
     }
 
     /// Starts again with the first method.
-    fn restart(&mut self, now: Instant) {
-        self.lose_all();
-        self.begin(0, now);
+    fn start_round(&mut self, now: Instant) {
+        self.drop_all_grants();
+        self.switch_to_method(0, now);
     }
 
     /// Switches to the method with this index, and makes all requests due.
-    fn begin(&mut self, at: usize, now: Instant) {
-        self.method_index = at;
-        self.is_supported = false;
-        self.resume = None;
+    fn switch_to_method(&mut self, method_index: usize, now: Instant) {
+        self.method_index = method_index;
+        self.has_granted = false;
+        self.next_round_at = None;
         self.address = ExternalAddress::default();
         self.epoch = Epoch::default();
         for mapping in &mut self.mappings {
@@ -594,14 +630,14 @@ impl GatewayCore {
     }
 
     fn remove(&mut self, index: usize) {
-        self.lose(index);
+        self.drop_grant(index);
         self.mappings.remove(index);
     }
 
     /// Drops the grants of all mappings, and forgets the external address.
-    fn lose_all(&mut self) {
+    fn drop_all_grants(&mut self) {
         for index in 0..self.mappings.len() {
-            self.lose(index);
+            self.drop_grant(index);
         }
         // Clear `double_nat` only if it came from the external address. If it came from a refusal, it holds until
         // the next refusal.
@@ -611,7 +647,7 @@ impl GatewayCore {
     }
 
     /// Drops the grant of a mapping, and emits [`Event::Lost`] if it was published.
-    fn lose(&mut self, index: usize) {
+    fn drop_grant(&mut self, index: usize) {
         let mapping = &mut self.mappings[index];
         let Some(Grant { external, is_published: true, .. }) = mapping.grant.take() else { return };
         let RequestedMapping { protocol, internal, .. } = mapping.requested;
@@ -619,15 +655,15 @@ impl GatewayCore {
     }
 
     fn publish_report(&mut self) {
-        if self.published.as_ref() != Some(&self.report) {
-            self.published = Some(self.report.clone());
+        if self.published_report.as_ref() != Some(&self.report) {
+            self.published_report = Some(self.report.clone());
             self.actions.push_back(GatewayAction::Event(Event::Report(self.report.clone())));
         }
     }
 }
 
 /// Whether both are for the same local port.
-fn is_same(a: &RequestedMapping, b: &RequestedMapping) -> bool {
+fn is_same_port(a: &RequestedMapping, b: &RequestedMapping) -> bool {
     a.protocol == b.protocol && a.internal == b.internal
 }
 

@@ -36,20 +36,20 @@ pub(super) struct Driver {
     /// The secret from which the nonces of PCP requests are derived.
     secret: Secret,
     /// The lists of ports to map. When this stream ends, all mappings are released.
-    receiver: BoxStream<'static, Vec<RequestedMapping>>,
+    wanted_lists: BoxStream<'static, Vec<RequestedMapping>>,
     commands: BoxStream<'static, Box<Command>>,
     events: Sender<Box<Event>>,
-    /// The latest list from `receiver`.
+    /// The latest list from `wanted_lists`.
     wanted: Vec<RequestedMapping>,
     /// The subscription to route changes. `None` while a lookup is scheduled, so that further changes cost
     /// nothing until then.
-    changes: Option<Changes>,
+    route_changes: Option<Changes>,
     /// When to look up the gateway.
     lookup_due: Option<Instant>,
     /// The earliest time for the next lookup.
-    lookup_after: Instant,
-    /// Spaces out lookups while the gateway keeps changing. Each change of a route counts as one *move*.
-    moves: Spacing,
+    earliest_lookup: Instant,
+    /// Spaces out lookups while the gateway keeps changing.
+    gateway_changes: Spacing,
     /// The latest routes of IPv4 and IPv6.
     routes: [Option<Route>; 2],
     /// The state machine and sockets for the gateways of IPv4 and IPv6.
@@ -73,7 +73,7 @@ impl Driver {
     pub(super) fn new(
         config: Config,
         secret: Option<Secret>,
-        receiver: Receiver<Vec<RequestedMapping>>,
+        wanted_lists: Receiver<Vec<RequestedMapping>>,
         commands: Receiver<Box<Command>>,
         events: Sender<Box<Event>>,
     ) -> Self {
@@ -83,17 +83,17 @@ impl Driver {
         Self {
             config,
             secret: secret.unwrap_or(random),
-            receiver: Box::pin(stream::unfold(receiver, |receiver| async move {
-                let wanted = receiver.recv().await.ok()?;
-                Some((wanted, receiver))
+            wanted_lists: Box::pin(stream::unfold(wanted_lists, |wanted_lists| async move {
+                let wanted = wanted_lists.recv().await.ok()?;
+                Some((wanted, wanted_lists))
             })),
             commands: commands.boxed(),
             events,
             wanted: Vec::new(),
-            changes: None,
+            route_changes: None,
             lookup_due: Some(now),
-            lookup_after: now,
-            moves: Spacing::new(limits::PORTMAP_MOVES),
+            earliest_lookup: now,
+            gateway_changes: Spacing::new(limits::PORTMAP_MOVES),
             routes: [None, None],
             links: [None, None],
             timer: Delay::never(),
@@ -106,7 +106,7 @@ impl Driver {
             if !self.flush().await {
                 break;
             }
-            self.timer.set(self.due());
+            self.timer.set(self.next_timeout());
             match poll_fn(|cx| self.poll(cx)).await {
                 Input::SetWanted(wanted) => {
                     self.wanted = wanted;
@@ -122,12 +122,12 @@ impl Driver {
                 }
                 Input::Command(Command::Restart) => {
                     self.routes = [None, None];
-                    self.lookup_due = Some(self.lookup_after.max(Instant::now()));
+                    self.lookup_due = Some(self.earliest_lookup.max(Instant::now()));
                 }
                 Input::RoutesChanged => {
-                    self.changes = None;
+                    self.route_changes = None;
                     // Later changes do not postpone the lookup, since they may never stop.
-                    self.lookup_due = Some(self.lookup_after.max(Instant::now() + limits::PORTMAP_SETTLE));
+                    self.lookup_due = Some(self.earliest_lookup.max(Instant::now() + limits::PORTMAP_SETTLE));
                 }
                 Input::LinkReady => {}
                 Input::Due => self.handle_timeout().await,
@@ -157,13 +157,13 @@ impl Driver {
         true
     }
 
-    fn due(&self) -> Option<Instant> {
+    fn next_timeout(&self) -> Option<Instant> {
         let links = self.links.iter().flatten().filter_map(|link| link.core.timeout());
         links.chain(self.lookup_due).min()
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Input> {
-        if let Poll::Ready(wanted) = self.receiver.poll_next_unpin(cx) {
+        if let Poll::Ready(wanted) = self.wanted_lists.poll_next_unpin(cx) {
             return Poll::Ready(wanted.map_or(Input::Stop, Input::SetWanted));
         }
         if let Poll::Ready(Some(command)) = self.commands.poll_next_unpin(cx) {
@@ -172,8 +172,8 @@ impl Driver {
         if self.poll_links(cx).is_ready() {
             return Poll::Ready(Input::LinkReady);
         }
-        if let Some(changes) = &mut self.changes
-            && let Poll::Ready(result) = changes.poll(cx)
+        if let Some(route_changes) = &mut self.route_changes
+            && let Poll::Ready(result) = route_changes.poll(cx)
         {
             if let Err(error) = result {
                 logs::debug!("changes of routes: {error}");
@@ -204,17 +204,17 @@ impl Driver {
 
     /// Looks up the gateways, and subscribes to route changes.
     async fn look_up(&mut self, now: Instant) {
-        let begun = processor_time();
+        let processor_time_before = processor_time();
         // Subscribe first, so that no change after the lookup is missed.
-        let changes = Changes::new().inspect_err(|error| logs::debug!("changes of routes: {error}"));
+        let route_changes = Changes::new().inspect_err(|error| logs::debug!("changes of routes: {error}"));
         let routes = routes().inspect_err(|error| logs::warn!("cannot look up the gateway: {error}"));
-        let took = processor_time().saturating_sub(begun);
+        let lookup_cost = processor_time().saturating_sub(processor_time_before);
         // Allow no further lookup for `PORTMAP_LOOKUP_REST` times the processor time that this one took, so
         // that a huge routing table which keeps changing cannot occupy the processor.
-        self.lookup_after = now + took * limits::PORTMAP_LOOKUP_REST;
-        let is_complete = changes.is_ok() && routes.is_ok();
+        self.earliest_lookup = now + lookup_cost * limits::PORTMAP_LOOKUP_REST;
+        let is_complete = route_changes.is_ok() && routes.is_ok();
         self.lookup_due = (!is_complete).then(|| now + limits::PORTMAP_PAUSE);
-        self.changes = changes.ok();
+        self.route_changes = route_changes.ok();
         if let Ok(routes) = routes {
             self.on_routes(routes).await;
         }
@@ -227,7 +227,7 @@ impl Driver {
                 continue;
             }
             self.routes[index] = Some(route);
-            self.lookup_after = self.lookup_after.max(self.moves.schedule(Instant::now()));
+            self.earliest_lookup = self.earliest_lookup.max(self.gateway_changes.schedule(Instant::now()));
             let mut events = Vec::new();
             if let Some(link) = self.links[index].take() {
                 events.extend(link.core.abandon());
@@ -250,11 +250,12 @@ impl Driver {
 
     /// Creates the link to a route's gateway. Returns `None` if no mapping is needed or allowed there.
     fn connect(&self, route: &Route) -> io::Result<Option<GatewayLink>> {
-        let Some((gateway, own)) = route.needed() else { return Ok(None) };
+        let Some((gateway, own)) = route.gateway_to_ask() else { return Ok(None) };
         // IPv6 has no NAT-PMP.
         let methods = self.config.methods.iter().copied();
         let methods: Vec<_> = methods.filter(|method| own.is_ipv4() || *method != Method::NatPmp).collect();
-        if methods.is_empty() || own.is_ipv6() && !self.config.pinholes {
+        let needs_disabled_pinholes = own.is_ipv6() && !self.config.pinholes;
+        if methods.is_empty() || needs_disabled_pinholes {
             return Ok(None);
         }
         let lease = u32::try_from(self.config.lease.as_secs()).unwrap_or(u32::MAX);
@@ -277,12 +278,12 @@ impl Driver {
             if self.links.iter().flatten().all(|link| link.core.is_released()) {
                 return;
             }
-            self.timer.set(self.due());
-            let due = poll_fn(|cx| match self.poll_links(cx) {
+            self.timer.set(self.next_timeout());
+            let is_timeout = poll_fn(|cx| match self.poll_links(cx) {
                 Poll::Ready(()) => Poll::Ready(false),
                 Poll::Pending => self.timer.poll_unpin(cx).map(|()| true),
             });
-            if due.await {
+            if is_timeout.await {
                 let now = Instant::now();
                 for link in self.links.iter_mut().flatten() {
                     link.core.handle_timeout(now);

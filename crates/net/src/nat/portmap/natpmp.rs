@@ -7,8 +7,11 @@ use std::net::Ipv4Addr;
 
 use super::Protocol;
 
-/// The request for the external address: version 0, opcode 0 (section 3.2).
-pub(super) const ADDRESS: [u8; 2] = [0, 0];
+/// The opcode of the request for the external address (section 3.2).
+pub(super) const ADDRESS_OPCODE: u8 = 0;
+
+/// The request for the external address, which consists of version 0 and the opcode.
+pub(super) const ADDRESS: [u8; 2] = [0, ADDRESS_OPCODE];
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Reply {
@@ -23,6 +26,7 @@ pub(super) enum Reply {
 /// The bit of the opcode that marks a response.
 const RESPONSE: u8 = 0x80;
 
+/// The result code of a gateway that does not support the version of a request (section 3.5).
 pub(super) const UNSUPPORTED_VERSION: u16 = 1;
 
 /// The opcode of a request for a mapping.
@@ -69,7 +73,9 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Reply> {
     let (epoch, rest) = rest.split_first_chunk::<4>()?;
     let epoch = u32::from_be_bytes(*epoch);
     let protocol = match opcode {
-        0 => return Some(Reply::Address { epoch, ip: Ipv4Addr::from(*rest.first_chunk::<4>()?) }),
+        ADDRESS_OPCODE => {
+            return Some(Reply::Address { epoch, ip: Ipv4Addr::from(*rest.first_chunk::<4>()?) });
+        }
         1 => Protocol::Udp,
         2 => Protocol::Tcp,
         _ => return None,

@@ -73,9 +73,13 @@ const RESPONSE: u8 = 0x80;
 const ANNOUNCE: u8 = 0;
 const MAP: u8 = 1;
 /// Maximum size of a message in bytes (section 7).
-const LONGEST: usize = 1100;
+const MAX_MESSAGE_BYTES: usize = 1100;
 
+/// The result code of a granted request (section 7.4).
+pub(super) const SUCCESS: u8 = 0;
+/// The result code of a gateway that does not support this version of PCP.
 const UNSUPP_VERSION: u8 = 1;
+/// The result code of a request that this client may not make.
 pub(super) const NOT_AUTHORIZED: u8 = 2;
 
 /// The name of a result code (section 7.4).
@@ -117,7 +121,7 @@ impl Map {
 /// Decodes a response (sections 7.2 and 11.1). Returns `None` for anything else.
 pub(super) fn decode(bytes: &[u8]) -> Option<Reply> {
     let (&[version, opcode, ..], _) = bytes.split_first_chunk::<2>()?;
-    if opcode & RESPONSE == 0 || bytes.len() > LONGEST {
+    if opcode & RESPONSE == 0 || bytes.len() > MAX_MESSAGE_BYTES {
         return None;
     }
     if version != VERSION {

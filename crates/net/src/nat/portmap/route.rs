@@ -56,18 +56,19 @@ impl Route {
 
     /// Returns the gateway and the local address if a mapping is needed: for a private IPv4 address, or for a
     /// public IPv6 address, which needs a pinhole in the gateway's firewall.
-    pub(super) fn needed(&self) -> Option<(SocketAddr, IpAddr)> {
-        let own = self.own.filter(|own| scope::is_public(*own) == self.is_ipv6)?;
-        Some((self.gateway?, own))
+    pub(super) fn gateway_to_ask(&self) -> Option<(SocketAddr, IpAddr)> {
+        let own = self.own?;
+        let is_needed = if self.is_ipv6 { scope::is_public(own) } else { !scope::is_public(own) };
+        if is_needed { Some((self.gateway?, own)) } else { None }
     }
 
     /// Returns the report for a family in which no mappings are requested.
     pub(super) fn report(&self) -> RouterReport {
-        let is_public = self.own.is_some_and(scope::is_public);
+        let has_public_ipv4 = !self.is_ipv6 && self.own.is_some_and(scope::is_public);
         RouterReport {
             gateway: self.gateway.map(|gateway| gateway.ip()),
             own: self.own,
-            not_needed: self.gateway.is_none() || is_public && !self.is_ipv6,
+            not_needed: self.gateway.is_none() || has_public_ipv4,
             ..RouterReport::new(self.is_ipv6)
         }
     }
@@ -85,12 +86,12 @@ mod tests {
     #[test]
     fn a_public_address_or_a_missing_gateway_needs_no_mapping() {
         let home = route(Some([192, 168, 1, 1]), [192, 168, 1, 2]);
-        assert!(home.needed().is_some() && !home.report().not_needed);
+        assert!(home.gateway_to_ask().is_some() && !home.report().not_needed);
         for router in [route(Some([198, 51, 100, 1]), [198, 51, 100, 7]), route(None, [198, 51, 100, 7])] {
-            assert!(router.needed().is_none() && router.report().not_needed);
+            assert!(router.gateway_to_ask().is_none() && router.report().not_needed);
         }
         let carrier = route(Some([100, 64, 0, 1]), [100, 64, 0, 9]);
-        assert!(carrier.needed().is_some(), "a carrier's NAT may support PCP");
+        assert!(carrier.gateway_to_ask().is_some(), "a carrier's NAT may support PCP");
     }
 
     #[test]
@@ -98,10 +99,10 @@ mod tests {
         let link = SocketAddrV6::new("fe80::1".parse().expect("an address"), pcp::PORT, 0, 3).into();
         let own: IpAddr = "2001:db8::2".parse().expect("an address");
         let public = Route { is_ipv6: true, gateway: Some(link), own: Some(own), interface: 3 };
-        assert_eq!(public.needed(), Some((link, own)));
+        assert_eq!(public.gateway_to_ask(), Some((link, own)));
         assert!(!public.report().not_needed);
         let local = Route { own: "fd00::2".parse().ok(), ..public };
-        assert_eq!(local.needed(), None, "it is not reachable from the Internet");
+        assert_eq!(local.gateway_to_ask(), None, "it is not reachable from the Internet");
     }
 
     #[test]

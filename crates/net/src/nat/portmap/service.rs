@@ -76,14 +76,14 @@ impl PortMapping {
     /// that the router has lost a mapping.
     pub fn on_relayed(&self) {
         if let Some(mapper) = &self.mapper {
-            mapper.check(Suspicion::Relayed);
+            mapper.report_suspicion(Suspicion::Relayed);
         }
     }
 
     /// Renews the mappings early, because a mapped port at `ip` that used to be reachable has failed a test.
     pub fn on_unreached(&self, ip: IpAddr) {
         if let Some(mapper) = &self.mapper {
-            mapper.check(Suspicion::Unreached(ip));
+            mapper.report_suspicion(Suspicion::Unreached(ip));
         }
     }
 
@@ -130,14 +130,16 @@ impl PortMapping {
 
 /// Returns the mapping that a listen address needs, if any.
 fn mapping_for(addr: &Multiaddr) -> Option<RequestedMapping> {
-    scope::ip_of(addr).filter(|ip| !ip.is_loopback())?;
+    // The port in a circuit address is that of the relay.
+    if scope::is_circuit(addr) || scope::ip_of(addr)?.is_loopback() {
+        return None;
+    }
     let (protocol, internal) = addr.iter().find_map(|part| match part {
         Part::Udp(port) => Some((Protocol::Udp, port)),
         Part::Tcp(port) => Some((Protocol::Tcp, port)),
         _ => None,
     })?;
-    // The port in a circuit address is that of the relay.
-    (!scope::is_circuit(addr)).then_some(RequestedMapping { protocol, internal, external: internal })
+    Some(RequestedMapping { protocol, internal, external: internal })
 }
 
 fn multiaddr(protocol: Protocol, external: SocketAddr) -> Multiaddr {

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 use warren_base::backoff::Backoff;
 
 /// Spaces out reactions: the first is immediate, and those that follow in quick succession are delayed more
-/// and more.
+/// and more. With a shortest pause of 10 s and events that never stop, the reactions come at 0, 10, 30 and
+/// 70 s.
 ///
 /// Restarts are detected from the uptime that a gateway reports in each response. Some gateways have a clock
 /// that is random, counts milliseconds or runs backwards. Each of their responses looks like a restart, which
@@ -14,25 +15,25 @@ use warren_base::backoff::Backoff;
 pub(super) struct Spacing {
     pauses: Backoff,
     /// The time of the latest reaction, and the pause after it.
-    last: Option<(Instant, Duration)>,
+    latest_reaction: Option<(Instant, Duration)>,
 }
 
 impl Spacing {
     /// Creates a spacing from the shortest and the longest pause.
     pub(super) fn new([first, most]: [Duration; 2]) -> Self {
-        Self { pauses: Backoff { first, most }, last: None }
+        Self { pauses: Backoff { first, most }, latest_reaction: None }
     }
 
     /// Records an event that is noticed now, and returns when to react to it.
     pub(super) fn schedule(&mut self, now: Instant) -> Instant {
-        let (at, pause) = match self.last {
+        let (at, pause) = match self.latest_reaction {
             // The previous reaction is still pending, and covers this event too.
             Some((at, pause)) if now < at => (at, pause),
             // The event follows soon after the previous reaction, so wait out the pause, and lengthen it.
             Some((at, pause)) if now < at + 2 * pause => (now.max(at + pause), self.pauses.after(pause)),
             _ => (now, self.pauses.first),
         };
-        self.last = Some((at, pause));
+        self.latest_reaction = Some((at, pause));
         at
     }
 }
@@ -46,17 +47,17 @@ mod tests {
         let [first, longest] = [10, 1800].map(Duration::from_secs);
         let (start, mut spacing) = (Instant::now(), Spacing::new([first, longest]));
         assert_eq!(spacing.schedule(start), start, "at once");
-        let mut last = start;
+        let mut latest_reaction = start;
         let mut pauses = Vec::new();
         for _ in 0..12 {
-            let at = spacing.schedule(last);
-            assert_eq!(spacing.schedule(last), at, "one reaction to all events until then");
-            pauses.push(at - last);
-            last = at;
+            let at = spacing.schedule(latest_reaction);
+            assert_eq!(spacing.schedule(latest_reaction), at, "one reaction to all events until then");
+            pauses.push(at - latest_reaction);
+            latest_reaction = at;
         }
         assert_eq!(pauses[..3], [first, 2 * first, 4 * first]);
         assert_eq!(pauses[11], longest);
-        let later = last + 3 * longest;
+        let later = latest_reaction + 3 * longest;
         assert_eq!(spacing.schedule(later), later, "an event after a long time");
     }
 }

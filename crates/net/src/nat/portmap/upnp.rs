@@ -75,6 +75,22 @@ pub(super) enum Failure {
 /// The reason in [`Failure::Refused`] if the gateway is behind another NAT and does not report its address.
 pub(super) const NO_PUBLIC_ADDRESS: &str = "the gateway is connected, but has no public address";
 
+/// The UPnP error codes that the client reacts to (WANIPConnection:1 and WANIPConnection:2).
+mod error_code {
+    /// This host may not make the request, for example for this port.
+    pub(super) const NOT_AUTHORIZED: u16 = 606;
+    /// The mapping to read or delete does not exist (`NoSuchEntryInArray`).
+    pub(super) const NO_SUCH_MAPPING: u16 = 714;
+    /// The external port is mapped already.
+    pub(super) const PORT_CONFLICT: u16 = 718;
+    /// The external and the internal port must be the same.
+    pub(super) const SAME_PORTS_REQUIRED: u16 = 724;
+    /// The gateway supports only permanent mappings.
+    pub(super) const ONLY_PERMANENT_LEASES: u16 = 725;
+    /// The external port is in use by another mechanism than UPnP.
+    pub(super) const OTHER_MECHANISM_CONFLICT: u16 = 729;
+}
+
 /// The addresses with which to search for the gateway's service.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Network {
@@ -111,25 +127,35 @@ pub(super) struct Service {
     control: Url,
     /// The service type, spelled as in the device description.
     kind: String,
-    /// The mappings that the service has listed, or the pinholes that it has opened, as (protocol, external
-    /// port, pinhole ID).
-    entries: Vec<(Protocol, u16, u16)>,
+    /// The mappings that the service has listed, or the pinholes that it has opened, oldest first.
+    entries: Vec<ServiceEntry>,
+}
+
+/// A mapping or a pinhole of this node at a [`Service`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct ServiceEntry {
+    protocol: Protocol,
+    external_port: u16,
+    /// The gateway's ID of a pinhole, or 0 for a mapping.
+    pinhole_id: u16,
 }
 
 impl Service {
-    /// Adds an entry. `id` is the ID of a pinhole, or 0 for a mapping.
-    fn remember(&mut self, protocol: Protocol, port: u16, id: u16) {
+    /// Adds an entry. `pinhole_id` is 0 for a mapping.
+    fn remember(&mut self, protocol: Protocol, external_port: u16, pinhole_id: u16) {
         if self.entries.len() == 2 * limits::PORTMAP_MAPPINGS {
             // Each renewal moves its entry to the end, so the first one is no longer in use.
             self.entries.remove(0);
         }
-        self.entries.push((protocol, port, id));
+        self.entries.push(ServiceEntry { protocol, external_port, pinhole_id });
     }
 
-    /// Removes an entry, and returns its ID.
-    fn forget(&mut self, protocol: Protocol, port: u16) -> Option<u16> {
-        let index = self.entries.iter().position(|entry| (entry.0, entry.1) == (protocol, port))?;
-        Some(self.entries.remove(index).2)
+    /// Removes an entry, and returns its pinhole ID. Returns `None` if there is no such entry.
+    fn forget(&mut self, protocol: Protocol, external_port: u16) -> Option<u16> {
+        let is_match =
+            |entry: &ServiceEntry| entry.protocol == protocol && entry.external_port == external_port;
+        let index = self.entries.iter().position(is_match)?;
+        Some(self.entries.remove(index).pinhole_id)
     }
 }
 
@@ -140,19 +166,19 @@ pub(super) async fn run(
     mut known: Option<Service>,
     job: Job,
 ) -> (Option<Service>, Result<Done, Failure>) {
-    let all = async {
+    let find_and_execute = async {
         loop {
-            let (mut service, ip) = match known.take() {
+            let (mut service, discovered_ip) = match known.take() {
                 Some(service) => (service, None),
                 None => match find(network).await {
                     Ok((service, ip)) => (service, Some(ip)),
                     Err(failure) => return (None, Err(failure)),
                 },
             };
-            return match execute(&mut service, network, job, ip).await {
+            return match execute(&mut service, network, job, discovered_ip).await {
                 Ok(done) => (Some(service), Ok(done)),
-                // The service may have moved to another port.
-                Err(CallError::Http(_)) if ip.is_none() => continue,
+                // A service from an earlier job may have moved to another port, so search for it again.
+                Err(CallError::Http(_)) if discovered_ip.is_none() => continue,
                 Err(CallError::Http(error)) => {
                     (None, Err(Failure::Refused(format!("UPnP service: {error}"))))
                 }
@@ -161,7 +187,7 @@ pub(super) async fn run(
             };
         }
     };
-    match timeout(limits::UPNP_JOB, all).await {
+    match timeout(limits::UPNP_JOB, find_and_execute).await {
         Some(result) => result,
         None => (None, Err(Failure::Refused("UPnP service: too slow".into()))),
     }
@@ -183,15 +209,22 @@ impl From<http::Error> for CallError {
     }
 }
 
-/// Ranks a service type for port mapping, as (is an IP connection, version); greater is better. Returns
-/// `None` if the service does not map ports.
-fn rank(kind: &str) -> Option<(bool, u8)> {
+/// How suitable a service is for port mapping. Greater is better, and the fields are compared in order.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    /// Whether the service is a WANIPConnection rather than a WANPPPConnection.
+    is_ip_connection: bool,
+    version: u8,
+}
+
+/// Ranks a service type. Returns `None` if the service does not map ports.
+fn rank(kind: &str) -> Option<Rank> {
     let kind = kind.to_ascii_lowercase();
     let (name, version) = kind.strip_prefix("urn:schemas-upnp-org:service:")?.split_once(':')?;
     let version = version.parse().ok()?;
     match name {
-        "wanipconnection" => Some((true, version)),
-        "wanpppconnection" => Some((false, version)),
+        "wanipconnection" => Some(Rank { is_ip_connection: true, version }),
+        "wanpppconnection" => Some(Rank { is_ip_connection: false, version }),
         _ => None,
     }
 }
@@ -222,6 +255,7 @@ async fn find(network: Network) -> Result<(Service, IpAddr), Failure> {
             match external_ip(&service).await {
                 Ok(ip) if scope::is_public(ip) => return Ok((service, ip)),
                 Ok(ip) if !ip.is_unspecified() => fallback = fallback.or(Some((service, ip))),
+                // The gateway reports no address. If it is connected all the same, it is behind another NAT.
                 Ok(_) => {
                     let status = call(&service, "GetStatusInfo", &[]).await.unwrap_or_default();
                     is_connected |=
@@ -258,13 +292,13 @@ fn services_of(description: &str, location: &Url, is_ipv6: bool) -> Vec<Service>
     services
 }
 
-/// Executes a job at a service. `ip` is the external address if `find` has just returned this service, and
-/// `None` if the service is reused from an earlier job.
+/// Executes a job at a service. `discovered_ip` is the external address if `find` has just returned this
+/// service, and `None` if the service is reused from an earlier job.
 async fn execute(
     service: &mut Service,
     network: Network,
     job: Job,
-    ip: Option<IpAddr>,
+    discovered_ip: Option<IpAddr>,
 ) -> Result<Done, CallError> {
     if network.own.is_ipv6() {
         return pinhole::execute(service, network.own, job).await;
@@ -281,47 +315,52 @@ async fn execute(
     let UpnpMapping { protocol, lease, .. } = mapping;
     // Only the first job after a search is timed. If it takes longer than `UPNP_SLOW`, the mapping is
     // returned without asking the gateway for its lifetime.
-    let first_since = ip.map(|_| Instant::now());
-    let ip = match ip {
+    let timed_since = discovered_ip.map(|_| Instant::now());
+    let ip = match discovered_ip {
         Some(ip) => ip,
         None => external_ip(service).await?,
     };
-    let before = match service.forget(protocol, mapping.external) {
-        Some(_) => time_left(service, &mapping).await,
+    // Only a mapping that the gateway has listed before can have been lost.
+    let status_before = match service.forget(protocol, mapping.external) {
+        Some(_) => query_status(service, &mapping).await,
         None => MappingStatus::Unknown,
     };
-    let was_lost = matches!(before, MappingStatus::Absent);
-    let mut is_replaced = false;
+    let was_lost = matches!(status_before, MappingStatus::Absent);
+    let mut is_second_try = false;
     // The loop runs a second time only if the mapping had to be deleted and added again.
     loop {
         mapping = map(service, mapping).await?;
         // Read the mapping back, since the response does not include the lifetime. Some gateways shorten it.
         // Others confirm a renewal but keep the old expiry, so the mapping must be deleted and added again.
-        let is_late = !is_replaced && first_since.is_some_and(|since| since.elapsed() > limits::UPNP_SLOW);
-        let listed = if is_late { None } else { time_left(service, &mapping).await.left() };
+        let is_too_slow =
+            !is_second_try && timed_since.is_some_and(|since| since.elapsed() > limits::UPNP_SLOW);
+        let listed_seconds =
+            if is_too_slow { None } else { query_status(service, &mapping).await.seconds_left() };
         // The seconds left, if they are less than half of the lease. 0 is excluded: it means no known expiry.
-        let short = listed.filter(|left| (1..lease / 2).contains(left));
-        // If no more time is left than before, the gateway has ignored the renewal.
-        let is_ignored = short.zip(before.left()).is_some_and(|(after, before)| after <= before);
-        if is_ignored && !is_replaced {
-            is_replaced = true;
+        let shortened_lease = listed_seconds.filter(|seconds| (1..lease / 2).contains(seconds));
+        let is_renewal_ignored = match (status_before.seconds_left(), shortened_lease) {
+            (Some(seconds_before), Some(seconds_after)) => seconds_after <= seconds_before,
+            _ => false,
+        };
+        if is_renewal_ignored && !is_second_try {
+            is_second_try = true;
             // Whether or not this is confirmed, the mapping may be gone and is added again.
             let _ = unmap(service, protocol, mapping.external).await;
             continue;
         }
-        if listed.is_some() {
+        if listed_seconds.is_some() {
             service.remember(protocol, mapping.external, 0);
         }
         let external = SocketAddr::new(ip, mapping.external);
-        let lease = short.unwrap_or(lease);
+        let lease = shortened_lease.unwrap_or(lease);
         return Ok(Done::Mapped { external, lease, permanent: mapping.lease == 0, was_lost });
     }
 }
 
 async fn unmap(service: &Service, protocol: Protocol, external: u16) -> Result<Done, CallError> {
     match call(service, "DeletePortMapping", &key(protocol, external)).await {
-        // 714: there is no such mapping, which is the goal.
-        Ok(_) | Err(CallError::Code(714)) => Ok(Done::Unmapped),
+        // A mapping that does not exist counts as deleted.
+        Ok(_) | Err(CallError::Code(error_code::NO_SUCH_MAPPING)) => Ok(Done::Unmapped),
         Err(error) => Err(error),
     }
 }
@@ -354,9 +393,8 @@ struct UpnpMapping {
 async fn map(service: &Service, wanted: UpnpMapping) -> Result<UpnpMapping, CallError> {
     // With IGD 2, the gateway selects a free port itself. Not every gateway that reports version 2 can do
     // that, and they fail in many ways, so any error leads to the fallback below.
-    if rank(&service.kind) >= Some((true, 2))
-        && let Ok(response) = call(service, "AddAnyPortMapping", &arguments(&wanted)).await
-    {
+    let is_igd_2 = rank(&service.kind).is_some_and(|rank| rank.is_ip_connection && rank.version >= 2);
+    if is_igd_2 && let Ok(response) = call(service, "AddAnyPortMapping", &arguments(&wanted)).await {
         let reserved = xml::value(&response, "NewReservedPort").and_then(|port| port.trim().parse().ok());
         let external = reserved.filter(|port| *port != 0).unwrap_or(wanted.external);
         return Ok(UpnpMapping { external, ..wanted });
@@ -364,21 +402,22 @@ async fn map(service: &Service, wanted: UpnpMapping) -> Result<UpnpMapping, Call
     let host = if let IpAddr::V4(own) = wanted.own { own.to_bits() } else { 0 };
     // Seed the other ports with this host's address and port, so that they are the same at each start.
     let ports = fastrand::Rng::with_seed(u64::from(host) << 16 | u64::from(wanted.internal));
-    let mut attempt = Attempt { mapping: wanted, lease: wanted.lease, has_moved: false, ports };
+    let mut attempt = Attempt { mapping: wanted, lease: wanted.lease, has_tried_other_port: false, ports };
     let mut tries = 0;
-    let mut is_own_removed = false;
+    let mut has_deleted_own_mapping = false;
     loop {
         let Err(error) = call(service, "AddPortMapping", &arguments(&attempt.mapping)).await else {
             return Ok(attempt.mapping);
         };
         tries += 1;
-        // 718 is a conflict. Some gateways do not even let a host renew its own mapping, so delete it first.
-        if matches!(error, CallError::Code(718))
-            && !is_own_removed
-            && time_left(service, &attempt.mapping).await.left().is_some()
+        // Some gateways report a conflict when a host renews its own mapping. If the existing mapping is this
+        // node's, delete it and try again, once.
+        if matches!(error, CallError::Code(error_code::PORT_CONFLICT))
+            && !has_deleted_own_mapping
+            && query_status(service, &attempt.mapping).await.seconds_left().is_some()
             && unmap(service, wanted.protocol, attempt.mapping.external).await.is_ok()
         {
-            is_own_removed = true;
+            has_deleted_own_mapping = true;
             continue;
         }
         if tries >= limits::UPNP_TRIES || !attempt.adapt(&error) {
@@ -399,24 +438,24 @@ enum MappingStatus {
 }
 
 impl MappingStatus {
-    fn left(self) -> Option<u32> {
+    fn seconds_left(self) -> Option<u32> {
         if let MappingStatus::Left(left) = self { Some(left) } else { None }
     }
 }
 
 /// Asks the gateway whether a mapping exists, and for how long.
-async fn time_left(service: &Service, mapping: &UpnpMapping) -> MappingStatus {
+async fn query_status(service: &Service, mapping: &UpnpMapping) -> MappingStatus {
     let key = key(mapping.protocol, mapping.external);
     let entry = match call(service, "GetSpecificPortMappingEntry", &key).await {
         Ok(entry) => entry,
-        // 714: there is no such mapping.
-        Err(CallError::Code(714)) => return MappingStatus::Absent,
+        Err(CallError::Code(error_code::NO_SUCH_MAPPING)) => return MappingStatus::Absent,
         Err(_) => return MappingStatus::Unknown,
     };
     let left = xml::value(&entry, "NewLeaseDuration").and_then(|left| left.trim().parse().ok());
-    let is = |name, expected: String| xml::value(&entry, name).is_some_and(|value| value.trim() == expected);
-    let is_own = is("NewInternalClient", mapping.own.to_string())
-        && is("NewInternalPort", mapping.internal.to_string());
+    let has_value =
+        |name, expected: String| xml::value(&entry, name).is_some_and(|value| value.trim() == expected);
+    let is_own = has_value("NewInternalClient", mapping.own.to_string())
+        && has_value("NewInternalPort", mapping.internal.to_string());
     if is_own { MappingStatus::Left(left.unwrap_or(0)) } else { MappingStatus::Absent }
 }
 
@@ -426,7 +465,7 @@ struct Attempt {
     /// The lease to request with another port; 0 if the gateway supports only permanent mappings.
     lease: u32,
     /// Whether another external port has been tried.
-    has_moved: bool,
+    has_tried_other_port: bool,
     /// Generates the other ports. The sequence is the same at each start, so that a node finds the mapping
     /// that it left behind in a crash.
     ports: fastrand::Rng,
@@ -435,35 +474,34 @@ struct Attempt {
 impl Attempt {
     /// Changes the parameters to avoid `error`. Returns `false` if there is nothing left to try.
     fn adapt(&mut self, error: &CallError) -> bool {
-        let Self { mapping, lease, has_moved, ports } = self;
+        let is_permanent = self.mapping.lease == 0;
+        let has_same_ports = self.mapping.external == self.mapping.internal;
         match error {
-            // The gateway supports only permanent leases.
-            CallError::Code(725) if mapping.lease != 0 => {
-                mapping.lease = 0;
-                *lease = 0;
+            CallError::Code(error_code::ONLY_PERMANENT_LEASES) if !is_permanent => {
+                self.mapping.lease = 0;
+                self.lease = 0;
             }
-            // External and internal port must be the same.
-            CallError::Code(724) if mapping.external != mapping.internal => {
-                mapping.external = mapping.internal;
+            CallError::Code(error_code::SAME_PORTS_REQUIRED) if !has_same_ports => {
+                self.mapping.external = self.mapping.internal;
             }
-            // The port is in use, or not allowed.
-            CallError::Code(718 | 729 | 606) => {
-                mapping.external = ports.u16(1024..);
-                mapping.lease = *lease;
-                *has_moved = true;
-            }
+            CallError::Code(
+                error_code::PORT_CONFLICT | error_code::OTHER_MECHANISM_CONFLICT | error_code::NOT_AUTHORIZED,
+            ) => self.choose_other_port(),
             CallError::Http(http::Error::Timeout) => return false,
             // Any other error may have one of the causes above, so try without a lease, and then another
             // port.
-            _ if mapping.lease != 0 => mapping.lease = 0,
-            _ if !*has_moved => {
-                mapping.external = ports.u16(1024..);
-                mapping.lease = *lease;
-                *has_moved = true;
-            }
+            _ if !is_permanent => self.mapping.lease = 0,
+            _ if !self.has_tried_other_port => self.choose_other_port(),
             _ => return false,
         }
         true
+    }
+
+    /// Switches to another unprivileged external port, and restores the lease.
+    fn choose_other_port(&mut self) {
+        self.mapping.external = self.ports.u16(1024..);
+        self.mapping.lease = self.lease;
+        self.has_tried_other_port = true;
     }
 }
 

@@ -11,7 +11,9 @@ const OFFSETS: [u8; 3] = [0, 4, 6];
 /// A set of ports that is a range once their bits are rotated.
 ///
 /// MAP-E (RFC 7597) scatters a customer's ports over the whole range: the first few bits of a port vary, and
-/// the next bits identify the customer. Rotating the varying bits to the end makes the ports contiguous.
+/// the next bits identify the customer. Rotating the varying bits to the end makes the ports contiguous. For
+/// example, the ports 0x1ab0 to 0x1abf, 0x2ab0 to 0x2abf and so on all lie between 0xab00 and 0xabff once
+/// they are rotated by 4 bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Block {
     /// Number of bits by which ports are rotated to the left. Less than 16.
@@ -36,7 +38,8 @@ impl Block {
             let rotated = ports.iter().map(|port| port.rotate_left(offset.into()));
             let first = rotated.clone().min()?;
             let size = (rotated.max()? - first).saturating_add(1);
-            if size > 1 && size <= smallest.map_or(limits::BLOCK_PORTS, |block| block.size - 1) {
+            let is_plausible = (2..=limits::BLOCK_PORTS).contains(&size);
+            if is_plausible && smallest.is_none_or(|smallest| size < smallest.size) {
                 smallest = Some(Block { offset, first, size, reuses_ports: false });
             }
         }
@@ -52,7 +55,8 @@ impl Block {
     /// Whether the real block may contain `port`: it lies within this estimate, or at most `size / 2`
     /// outside.
     pub fn is_near(self, port: u16) -> bool {
-        port.rotate_left(self.offset.into()).abs_diff(self.first.saturating_add(self.size / 2)) <= self.size
+        let middle = self.first.saturating_add(self.size / 2);
+        port.rotate_left(self.offset.into()).abs_diff(middle) <= self.size
     }
 
     /// Returns the maximum number of mappings that a survey creates. Of `n` mappings to each of two servers,

@@ -205,7 +205,7 @@ impl Client {
                 Purpose::Server => {
                     self.emit(Event::Failed { server: expired.to, cause: ServerFailure::NoResponse })
                 }
-                Purpose::Filtering(change) => self.emit(Event::Tested(expired.test(change, false, now))),
+                Purpose::Filtering(change) => self.emit(Event::Tested(expired.unanswered_test(change, now))),
                 // Another address of this server has responded, so the server has not failed.
                 Purpose::Mapping => {}
             }
@@ -258,35 +258,36 @@ impl Client {
             return Some(&mut self.counters.not_understood);
         }
         let transaction = &self.transactions[index];
+        let is_expected_source = from == transaction.respond_from;
         // A server that ignores CHANGE-REQUEST responds from the address that the request went to.
-        let ignores_change = from != transaction.respond_from && from == transaction.to;
-        if from != transaction.respond_from && !ignores_change {
+        let ignores_change = !is_expected_source && from == transaction.to;
+        if !is_expected_source && !ignores_change {
             return Some(&mut self.counters.stranger);
         }
         let transaction = self.transactions.remove(index);
         let family = transaction.family();
-        match (binding.class, binding.mapped) {
-            (Class::Error, _) => {
-                self.counters.errors = self.counters.errors.wrapping_add(1);
-                let cause = ServerFailure::Refused(binding.error.unwrap_or_default());
-                self.fail(&transaction, cause);
-            }
-            (_, Some(mapped)) if Family::of(mapped) == family && mapped.port() != 0 => match transaction
-                .purpose
-            {
+        let mapped = binding.mapped.filter(|mapped| Family::of(*mapped) == family && mapped.port() != 0);
+        if binding.class == Class::Error {
+            self.counters.errors = self.counters.errors.wrapping_add(1);
+            let cause = ServerFailure::Refused(binding.error.unwrap_or_default());
+            self.fail(&transaction, cause);
+        } else if let Some(mapped) = mapped {
+            match transaction.purpose {
+                // The response says nothing about the filtering.
                 Purpose::Filtering(_) if ignores_change => {}
                 Purpose::Filtering(change) => {
                     // The NAT has let this response in, so it is not the gateway of the module documentation.
                     self.checks[family as usize].withholds_port_test = false;
-                    self.emit(Event::Tested(transaction.test(change, true, now)));
+                    self.emit(Event::Tested(transaction.answered_test(change, now)));
                 }
                 Purpose::Server | Purpose::Mapping => {
-                    let other =
+                    let alternate =
                         binding.other.map(|other| reachable_alternate(transaction.to, binding.origin, other));
-                    self.observe(&transaction, mapped, other, now);
+                    self.observe(&transaction, mapped, alternate, now);
                 }
-            },
-            _ => self.fail(&transaction, ServerFailure::NoAddress),
+            }
+        } else {
+            self.fail(&transaction, ServerFailure::NoAddress);
         }
         self.advance(family, now);
         None
@@ -320,14 +321,14 @@ impl Client {
         if check.is_full
             && check.alternate.is_none()
             && transaction.purpose == Purpose::Server
-            && let Some(other) = other.filter(|other| is_allowed(transaction.to, *other))
+            && let Some(other) = other.filter(|other| may_contact_alternate(transaction.to, *other))
         {
             check.alternate = Some((transaction.target, other));
             let local = transaction.target.local;
             // Only an IPv4 NAT that has changed the address but preserved the port can be such a `masquerade`
             // gateway as the module documentation describes.
-            check.withholds_port_test =
-                self.keeps_port && mapped.is_ipv4() && mapped != local && mapped.port() == local.port();
+            let is_port_preserving_nat = mapped.is_ipv4() && mapped != local && mapped.port() == local.port();
+            check.withholds_port_test = self.keeps_port && is_port_preserving_nat;
             self.test_filtering(transaction.target, other, now);
         }
     }
@@ -361,12 +362,14 @@ impl Client {
         }
         let alternates =
             [SocketAddr::new(other.ip(), server.port()), SocketAddr::new(server.ip(), other.port()), other];
-        let mut contacted = vec![server];
+        // Some of the three are equal to each other or to `server` if the server has only one IP address or
+        // only one port.
+        let mut requested = vec![server];
         let withholds_port_test = self.withheld(Family::of(server)).is_some();
         for to in alternates {
             let is_withheld = withholds_port_test && (to == other || to.port() != server.port());
-            if !is_withheld && !contacted.contains(&to) {
-                contacted.push(to);
+            if !is_withheld && !requested.contains(&to) {
+                requested.push(to);
                 self.send_request(Purpose::Mapping, target, to, to, now);
             }
         }
@@ -392,16 +395,16 @@ impl Client {
         let check = &mut self.checks[family as usize];
         // The check settles once a server has responded, and all that is left are requests of step 1 that
         // have gone unanswered several times.
-        let settles = check.has_response
-            && remaining.all(|transaction| {
-                transaction.purpose == Purpose::Server && transaction.sends >= limits::STUN_SETTLED_SENDS
-            });
-        if settles && !check.has_settled && !is_done {
-            check.has_settled = true;
-            self.emit(Event::Settled(family));
-        } else if is_done {
+        let is_overdue_server_request = |transaction: &Transaction| {
+            transaction.purpose == Purpose::Server && transaction.sends >= limits::STUN_SETTLED_SENDS
+        };
+        let can_settle = check.has_response && remaining.all(is_overdue_server_request);
+        if is_done {
             check.is_running = false;
             self.emit(Event::Done(family));
+        } else if can_settle && !check.has_settled {
+            check.has_settled = true;
+            self.emit(Event::Settled(family));
         }
     }
 
@@ -444,15 +447,12 @@ fn reachable_alternate(server: SocketAddr, origin: Option<SocketAddr>, other: So
 /// Whether the client may send to an alternate address that a server reports. Both addresses must be public,
 /// or in the same network ([`Prefix::of_owner`]). Otherwise an outside server could direct packets into the
 /// local network.
-fn is_allowed(server: SocketAddr, other: SocketAddr) -> bool {
-    let is_related = is_public(server.ip()) && is_public(other.ip())
-        || Prefix::of_owner(server.ip()).contains(other.ip().to_canonical());
-    Family::of(other) == Family::of(server)
-        && other != server
-        && other.port() != 0
-        && is_related
-        && !other.ip().is_unspecified()
-        && !other.ip().is_multicast()
+fn may_contact_alternate(server: SocketAddr, other: SocketAddr) -> bool {
+    let are_both_public = is_public(server.ip()) && is_public(other.ip());
+    let is_same_network = Prefix::of_owner(server.ip()).contains(other.ip().to_canonical());
+    let is_unicast_socket = other.port() != 0 && !other.ip().is_unspecified() && !other.ip().is_multicast();
+    let is_alternate = Family::of(other) == Family::of(server) && other != server;
+    is_alternate && is_unicast_socket && (are_both_public || is_same_network)
 }
 
 /// Generates transaction IDs that are unpredictable without the seed: SHA-256 of the seed and a counter.

@@ -271,16 +271,16 @@ impl StunDriver {
                 }
                 Input::Alternate(datagram) => self.serve(&datagram, now),
                 Input::Command(Some(command)) => self.on_command(command, now),
-                Input::Resolved(depth, found) => self.check(&found, depth, now),
+                Input::Resolved(depth, lookups) => self.begin_check(&lookups, depth, now),
                 Input::Due => {}
                 Input::Datagram(None) | Input::Command(None) => return,
             }
             // This runs after every input, so that a flood of datagrams does not delay timeouts.
             self.client.handle_timeout(now);
             if self.schedule.due().is_some_and(|due| due <= now) {
-                self.begin(now);
+                self.begin_resolving(now);
             }
-            self.drain(now);
+            self.process_client_output(now);
             self.named.set_due(self.schedule.due());
             if !self.report() {
                 return;
@@ -340,8 +340,8 @@ impl StunDriver {
         }
     }
 
-    /// Starts resolving the servers' names. [`Self::check`] continues with the result.
-    fn begin(&mut self, now: Instant) {
+    /// Starts resolving the servers' names. [`Self::begin_check`] continues with the result.
+    fn begin_resolving(&mut self, now: Instant) {
         if self.config.servers.is_empty() || self.datagrams.local_addrs().is_empty() {
             // Pause until a command reports servers or sockets.
             self.schedule.pause();
@@ -352,24 +352,26 @@ impl StunDriver {
     }
 
     /// Starts a check of both families with the resolved servers.
-    fn check(&mut self, found: &[Lookup], depth: Depth, now: Instant) {
+    fn begin_check(&mut self, lookups: &[Lookup], depth: Depth, now: Instant) {
         self.resolving = None;
-        self.named.on_check(found, now);
-        let found = targets::in_order(found).into_iter().filter_map(|server| {
-            let local = targets::local(self.datagrams.local_for(server)?, server, self.datagrams.uplinks())?;
+        self.named.on_check(lookups, now);
+        // A server for which this node has no socket or no route is left out.
+        let usable = targets::in_order(lookups).into_iter().filter_map(|server| {
+            let bound = self.datagrams.local_for(server)?;
+            let local = targets::local_addr(bound, server, self.datagrams.uplinks())?;
             Some(Target { server, local })
         });
-        let mut found: Vec<Target> = found.collect();
-        self.unresponsive.sort_last(&mut found);
+        let mut servers: Vec<Target> = usable.collect();
+        self.unresponsive.sort_last(&mut servers);
         self.depth = depth;
         // If the NAT may use one external port for all destinations (endpoint-independent mapping), the
         // client skips tests that could change that port.
         self.client.keeps_port = self.findings[Family::V4 as usize].may_be_independent();
-        logs::debug!("checking the NAT with {} STUN servers: {depth:?}", found.len());
+        logs::debug!("checking the NAT with {} STUN servers: {depth:?}", servers.len());
         for family in Family::ALL {
-            let has_server = found.iter().any(|target| Family::of(target.server) == family);
+            let has_server = servers.iter().any(|target| Family::of(target.server) == family);
             self.findings[family as usize].begin(has_server, now);
-            self.client.check(family, &found, depth, now);
+            self.client.check(family, &servers, depth, now);
         }
     }
 
@@ -397,13 +399,14 @@ impl StunDriver {
     fn set_sockets(&mut self) {
         self.open_alternates();
         let Some(server) = &mut self.server else { return };
-        let seen = self.config.serve.iter().flat_map(|serve| &serve.seen);
-        let bound =
+        let external_addrs = self.config.serve.iter().flat_map(|serve| &serve.seen);
+        let bound_addrs =
             self.datagrams.local_addrs().into_iter().chain(self.alternates.iter().map(SideSocket::local));
-        server.set_sockets(bound.map(|bound| match seen.clone().find(|(b, _)| *b == bound) {
+        let socket_at = |bound: SocketAddr| match external_addrs.clone().find(|(other, _)| *other == bound) {
             Some((_, external)) => ServerSocket { bound, external: Some(*external) },
             None => ServerSocket::bound(bound),
-        }));
+        };
+        server.set_sockets(bound_addrs.map(socket_at));
     }
 
     /// Passes a datagram to the server, and sends the response.
@@ -421,21 +424,23 @@ impl StunDriver {
     }
 
     /// Sends all datagrams and handles all events of the client.
-    fn drain(&mut self, now: Instant) {
+    fn process_client_output(&mut self, now: Instant) {
         while let Some(transmit) = self.client.poll_transmit() {
             // A failure needs no handling: the client retransmits the request.
             if let Err(error) = self.datagrams.send_to(&transmit.bytes, transmit.to) {
                 logs::debug!("cannot send a STUN request to {}: {error}", transmit.to);
             }
         }
-        while let Some(found) = self.client.poll_event() {
-            match found {
-                ClientEvent::Observed(seen) => {
-                    self.unresponsive.forget(seen.server);
-                    self.named.on_result(seen.server, None, now);
-                    self.findings[Family::of(seen.server) as usize].observe(seen, now);
+        while let Some(client_event) = self.client.poll_event() {
+            match client_event {
+                ClientEvent::Observed(observation) => {
+                    self.unresponsive.forget(observation.server);
+                    self.named.on_result(observation.server, None, now);
+                    self.findings[Family::of(observation.server) as usize].observe(observation, now);
                 }
-                ClientEvent::Tested(test) => self.findings[Family::of(test.server) as usize].test(test),
+                ClientEvent::Tested(test) => {
+                    self.findings[Family::of(test.server) as usize].record_filter_test(test)
+                }
                 ClientEvent::Failed { server, cause } => {
                     let is_named = self.named.on_result(server, Some(cause), now);
                     let should_warn = self.unresponsive.remember(server) && is_named;
@@ -443,7 +448,7 @@ impl StunDriver {
                     logs::at!(level, "STUN server {server} {cause}");
                 }
                 ClientEvent::Settled(family) | ClientEvent::Done(family) => {
-                    self.conclude(family, matches!(found, ClientEvent::Done(_)), now);
+                    self.conclude(family, matches!(client_event, ClientEvent::Done(_)), now);
                 }
             }
         }
@@ -460,13 +465,13 @@ impl StunDriver {
     fn conclude(&mut self, family: Family, is_done: bool, now: Instant) {
         let is_requested = self.schedule.needs_fresh(now);
         let findings = &mut self.findings[family as usize];
-        findings.withheld = self.client.withheld(family);
+        findings.withheld_alternate = self.client.withheld(family);
         let conclusion = findings.conclude(is_done, is_requested, now);
         if conclusion.is_another_nat {
-            // The machine is behind a new NAT, which has no state for the addresses contacted so far. If its
-            // filtering is still unknown (`is_complete` is false), another check is scheduled.
+            // The machine is behind a new NAT, which has no state for the addresses contacted so far. So
+            // another check can test the filtering, if this one could not.
             self.client.forget_contacted();
-            if !conclusion.is_complete {
+            if conclusion.has_lost_filtering {
                 self.schedule.on_change(now);
             }
         }
@@ -475,9 +480,9 @@ impl StunDriver {
             self.schedule.on_change(now);
         }
         // The earliest time at which observed ports become stale, or `None` if no server has responded.
-        let fresh = self.findings.iter().filter_map(Findings::fresh_until).min();
+        let stale_at = self.findings.iter().filter_map(Findings::fresh_until).min();
         let all_done = self.findings.iter().all(|findings| findings.is_done);
-        match fresh {
+        match stale_at {
             Some(stale) => self.schedule.succeeded(stale, now),
             None if all_done => self.schedule.failed(now, fastrand::f64()),
             None => {}

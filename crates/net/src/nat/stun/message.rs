@@ -27,9 +27,14 @@ pub(super) type TransactionId = [u8; 12];
 
 /// Length of a STUN message's header: type, length, magic cookie and transaction ID.
 const HEADER_BYTES: usize = 20;
+/// The magic cookie, which tells STUN from other protocols (RFC 8489, section 5).
 const COOKIE: [u8; 4] = [0x21, 0x12, 0xa4, 0x42];
 
+/// The type of the attribute CHANGE-REQUEST.
 const CHANGE_REQUEST: u16 = 0x0003;
+/// Bytes of a CHANGE-REQUEST with its type and length.
+const CHANGE_REQUEST_BYTES: usize = 8;
+/// The type of the attribute FINGERPRINT.
 const FINGERPRINT: u16 = 0x8028;
 /// Bytes of a FINGERPRINT with its type and length.
 const FINGERPRINT_BYTES: usize = 8;
@@ -146,9 +151,8 @@ pub(super) fn request(id: TransactionId, change: Option<ChangeRequest>) -> Optio
 /// Whether a request has the form that [`request`] produces in all versions of warren: a fingerprint, an
 /// optional CHANGE-REQUEST, and nothing else.
 pub(super) fn has_warren_form(request: &Binding, bytes: &[u8]) -> bool {
-    request.has_fingerprint
-    // A CHANGE-REQUEST takes 8 bytes with its type and length.
-        && bytes.len() == HEADER_BYTES + FINGERPRINT_BYTES + request.change.map_or(0, |_| 8)
+    let change_bytes = if request.change.is_some() { CHANGE_REQUEST_BYTES } else { 0 };
+    request.has_fingerprint && bytes.len() == HEADER_BYTES + FINGERPRINT_BYTES + change_bytes
 }
 
 /// Encodes a success response. It contains the client's address in both forms (RFC 5780, section 6.1).
@@ -231,22 +235,27 @@ fn frame(bytes: &[u8]) -> Result<Frame, DecodeError> {
         if rest.is_empty() {
             return Ok(frame);
         }
-        let before = &bytes[..bytes.len() - rest.len()];
+        let preceding = &bytes[..bytes.len() - rest.len()];
+        // An attribute has a type and a length of two bytes each, and a value that is padded to four bytes.
         let (head, tail) = rest.split_at_checked(4).ok_or(DecodeError::Malformed)?;
+        let attribute_type = u16::from_be_bytes([head[0], head[1]]);
         let length = usize::from(u16::from_be_bytes([head[2], head[3]]));
         let (padded, tail) =
             tail.split_at_checked(length.next_multiple_of(4)).ok_or(DecodeError::Malformed)?;
         rest = tail;
-        let number =
+        let value_as_u32 =
             || padded[..length].try_into().map(u32::from_be_bytes).map_err(|_| DecodeError::Malformed);
-        match u16::from_be_bytes([head[0], head[1]]) {
-            FINGERPRINT if !rest.is_empty() || number()? ^ FINGERPRINT_XOR != crc32(before) => {
-                return Err(DecodeError::Fingerprint);
+        match attribute_type {
+            FINGERPRINT => {
+                let is_last_attribute = rest.is_empty();
+                if !is_last_attribute || value_as_u32()? != crc32(preceding) ^ FINGERPRINT_XOR {
+                    return Err(DecodeError::Fingerprint);
+                }
+                frame.has_fingerprint = true;
             }
-            FINGERPRINT => frame.has_fingerprint = true,
             // Only the first of repeated attributes counts (RFC 8489, section 14).
             CHANGE_REQUEST if frame.change.is_none() => {
-                let flags = number()?;
+                let flags = value_as_u32()?;
                 frame.change = Some(ChangeRequest { ip: flags & 4 != 0, port: flags & 2 != 0 });
             }
             _ => {}

@@ -85,11 +85,11 @@ impl RateLimiter {
     /// Takes a token for a response to `ip`. Returns `false` if the response must be dropped.
     pub(super) fn take(&mut self, ip: IpAddr, now: Instant) -> bool {
         let owner = Prefix::of_owner(ip);
-        let of_owner = self.owners.get(&owner).copied();
-        let Some(owner_used) = OWNER.take(of_owner, now) else { return self.take_for_survey(ip, now) };
+        let owner_bucket = self.owners.get(&owner).copied();
+        let Some(charged_owner) = OWNER.take(owner_bucket, now) else { return self.take_for_survey(ip, now) };
         // `has_share` keeps the last global tokens for the owners that have used the fewest.
         if let Some(all) = ALL.take(Some(self.all), now)
-            && rate_limit::has_share((&OWNER, of_owner), (&ALL, Some(self.all)), now)
+            && rate_limit::has_share((&OWNER, owner_bucket), (&ALL, Some(self.all)), now)
         {
             self.all = all;
         } else if let Some(reserved) = ALL.take(Some(self.reserved), now)
@@ -99,19 +99,19 @@ impl RateLimiter {
         } else {
             return false;
         }
-        rate_limit::store(&mut self.owners, limits::STUN_OWNERS, owner, owner_used);
+        rate_limit::store(&mut self.owners, limits::STUN_OWNERS, owner, charged_owner);
         true
     }
 
     /// Takes a token from the survey allowance, which only connected hosts have.
     fn take_for_survey(&mut self, ip: IpAddr, now: Instant) -> bool {
         let host = Prefix::of_host(ip);
-        if let Some(of_host) = SURVEY.take(self.surveys.get(&host).copied(), now)
+        if let Some(charged_host) = SURVEY.take(self.surveys.get(&host).copied(), now)
             && let Some(all) = SURVEYS.take(Some(self.all_surveys), now)
             && self.connected.has(ip)
         {
             self.all_surveys = all;
-            rate_limit::store(&mut self.surveys, limits::STUN_OWNERS, host, of_host);
+            rate_limit::store(&mut self.surveys, limits::STUN_OWNERS, host, charged_host);
             return true;
         }
         false

@@ -72,6 +72,7 @@ impl Schedule {
         self.is_full = true;
         self.failures = 0;
         self.stale = None;
+        // End a pause, which `not_later_than` would keep.
         self.due.get_or_insert(now + limits::STUN_CHECK);
         self.not_later_than(now + limits::STUN_SETTLE, now);
     }
@@ -79,7 +80,8 @@ impl Schedule {
     /// Keeps the external ports fresh for the next [`limits::STUN_REQUEST_TTL`].
     pub fn request_fresh(&mut self, now: Instant) {
         self.needed_until = Some(now + limits::STUN_REQUEST_TTL);
-        let due = self.stale.map_or(now, |stale| stale.checked_sub(limits::STUN_AHEAD).unwrap_or(now));
+        // Check shortly before the present ports become stale, or at once if there are none.
+        let due = self.stale.and_then(|stale| stale.checked_sub(limits::STUN_AHEAD)).unwrap_or(now);
         self.not_later_than(due.max(now), now);
     }
 
@@ -119,9 +121,9 @@ impl Schedule {
     /// Makes the next check start by `due`, but no sooner than `STUN_CHECK_LEAST` after the last one. It
     /// never postpones a check.
     fn not_later_than(&mut self, due: Instant, now: Instant) {
-        let least = self.last.map_or(now, |last| last + limits::STUN_CHECK_LEAST);
+        let earliest = self.last.map_or(now, |last| last + limits::STUN_CHECK_LEAST);
         // A paused schedule stays paused.
-        self.due = self.due.map(|before| before.min(due.max(least)));
+        self.due = self.due.map(|scheduled| scheduled.min(due.max(earliest)));
     }
 }
 

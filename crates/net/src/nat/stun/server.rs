@@ -83,8 +83,13 @@ pub struct ServerCounters {
     pub ignored: u32,
 }
 
-/// Selects a counter.
-type Counter = fn(&mut ServerCounters) -> &mut u32;
+/// Why a datagram gets no response.
+#[derive(Clone, Copy)]
+enum DropReason {
+    /// See [`ServerCounters::ignored`].
+    Ignored,
+    RateLimited,
+}
 
 /// The state of the STUN server: its sockets, rate limits and counters.
 #[derive(Debug)]
@@ -126,49 +131,47 @@ impl Server {
         bytes: &[u8],
         now: Instant,
     ) -> Option<OutboundResponse> {
-        let (reply, is_refusal) = match self.respond(from, to, bytes, now) {
-            Ok(response) => response,
-            Err(counter) => {
-                let counter = counter(&mut self.counters);
-                *counter = counter.wrapping_add(1);
-                return None;
-            }
+        let result = self.respond(from, to, bytes, now);
+        let counter = match &result {
+            Ok((_, is_refusal)) if *is_refusal => &mut self.counters.refused,
+            Ok(_) => &mut self.counters.answered,
+            Err(DropReason::Ignored) => &mut self.counters.ignored,
+            Err(DropReason::RateLimited) => &mut self.counters.rationed,
         };
-        let ServerCounters { answered, refused, .. } = &mut self.counters;
-        let counter = if is_refusal { refused } else { answered };
         *counter = counter.wrapping_add(1);
-        Some(reply)
+        result.ok().map(|(response, _)| response)
     }
 
-    /// Builds the response, and returns it with whether it is an error response. If the datagram is dropped,
-    /// returns the counter to increment.
+    /// Builds the response, and returns it with whether it is an error response.
     fn respond(
         &mut self,
         from: SocketAddr,
         to: SocketAddr,
         bytes: &[u8],
         now: Instant,
-    ) -> Result<(OutboundResponse, bool), Counter> {
-        let ignored: Counter = |counters| &mut counters.ignored;
+    ) -> Result<(OutboundResponse, bool), DropReason> {
         if message::is_response(bytes) || !is_client(from) {
-            return Err(ignored);
+            return Err(DropReason::Ignored);
         }
-        let request = message::decode(bytes).map_err(|_| ignored)?;
+        let request = message::decode(bytes).map_err(|_| DropReason::Ignored)?;
         if request.class != Class::Request || !request.is_binding {
-            return Err(ignored);
+            return Err(DropReason::Ignored);
         }
-        let socket = self.sockets.iter().find(|socket| socket.receives(to)).copied();
-        let socket = socket.map(|socket| socket.reached_at(to.ip()));
-        let socket = socket.unwrap_or(ServerSocket { bound: to, external: None });
+        let socket = match self.sockets.iter().find(|socket| socket.receives(to)) {
+            Some(socket) => socket.reached_at(to.ip()),
+            None => ServerSocket { bound: to, external: None },
+        };
         let change = request.change.unwrap_or_default();
-        let other = self.other(socket, to.ip(), message::has_warren_form(&request, bytes));
+        let other = self.other_address(socket, to.ip(), message::has_warren_form(&request, bytes));
         let mut unknown = request.unknown;
         // `source` is the socket to respond from. A CHANGE-REQUEST is honoured only if this client is offered
         // an OTHER-ADDRESS.
         let source = if change == ChangeRequest::default() {
             Some(socket)
+        } else if other.is_some() {
+            self.alternate(socket, change, to.ip())
         } else {
-            other.and(self.alternate(socket, change, to.ip()))
+            None
         };
         if source.is_none() {
             // RFC 5780, section 6.1: without an alternate address, the attribute counts as unknown.
@@ -189,31 +192,46 @@ impl Server {
             }
             _ => (socket.bound, message::unknown_attributes(request.id, &unknown, request.has_fingerprint)),
         };
-        let bytes = bytes.filter(|bytes| bytes.len() <= limits::STUN_ANSWER_BYTES).ok_or(ignored)?;
+        let bytes =
+            bytes.filter(|bytes| bytes.len() <= limits::STUN_ANSWER_BYTES).ok_or(DropReason::Ignored)?;
         if !self.limiter.take(from.ip(), now) {
-            return Err(|counters| &mut counters.rationed);
+            return Err(DropReason::RateLimited);
         }
         Ok((OutboundResponse { from: from_socket, to: from, bytes }, is_refusal))
     }
 
     /// Returns the socket whose address differs from that of `socket` exactly as `change` requests.
-    fn alternate(&self, socket: ServerSocket, change: ChangeRequest, at: IpAddr) -> Option<ServerSocket> {
+    fn alternate(
+        &self,
+        socket: ServerSocket,
+        change: ChangeRequest,
+        reached_ip: IpAddr,
+    ) -> Option<ServerSocket> {
         let own = socket.external?;
-        self.others(own, at).find(|(_, differs)| *differs == change).map(|(other, _)| other)
+        self.sockets_with_differences(own, reached_ip)
+            .find(|(_, differs)| *differs == change)
+            .map(|(other, _)| other)
     }
 
     /// Returns the OTHER-ADDRESS (RFC 5780, section 7.4), which differs in both IP address and port. For
     /// warren's client, a different port is enough.
-    fn other(&self, socket: ServerSocket, at: IpAddr, is_warren: bool) -> Option<SocketAddr> {
-        let port = if is_warren { self.alternate(socket, ChangeRequest::PORT, at) } else { None };
-        self.alternate(socket, ChangeRequest::BOTH, at).or(port)?.external
+    fn other_address(&self, socket: ServerSocket, reached_ip: IpAddr, is_warren: bool) -> Option<SocketAddr> {
+        let mut alternate = self.alternate(socket, ChangeRequest::BOTH, reached_ip);
+        if alternate.is_none() && is_warren {
+            alternate = self.alternate(socket, ChangeRequest::PORT, reached_ip);
+        }
+        alternate?.external
     }
 
-    /// Returns the sockets in the family of `own`, each with how its address differs from `own`. `at` is the
-    /// address at which the client reached this machine.
-    fn others(&self, own: SocketAddr, at: IpAddr) -> impl Iterator<Item = (ServerSocket, ChangeRequest)> {
+    /// Returns the sockets in the family of `own`, each with how its address differs from `own`.
+    /// `reached_ip` is the address at which the client reached this machine.
+    fn sockets_with_differences(
+        &self,
+        own: SocketAddr,
+        reached_ip: IpAddr,
+    ) -> impl Iterator<Item = (ServerSocket, ChangeRequest)> {
         self.sockets.iter().filter_map(move |socket| {
-            let socket = socket.reached_at(at);
+            let socket = socket.reached_at(reached_ip);
             let other = socket.external.filter(|other| other.is_ipv4() == own.is_ipv4())?;
             Some((socket, ChangeRequest { ip: other.ip() != own.ip(), port: other.port() != own.port() }))
         })

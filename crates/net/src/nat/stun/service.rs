@@ -41,7 +41,7 @@ pub struct StunService {
     /// The servers that the user configured.
     named: Vec<ServerName>,
     /// All servers in use: the configured ones, followed by peers.
-    current: Vec<ServerName>,
+    servers_in_use: Vec<ServerName>,
     /// The latest verdict on the NAT of each family.
     verdicts: LinearMap<Family, Verdict, { limits::FAMILIES }>,
 }
@@ -55,7 +55,7 @@ impl StunService {
     ) -> Self {
         let named = settings.stun_servers.to_vec();
         let driver = datagrams.and_then(|datagrams| start(settings, datagrams, streams));
-        StunService { driver, current: named.clone(), named, verdicts: LinearMap::new() }
+        StunService { driver, servers_in_use: named.clone(), named, verdicts: LinearMap::new() }
     }
 
     /// Waits for the next event.
@@ -120,9 +120,9 @@ impl StunService {
                 servers.push(server);
             }
         }
-        if servers != self.current {
+        if servers != self.servers_in_use {
             driver.set_servers(servers.clone(), self.named.len());
-            self.current = servers;
+            self.servers_in_use = servers;
         }
     }
 
@@ -154,8 +154,8 @@ impl StunService {
     /// arrive.
     pub fn is_address_dependent(&self, addr: &Multiaddr) -> bool {
         let Some(seen) = quic_socket(addr).map(SocketAddr::from) else { return false };
-        let of_port = self.verdicts.values().find(|verdict| verdict.external.contains(&seen));
-        of_port.is_some_and(Verdict::is_address_dependent)
+        let verdict_on_addr = self.verdicts.values().find(|verdict| verdict.external.contains(&seen));
+        verdict_on_addr.is_some_and(Verdict::is_address_dependent)
     }
 }
 
@@ -183,7 +183,7 @@ fn start(settings: &Settings<'_>, datagrams: Datagrams, streams: &Streams) -> Op
 /// wildcard is replaced by the machine's best address.
 fn server_config(settings: &Settings<'_>) -> Serve {
     let own = transport::local_networks().unwrap_or_default();
-    let ip_for = |family: Family| {
+    let best_ip_for = |family: Family| {
         let external = settings.external.iter().filter_map(scope::ip_of);
         let own = own.iter().map(|(ip, _)| *ip);
         let of_family = |ip: &IpAddr| Family::of((*ip, 0).into()) == family && !needs_zone(*ip);
@@ -193,17 +193,18 @@ fn server_config(settings: &Settings<'_>) -> Serve {
     };
     let mut serve = Serve::default();
     for (bound, port) in settings.listen.iter().filter_map(quic_socket) {
-        let ip = if bound.is_unspecified() { ip_for(Family::of((bound, 0).into())) } else { Some(bound) };
+        let ip =
+            if bound.is_unspecified() { best_ip_for(Family::of((bound, 0).into())) } else { Some(bound) };
         let Some(ip) = ip else { continue };
         // If the system chose the port, clients do not know the next one.
         if port == 0 {
             continue;
         }
-        let Some(beside) = port.checked_add(1) else { continue };
+        let Some(next_port) = port.checked_add(1) else { continue };
         // `beside` lists the server's extra sockets, and `seen` pairs each bound address with the address
         // that clients use.
-        serve.beside.push((bound, beside).into());
-        serve.seen.extend([port, beside].map(|port| ((bound, port).into(), (ip, port).into())));
+        serve.beside.push((bound, next_port).into());
+        serve.seen.extend([port, next_port].map(|port| ((bound, port).into(), (ip, port).into())));
     }
     serve
 }

@@ -27,6 +27,9 @@ use crate::{
     },
 };
 
+/// The external port of a request that has had no response. No NAT assigns port 0.
+const NO_RESPONSE: u16 = 0;
+
 /// The result of a survey.
 #[derive(Clone, Copy)]
 pub(super) struct Survey {
@@ -35,6 +38,15 @@ pub(super) struct Survey {
     pub(super) is_independent: bool,
     /// The most recent mapping. A sequential NAT continues from its port.
     pub(super) last: Observation,
+}
+
+impl Survey {
+    /// Whether this result still applies to a NAT that has assigned `external`: the IP address is the same,
+    /// and the port is in or near the block, if there is one.
+    pub(super) fn covers(&self, external: SocketAddr) -> bool {
+        external.ip() == self.last.mapped.ip()
+            && self.block.is_none_or(|block| block.is_near(external.port()))
+    }
 }
 
 /// Chooses the two servers for a survey, or returns `None` if no survey is needed.
@@ -59,30 +71,38 @@ pub(super) fn servers(verdict: &Verdict, withheld: Option<SocketAddr>) -> Option
 /// Surveys the NAT. Returns `None` if too few requests were answered.
 pub(super) async fn run(servers: [Observation; 2], uplinks: UplinkTable) -> Option<Survey> {
     let mut samples = Samples::default();
-    while let count @ 1.. = samples.next_round() {
+    while let count @ 1.. = samples.sockets_for_next_round() {
         let mut round = Round::send(count, &servers, &uplinks)?;
-        while round.mapped.contains(&0) && Instant::now() < round.until {
+        while round.mapped.contains(&NO_RESPONSE) && Instant::now() < round.deadline {
             Delay::new(limits::SURVEY_POLL).await;
             round.receive(&servers);
         }
-        let before = samples.external.len();
+        let earlier_responses = samples.external.len();
         samples.sent += round.mapped.len();
-        for (n, port) in round.mapped.iter().enumerate().filter(|(_, port)| **port != 0) {
-            samples.add(round.sockets[n / 2].local_addr().ok()?.port(), n % 2 == 0, *port);
+        for (request, &external_port) in round.mapped.iter().enumerate() {
+            if external_port != NO_RESPONSE {
+                let local_port = round.sockets[request / 2].local_addr().ok()?.port();
+                let is_to_first_server = request % 2 == 0;
+                samples.add(local_port, is_to_first_server, external_port);
+            }
         }
-        // At least half of the requests went unanswered: a server is rate-limiting, or the block is
-        // exhausted.
-        if samples.external.len() - before <= count {
+        // Each socket has sent two requests. If at least half of them went unanswered, a server is
+        // rate-limiting, or the block is exhausted.
+        let new_responses = samples.external.len() - earlier_responses;
+        if new_responses <= count {
             break;
         }
     }
     logs::debug!("{} of {} requests of the survey had a response", samples.external.len(), samples.sent);
     let mut last = servers[1];
-    // Takes the latest port, but only if more than half of the first round's requests were answered.
-    let port = *samples.external.get(limits::SURVEY_FIRST_SOCKETS..)?.last()?;
+    // The first round has two requests for each socket, and more than half of them must have been answered.
+    if samples.external.len() <= limits::SURVEY_FIRST_SOCKETS {
+        return None;
+    }
+    let latest_port = *samples.external.last()?;
     let is_independent = samples.is_independent();
     if !is_independent {
-        last.mapped.set_port(port);
+        last.mapped.set_port(latest_port);
     }
     Some(Survey { block: samples.block(), is_independent, last })
 }
@@ -108,8 +128,8 @@ pub(crate) fn socket_by(to: IpAddr, uplinks: &UplinkTable) -> std::io::Result<Ud
 /// The mappings observed so far, in the order of their requests.
 #[derive(Default)]
 struct Samples {
-    /// For each mapping, the local port and whether the request went to the first server.
-    local: Vec<(u16, bool)>,
+    /// For each mapping, the request that created it.
+    requests: Vec<SampleRequest>,
     /// For each mapping, the external port.
     external: Vec<u16>,
     /// Number of requests sent, whether answered or not.
@@ -118,23 +138,35 @@ struct Samples {
     reuses_ports: bool,
 }
 
+/// From which socket a request was sent, and to which server.
+struct SampleRequest {
+    local_port: u16,
+    is_to_first_server: bool,
+}
+
 impl Samples {
     /// Records a mapping, and detects port reuse. No NAT gives two sockets the same port towards the same
     /// server, so only a port shared across the two servers counts.
-    fn add(&mut self, local: u16, is_first: bool, external: u16) {
-        let mut earlier = self.local.iter().zip(&self.external);
-        self.reuses_ports |=
-            earlier.any(|(other, port)| *port == external && other.0 != local && other.1 != is_first);
-        self.local.push((local, is_first));
-        self.external.push(external);
+    fn add(&mut self, local_port: u16, is_to_first_server: bool, external_port: u16) {
+        for (earlier, earlier_external_port) in self.requests.iter().zip(&self.external) {
+            let is_other_socket = earlier.local_port != local_port;
+            let is_other_server = earlier.is_to_first_server != is_to_first_server;
+            if *earlier_external_port == external_port && is_other_socket && is_other_server {
+                self.reuses_ports = true;
+            }
+        }
+        self.requests.push(SampleRequest { local_port, is_to_first_server });
+        self.external.push(external_port);
     }
 
     /// Whether every socket that got both responses had the same external port for both. False if no socket
     /// did.
     fn is_independent(&self) -> bool {
-        let has_both = |n: &usize| self.local[n - 1].0 == self.local[*n].0;
-        let mut seconds = (1..self.local.len()).filter(has_both).peekable();
-        seconds.peek().is_some() && seconds.all(|n| self.external[n - 1] == self.external[n])
+        // The two responses of one socket are next to each other.
+        let is_second_of_socket = |n: &usize| self.requests[n - 1].local_port == self.requests[*n].local_port;
+        let mut second_responses = (1..self.requests.len()).filter(is_second_of_socket).peekable();
+        second_responses.peek().is_some()
+            && second_responses.all(|n| self.external[n - 1] == self.external[n])
     }
 
     /// Returns the block of the observed ports, unless they are endpoint-independent or sequential.
@@ -153,14 +185,16 @@ impl Samples {
     /// Returns the number of sockets for the next round, or 0 if the survey is finished. While the ports look
     /// like a block, it goes on for up to `block.samples()` requests, two from each socket. It ends earlier
     /// once a port was reused and at least `2 * SURVEY_SOCKETS` requests were sent.
-    fn next_round(&self) -> usize {
-        match self.block() {
-            _ if self.sent == 0 => limits::SURVEY_FIRST_SOCKETS,
-            Some(block) if !self.reuses_ports || self.sent < 2 * limits::SURVEY_SOCKETS => {
-                (block.samples().saturating_sub(self.sent) / 2).min(limits::SURVEY_SOCKETS)
-            }
-            _ => 0,
+    fn sockets_for_next_round(&self) -> usize {
+        if self.sent == 0 {
+            return limits::SURVEY_FIRST_SOCKETS;
         }
+        let Some(block) = self.block() else { return 0 };
+        if self.reuses_ports && self.sent >= 2 * limits::SURVEY_SOCKETS {
+            return 0;
+        }
+        let requests_left = block.samples().saturating_sub(self.sent);
+        (requests_left / 2).min(limits::SURVEY_SOCKETS)
     }
 }
 
@@ -169,15 +203,16 @@ struct Round {
     sockets: Vec<UdpSocket>,
     /// The ID of all requests, except for the first byte, which is their number.
     id: TransactionId,
-    /// The external port for each request, or 0 while there is no response.
+    /// The external port for each request, or [`NO_RESPONSE`].
     mapped: Vec<u16>,
     /// When the round stops waiting.
-    until: Instant,
+    deadline: Instant,
 }
 
 impl Round {
     fn send(count: usize, servers: &[Observation; 2], uplinks: &UplinkTable) -> Option<Round> {
-        let (mut id, mut sockets): (TransactionId, _) = (random::bytes().ok()?, Vec::new());
+        let mut id: TransactionId = random::bytes().ok()?;
+        let mut sockets = Vec::new();
         for n in 0..2 * count {
             if n % 2 == 0 {
                 sockets.push(socket_by(servers[0].server.ip(), uplinks).ok()?);
@@ -186,8 +221,8 @@ impl Round {
             // A request that cannot be sent counts as lost.
             let _ = sockets[n / 2].send_to(&message::request(id, None)?, servers[n % 2].server);
         }
-        let until = Instant::now() + limits::SURVEY_PATIENCE;
-        Some(Round { sockets, id, mapped: vec![0; 2 * count], until })
+        let deadline = Instant::now() + limits::SURVEY_PATIENCE;
+        Some(Round { sockets, id, mapped: vec![NO_RESPONSE; 2 * count], deadline })
     }
 
     /// Reads the responses that have arrived, without blocking.
@@ -195,18 +230,22 @@ impl Round {
         let mut buffer = [0; DATAGRAM_BYTES];
         // Each socket is read twice, once for each of its requests. The responses may come in either order.
         for turn in 0..self.mapped.len() {
-            if let Ok((len, from)) = self.sockets[turn / 2].recv_from(&mut buffer)
-                && let Ok(response) = message::decode(&buffer[..len])
-                && let (n, Some(mapped)) = (usize::from(response.id[0]), response.mapped)
-                && (n / 2 == turn / 2 && response.id[1..] == self.id[1..])
-                && (from == servers[n % 2].server && mapped.ip() == servers[0].mapped.ip())
-            {
-                self.mapped[n] = mapped.port();
+            let socket_index = turn / 2;
+            let Ok((len, from)) = self.sockets[socket_index].recv_from(&mut buffer) else { continue };
+            let Ok(response) = message::decode(&buffer[..len]) else { continue };
+            let Some(mapped) = response.mapped else { continue };
+            let request = usize::from(response.id[0]);
+            let answers_this_socket = request / 2 == socket_index && response.id[1..] == self.id[1..];
+            let is_from_server = from == servers[request % 2].server;
+            let has_same_external_ip = mapped.ip() == servers[0].mapped.ip();
+            if answers_this_socket && is_from_server && has_same_external_ip {
+                self.mapped[request] = mapped.port();
             }
         }
         // With more than half of the responses, both servers have responded.
-        if self.mapped.iter().filter(|port| **port != 0).count() > self.sockets.len() {
-            self.until = self.until.min(Instant::now() + limits::SURVEY_STRAGGLERS);
+        let responses = self.mapped.iter().filter(|port| **port != NO_RESPONSE).count();
+        if responses > self.sockets.len() {
+            self.deadline = self.deadline.min(Instant::now() + limits::SURVEY_STRAGGLERS);
         }
     }
 }
@@ -218,7 +257,7 @@ mod tests {
     /// Surveys a NAT that gives request `n` this port.
     fn survey(mut port: impl FnMut(usize) -> u16) -> Samples {
         let mut samples = Samples::default();
-        while let count @ 1.. = samples.next_round() {
+        while let count @ 1.. = samples.sockets_for_next_round() {
             (samples.sent..samples.sent + 2 * count)
                 .for_each(|n| samples.add(n as u16 / 2, n % 2 == 0, port(n)));
             samples.sent += 2 * count;

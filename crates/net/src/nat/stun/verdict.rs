@@ -235,21 +235,21 @@ impl Evidence {
         }
         let earlier = self.earlier.filter(|earlier| self.is_same_nat(earlier));
         let is_recent = |at: Instant| now.saturating_duration_since(at) < limits::STUN_BEHAVIOUR;
-        let latest = self.observations.iter().map(|seen| seen.at).max();
-        let (mapping, mapping_at) = match (mapping(&self.observations), latest) {
+        let observed_at = self.observations.iter().map(|seen| seen.at).max();
+        let (mapping, mapping_at) = match (mapping(&self.observations), observed_at) {
             (Mapping::Unknown(why), _) => {
                 let recent = earlier.and_then(|earlier| earlier.mapping).filter(|(_, at)| is_recent(*at));
                 recent.map_or((Mapping::Unknown(why), None), |(mapping, at)| (mapping, Some(at)))
             }
             (mapping, at) => (mapping, at),
         };
-        let tested = self.tests.iter().map(|test| test.at).max();
+        let tested_at = self.tests.iter().map(|test| test.at).max();
         let (filtering, filtering_at) = match filtering(&self.tests) {
             Filtering::Unknown => {
                 let recent = earlier.and_then(|earlier| earlier.filtering).filter(|(_, at)| is_recent(*at));
                 recent.map_or((Filtering::Unknown, None), |(filtering, at)| (filtering, Some(at)))
             }
-            filtering => (filtering, tested),
+            filtering => (filtering, tested_at),
         };
         Verdict {
             family: self.family,
@@ -284,33 +284,50 @@ fn fresh_until(observations: &[Observation]) -> Option<Instant> {
 /// any NAT.
 fn mapping(observations: &[Observation]) -> Mapping {
     let Some(first) = observations.first() else { return Mapping::Unknown(UnknownReason::NoResponse) };
-    let seen: Vec<&Observation> = observations.iter().filter(|seen| seen.local == first.local).collect();
-    if seen.iter().all(|seen| seen.mapped == seen.local) {
+    let comparable: Vec<&Observation> =
+        observations.iter().filter(|seen| seen.local == first.local).collect();
+    if comparable.iter().all(|seen| seen.mapped == seen.local) {
         return Mapping::NoNat;
     }
-    let pairs = || seen.iter().enumerate().flat_map(|(i, a)| seen[i + 1..].iter().map(move |b| (a, b)));
-    let is_one_ip = |(a, b): &(&&Observation, &&Observation)| a.server.ip() == b.server.ip();
-    let differ = |(a, b): (&&Observation, &&Observation)| a.mapped != b.mapped;
-    if pairs().any(differ) {
-        // If two ports of one server address see the same external address, only the server's IP address matters.
-        let mut siblings = pairs().filter(is_one_ip).peekable();
-        return if siblings.peek().is_some() && !siblings.any(differ) {
-            Mapping::AddressDependent
-        } else {
-            Mapping::AddressAndPortDependent
-        };
+    // What the pairs of observations show.
+    let mut has_two_server_ips = false;
+    let mut has_two_ports_of_one_ip = false;
+    let mut differs_anywhere = false;
+    let mut differs_by_port = false;
+    for (index, a) in comparable.iter().enumerate() {
+        for b in &comparable[index + 1..] {
+            let differs = a.mapped != b.mapped;
+            differs_anywhere |= differs;
+            if a.server.ip() == b.server.ip() {
+                has_two_ports_of_one_ip = true;
+                differs_by_port |= differs;
+            } else {
+                has_two_server_ips = true;
+            }
+        }
     }
-    match pairs().next() {
-        None => Mapping::Unknown(UnknownReason::OneServer),
-        Some(_) if pairs().all(|pair| is_one_ip(&pair)) => Mapping::Unknown(UnknownReason::OneAddress),
-        Some(_) => Mapping::EndpointIndependent,
+    if differs_anywhere {
+        // If two ports of one server address see the same external address, only the server's IP address
+        // matters. Without such a pair, the worse case is assumed.
+        let ignores_port = has_two_ports_of_one_ip && !differs_by_port;
+        if ignores_port { Mapping::AddressDependent } else { Mapping::AddressAndPortDependent }
+    } else if has_two_server_ips {
+        Mapping::EndpointIndependent
+    } else if has_two_ports_of_one_ip {
+        Mapping::Unknown(UnknownReason::OneAddress)
+    } else {
+        Mapping::Unknown(UnknownReason::OneServer)
     }
 }
 
 /// Derives the filtering behaviour from the tests (RFC 5780, section 4.4).
 fn filtering(tests: &[FilterTest]) -> Filtering {
-    let outcome = |change| tests.iter().rev().find(|test| test.change == change).map(|test| test.is_answered);
-    match (outcome(ChangeRequest::BOTH), outcome(ChangeRequest::PORT)) {
+    // `None` if that test was not made.
+    let was_answered =
+        |change| tests.iter().rev().find(|test| test.change == change).map(|test| test.is_answered);
+    let from_other_ip = was_answered(ChangeRequest::BOTH);
+    let from_other_port = was_answered(ChangeRequest::PORT);
+    match (from_other_ip, from_other_port) {
         (Some(true), _) => Filtering::EndpointIndependent,
         (_, Some(true)) => Filtering::AddressDependent,
         (_, Some(false)) => Filtering::AddressAndPortDependent,

@@ -30,8 +30,9 @@ pub(super) struct ProbeTarget {
 /// The inputs and results of one examination. [`Self::run`] fills in the results.
 #[derive(Default)]
 pub(super) struct Examination {
-    /// The configured addresses, which may contain host names. They are resolved if no target responds.
-    pub(super) named: Vec<Multiaddr>,
+    /// The configured addresses that this examination has not resolved yet. They may contain host names, and
+    /// are resolved if no target responds.
+    pub(super) unresolved: Vec<Multiaddr>,
     /// The addresses to probe. Results of earlier lookups are kept, since the name server may be behind the
     /// dead uplink.
     pub(super) targets: Vec<ProbeTarget>,
@@ -51,6 +52,20 @@ pub(super) struct Examination {
     pub(super) nat64: Option<nat64::Prefix>,
 }
 
+/// A socket that probes one target through one uplink.
+struct ProbeSocket {
+    socket: Socket,
+    is_quic: bool,
+    interface: NonZeroU32,
+}
+
+impl ProbeSocket {
+    /// Whether the target has sent a datagram, or has accepted the TCP connection.
+    fn has_answer(&self) -> bool {
+        if self.is_quic { self.socket.recv(&mut []).is_ok() } else { self.socket.peer_addr().is_ok() }
+    }
+}
+
 impl Examination {
     pub(super) async fn run(mut self, uplinks: UplinkTable) -> Self {
         if self.needs_advertisement {
@@ -59,19 +74,21 @@ impl Examination {
             let _ = solicit_router();
         }
         if self.needs_nat64 {
-            // `true` asks for IPv6 addresses. The name has only IPv4 ones, so any answer was made up for a
-            // NAT64, and contains its prefix (RFC 7050).
-            self.nat64 = dns::of_family(nat64::WELL_KNOWN_NAME, true).await.iter().find_map(|ip| match ip {
-                IpAddr::V6(ip) => nat64::Prefix::of_well_known(*ip),
-                IpAddr::V4(_) => None,
-            });
+            // The name has only IPv4 addresses, so any IPv6 address in the answer was made up for a NAT64,
+            // and contains its prefix (RFC 7050).
+            let is_ipv6 = true;
+            self.nat64 =
+                dns::of_family(nat64::WELL_KNOWN_NAME, is_ipv6).await.iter().find_map(|ip| match ip {
+                    IpAddr::V6(ip) => nat64::Prefix::of_well_known(*ip),
+                    IpAddr::V4(_) => None,
+                });
         }
         // Probe the known targets first: a DNS lookup through a dead uplink would delay failover.
         loop {
             self.probe(&uplinks).await;
             let known = self.targets.clone();
             while !self.has_answer
-                && let Some(addr) = self.named.pop()
+                && let Some(addr) = self.unresolved.pop()
             {
                 let addrs = dns::resolve(addr, Default::default()).await.unwrap_or_default();
                 // Each target goes to the front, so the first record is added last.
@@ -79,6 +96,7 @@ impl Examination {
                     self.add_target(addr);
                 }
             }
+            // Probe again only if the lookups have found a new target.
             if self.targets.iter().all(|target| known.contains(target)) {
                 return self;
             }
@@ -99,20 +117,20 @@ impl Examination {
         for interface in &self.interfaces {
             for target in &self.targets {
                 if let Ok(socket) = connect(*interface, *target) {
-                    sockets.push((socket, target.is_quic, *interface));
+                    sockets.push(ProbeSocket { socket, is_quic: target.is_quic, interface: *interface });
                 }
             }
             for _ in 0..limits::UPLINK_PROBES {
-                for (socket, is_quic, _) in &sockets {
-                    if *is_quic {
-                        send_quic_probe(socket);
+                // For TCP, the kernel repeats the SYN.
+                for probe in &sockets {
+                    if probe.is_quic {
+                        send_quic_probe(&probe.socket);
                     }
                 }
                 Delay::new(limits::UPLINK_PROBE_PACE).await;
-                if let Some((.., first)) =
-                    sockets.iter().find(|(socket, is_quic, _)| has_answered(socket, *is_quic))
-                {
-                    self.working = Some(*first);
+                // The sockets are in the order of the interfaces, so this finds the best one that works.
+                if let Some(answered) = sockets.iter().find(|probe| probe.has_answer()) {
+                    self.working = Some(answered.interface);
                     self.has_answer = true;
                     return;
                 }
@@ -125,12 +143,12 @@ impl Examination {
         }
     }
 
+    /// Puts an address at the front of the targets, if it is new, public and IPv4.
     fn add_target(&mut self, addr: &Multiaddr) {
-        if let Some(ip) = scope::ip_of(addr).filter(|ip| ip.is_ipv4() && scope::is_public(*ip))
-            && let Some(Protocol::Tcp(port) | Protocol::Udp(port)) = addr.iter().nth(1)
-            && let target = (ProbeTarget { addr: SocketAddr::new(ip, port), is_quic: scope::is_quic(addr) })
-            && !self.targets.contains(&target)
-        {
+        let Some(ip) = scope::ip_of(addr).filter(|ip| ip.is_ipv4() && scope::is_public(*ip)) else { return };
+        let Some(Protocol::Tcp(port) | Protocol::Udp(port)) = addr.iter().nth(1) else { return };
+        let target = ProbeTarget { addr: SocketAddr::new(ip, port), is_quic: scope::is_quic(addr) };
+        if !self.targets.contains(&target) {
             self.targets.insert(0, target);
             self.targets.truncate(limits::UPLINK_TARGETS);
         }
@@ -157,10 +175,6 @@ fn send_quic_probe(socket: &Socket) {
     packet[..6].copy_from_slice(&[0xc0, 0x1a, 0x2a, 0x3a, 0x4a, 8]);
     // A packet that cannot be sent counts as lost.
     let _ = socket.send(&packet);
-}
-
-fn has_answered(socket: &Socket, is_quic: bool) -> bool {
-    if is_quic { socket.recv(&mut []).is_ok() } else { socket.peer_addr().is_ok() }
 }
 
 /// Solicits a router advertisement (RFC 4861, section 4.1), because the kernel does not keep the PREF64

@@ -111,8 +111,8 @@ struct Attempt {
     /// The next tick.
     due: Instant,
     /// The TTL of openers, or 0 before the first tick.
-    hops: u8,
-    /// The socket of the scout in flight, whose TTL is `hops + 1`.
+    opener_ttl: u8,
+    /// The socket of the scout in flight, whose TTL is `opener_ttl + 1`.
     scout: Option<UdpSocket>,
     /// The handle of the guess, once one has started. Dropping it cancels the guess.
     guess: Option<async_channel::Sender<()>>,
@@ -122,9 +122,9 @@ struct Attempt {
 #[derive(Default)]
 struct Schedule {
     /// Remaining ticks for which this node's NAT is kept open.
-    open_ticks: u32,
-    /// Ticks since [`Stage::Go`].
-    go: Option<u32>,
+    open_ticks_left: u32,
+    /// `None` before [`Stage::Go`], and again once the approach has timed out.
+    ticks_since_go: Option<u32>,
     /// Whether this node went through [`Stage::Open`], which means that the peer reached `Go` first.
     is_caller: bool,
     /// Whether the peer is connected. The approach is kept for a while, so that a late `Go` does not start a
@@ -135,14 +135,12 @@ struct Schedule {
 /// The actions that are due at one tick.
 #[derive(Default)]
 struct TickActions {
-    /// Send openers.
-    opens: bool,
-    /// Dial the peer.
-    dials: bool,
-    /// Start a guess, if one is allowed.
-    guesses: bool,
-    /// The approach has timed out.
-    has_missed: bool,
+    /// Whether to send openers.
+    should_open: bool,
+    should_dial: bool,
+    /// Whether a guess may start, as far as the timing is concerned.
+    may_start_guess: bool,
+    has_timed_out: bool,
 }
 
 impl Traversal {
@@ -172,7 +170,7 @@ impl Traversal {
                 attempt.due = now + APPROACH_TICK;
                 attempt.tick(&mut self.hole_punch.udp, now, metrics, actions);
             }
-            attempt.schedule.open_ticks > 0 || attempt.schedule.go.is_some()
+            attempt.schedule.is_running()
         });
     }
 }
@@ -200,7 +198,8 @@ impl Approaches {
             metrics.punched(PunchMethod::Dcutr, PunchOutcome::Opened);
         }
         // Skip the ticks that dial or guess. The attempt stays until `APPROACH_END`.
-        attempt.schedule = Schedule { go: Some(APPROACH_GO), is_connected: true, ..Schedule::default() };
+        attempt.schedule =
+            Schedule { ticks_since_go: Some(APPROACH_GO), is_connected: true, ..Schedule::default() };
         is_punched
     }
 
@@ -220,6 +219,7 @@ impl Approaches {
         if let Some(at) = self.0.iter().position(|attempt| attempt.approach.peer == approach.peer) {
             let attempt = &mut self.0[at];
             if attempt.approach.targets().eq(approach.targets()) {
+                // The addresses are the same, so the attempt continues, and keeps the trust that it has.
                 approach.may_guess |= attempt.approach.may_guess;
                 attempt.approach = approach;
                 return attempt.schedule.enter(approach.stage);
@@ -240,7 +240,7 @@ impl Approaches {
         }
         let mut schedule = Schedule::default();
         schedule.enter(approach.stage);
-        self.0.push(Attempt { approach, schedule, due: now, hops: 0, scout: None, guess: None });
+        self.0.push(Attempt { approach, schedule, due: now, opener_ttl: 0, scout: None, guess: None });
     }
 }
 
@@ -274,18 +274,21 @@ impl Attempt {
         actions: &mut Vec<Action>,
     ) {
         let Approach { peer, may_guess, .. } = self.approach;
-        let steps = self.schedule.tick(self.approach.is_port_unknown());
-        let has_raised_ttl = self.scout(&udp.uplinks);
+        let due_actions = self.schedule.tick(self.approach.is_port_unknown());
+        let has_raised_ttl = self.advance_scouting(&udp.uplinks);
         let mut addrs = Vec::new();
         for to in self.approach.targets() {
-            if steps.opens || has_raised_ttl {
-                udp.send_opener(to, self.hops);
+            if due_actions.should_open || has_raised_ttl {
+                udp.send_opener(to, self.opener_ttl);
             }
-            if steps.dials && to.is_ipv4() && self.approach.is_port_unknown() {
+            if !due_actions.should_dial {
+                continue;
+            }
+            if to.is_ipv4() && self.approach.is_port_unknown() {
                 // The port is unknown, so this node cannot dial. It sends an opener with a full TTL instead,
                 // since a filter may be too many hops away for the ordinary openers.
                 udp.send_opener(to, u8::MAX);
-            } else if steps.dials {
+            } else {
                 addrs.push(quic_addr(to));
             }
         }
@@ -294,36 +297,40 @@ impl Attempt {
             let opts = DialOpts::peer_id(peer).addresses(addrs).condition(PeerCondition::Always);
             actions.push(Action::Dial(opts.build()));
         }
-        if steps.guesses
+        if due_actions.may_start_guess
             && may_guess
-            && let Some(guess) = udp.guess(&self.approach, self.hops, now)
+            && let Some(guess) = udp.guess(&self.approach, self.opener_ttl, now)
         {
             self.guess = Some(guess);
         }
-        if steps.has_missed && self.guess.take().is_none() {
+        // A guess records its own outcome in the metrics.
+        if due_actions.has_timed_out && self.guess.take().is_none() {
             metrics.punched(PunchMethod::Dcutr, PunchOutcome::Missed);
         }
     }
 
     /// Raises the openers' TTL to that of the last scout, if no gateway rejected it, and sends the next
-    /// scout. Returns whether the TTL was raised.
-    fn scout(&mut self, uplinks: &UplinkTable) -> bool {
-        if self.hops == 0 {
-            self.hops = limits::OPENER_HOPS;
+    /// scout. The first call sets the initial TTL instead. Returns whether the TTL was set or raised.
+    fn advance_scouting(&mut self, uplinks: &UplinkTable) -> bool {
+        if self.opener_ttl == 0 {
+            self.opener_ttl = limits::OPENER_HOPS;
             self.scout = self.approach.targets().find(SocketAddr::is_ipv4).and_then(|to| {
                 let socket = survey::socket_by(to.ip(), uplinks).ok()?;
                 socket.connect(to).ok().map(|()| socket)
             });
-        } else if self.scout.as_ref().is_some_and(|scout| matches!(scout.take_error(), Ok(None))) {
-            self.hops += 1;
+        } else if let Some(scout) = &self.scout
+            && matches!(scout.take_error(), Ok(None))
+        {
+            // No ICMP error has reported a closed port, so the scout expired before the peer's gateway.
+            self.opener_ttl += 1;
         } else {
             self.scout = None;
             return false;
         }
         // Send the scout twice, since a lost one would wrongly suggest that the TTL is safe.
         if let Some(scout) = &self.scout {
-            let is_sent = self.hops < APPROACH_HOPS
-                && scout.set_ttl(u32::from(self.hops) + 1).is_ok()
+            let is_sent = self.opener_ttl < APPROACH_HOPS
+                && scout.set_ttl(u32::from(self.opener_ttl) + 1).is_ok()
                 && (0..2).all(|_| scout.send(&[0]).is_ok());
             if !is_sent {
                 self.scout = None;
@@ -334,15 +341,20 @@ impl Attempt {
 }
 
 impl UdpPunch {
-    fn send_opener(&self, to: SocketAddr, hops: u8) {
+    fn send_opener(&self, to: SocketAddr, opener_ttl: u8) {
         if let Some(openers) = &self.openers {
             // Sending fails if this node lacks the IP family.
-            let _ = openers.send_opener(to, hops);
+            let _ = openers.send_opener(to, opener_ttl);
         }
     }
 }
 
 impl Schedule {
+    /// Whether either stage has ticks left.
+    fn is_running(&self) -> bool {
+        self.open_ticks_left > 0 || self.ticks_since_go.is_some()
+    }
+
     /// Enters a stage. Repeating `Open` extends it; repeating `Go` has no effect while dials are still being
     /// made.
     fn enter(&mut self, stage: Stage) {
@@ -350,15 +362,15 @@ impl Schedule {
             _ if self.is_connected => {}
             // The remainder keeps the timing of the next opener, however often this stage is repeated.
             Stage::Open => {
-                self.open_ticks = APPROACH_OPEN + self.open_ticks % APPROACH_REOPEN;
+                self.open_ticks_left = APPROACH_OPEN + self.open_ticks_left % APPROACH_REOPEN;
                 self.is_caller = true;
             }
-            Stage::Go if self.go.is_some_and(|ticks| ticks < APPROACH_GO) => {}
+            Stage::Go if self.ticks_since_go.is_some_and(|ticks| ticks < APPROACH_GO) => {}
             // Stop the openers when the dials stop. If the dials failed because a packet arrived too early
             // and occupied a port, the gateways free that port only after a time without packets.
             Stage::Go => {
-                self.open_ticks = APPROACH_GO;
-                self.go = Some(0);
+                self.open_ticks_left = APPROACH_GO;
+                self.ticks_since_go = Some(0);
             }
         }
     }
@@ -366,16 +378,21 @@ impl Schedule {
     /// Advances by one tick, and returns the actions that are due. If the peer's port is unknown, only the
     /// peer can dial.
     fn tick(&mut self, is_port_unknown: bool) -> TickActions {
-        let opens = self.open_ticks > 0 && self.open_ticks.is_multiple_of(APPROACH_REOPEN);
-        self.open_ticks = self.open_ticks.saturating_sub(1);
-        let Some(ticks) = self.go else { return TickActions { opens, ..TickActions::default() } };
-        self.go = (ticks < APPROACH_END).then_some(ticks + 1);
-        let wait = if is_port_unknown && !self.is_caller { APPROACH_CALLERS_DIAL } else { APPROACH_OWN_DIAL };
+        let should_open = self.open_ticks_left > 0 && self.open_ticks_left.is_multiple_of(APPROACH_REOPEN);
+        self.open_ticks_left = self.open_ticks_left.saturating_sub(1);
+        let Some(ticks) = self.ticks_since_go else {
+            return TickActions { should_open, ..TickActions::default() };
+        };
+        self.ticks_since_go = (ticks < APPROACH_END).then_some(ticks + 1);
+        // A guess is the last resort, so it first leaves time for a dial to succeed.
+        let depends_on_callers_dial = is_port_unknown && !self.is_caller;
+        let first_guess_tick =
+            if depends_on_callers_dial { APPROACH_CALLERS_DIAL } else { APPROACH_OWN_DIAL };
         TickActions {
-            opens,
-            dials: ticks < APPROACH_GO && ticks.is_multiple_of(APPROACH_REDIAL),
-            guesses: (wait..APPROACH_GO).contains(&ticks),
-            has_missed: self.go.is_none() && !self.is_connected,
+            should_open,
+            should_dial: ticks < APPROACH_GO && ticks.is_multiple_of(APPROACH_REDIAL),
+            may_start_guess: (first_guess_tick..APPROACH_GO).contains(&ticks),
+            has_timed_out: self.ticks_since_go.is_none() && !self.is_connected,
         }
     }
 }

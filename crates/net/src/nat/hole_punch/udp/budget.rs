@@ -19,9 +19,16 @@ pub(super) struct PunchBudget(Vec<Spent>);
 struct Spent {
     mappings: usize,
     expiry: Instant,
-    /// If the punch was a failed search: the peer's IP address as a relay confirmed it, and the end of the
-    /// backoff for that address. The backoff is by address, because a new peer ID costs nothing.
-    missed: Option<(Ipv4Addr, Instant)>,
+    /// Set if the punch was a failed search.
+    backoff: Option<SearchBackoff>,
+}
+
+/// The backoff after a failed search. It is by address, because a new peer ID costs nothing.
+#[derive(Clone, Copy)]
+struct SearchBackoff {
+    /// The peer's IP address, as a relay confirmed it.
+    ip: Ipv4Addr,
+    until: Instant,
 }
 
 /// The limits for the next punch.
@@ -29,7 +36,7 @@ pub(super) struct Allowance {
     /// Maximum number of mappings for a search.
     pub(super) search: usize,
     /// Maximum number of mappings for any other punch.
-    pub(super) other: usize,
+    pub(super) non_search: usize,
     /// Addresses at which a search has failed recently.
     backed_off: Vec<Ipv4Addr>,
 }
@@ -45,37 +52,47 @@ impl Allowance {
 }
 
 impl PunchBudget {
-    /// Records the mappings of a finished punch. `missed` is the peer's address if the punch was a failed
-    /// search.
-    pub(super) fn spend(&mut self, block: Block, mappings: usize, missed: Option<Ipv4Addr>, now: Instant) {
-        self.0.retain(|spent| now < spent.missed.map_or(spent.expiry, |(_, until)| until));
-        let life = if block.reuses_ports { limits::BLOCK_ENTRY_LIFE } else { limits::BLOCK_PORT_LIFE };
-        let missed = missed.map(|ip| (ip, now + limits::PUNCH_SEARCH_BACKOFF));
-        self.0.push(Spent { mappings, expiry: now + life, missed });
+    /// Records the mappings of a finished punch. `failed_search_ip` is the peer's address if the punch was a
+    /// failed search.
+    pub(super) fn spend(
+        &mut self,
+        block: Block,
+        mappings: usize,
+        failed_search_ip: Option<Ipv4Addr>,
+        now: Instant,
+    ) {
+        // A backoff outlasts the mappings, and keeps its entry in the list.
+        self.0.retain(|spent| now < spent.backoff.map_or(spent.expiry, |backoff| backoff.until));
+        let lifetime = if block.reuses_ports { limits::BLOCK_ENTRY_LIFE } else { limits::BLOCK_PORT_LIFE };
+        let backoff =
+            failed_search_ip.map(|ip| SearchBackoff { ip, until: now + limits::PUNCH_SEARCH_BACKOFF });
+        self.0.push(Spent { mappings, expiry: now + lifetime, backoff });
     }
 
     /// Returns the limits for the next punch. It is unlimited unless `own`, this node's NAT, has a block.
     pub(super) fn allowance(&self, own: Option<Nat>, now: Instant) -> Allowance {
-        let mut allowance = Allowance { search: usize::MAX, other: usize::MAX, backed_off: Vec::new() };
+        let mut allowance = Allowance { search: usize::MAX, non_search: usize::MAX, backed_off: Vec::new() };
         let Some(Nat::Block { block, .. }) = own else { return allowance };
-        let mut held = 0;
+        let mut in_use = 0;
         for spent in &self.0 {
-            held += if now < spent.expiry { spent.mappings } else { 0 };
-            if let Some((ip, until)) = spent.missed
+            if now < spent.expiry {
+                in_use += spent.mappings;
+            }
+            if let Some(SearchBackoff { ip, until }) = spent.backoff
                 && now < until
             {
                 allowance.backed_off.push(ip);
             }
         }
-        let left = block.spare().saturating_sub(held);
+        let available = block.spare().saturating_sub(in_use);
         // A failed search is not repeated for a long time, so it should not start with few probes. Allow none
         // while earlier punches hold more than half of the spare mappings.
-        allowance.search = if left < held { 0 } else { left };
+        allowance.search = if available < in_use { 0 } else { available };
         // If each mapping may occupy a port of the block, other punches are limited too, and a search leaves
         // some mappings for them.
         if !block.reuses_ports {
             allowance.search = allowance.search.saturating_sub(limits::PUNCH_SEARCH_RESERVE);
-            allowance.other = left;
+            allowance.non_search = available;
         }
         allowance
     }
@@ -83,7 +100,7 @@ impl PunchBudget {
     /// If too few mappings are left for any punch, returns when the next ones expire.
     pub(super) fn exhausted_until(&self, own: Option<Nat>, now: Instant) -> Option<Instant> {
         let next = self.0.iter().map(|spent| spent.expiry).find(|expiry| now < *expiry)?;
-        (self.allowance(own, now).other < limits::PUNCH_BLOCK_SOCKETS).then_some(next)
+        (self.allowance(own, now).non_search < limits::PUNCH_BLOCK_SOCKETS).then_some(next)
     }
 }
 
@@ -107,7 +124,7 @@ mod tests {
             budget.spend(block, limits::PUNCH_BLOCK_SOCKETS, None, at(second));
         }
         assert_eq!(budget.exhausted_until(Some(own), at(7)), Some(at(120)));
-        assert_eq!(budget.allowance(Some(own), at(120)).other, 12);
+        assert_eq!(budget.allowance(Some(own), at(120)).non_search, 12);
     }
 
     #[test]

@@ -13,7 +13,7 @@ use std::{io, net::Ipv4Addr, time::Instant};
 use futures::{FutureExt, future::BoxFuture};
 use libp2p::{
     Multiaddr, PeerId, Stream,
-    multiaddr::Protocol as Part,
+    multiaddr::Protocol as AddrPart,
     swarm::dial_opts::{DialOpts, PeerCondition},
 };
 use warren_base::{flat::FlatMap, logs, random};
@@ -51,18 +51,33 @@ pub struct UdpPunch {
     pub(super) openers: Option<Datagrams>,
     /// This node's NAT, once STUN knows it.
     pub(super) nat: Option<Nat>,
-    /// A peer's proposal that waits until this node's NAT is known, and its deadline.
-    waiting: Option<(PeerId, Stream, Instant)>,
+    /// A peer's proposal that waits until this node's NAT is known.
+    deferred: Option<DeferredProposal>,
     /// Peers that are backed off after a punch, and until when.
     pub(super) backed_off: FlatMap<PeerId, Instant>,
-    /// The turn of the latest *guess*, a punch without a relay that the module `approach` starts: the time
-    /// from which a guess for another peer may cancel it, and the channel to close for that.
-    pub(super) turn: Option<(Instant, async_channel::Receiver<()>)>,
+    /// The turn of the latest *guess*, a punch without a relay that the module `approach` starts.
+    pub(super) guess_turn: Option<GuessTurn>,
     /// The NAT mappings that recent punches have used up.
     pub(super) budget: PunchBudget,
     /// Selects the network interface for scouts, the packets with which `approach` tests a TTL. The listening
     /// sockets use the same table.
     pub(super) uplinks: UplinkTable,
+}
+
+/// A peer's proposal of a punch that has not been answered yet.
+struct DeferredProposal {
+    peer: PeerId,
+    stream: Stream,
+    /// From this time on, the proposal is dropped instead of answered.
+    deadline: Instant,
+}
+
+/// The time for which a guess may keep other peers waiting.
+pub(super) struct GuessTurn {
+    /// From this time on, a guess for another peer may cancel this one.
+    pub(super) ends_at: Instant,
+    /// Closing this channel cancels the guess.
+    pub(super) cancel: async_channel::Receiver<()>,
 }
 
 /// The result of a punch.
@@ -96,17 +111,18 @@ impl HolePunch {
 
 impl UdpPunch {
     pub fn new(streams: &Streams, datagrams: Option<Datagrams>) -> Self {
-        // The protocol runs one task of this node at a time (`1`), and accepts inbound streams (`true`).
+        let tasks_at_once = 1;
+        let accepts_inbound = true;
         UdpPunch {
             streams: streams.clone(),
-            protocol: Protocol::new(streams, PROTOCOL, 1, true),
+            protocol: Protocol::new(streams, PROTOCOL, tasks_at_once, accepts_inbound),
             uplinks: datagrams.as_ref().map(Datagrams::uplinks).cloned().unwrap_or_default(),
             openers: datagrams.clone(),
             datagrams,
             nat: None,
-            waiting: None,
+            deferred: None,
             backed_off: FlatMap::default(),
-            turn: None,
+            guess_turn: None,
             budget: PunchBudget::default(),
         }
     }
@@ -134,18 +150,18 @@ impl UdpPunch {
     /// Stores a new verdict on the IPv4 NAT, and resumes a proposal that was waiting for it.
     pub fn on_nat(&mut self, verdict: &Verdict, view: &View<'_>) {
         self.nat = Nat::of(verdict);
-        self.resume_waiting(view);
+        self.resume_deferred(view);
     }
 
     /// Proposes a punch to a peer that is connected through relays only. Returns `false` if the punch cannot
     /// start yet, for example because this node's NAT is unknown or another punch is running.
     pub fn propose(&mut self, peer: PeerId, view: &View<'_>) -> bool {
         let (Some(nat), Some(token)) = (self.nat, token()) else { return false };
-        let Some(datagrams) = self.take_datagrams(peer, view.now) else { return false };
+        let Some(datagrams) = self.try_begin_punch(peer, view.now) else { return false };
         let stream = self.protocol.open(peer);
         let attested = self.attestation_of(peer, view);
         let allowance = self.budget.allowance(self.nat, view.now);
-        self.punch(peer, datagrams, view.now, async move {
+        self.spawn_punch(peer, datagrams, view.now, async move {
             initiate(stream.await?, nat, token, |other| allowance.admits(other), attested).await
         });
         true
@@ -157,13 +173,14 @@ impl UdpPunch {
             return;
         }
         let Some(nat) = self.nat else {
-            self.waiting = Some((peer, stream, view.now + limits::PUNCH_PATIENCE));
+            self.deferred =
+                Some(DeferredProposal { peer, stream, deadline: view.now + limits::PUNCH_PATIENCE });
             return;
         };
-        if let Some(datagrams) = self.take_datagrams(peer, view.now) {
+        if let Some(datagrams) = self.try_begin_punch(peer, view.now) {
             let attested = self.attestation_of(peer, view);
             let allowance = self.budget.allowance(self.nat, view.now);
-            self.punch(peer, datagrams, view.now, async move {
+            self.spawn_punch(peer, datagrams, view.now, async move {
                 respond(stream, nat, |other| allowance.admits(other), attested).await
             });
         }
@@ -186,8 +203,8 @@ impl UdpPunch {
         if let Some(Nat::Block { block, .. }) = self.nat
             && mappings > 0
         {
-            let missed = if path.is_err() { searched } else { None };
-            self.budget.spend(block, mappings, missed, view.now);
+            let failed_search_ip = if path.is_err() { searched } else { None };
+            self.budget.spend(block, mappings, failed_search_ip, view.now);
         }
         let is_accepting = matches!(path, Ok(PunchedPath::Accepting(..)));
         let mut retry = None;
@@ -197,7 +214,7 @@ impl UdpPunch {
                 logs::debug!("there is a path to {peer}, at {to}");
                 // The QUIC transport keeps the punched socket, and uses it for the dial below.
                 datagrams.adopt(to, socket);
-                let addr = Multiaddr::from(to.ip()).with(Part::Udp(to.port())).with(Part::QuicV1);
+                let addr = Multiaddr::from(to.ip()).with(AddrPart::Udp(to.port())).with(AddrPart::QuicV1);
                 let opts = DialOpts::peer_id(peer).addresses(vec![addr]);
                 let opts = if is_accepting { opts.override_role() } else { opts };
                 actions.push(Action::Dial(opts.condition(PeerCondition::Always).build()));
@@ -207,7 +224,10 @@ impl UdpPunch {
                 logs::debug!("no path to {peer} was found: {e}");
                 if kind == Some(PlanKind::Search) && mappings > 0 {
                     self.backed_off.insert(peer, view.now + PUNCH_SEARCH_BACKOFF);
-                    retry = (mappings == PUNCH_SEARCH).then_some((peer, None));
+                    let has_sent_all_probes = mappings == PUNCH_SEARCH;
+                    if has_sent_all_probes {
+                        retry = Some((peer, None));
+                    }
                 } else if let Error::Io(_) | Error::Busy = e {
                     // No packet was sent: the relayed connection closed, a peer declined, or both proposed at
                     // once and neither answered. So that they do not collide again, the peer with the greater
@@ -219,13 +239,13 @@ impl UdpPunch {
             }
         }
         self.datagrams = Some(datagrams);
-        self.resume_waiting(view);
+        self.resume_deferred(view);
         retry
     }
 
-    fn resume_waiting(&mut self, view: &View<'_>) {
-        if let Some((peer, stream, until)) = self.waiting.take()
-            && view.now < until
+    fn resume_deferred(&mut self, view: &View<'_>) {
+        if let Some(DeferredProposal { peer, stream, deadline }) = self.deferred.take()
+            && view.now < deadline
         {
             self.on_proposal(peer, stream, view);
         }
@@ -236,10 +256,10 @@ impl UdpPunch {
         self.budget.exhausted_until(self.nat, now)
     }
 
-    /// Takes the datagrams for a punch to `peer`, and starts the peer's backoff. Returns `None` if another
-    /// punch is running, the peer is backed off, or earlier punches hold all the mappings that the NAT can
-    /// spare.
-    pub(super) fn take_datagrams(&mut self, peer: PeerId, now: Instant) -> Option<Datagrams> {
+    /// Begins a punch to `peer`: takes the handle to the listening sockets, which excludes other punches, and
+    /// starts the peer's backoff. Returns `None` if another punch is running, the peer is backed off, or
+    /// earlier punches hold all the mappings that the NAT can spare.
+    pub(super) fn try_begin_punch(&mut self, peer: PeerId, now: Instant) -> Option<Datagrams> {
         self.backed_off.retain(|_, until| *until > now);
         if self.backed_off.contains_key(&peer) || self.exhausted_until(now).is_some() {
             return None;
@@ -264,7 +284,7 @@ impl UdpPunch {
         move |ip| {
             // The address must also be one that this node may dial, so that a peer cannot aim probes at
             // private networks. `may_dial` needs a whole address, so TCP port 1 is added as a placeholder.
-            let may_send = networks.may_dial(&Multiaddr::from(ip).with(Part::Tcp(1)));
+            let may_send = networks.may_dial(&Multiaddr::from(ip).with(AddrPart::Tcp(1)));
             let attested = async move {
                 let Some(relay) = relay else { return false };
                 if !may_send {
@@ -283,33 +303,34 @@ impl UdpPunch {
     }
 
     /// Spawns a task that awaits the agreement and executes its plan.
-    fn punch(
+    fn spawn_punch(
         &mut self,
         peer: PeerId,
         datagrams: Datagrams,
         now: Instant,
         agree: impl Future<Output = Result<Agreement, Error>> + Send + 'static,
     ) {
-        // `spare` is the number of NAT mappings that the punch may create, and `execute` counts `left` down
-        // from it. A search has its own limit, which applies once the plan is known.
-        let Allowance { search, other: mut spare, .. } = self.budget.allowance(self.nat, now);
+        let Allowance { search: search_allowance, non_search: mut allowed_mappings, .. } =
+            self.budget.allowance(self.nat, now);
         self.protocol.spawn(async move {
             let mut kind = None;
             let mut searched = None;
-            let mut left = spare;
+            // `execute` subtracts the NAT mappings that the punch creates.
+            let mut unused_mappings = allowed_mappings;
             let path = async {
                 let agreement = agree.await?;
                 kind = Some(agreement.plan.kind);
                 if let super::Part::Search { ip, .. } = agreement.plan.part {
+                    // A search has its own limit, which applies once the plan is known.
                     searched = Some(ip);
-                    spare = search;
-                    left = search;
+                    allowed_mappings = search_allowance;
+                    unused_mappings = search_allowance;
                 }
                 logs::debug!("punching a path to {peer}");
-                execute(agreement, &datagrams, &mut left).await
+                execute(agreement, &datagrams, &mut unused_mappings).await
             };
             let path = path.await;
-            Punched { peer, kind, path, mappings: spare - left, searched, datagrams }
+            Punched { peer, kind, path, mappings: allowed_mappings - unused_mappings, searched, datagrams }
         });
     }
 }

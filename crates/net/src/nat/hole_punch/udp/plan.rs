@@ -86,21 +86,22 @@ impl Nat {
             SocketAddr::V4(addr) => Some(addr),
             SocketAddr::V6(_) => None,
         };
-        let seen: Vec<SocketAddrV4> = verdict.external.iter().copied().filter_map(v4).collect();
-        let last = verdict.observations.last().and_then(|last| v4(last.mapped));
-        // `seen` has the external addresses that STUN servers have reported. `[.., _]` means at least one.
-        match (&seen[..], verdict.allocation) {
-            // This arm also applies if only one server has responded, which proves nothing about the mapping:
-            // most NATs are endpoint-independent.
-            ([addr], _) if !verdict.mapping.depends_on_destination() => {
-                Some(Nat::EndpointIndependent { addr: *addr, knows_blocks: true })
+        let external: Vec<SocketAddrV4> = verdict.external.iter().copied().filter_map(v4).collect();
+        let first = *external.first()?;
+        // This also applies if only one server has responded, which proves nothing about the mapping: most
+        // NATs are endpoint-independent.
+        if external.len() == 1 && !verdict.mapping.depends_on_destination() {
+            return Some(Nat::EndpointIndependent { addr: first, knows_blocks: true });
+        }
+        match verdict.allocation {
+            Allocation::Sequential { step, .. } => {
+                let last = v4(verdict.observations.last()?.mapped)?;
+                Some(Nat::Sequential { last, step: i16::try_from(step).ok()? })
             }
-            ([.., _], Allocation::Sequential { step, .. }) => {
-                Some(Nat::Sequential { last: last?, step: i16::try_from(step).ok()? })
+            Allocation::Block(block) => Some(Nat::Block { ip: *first.ip(), block }),
+            Allocation::Single | Allocation::Random { .. } => {
+                Some(Nat::Random { ip: *external.last()?.ip() })
             }
-            ([addr, ..], Allocation::Block(block)) => Some(Nat::Block { ip: *addr.ip(), block }),
-            ([.., addr], _) => Some(Nat::Random { ip: *addr.ip() }),
-            ([], _) => None,
         }
     }
 
@@ -140,7 +141,7 @@ pub fn plan(own: Nat, other: Nat, seed: u64) -> Option<Plan> {
             let ports = sweep(last.port(), step, is_probe);
             if is_probe { Part::Probe { ip, ports } } else { Part::Sweep { ip, ports } }
         }
-        _ => return with_block(own, other),
+        _ => return plan_with_block(own, other),
     };
     let kind = match (own, other) {
         (Nat::Sequential { .. }, Nat::Sequential { .. }) => PlanKind::Sweep,
@@ -151,7 +152,7 @@ pub fn plan(own: Nat, other: Nat, seed: u64) -> Option<Plan> {
 }
 
 /// Returns the plan if a NAT has a block. Its ports are random, so the order of the probes does not matter.
-fn with_block(own: Nat, other: Nat) -> Option<Plan> {
+fn plan_with_block(own: Nat, other: Nat) -> Option<Plan> {
     let (kind, part) = match (own, other) {
         (Nat::EndpointIndependent { .. }, Nat::Block { ip, block }) => {
             let mut ports = block.ports();
@@ -201,26 +202,32 @@ fn partial_shuffle<'a, T>(
 fn predictions(last: u16, step: i16) -> Vec<u16> {
     let step = i32::from(if step == 0 { 1 } else { step });
     let count = limits::PUNCH_PREDICTIONS as i32;
-    let at = |n: i32| u16::try_from(i32::from(last) + n * step).ok().filter(|port| *port >= PUNCH_LEAST_PORT);
-    let next = (1..=count).filter_map(at);
-    let before = (1..=count / 2).filter_map(|n| at(-n));
-    let next: Vec<u16> = next.collect();
-    next.iter().copied().chain(next.iter().copied()).chain(before).chain(next.iter().copied()).collect()
+    let port_at =
+        |n: i32| u16::try_from(i32::from(last) + n * step).ok().filter(|port| *port >= PUNCH_LEAST_PORT);
+    let following: Vec<u16> = (1..=count).filter_map(port_at).collect();
+    let preceding = (1..=count / 2).filter_map(|n| port_at(-n));
+    let following = following.iter().copied();
+    following.clone().chain(following.clone()).chain(preceding).chain(following).collect()
 }
 
-/// Returns the ports to send to if both NATs are sequential. Each packet also takes a new port of this node's
-/// NAT: unless other hosts interfere, the `k`-th packet leaves from the `k`-th port. It must go to the port
-/// of the peer's NAT from which the peer sends to exactly that port:
+/// Returns the ports to send to if both NATs are sequential. `last` is the latest observed port of the peer's
+/// NAT, and `is_probe` is true for the peer that has [`Part::Probe`].
+///
+/// Each packet goes to a new destination, and so takes the next port of the sender's NAT. A path opens if two
+/// packets, one from each peer, use the same pair of ports. Let the two NATs be at the ports `a` and `b`, and
+/// let other hosts have taken `d` and `e` further ports since those were observed:
 ///
 /// ```text
-///   this node: from port a+k+d to port b+k+x        the peer: from port b+m+e to port a+m
-///   (d and e: the ports that other hosts have taken)
-///   a packet arrives if k+x = m+e and m = k+d, which is x = d+e
+///   packet k of the probing peer:  from port a+d+k  to port b+k+x     (x is the *offset*, a guess)
+///   packet m of the other peer:    from port b+e+m  to port a+m
+///   they match if m = d+k and k+x = e+m, that is, if x = d+e
 /// ```
-/// So the probing peer tries one `x` for a while and then the next one, and the other peer sweeps without gaps. In a
-/// round, no port occurs twice, since that would take no new port. A second round makes up for lost packets. Only the
-/// sign of `step` counts: the difference of two ports that STUN servers saw includes the ports that other hosts took in
-/// between.
+/// So the probing peer tries one offset for a while and then the next one, and the other peer sweeps without
+/// gaps. In a round, no port occurs twice, since that would take no new port. A second round makes up for
+/// lost packets.
+///
+/// Only the sign of `step` counts: the difference of two ports that STUN servers saw includes the ports that
+/// other hosts took in between.
 fn sweep(last: u16, step: i16, is_probe: bool) -> Vec<u16> {
     let step = if step < 0 { -1 } else { 1 };
     // This is `x` above. For the probing peer it starts at `-PUNCH_SWEEP_BACK`, since `last` may not be the
@@ -228,8 +235,8 @@ fn sweep(last: u16, step: i16, is_probe: bool) -> Vec<u16> {
     let offset = |k: i32| {
         if is_probe { k / limits::PUNCH_SWEEP_PER_OFFSET as i32 - limits::PUNCH_SWEEP_BACK as i32 } else { 0 }
     };
-    let at = |k: i32| u16::try_from(i32::from(last) + (k + offset(k)) * step).ok();
-    let round = (1..=limits::PUNCH_SWEEP as i32).filter_map(at);
+    let port_at = |k: i32| u16::try_from(i32::from(last) + (k + offset(k)) * step).ok();
+    let round = (1..=limits::PUNCH_SWEEP as i32).filter_map(port_at);
     let round: Vec<u16> = round.filter(|port| *port >= PUNCH_LEAST_PORT).collect();
     [&round[..], &round[..]].concat()
 }

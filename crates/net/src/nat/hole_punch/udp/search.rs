@@ -25,37 +25,40 @@ use crate::{
 };
 
 /// Probes all of `ports` from one new socket after another, until a path opens. Each probe decrements
-/// `spare`, the number of mappings that this node's NAT can spare. When that reaches 0, this node stops
-/// probing but still waits for the peer's probes. `uplinks` selects the network interface of the sockets.
+/// `spare_mappings`, the number of mappings that this node's NAT can spare. When that reaches 0, this node
+/// stops probing but still waits for the peer's probes. `uplinks` selects the network interface of the
+/// sockets.
 pub(super) async fn search(
     ip: Ipv4Addr,
     ports: &[u16],
     is_dialer: bool,
     token: PunchToken,
-    spare: &mut usize,
+    spare_mappings: &mut usize,
     uplinks: &UplinkTable,
 ) -> Result<PunchedPath, Error> {
     let mut sockets = Vec::new();
     let mut sent = 0;
     let probe = packet(PacketType::Probe, token);
-    let most = PUNCH_SEARCH.min(*spare).min(ports.len() * PUNCH_SEARCH_SOCKETS);
+    let max_probes = PUNCH_SEARCH.min(*spare_mappings).min(ports.len() * PUNCH_SEARCH_SOCKETS);
     // Each round sends a burst, pauses, and reads the sockets. The last `PUNCH_SEARCH_LINGER` rounds wait for
     // a slower peer.
-    for _ in 0..PUNCH_SEARCH / limits::PUNCH_BURST + PUNCH_SEARCH_LINGER {
-        for _ in 0..limits::PUNCH_BURST.min(most - sent) {
-            let socket = sent / ports.len();
+    let rounds = PUNCH_SEARCH / limits::PUNCH_BURST + PUNCH_SEARCH_LINGER;
+    for _ in 0..rounds {
+        for _ in 0..limits::PUNCH_BURST.min(max_probes - sent) {
+            // Each socket sends once to each port. Then the next socket is opened.
+            let socket_index = sent / ports.len();
             let port = ports[sent % ports.len()];
-            if socket == sockets.len() {
+            if socket_index == sockets.len() {
                 sockets.push(survey::socket_by(ip.into(), uplinks)?);
             }
             // A probe that cannot be sent does not matter: most of them are lost anyway.
-            let _ = sockets[socket].send_to(&probe, SocketAddr::from((ip, port)));
+            let _ = sockets[socket_index].send_to(&probe, SocketAddr::from((ip, port)));
             sent += 1;
-            *spare -= 1;
+            *spare_mappings -= 1;
         }
         Delay::new(limits::PUNCH_PACE).await;
         for n in 0..sockets.len() {
-            if let Some(from) = answer(&sockets[n], ip, is_dialer, token) {
+            if let Some(from) = answer_datagram(&sockets[n], ip, is_dialer, token) {
                 let path = if is_dialer { PunchedPath::Outbound } else { PunchedPath::Accepting };
                 return Ok(path(from, sockets.swap_remove(n)));
             }
@@ -65,7 +68,12 @@ pub(super) async fn search(
 }
 
 /// Reads and answers one datagram of a socket. Returns its source if that is the chosen path.
-fn answer(socket: &UdpSocket, ip: Ipv4Addr, is_dialer: bool, token: PunchToken) -> Option<SocketAddr> {
+fn answer_datagram(
+    socket: &UdpSocket,
+    ip: Ipv4Addr,
+    is_dialer: bool,
+    token: PunchToken,
+) -> Option<SocketAddr> {
     let mut buffer = [0; 64];
     let (len, from) = socket.recv_from(&mut buffer).ok().filter(|(_, from)| from.ip() == ip)?;
     if read_packet(&buffer[..len], token)? == PacketType::Ack {
@@ -90,16 +98,16 @@ mod tests {
         let (ip, token) = (Ipv4Addr::LOCALHOST, [9; 16]);
         let dialer = [(); 2].map(|()| UdpSocket::bind((ip, 0)).expect("a socket"));
         let ports = [0, 1].map(|n: usize| dialer[n].local_addr().expect("bound").port());
-        let mut spare = 2;
+        let mut spare_mappings = 2;
         let path = std::thread::scope(|scope| {
             scope.spawn(|| {
                 let (_, from) = dialer[0].recv_from(&mut [0; 64]).expect("a probe");
                 dialer[0].send_to(&packet(PacketType::Probe, token), from).expect("sends");
-                assert_eq!(answer(&dialer[1], ip, true, token), Some(from));
+                assert_eq!(answer_datagram(&dialer[1], ip, true, token), Some(from));
             });
-            smol::block_on(search(ip, &ports, false, token, &mut spare, &UplinkTable::default()))
+            smol::block_on(search(ip, &ports, false, token, &mut spare_mappings, &UplinkTable::default()))
         });
         assert!(matches!(path, Ok(PunchedPath::Accepting(from, _)) if from.port() == ports[1]), "{path:?}");
-        assert_eq!(spare, 0);
+        assert_eq!(spare_mappings, 0);
     }
 }

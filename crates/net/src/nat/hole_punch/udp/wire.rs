@@ -33,19 +33,36 @@ pub(super) struct PunchHello {
 /// Length of an encoded hello: the sum of its fields.
 const HELLO_BYTES: usize = 1 + 4 + 2 + 2 + 16;
 
+/// The `kind` of [`Nat::EndpointIndependent`] in a hello.
+const ENDPOINT_INDEPENDENT: u8 = 1;
+
+/// The `kind` of [`Nat::Sequential`] in a hello.
+const SEQUENTIAL: u8 = 2;
+
+/// The `kind` of both [`Nat::Random`] and [`Nat::Block`] in a hello.
+const RANDOM: u8 = 3;
+
+/// Number of low bits of `step` that hold a block's size minus one. The bits above hold its offset.
+const SIZE_BITS: u32 = 12;
+
 impl Nat {
     /// Encodes kind, address, port and step, as in a hello.
     #[doc(hidden)]
     pub fn to_bytes(self) -> [u8; 9] {
         let (kind, port, step) = match self {
-            Nat::EndpointIndependent { addr, knows_blocks } => (1, addr.port(), knows_blocks.into()),
-            Nat::Sequential { last, step } => (2, last.port(), step),
-            Nat::Random { .. } => (3, 0, 0),
+            Nat::EndpointIndependent { addr, knows_blocks } => {
+                (ENDPOINT_INDEPENDENT, addr.port(), knows_blocks.into())
+            }
+            Nat::Sequential { last, step } => (SEQUENTIAL, last.port(), step),
+            Nat::Random { .. } => (RANDOM, 0, 0),
             Nat::Block { block, .. } => {
-                (3, block.first, (u16::from(block.offset) << 12 | (block.size - 1)).cast_signed())
+                let offset_and_size = u16::from(block.offset) << SIZE_BITS | (block.size - 1);
+                (RANDOM, block.first, offset_and_size.cast_signed())
             }
         };
-        let ([a, b, c, d], [p0, p1], [s0, s1]) = (self.ip().octets(), port.to_be_bytes(), step.to_be_bytes());
+        let [a, b, c, d] = self.ip().octets();
+        let [p0, p1] = port.to_be_bytes();
+        let [s0, s1] = step.to_be_bytes();
         [kind, a, b, c, d, p0, p1, s0, s1]
     }
 
@@ -56,14 +73,18 @@ impl Nat {
         let port = u16::from_be_bytes([p0, p1]);
         let step = i16::from_be_bytes([s0, s1]);
         let addr = SocketAddrV4::new(ip, port);
+        let size_minus_one = step.cast_unsigned() & ((1 << SIZE_BITS) - 1);
         Some(match kind {
-            1 if port != 0 => Nat::EndpointIndependent { addr, knows_blocks: step & 1 == 1 },
-            2 => Nat::Sequential { last: addr, step },
-            3 if step & 0xfff != 0 => {
-                let size = (step.cast_unsigned() & 0xfff) + 1;
-                Nat::Block { ip, block: Block { offset: s0 >> 4, first: port, size, reuses_ports: false } }
+            ENDPOINT_INDEPENDENT if port != 0 => {
+                Nat::EndpointIndependent { addr, knows_blocks: step & 1 == 1 }
             }
-            3 => Nat::Random { ip },
+            SEQUENTIAL => Nat::Sequential { last: addr, step },
+            RANDOM if size_minus_one != 0 => {
+                let offset = (step.cast_unsigned() >> SIZE_BITS) as u8;
+                let block = Block { offset, first: port, size: size_minus_one + 1, reuses_ports: false };
+                Nat::Block { ip, block }
+            }
+            RANDOM => Nat::Random { ip },
             _ => return None,
         })
     }

@@ -17,7 +17,7 @@ use crate::nat::{
 };
 
 impl GatewayCore {
-    /// Handles a PCP response to a MAP request. The result code 0 means success.
+    /// Handles a PCP response to a MAP request.
     pub(super) fn on_pcp(&mut self, response: &Mapped, now: Instant) {
         let is_match = |mapping: &Mapping| {
             mapping.nonce == response.nonce
@@ -26,11 +26,11 @@ impl GatewayCore {
         };
         let Some(index) = self.mappings.iter().position(is_match) else { return };
         if self.mappings[index].is_unwanted {
-            if response.code == pcp::NOT_AUTHORIZED && self.own.is_ipv6() {
+            if response.code == pcp::NOT_AUTHORIZED && self.local_ip.is_ipv6() {
                 // miniupnpd 2.3.1 refuses to delete a pinhole (an opening in an IPv6 firewall) that it has
                 // renewed. It does shorten the lease, though, so ask for one second.
                 let Mapping { nonce, requested, .. } = &self.mappings[index];
-                let client = self.own;
+                let client = self.local_ip;
                 let protocol = requested.protocol;
                 let internal = requested.internal;
                 let external = (client, internal).into();
@@ -40,7 +40,7 @@ impl GatewayCore {
                 );
             }
             // A success with a nonzero lifetime answers an earlier request, not the deletion.
-            if response.lifetime == 0 || response.code != 0 {
+            if response.lifetime == 0 || response.code != pcp::SUCCESS {
                 self.remove(index);
             }
             return;
@@ -48,10 +48,10 @@ impl GatewayCore {
         self.on_epoch(response.epoch, Some(index), now);
         let Mapped { code, external, lifetime, .. } = *response;
         match code {
-            0 if external.port() != 0 => self.grant(index, external, lifetime, None, now),
+            pcp::SUCCESS if external.port() != 0 => self.on_granted(index, external, lifetime, None, now),
             // A success without a port answers an earlier deletion.
-            0 => {}
-            code => self.refuse(index, pcp::name(code), lifetime, now),
+            pcp::SUCCESS => {}
+            code => self.on_refused(index, pcp::name(code), lifetime, now),
         }
     }
 
@@ -81,11 +81,15 @@ impl GatewayCore {
                 }
                 // `tries` counts the requests since the last response. If it is 0, this is a second response
                 // to a repeated request, and has no new information.
-                if self.mappings[index].tries == 0 || external == 0 {
+                if self.mappings[index].tries == 0 {
+                    return;
+                }
+                // A response without a port answers an earlier deletion.
+                if external == 0 {
                     return;
                 }
                 self.on_epoch(epoch, Some(index), now);
-                self.grant(index, (ip, external).into(), lifetime, None, now);
+                self.on_granted(index, (ip, external).into(), lifetime, None, now);
             }
             natpmp::Reply::Failed { opcode, code } => self.on_natpmp_error(opcode, code, now),
         }
@@ -100,20 +104,22 @@ impl GatewayCore {
             return;
         }
         let why = natpmp::name(code);
-        // Opcode 0 is the request for the external address.
-        if opcode == 0 && self.address.tries > 0 {
+        if opcode == natpmp::ADDRESS_OPCODE && self.address.tries > 0 {
             // A method that has granted no mapping yet is given up. Otherwise the request is repeated later.
-            if !self.is_supported {
+            if !self.has_granted {
                 return self.next_method(Support::Refused(why.into()), now);
             }
-            *self.report.support(Method::NatPmp) = Support::Refused(why.into());
+            *self.report.support_mut(Method::NatPmp) = Support::Refused(why.into());
             self.address.tries = 0;
             self.address.due = Some(now + limits::PORTMAP_ERROR[0]);
         }
-        let requested = |m: &Mapping| natpmp::opcode(m.requested.protocol) == opcode && m.tries > 0;
-        match self.mappings.iter().position(requested) {
+        // A decoded error has no port, so it is attributed to the first outstanding request with its opcode.
+        let is_outstanding =
+            |mapping: &Mapping| natpmp::opcode(mapping.requested.protocol) == opcode && mapping.tries > 0;
+        match self.mappings.iter().position(is_outstanding) {
             Some(index) if self.mappings[index].is_unwanted => self.remove(index),
-            Some(index) => self.refuse(index, why, 0, now),
+            // A NAT-PMP error states no duration, so the 0 selects the shortest one.
+            Some(index) => self.on_refused(index, why, 0, now),
             None => {}
         }
     }
@@ -121,7 +127,7 @@ impl GatewayCore {
     /// Switches back to a method that was abandoned as silent, if `bytes` is a late response of that method.
     pub(super) fn return_to_method_of(&mut self, bytes: &[u8], now: Instant) {
         let method = match (pcp::decode(bytes), natpmp::decode(bytes)) {
-            (Some(pcp::Reply::Mapped(Mapped { code: 0, nonce, .. })), _)
+            (Some(pcp::Reply::Mapped(Mapped { code: pcp::SUCCESS, nonce, .. })), _)
                 if self.mappings.iter().any(|mapping| mapping.nonce == nonce) =>
             {
                 Method::Pcp
@@ -129,15 +135,13 @@ impl GatewayCore {
             (_, Some(natpmp::Reply::Address { .. })) => Method::NatPmp,
             _ => return,
         };
-        let Some(at) =
-            self.methods[..self.method_index.min(self.methods.len())].iter().position(|m| *m == method)
-        else {
-            return;
-        };
+        let abandoned = &self.methods[..self.method_index.min(self.methods.len())];
+        let Some(method_index) = abandoned.iter().position(|other| *other == method) else { return };
+        let was_silent = *self.report.support_mut(method) == Support::Silent;
         // The switch back happens only once: it sets `is_slow`, which gives all methods more time to respond.
-        if !self.is_supported && !self.is_slow && *self.report.support(method) == Support::Silent {
+        if was_silent && !self.has_granted && !self.is_slow {
             self.is_slow = true;
-            self.begin(at, now);
+            self.switch_to_method(method_index, now);
             // Count a request for the address as outstanding, or `on_natpmp` would ignore the late response.
             self.address.tries = 1;
         }

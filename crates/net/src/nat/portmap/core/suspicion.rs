@@ -19,19 +19,20 @@ impl GatewayCore {
             }
             _ => return,
         };
-        // The minimum time between two announcements that cause a renewal.
-        let soon = 2 * limits::PORTMAP_ANNOUNCED;
-        // `resume` is set while this node pauses because no protocol has worked. The epoch counts the seconds
-        // since the gateway's start, so a jump in it reveals a restart.
-        let suggests_restart = self.resume.is_some() || !self.epoch.is_consistent(epoch, now);
-        if self.announced.is_some_and(|at| now < at + soon) || !suggests_restart {
+        // The epoch counts the seconds since the gateway's start, so a jump in it reveals a restart. While
+        // this node pauses because no protocol has worked, any announcement counts as one.
+        let is_pausing = self.next_round_at.is_some();
+        let suggests_restart = is_pausing || !self.epoch.is_consistent(epoch, now);
+        let min_interval = 2 * limits::PORTMAP_ANNOUNCED;
+        let is_rate_limited = self.restart_announced_at.is_some_and(|at| now < at + min_interval);
+        if !suggests_restart || is_rate_limited {
             return;
         }
-        self.announced = Some(now);
+        self.restart_announced_at = Some(now);
         // A random delay keeps the gateway's clients from renewing all at once (RFC 6887, section 14.1.3).
         let wait = limits::PORTMAP_ANNOUNCED.mul_f64(self.rng.f64());
-        if self.resume.is_some() {
-            self.resume = Some(now + wait);
+        if is_pausing {
+            self.next_round_at = Some(now + wait);
         }
         self.renew_all(now + wait, None);
     }
@@ -46,7 +47,11 @@ impl GatewayCore {
         }
         // A peer that connects through a relay is weak evidence, and is common. It has a backoff of its own,
         // so that it does not delay the reaction to better evidence.
-        let spacing = if suspicion == Suspicion::Relayed { &mut self.relayed } else { &mut self.restarts };
+        let spacing = if suspicion == Suspicion::Relayed {
+            &mut self.relayed_renewals
+        } else {
+            &mut self.restart_renewals
+        };
         let at = spacing.schedule(now);
         self.renew_all(at, None);
     }

@@ -26,13 +26,13 @@ use crate::{nat::limits, transport::readiness::Polled};
 pub(super) struct GatewayLink {
     pub(super) core: GatewayCore,
     /// The socket for PCP and NAT-PMP, connected to the gateway.
-    socket: Receiver,
+    socket: DatagramSocket,
     /// The socket on which the gateway announces its restart by PCP or NAT-PMP. `None` if it failed, for
     /// example because another program uses the port exclusively.
-    announcements: Option<Receiver>,
+    announcements: Option<DatagramSocket>,
     gateway: IpAddr,
     /// The socket for the gateway's SSDP notifications, once UPnP has worked.
-    notifications: Option<Receiver>,
+    notifications: Option<DatagramSocket>,
     /// The contents of the latest SSDP notifications. A change in them suggests a restart of the gateway.
     last_notifications: upnp::LastNotifications,
     /// The network in which to search for UPnP.
@@ -67,7 +67,7 @@ impl GatewayLink {
             .into(),
         };
         let announcements = subscribe(all_hosts, &network);
-        let socket = Receiver::new(socket)?;
+        let socket = DatagramSocket::new(socket)?;
         Ok(Self {
             core,
             socket,
@@ -144,7 +144,7 @@ impl GatewayLink {
 
 /// Opens a socket that receives what the gateway sends to a multicast group. Several programs on this machine
 /// may have one (RFC 6886, section 3.2.1).
-fn subscribe(group: SocketAddr, network: &upnp::Network) -> Option<Receiver> {
+fn subscribe(group: SocketAddr, network: &upnp::Network) -> Option<DatagramSocket> {
     let open = || {
         let socket = Socket::new(Domain::for_address(group), Type::DGRAM, None)?;
         socket.set_reuse_address(true)?;
@@ -159,13 +159,17 @@ fn subscribe(group: SocketAddr, network: &upnp::Network) -> Option<Receiver> {
             (SocketAddr::V6(group), _) => socket.join_multicast_v6(group.ip(), group.scope_id())?,
             _ => return Err(io::ErrorKind::InvalidInput.into()),
         }
-        Receiver::new(socket.into())
+        DatagramSocket::new(socket.into())
     };
     open().inspect_err(log_failure).ok()
 }
 
 /// Returns the next datagram of a subscription, if one is ready. An error closes the subscription.
-fn receive<'a>(from: &mut Option<Receiver>, cx: &mut Context<'_>, buffer: &'a mut [u8]) -> Option<&'a [u8]> {
+fn receive<'a>(
+    from: &mut Option<DatagramSocket>,
+    cx: &mut Context<'_>,
+    buffer: &'a mut [u8],
+) -> Option<&'a [u8]> {
     let Poll::Ready(result) = from.as_mut()?.poll(cx, buffer) else { return None };
     match result {
         Ok((len, _)) => Some(&buffer[..len]),
@@ -182,9 +186,9 @@ fn log_failure(error: &io::Error) {
 }
 
 /// A UDP socket that can be polled for datagrams.
-struct Receiver(Polled<UdpSocket>);
+struct DatagramSocket(Polled<UdpSocket>);
 
-impl Receiver {
+impl DatagramSocket {
     fn new(socket: UdpSocket) -> io::Result<Self> {
         Polled::new(socket).map(Self)
     }

@@ -3,13 +3,16 @@
 
 /// Returns the length of the head including the blank line, or `None` if the head is incomplete.
 pub(super) fn length(bytes: &[u8]) -> Option<usize> {
-    let ends = bytes.iter().enumerate().filter(|(_, byte)| **byte == b'\n').map(|(at, _)| at + 1);
-    ends.filter_map(|end| {
-        let rest = &bytes[end..];
-        let line = [&b"\r\n"[..], b"\n"].into_iter().find(|line| rest.starts_with(line))?;
-        Some(end + line.len())
-    })
-    .next()
+    let newlines = bytes.iter().enumerate().filter(|(_, byte)| **byte == b'\n');
+    for (newline_at, _) in newlines {
+        let line_start = newline_at + 1;
+        for blank_line in [&b"\r\n"[..], b"\n"] {
+            if bytes[line_start..].starts_with(blank_line) {
+                return Some(line_start + blank_line.len());
+            }
+        }
+    }
+    None
 }
 
 /// Returns the status code, or `None` if this is not the head of a response.

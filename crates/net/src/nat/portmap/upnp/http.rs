@@ -32,7 +32,7 @@ pub(super) struct Url {
 impl Url {
     /// Parses an absolute URL, and replaces its host by the IP address of the gateway `host`.
     pub(super) fn on(own: IpAddr, mut host: SocketAddr, text: &str) -> Option<Self> {
-        let (scheme, rest) = text.trim().split_at_checked(7)?;
+        let (scheme, rest) = text.trim().split_at_checked("http://".len())?;
         if !scheme.eq_ignore_ascii_case("http://") {
             return None;
         }
@@ -55,8 +55,8 @@ impl Url {
         if text.starts_with('/') {
             return Self::new(self.own, self.host, text);
         }
-        let before = self.path.split('?').next().unwrap_or_default();
-        let mut dir = before.rsplit_once('/').map_or("", |(dir, _)| dir);
+        let path_without_query = self.path.split('?').next().unwrap_or_default();
+        let mut dir = path_without_query.rsplit_once('/').map_or("", |(dir, _)| dir);
         let mut rest = text;
         // Remove leading dot segments, which is all of RFC 3986, section 5.2.4, that gateways need.
         loop {
@@ -80,16 +80,16 @@ impl Url {
     fn new(own: IpAddr, host: SocketAddr, path: &str) -> Option<Self> {
         use std::fmt::Write;
 
-        let mut valid = String::from(if path.starts_with('/') { "" } else { "/" });
+        let mut encoded = String::from(if path.starts_with('/') { "" } else { "/" });
         for byte in path.bytes() {
             match byte {
-                _ if byte.is_ascii_graphic() => valid.push(byte.into()),
+                _ if byte.is_ascii_graphic() => encoded.push(byte.into()),
                 _ if byte.is_ascii_control() => return None,
                 // Writing to a string does not fail.
-                _ => drop(write!(valid, "%{byte:02X}")),
+                _ => drop(write!(encoded, "%{byte:02X}")),
             }
         }
-        (valid.len() <= limits::UPNP_URL_BYTES).then_some(Self { own, host, path: valid })
+        (encoded.len() <= limits::UPNP_URL_BYTES).then_some(Self { own, host, path: encoded })
     }
 }
 
@@ -144,24 +144,26 @@ fn fields(url: &Url) -> String {
 
 /// Sends a request on a new connection, and reads the response as far as it arrives in time.
 async fn exchange(url: &Url, request: &str) -> Result<Response, Error> {
-    let end = Instant::now() + limits::UPNP_HTTP;
-    let begin = async {
+    let deadline = Instant::now() + limits::UPNP_HTTP;
+    let send_request = async {
         let mut stream = tcp::Stream::connect(url.host, Some(url.own))?;
         stream.write_all(request.as_bytes()).await?;
         Ok::<_, io::Error>(stream)
     };
-    let mut stream = timeout(limits::UPNP_HTTP, begin).await.ok_or(Error::Timeout)??;
+    let mut stream = timeout(limits::UPNP_HTTP, send_request).await.ok_or(Error::Timeout)??;
     let mut bytes = Vec::new();
     let mut buffer = [0; 2048];
     let mut progress = Progress::Incomplete;
     while progress != Progress::Complete && bytes.len() < limits::UPNP_HTTP_BYTES {
-        let rest = end.saturating_duration_since(Instant::now());
+        let time_left = deadline.saturating_duration_since(Instant::now());
         // Once the announced length is reached, wait only briefly for the rest of the document.
-        let wait = if progress == Progress::Incomplete { rest } else { rest.min(limits::UPNP_HTTP_REST) };
+        let wait =
+            if progress == Progress::Incomplete { time_left } else { time_left.min(limits::UPNP_HTTP_REST) };
         match timeout(wait, stream.read(&mut buffer)).await {
             Some(Ok(len)) if len > 0 => bytes.extend(&buffer[..len]),
             Some(Err(error)) if bytes.is_empty() => return Err(error.into()),
             None if bytes.is_empty() => return Err(Error::Timeout),
+            // The connection has ended, failed or timed out. What has arrived is parsed below.
             _ => break,
         }
         progress = parse(&bytes).map_or(Progress::Incomplete, |(_, progress)| progress);

@@ -32,7 +32,7 @@ const TARGETS: [&str; 7] = [
 
 /// Number of leading [`TARGETS`] that only gateways have. The first search uses just these, since all devices
 /// respond to the others.
-const SPECIFIC: usize = 5;
+const GATEWAY_TARGETS: usize = 5;
 
 /// Extra wait for a search without responses, if an earlier search had none either. Devices that ignore `MX`,
 /// the header field with the longest allowed delay, may wait up to 5 s.
@@ -44,7 +44,7 @@ pub(super) struct Search {
     network: Network,
     socket: Async<UdpSocket>,
     /// Number of search rounds so far.
-    sent: usize,
+    rounds_started: usize,
     /// When to start the next round, or to finish.
     due: Instant,
     /// Number of datagrams read.
@@ -67,7 +67,7 @@ impl Search {
         }
         let found = Vec::new();
         let queue = VecDeque::new();
-        Ok(Self { network, socket, sent: 0, due: Instant::now(), received: 0, found, queue })
+        Ok(Self { network, socket, rounds_started: 0, due: Instant::now(), received: 0, found, queue })
     }
 
     /// Waits for the URL of the next description. Returns `None` at the end of the search.
@@ -87,14 +87,15 @@ impl Search {
                 }
                 continue;
             }
-            let (targets, wait) = match self.sent {
-                0 => (&TARGETS[..SPECIFIC], limits::UPNP_SEARCH_AGAIN),
+            let (targets, wait) = match self.rounds_started {
+                0 => (&TARGETS[..GATEWAY_TARGETS], limits::UPNP_SEARCH_AGAIN),
                 1 => (&TARGETS[..], limits::UPNP_SEARCH - limits::UPNP_SEARCH_AGAIN),
+                // The third round sends nothing, and only waits for late responses.
                 2 if self.network.is_slow && self.found.is_empty() => (&[][..], UPNP_SEARCH_LATE),
                 _ => return Ok(None),
             };
             self.send(targets).await;
-            self.sent += 1;
+            self.rounds_started += 1;
             self.due = now + wait;
         }
     }
@@ -142,7 +143,7 @@ impl Search {
     /// query. A lower limit keeps such responses from crowding out those from the gateway's known address.
     fn handle_response(&mut self, datagram: &[u8], from: IpAddr) {
         let Some(location) = location(datagram) else { return };
-        let most = if from == self.network.gateway.ip() {
+        let max_locations = if from == self.network.gateway.ip() {
             limits::UPNP_LOCATIONS
         } else if gateway_type(datagram, "ST").is_some() && !location.contains('?') {
             limits::UPNP_OTHER_LOCATIONS
@@ -152,26 +153,37 @@ impl Search {
         let Some(url) = Url::on(self.network.own, self.network.gateway, &location) else {
             return logs::debug!("ignored the description of {from} at {location:?}");
         };
-        if self.found.len() < most && !self.found.contains(&url) {
+        if self.found.len() < max_locations && !self.found.contains(&url) {
             self.found.push(url.clone());
             self.queue.push_back(url);
         }
     }
 }
 
-/// The location and the boot ID from the gateway's latest notification (section 1.2), for each of the
-/// `SPECIFIC` types in `TARGETS`.
+/// The gateway's latest notification (section 1.2) for each of the first `GATEWAY_TARGETS` types in
+/// `TARGETS`.
 #[derive(Default)]
-pub(in super::super) struct LastNotifications([[Option<String>; 2]; SPECIFIC]);
+pub(in super::super) struct LastNotifications([Notification; GATEWAY_TARGETS]);
+
+/// The fields of a notification that may change when the gateway restarts.
+#[derive(Default, PartialEq)]
+struct Notification {
+    /// The URL of the description.
+    location: Option<String>,
+    boot_id: Option<String>,
+}
 
 impl LastNotifications {
     /// Records a notification, and returns whether it suggests a restart: it is the first one, follows a
     /// goodbye, or differs from all known ones. A gateway may have a description for each version.
     pub(in super::super) fn suggests_restart(&mut self, datagram: &[u8]) -> bool {
         let Some(kind) = gateway_type(datagram, "NT") else { return false };
-        let latest = [head::field(datagram, "Location"), head::field(datagram, "BOOTID.UPNP.ORG")];
+        let latest = Notification {
+            location: head::field(datagram, "Location"),
+            boot_id: head::field(datagram, "BOOTID.UPNP.ORG"),
+        };
         // A goodbye (`ssdp:byebye`) has no location.
-        if latest[0].is_none() {
+        if latest.location.is_none() {
             *self = Self::default();
             return false;
         }
@@ -184,7 +196,7 @@ impl LastNotifications {
 /// Returns the index in [`TARGETS`] of the type in a header field, if it is a type that only gateways have.
 fn gateway_type(datagram: &[u8], field: &str) -> Option<usize> {
     let kind = head::field(datagram, field)?;
-    TARGETS[..SPECIFIC].iter().position(|target| *target == kind)
+    TARGETS[..GATEWAY_TARGETS].iter().position(|target| *target == kind)
 }
 
 /// Returns the `LOCATION` of a successful response to a search.

@@ -88,14 +88,21 @@ pub(super) struct Services {
 /// Returns the services of a description whose type is `wanted`.
 pub(super) fn services(description: &str, wanted: impl Fn(&str) -> bool) -> Services {
     let mut found = Services::default();
-    let mut service = (String::new(), String::new());
+    // The fields of the `<service>` element that is being read.
+    let mut service_type = String::new();
+    let mut control_url = String::new();
     for Tag { name, is_start, text } in tags(description) {
         match (name.as_str(), is_start) {
-            ("service", true) => service = Default::default(),
-            ("service", false) if wanted(&service.0) => found.services.push(std::mem::take(&mut service)),
+            ("service", true) => {
+                service_type = String::new();
+                control_url = String::new();
+            }
+            ("service", false) if wanted(&service_type) => {
+                found.services.push((std::mem::take(&mut service_type), std::mem::take(&mut control_url)));
+            }
             _ if text.is_empty() || text.len() > limits::UPNP_URL_BYTES => {}
-            ("servicetype", true) => service.0 = text,
-            ("controlurl", true) => service.1 = text,
+            ("servicetype", true) => service_type = text,
+            ("controlurl", true) => control_url = text,
             ("urlbase", true) => found.base = Some(text),
             _ => {}
         }

@@ -74,26 +74,31 @@ impl Transaction {
         if now < self.due {
             return true;
         }
-        let (most, last_wait) = match self.purpose {
+        let (max_sends, last_wait) = match self.purpose {
             Purpose::Server => (limits::STUN_SENDS, limits::STUN_LAST_WAIT),
             Purpose::Filtering(_) | Purpose::Mapping => {
                 (limits::STUN_TEST_SENDS, limits::STUN_TEST_LAST_WAIT)
             }
         };
-        if self.sends >= most {
+        if self.sends >= max_sends {
             return false;
         }
         // The next wait, in multiples of `STUN_RTO`. It doubles each time, except after the last
         // transmission.
-        let pauses = if self.sends + 1 == most { last_wait } else { 1 << self.sends };
+        let wait_factor = if self.sends + 1 == max_sends { last_wait } else { 1 << self.sends };
         self.sends += 1;
         self.is_unsent = true;
-        self.due = now + limits::STUN_RTO * pauses;
+        self.due = now + limits::STUN_RTO * wait_factor;
         true
     }
 
-    /// Returns the result of this request as a filtering test.
-    pub(super) fn test(&self, change: ChangeRequest, is_answered: bool, now: Instant) -> FilterTest {
-        FilterTest { local: self.target.local, server: self.to, change, is_answered, at: now }
+    /// Returns the result of this request as a filtering test whose response has arrived.
+    pub(super) fn answered_test(&self, change: ChangeRequest, now: Instant) -> FilterTest {
+        FilterTest { local: self.target.local, server: self.to, change, is_answered: true, at: now }
+    }
+
+    /// Returns the result of this request as a filtering test that has timed out.
+    pub(super) fn unanswered_test(&self, change: ChangeRequest, now: Instant) -> FilterTest {
+        FilterTest { is_answered: false, ..self.answered_test(change, now) }
     }
 }

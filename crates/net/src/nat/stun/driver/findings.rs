@@ -36,21 +36,20 @@ pub(super) struct Findings {
     has_server: bool,
     /// Whether the latest check has finished.
     pub(super) is_done: bool,
-    /// The latest verdict.
-    latest: Option<Verdict>,
-    /// Whether `latest` still has to be reported.
-    is_unreported: bool,
+    latest_verdict: Option<Verdict>,
+    /// Whether `latest_verdict` still has to be reported.
+    is_verdict_unreported: bool,
     /// The current external address, if it is the same for all destinations.
     external: Option<SocketAddr>,
     /// The external address that was last reported.
-    reported: Option<SocketAddr>,
+    reported_external: Option<SocketAddr>,
     /// A server's alternate address, if the client has skipped the *mapping test*, a request to that address,
     /// because the test could have changed the external port. A survey makes the test from its own sockets.
-    pub(super) withheld: Option<SocketAddr>,
+    pub(super) withheld_alternate: Option<SocketAddr>,
     /// The latest survey of this NAT.
     survey: Option<Survey>,
     /// When the latest survey started, unless it succeeded. This delays a retry.
-    survey_started: Option<Instant>,
+    survey_started_at: Option<Instant>,
     /// The running survey. The verdict is not reported until it finishes.
     running_survey: Option<BoxFuture<'static, Option<Survey>>>,
     /// Selects the network interface for a survey's sockets.
@@ -61,8 +60,8 @@ pub(super) struct Findings {
 pub(super) struct Conclusion {
     /// Whether the local address or the external IP address has changed.
     pub(super) is_another_nat: bool,
-    /// Whether the filtering is known, or was unknown before as well.
-    pub(super) is_complete: bool,
+    /// Whether the filtering was known before, and is unknown in this verdict.
+    pub(super) has_lost_filtering: bool,
     /// Whether the mapping behaviour or the block of ports has changed.
     pub(super) has_other_mapping: bool,
 }
@@ -74,13 +73,13 @@ impl Findings {
             evidence: Evidence::new(family),
             has_server: false,
             is_done: true,
-            latest: None,
-            is_unreported: false,
+            latest_verdict: None,
+            is_verdict_unreported: false,
             external: None,
-            reported: None,
-            withheld: None,
+            reported_external: None,
+            withheld_alternate: None,
             survey: None,
-            survey_started: None,
+            survey_started_at: None,
             running_survey: None,
             uplinks,
         }
@@ -99,8 +98,7 @@ impl Findings {
         self.set_external(&self.evidence.verdict(now));
     }
 
-    /// Records the result of a filtering test.
-    pub(super) fn test(&mut self, test: FilterTest) {
+    pub(super) fn record_filter_test(&mut self, test: FilterTest) {
         self.evidence.test(test);
     }
 
@@ -109,26 +107,28 @@ impl Findings {
     pub(super) fn conclude(&mut self, is_done: bool, is_requested: bool, now: Instant) -> Conclusion {
         self.is_done |= is_done;
         let mut verdict = self.evidence.verdict(now);
-        let has_moved = self.apply_survey(&mut verdict, now);
+        let has_left_block = self.apply_survey(&mut verdict, now);
         self.set_external(&verdict);
         // There is no verdict on a family that this machine does not have, unless it had that family before.
-        let has_changed = match &self.latest {
+        let has_changed = match &self.latest_verdict {
             Some(latest) => !latest.agrees_with(&verdict),
             None => self.has_server,
         };
-        let had_filtering = self.latest.as_ref().is_some_and(|latest| latest.filtering != Filtering::Unknown);
+        let had_filtering =
+            self.latest_verdict.as_ref().is_some_and(|latest| latest.filtering != Filtering::Unknown);
+        let has_mapping_changed =
+            self.latest_verdict.as_ref().is_some_and(|latest| latest.mapping != verdict.mapping);
         let conclusion = Conclusion {
             is_another_nat: self.evidence.is_another_nat(),
-            is_complete: !had_filtering || verdict.filtering != Filtering::Unknown,
-            has_other_mapping: has_moved
-                || self.latest.as_ref().is_some_and(|latest| latest.mapping != verdict.mapping),
+            has_lost_filtering: had_filtering && verdict.filtering == Filtering::Unknown,
+            has_other_mapping: has_left_block || has_mapping_changed,
         };
         if has_changed {
             logs::info!("the NAT: {}", verdict.display(now));
         }
-        self.is_unreported |= has_changed || (is_requested && self.has_server);
-        if self.has_server || self.latest.is_some() {
-            self.latest = Some(verdict);
+        self.is_verdict_unreported |= has_changed || (is_requested && self.has_server);
+        if self.has_server || self.latest_verdict.is_some() {
+            self.latest_verdict = Some(verdict);
         }
         conclusion
     }
@@ -136,24 +136,21 @@ impl Findings {
     /// Adds the known block to a verdict, and starts a survey if one is due. Returns whether the external
     /// address has moved out of the known block.
     fn apply_survey(&mut self, verdict: &mut Verdict, now: Instant) -> bool {
-        let outdated = self.survey.take_if(|survey| {
-            verdict.external.first().is_some_and(|addr| {
-                addr.ip() != survey.last.mapped.ip()
-                    || survey.block.is_some_and(|block| !block.is_near(addr.port()))
-            })
-        });
+        let outdated = match verdict.external.first() {
+            Some(external) => self.survey.take_if(|survey| !survey.covers(*external)),
+            None => None,
+        };
         if let Some(Survey { block: Some(block), .. }) = self.survey
             && verdict.mapping.depends_on_destination()
         {
             verdict.allocation = Allocation::Block(block);
         }
-        if self.running_survey.is_none()
-            && self.survey_started.is_none_or(|at| at + limits::SURVEY_RETRY < now)
-            && self.survey.is_none_or(|survey| survey.last.at + limits::STUN_BEHAVIOUR < now)
-        {
-            self.running_survey = survey::servers(verdict, self.withheld)
+        let may_retry = self.survey_started_at.is_none_or(|at| at + limits::SURVEY_RETRY < now);
+        let needs_result = self.survey.is_none_or(|survey| survey.last.at + limits::STUN_BEHAVIOUR < now);
+        if self.running_survey.is_none() && may_retry && needs_result {
+            self.running_survey = survey::servers(verdict, self.withheld_alternate)
                 .map(|servers| survey::run(servers, self.uplinks.clone()).boxed());
-            self.survey_started = self.running_survey.is_some().then_some(now);
+            self.survey_started_at = self.running_survey.is_some().then_some(now);
         }
         outdated.is_some_and(|survey| survey.block.is_some())
     }
@@ -164,19 +161,22 @@ impl Findings {
         let Some(running_survey) = &mut self.running_survey else { return Poll::Pending };
         let found = std::task::ready!(running_survey.poll_unpin(cx));
         self.running_survey = None;
-        if let (Some(survey), Some(verdict)) = (found, &mut self.latest) {
+        if let (Some(survey), Some(verdict)) = (found, &mut self.latest_verdict) {
             self.survey = found;
-            self.survey_started = None;
-            self.is_unreported = true;
-            // The survey has made the withheld mapping test, so derive the verdict again. The arguments of
-            // `conclude` leave `is_done` as it is, and have the verdict reported even if unchanged.
-            if self.withheld.is_some() {
+            self.survey_started_at = None;
+            self.is_verdict_unreported = true;
+            if self.withheld_alternate.is_some() {
+                // The survey has made the withheld mapping test, so derive the verdict again. That does not
+                // end the check.
                 self.evidence.observe(survey.last);
-                self.conclude(false, true, Instant::now());
+                let is_done = false;
+                let is_requested = true;
+                self.conclude(is_done, is_requested, Instant::now());
             } else if let Some(block) = survey.block {
                 verdict.allocation = Allocation::Block(block);
                 logs::info!("the NAT: {}", verdict.display(survey.last.at));
             } else {
+                // The survey has taken further ports, so a prediction has to continue from its last one.
                 verdict.observations.push(survey.last);
             }
         }
@@ -190,7 +190,7 @@ impl Findings {
 
     /// Queues the latest verdict to be reported again, if it is still fresh.
     pub(super) fn report_again(&mut self, now: Instant) {
-        self.is_unreported |= self.latest.as_ref().is_some_and(|latest| latest.is_fresh(now));
+        self.is_verdict_unreported |= self.latest_verdict.as_ref().is_some_and(|latest| latest.is_fresh(now));
     }
 
     /// Returns until when the observed ports can be used to predict others, or `None` without observations.
@@ -209,24 +209,24 @@ impl Findings {
 
     fn try_report(&mut self, events: &Sender<Event>) -> Result<(), TrySendError<Event>> {
         let family = self.family;
-        if self.reported != self.external
-            && let Some(addr) = self.reported
+        if self.reported_external != self.external
+            && let Some(addr) = self.reported_external
         {
             events.try_send(Event::Expired { addr, family })?;
-            self.reported = None;
+            self.reported_external = None;
         }
-        if self.reported.is_none()
+        if self.reported_external.is_none()
             && let Some(addr) = self.external
         {
             events.try_send(Event::External { addr, family })?;
-            self.reported = Some(addr);
+            self.reported_external = Some(addr);
         }
-        if self.is_unreported
+        if self.is_verdict_unreported
             && self.running_survey.is_none()
-            && let Some(verdict) = &self.latest
+            && let Some(verdict) = &self.latest_verdict
         {
             events.try_send(Event::Verdict(Box::new(verdict.clone())))?;
-            self.is_unreported = false;
+            self.is_verdict_unreported = false;
         }
         Ok(())
     }

@@ -57,11 +57,11 @@ impl NamedServers {
         self.0.lock().due = due;
     }
 
-    /// Records the name lookups at the start of a check. The configured servers come first in `found`.
-    pub(super) fn on_check(&self, found: &[Lookup], now: Instant) {
-        for (server, found) in self.0.lock().servers.iter_mut().zip(found) {
+    /// Records the name lookups at the start of a check. The configured servers come first in `lookups`.
+    pub(super) fn on_check(&self, lookups: &[Lookup], now: Instant) {
+        for (server, lookup) in self.0.lock().servers.iter_mut().zip(lookups) {
             server.has_answered = false;
-            match found {
+            match lookup {
                 Ok(addrs) => server.addrs.clone_from(addrs),
                 Err(why) => server.health.on_failure(HostError::new(DialOutcome::UnknownName, why), now),
             }

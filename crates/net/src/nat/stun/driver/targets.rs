@@ -41,19 +41,19 @@ pub(super) fn resolve(config: &Config) -> BoxFuture<'static, Vec<Lookup>> {
 }
 
 /// Returns the addresses to query: the first address of each name and family, followed by the second ones.
-pub(super) fn in_order(found: &[Lookup]) -> Vec<SocketAddr> {
-    // Here `rank` is an index into the addresses that one name has in one IP family.
-    let of_rank = |rank| found.iter().flatten().flat_map(move |of_name| of_rank(of_name, rank));
+pub(super) fn in_order(lookups: &[Lookup]) -> Vec<SocketAddr> {
+    let nth_of_each_name =
+        |index| lookups.iter().flatten().flat_map(move |addrs| nth_of_each_family(addrs, index));
     // A name with two addresses may be one server with both. Two destinations are enough to find out whether
     // the NAT's mapping depends on the destination.
-    of_rank(0).chain(of_rank(1)).collect()
+    nth_of_each_name(0).chain(nth_of_each_name(1)).collect()
 }
 
-/// Returns the address at index `rank` among those of each family.
-fn of_rank(addrs: &[SocketAddr], rank: usize) -> impl Iterator<Item = SocketAddr> {
-    Family::ALL
-        .into_iter()
-        .filter_map(move |family| addrs.iter().filter(|addr| Family::of(**addr) == family).nth(rank).copied())
+/// Returns the address at `index` among those of each family.
+fn nth_of_each_family(addrs: &[SocketAddr], index: usize) -> impl Iterator<Item = SocketAddr> {
+    Family::ALL.into_iter().filter_map(move |family| {
+        addrs.iter().filter(|addr| Family::of(**addr) == family).nth(index).copied()
+    })
 }
 
 async fn look_up(name: &ServerName, config: &Config) -> Lookup {
@@ -62,7 +62,7 @@ async fn look_up(name: &ServerName, config: &Config) -> Lookup {
             logs::warn!("STUN server: {error}");
             error.to_string()
         })?;
-        return Ok(of_records(addrs));
+        return Ok(servers_in_records(addrs));
     }
     let ips = match name.host.parse::<IpAddr>() {
         Ok(ip) => vec![ip],
@@ -77,7 +77,7 @@ async fn look_up(name: &ServerName, config: &Config) -> Lookup {
 
 /// Returns the servers in the records of a `/dnsaddr`. Uses their QUIC ports or, if there are none, their TCP
 /// port numbers.
-fn of_records(mut addrs: Vec<Multiaddr>) -> Vec<SocketAddr> {
+fn servers_in_records(mut addrs: Vec<Multiaddr>) -> Vec<SocketAddr> {
     if addrs.iter().any(scope::is_quic) {
         addrs.retain(scope::is_quic);
     }
@@ -89,7 +89,7 @@ fn of_records(mut addrs: Vec<Multiaddr>) -> Vec<SocketAddr> {
 
 /// Returns the local address of a request to `server` from the socket bound to `bound`, or `None` if there is
 /// no route. A wildcard is replaced by the route's source address. Sends nothing.
-pub(super) fn local(bound: SocketAddr, server: SocketAddr, uplinks: &UplinkTable) -> Option<SocketAddr> {
+pub(super) fn local_addr(bound: SocketAddr, server: SocketAddr, uplinks: &UplinkTable) -> Option<SocketAddr> {
     if !bound.ip().is_unspecified() {
         return Some(bound);
     }
@@ -139,7 +139,7 @@ mod tests {
     fn a_wildcard_gets_the_address_of_the_route() {
         let of = |bound: &str, server: &str| {
             let parse = |text: &str| text.parse().expect("an address");
-            local(parse(bound), parse(server), &UplinkTable::default()).map(|addr| addr.to_string())
+            local_addr(parse(bound), parse(server), &UplinkTable::default()).map(|addr| addr.to_string())
         };
         assert_eq!(of("0.0.0.0:4001", "127.0.0.1:9").as_deref(), Some("127.0.0.1:4001"));
         assert_eq!(of("127.0.0.5:4001", "127.0.0.1:9").as_deref(), Some("127.0.0.5:4001"));
@@ -149,8 +149,8 @@ mod tests {
     fn the_records_of_a_dnsaddr_name_the_port() {
         let tcp = crate::tests::addr("/ip4/192.0.2.1/tcp/443");
         let quic = crate::tests::addr("/ip4/192.0.2.1/udp/4001/quic-v1");
-        assert_eq!(of_records(vec![tcp.clone(), quic]), [SocketAddr::from(([192, 0, 2, 1], 4001))]);
-        assert_eq!(of_records(vec![tcp]), [SocketAddr::from(([192, 0, 2, 1], 443))]);
+        assert_eq!(servers_in_records(vec![tcp.clone(), quic]), [SocketAddr::from(([192, 0, 2, 1], 4001))]);
+        assert_eq!(servers_in_records(vec![tcp]), [SocketAddr::from(([192, 0, 2, 1], 443))]);
     }
 
     #[test]
@@ -184,7 +184,7 @@ mod tests {
         assert_eq!(found, ["127.0.0.1:1", "[::1]:2", "127.0.0.3:3"].map(|a| a.parse().expect("an address")));
         let addrs: Vec<SocketAddr> =
             ["127.0.0.1:1", "127.0.0.2:1", "[::1]:1"].map(|a| a.parse().expect("an address")).into();
-        assert_eq!(of_rank(&addrs, 0).collect::<Vec<_>>(), [addrs[0], addrs[2]]);
-        assert_eq!(of_rank(&addrs, 1).collect::<Vec<_>>(), [addrs[1]]);
+        assert_eq!(nth_of_each_family(&addrs, 0).collect::<Vec<_>>(), [addrs[0], addrs[2]]);
+        assert_eq!(nth_of_each_family(&addrs, 1).collect::<Vec<_>>(), [addrs[1]]);
     }
 }

@@ -16,7 +16,10 @@ use warren_base::{logs, timeout::timeout};
 use super::{APPROACH_END, APPROACH_GO, APPROACH_OWN_DIAL, APPROACH_TICK, Approach};
 use crate::nat::hole_punch::{
     limits,
-    udp::{Error, PUNCH_PROBING, Part, Plan, Punched, UdpPunch, open, plan::plan, probe},
+    udp::{
+        EarlyStart, Error, PUNCH_PROBING, Part, Plan, Punched, UdpPunch, coordinator::GuessTurn,
+        open_sockets, plan::plan, probe,
+    },
 };
 
 /// Interval between the rounds of a guess. It is longer than the time by which the two peers' guesses may
@@ -44,51 +47,51 @@ const _: () = assert!(
 impl UdpPunch {
     /// Starts a guess, if there is a plan for the two NATs and the budgets allow it now. The guess is
     /// cancelled when the returned sender is dropped, or when its turn is over and another peer is waiting.
-    ///
-    /// `hops` is the TTL of the openers.
     pub(super) fn guess(
         &mut self,
         approach: &Approach,
-        hops: u8,
+        opener_ttl: u8,
         now: Instant,
     ) -> Option<async_channel::Sender<()>> {
         let peer = approach.peer;
         let token = approach.token;
-        let own = approach.own?;
-        let other = approach.other?;
-        // `own` and `other` describe the two NATs. Each call plans with a new seed, and so with other ports.
-        let draw = move || plan(own, other, fastrand::u64(..));
+        let own_nat = approach.own?;
+        let peer_nat = approach.other?;
+        // Each call plans with a new seed, and so with other ports.
+        let new_plan = move || plan(own_nat, peer_nat, fastrand::u64(..));
         // A search, the plan for two NATs that both have random ports, is not tried without a relay.
-        let Plan { kind, part } = draw().filter(|plan| !matches!(plan.part, Part::Search { .. }))?;
+        let Plan { kind, part } = new_plan().filter(|plan| !matches!(plan.part, Part::Search { .. }))?;
         // This fails if another punch is running, the peer is backed off, or the NAT has no mappings to
         // spare.
-        let Some(datagrams) = self.take_datagrams(peer, now) else {
+        let Some(datagrams) = self.try_begin_punch(peer, now) else {
             // If a guess for another peer has used up its turn, cancel it, so that this peer can start at a
             // later tick.
-            if let Some((end, running)) = &self.turn
-                && *end <= now
+            if let Some(turn) = &self.guess_turn
+                && turn.ends_at <= now
                 && !self.backed_off.contains_key(&peer)
             {
-                running.close();
+                turn.cancel.close();
             }
             return None;
         };
         let mappings = match part {
-            Part::Open { sockets, .. } => sockets.min(self.budget.allowance(self.nat, now).other),
+            Part::Open { sockets, .. } => sockets.min(self.budget.allowance(self.nat, now).non_search),
             _ => 0,
         };
         let (stop, stopped) = async_channel::bounded::<()>(1);
-        self.turn = Some((now + GUESS_TURN, stopped.clone()));
+        self.guess_turn = Some(GuessTurn { ends_at: now + GUESS_TURN, cancel: stopped.clone() });
         logs::debug!("punching a path to {peer}");
         self.protocol.spawn(async move {
             let guess = async {
                 if let Part::Open { to, .. } = part {
-                    return open(mappings, to, token, Some((hops, GUESS_ROUND)), datagrams.uplinks()).await;
+                    let early = EarlyStart { opener_ttl, round_interval: GUESS_ROUND };
+                    return open_sockets(mappings, to, token, Some(early), datagrams.uplinks()).await;
                 }
                 // Discard packets left over from an earlier guess, which may have the same token.
                 while datagrams.recv().now_or_never().flatten().is_some() {}
+                // Two rounds of probes, each followed by a wait for the peer's packets.
                 for patience in [GUESS_ROUND, GUESS_PATIENCE] {
-                    if let Some(Plan { part: Part::Probe { ip, ports }, .. }) = draw()
+                    if let Some(Plan { part: Part::Probe { ip, ports }, .. }) = new_plan()
                         && let Some(path) = timeout(patience, probe(ip, &ports, token, &datagrams)).await
                     {
                         return path;

@@ -30,24 +30,27 @@ fn ticks(stages: &[(u32, Stage)], is_port_unknown: bool, step: fn(TickActions) -
 #[test]
 fn a_caller_only_opens_until_the_peer_has_answered() {
     let open = [(0, Stage::Open)];
-    assert_eq!(ticks(&open, false, |steps| steps.opens), (0..120).step_by(10).collect::<Vec<_>>());
-    assert_eq!(ticks(&open, false, |steps| steps.dials || steps.guesses || steps.has_missed), [0; 0]);
+    assert_eq!(ticks(&open, false, |steps| steps.should_open), (0..120).step_by(10).collect::<Vec<_>>());
+    assert_eq!(
+        ticks(&open, false, |steps| steps.should_dial || steps.may_start_guess || steps.has_timed_out),
+        [0; 0]
+    );
     let often: Vec<_> = (0..30).map(|tick| (tick, Stage::Open)).collect();
-    assert_eq!(ticks(&often, false, |steps| steps.opens)[..4], [0, 10, 20, 30]);
+    assert_eq!(ticks(&often, false, |steps| steps.should_open)[..4], [0, 10, 20, 30]);
 }
 
 #[test]
 fn a_repeated_go_adds_no_dials_and_silence_follows() {
     let stages = [(0, Stage::Open), (6, Stage::Go), (9, Stage::Go), (30, Stage::Go)];
-    assert_eq!(ticks(&stages, false, |steps| steps.dials), [6, 26]);
-    assert_eq!(ticks(&stages, false, |steps| steps.opens).last(), Some(&36));
-    assert_eq!(ticks(&stages, false, |steps| steps.has_missed), [106]);
-    assert_eq!(ticks(&[(0, Stage::Go), (50, Stage::Go)], false, |steps| steps.dials), [0, 20, 50, 70]);
+    assert_eq!(ticks(&stages, false, |steps| steps.should_dial), [6, 26]);
+    assert_eq!(ticks(&stages, false, |steps| steps.should_open).last(), Some(&36));
+    assert_eq!(ticks(&stages, false, |steps| steps.has_timed_out), [106]);
+    assert_eq!(ticks(&[(0, Stage::Go), (50, Stage::Go)], false, |steps| steps.should_dial), [0, 20, 50, 70]);
 }
 
 #[test]
 fn a_guess_waits_for_the_dial_that_may_make_it_needless() {
-    let first = |stages, is_port_unknown| ticks(stages, is_port_unknown, |steps| steps.guesses)[0];
+    let first = |stages, is_port_unknown| ticks(stages, is_port_unknown, |steps| steps.may_start_guess)[0];
     let (callee, caller) = ([(0, Stage::Go)], [(0, Stage::Open), (0, Stage::Go)]);
     assert_eq!([first(&callee, false), first(&caller, true), first(&callee, true)], [4, 4, 20]);
 }
@@ -73,7 +76,7 @@ fn approaches_are_bounded_and_follow_a_peer_that_moves() {
     assert_eq!(approaches.0.len(), APPROACHES);
     assert!(approaches.0.iter().all(|attempt| attempt.approach.peer != all[0].peer));
     let moved = approaches.0.last().expect("an attempt");
-    assert_eq!((moved.approach.peer, moved.schedule.go), (all[1].peer, None));
+    assert_eq!((moved.approach.peer, moved.schedule.ticks_since_go), (all[1].peer, None));
 }
 
 #[test]
@@ -112,7 +115,7 @@ fn a_direct_connection_ends_an_approach_until_it_is_lost() {
     let go = Approach { stage: Stage::Go, ..approach(None, independent(HOME, 7)) };
     let dials = |approaches: &mut Approaches| {
         approaches.add(go, now);
-        (0..APPROACH_REDIAL).any(|_| approaches.0[0].schedule.tick(false).dials)
+        (0..APPROACH_REDIAL).any(|_| approaches.0[0].schedule.tick(false).should_dial)
     };
     let mut is_punched = |approaches: &mut Approaches, addr: &str| {
         approaches.on_connected(go.peer, &addr.parse().expect("a multiaddr"), &mut metrics)
@@ -134,8 +137,8 @@ fn openers_stop_short_of_a_host_that_refuses_the_scout() {
     let hops = || {
         let mut approaches = Approaches::default();
         approaches.add(approach(None, independent(Ipv4Addr::LOCALHOST, port)), Instant::now());
-        while approaches.0[0].scout(&UplinkTable::default()) {}
-        approaches.0[0].hops
+        while approaches.0[0].advance_scouting(&UplinkTable::default()) {}
+        approaches.0[0].opener_ttl
     };
     assert_eq!(hops(), APPROACH_HOPS);
     // From now on, the port is closed to everybody else.
