@@ -64,8 +64,8 @@ crate::debug_as_display!(Error);
 
 /// A request from the transport to the behaviour. The behaviour rejects it by dropping its sender.
 enum TransportRequest {
-    /// Make a reservation for this listener, and report its events on `to`.
-    Listen { listener: ListenerId, relay: Relay, to: mpsc::Sender<ListenerEvent> },
+    /// Make a reservation for this listener, and report its events on `events`.
+    Listen { listener: ListenerId, relay: Relay, events: mpsc::Sender<ListenerEvent> },
     /// Make a circuit to `peer`, and send the result on `reply`.
     Dial { relay: Relay, peer: PeerId, reply: DialReply },
 }
@@ -107,23 +107,27 @@ fn parse(addr: &Multiaddr) -> Option<Result<(Relay, Option<PeerId>), Error>> {
     let is_circuit = |part: &Protocol| *part == Protocol::P2pCircuit;
     let mut parts = addr.iter();
     let relay: Multiaddr = parts.by_ref().take_while(|part| !is_circuit(part)).collect();
+    // The relay's part is the whole address if there is no `/p2p-circuit`.
     if relay.len() == addr.len() {
         return None;
     }
-    let wrong = |why| Some(Err(Error::Address { addr: addr.clone(), why }));
+    let invalid_address = |why| Some(Err(Error::Address { addr: addr.clone(), why }));
     let rest: Vec<Protocol> = parts.collect();
     let mut peers = relay.iter().filter_map(peer_of);
     let (Some(peer), None) = (peers.next(), peers.next()) else {
-        return wrong("does not name one relay by its peer ID");
+        return invalid_address("does not name one relay by its peer ID");
     };
-    if relay.iter().last().and_then(peer_of).is_none() || relay.iter().count() == 1 {
-        return wrong("lacks the address of the relay");
+    // The relay's part must be a transport address, followed by the peer ID.
+    let ends_with_peer_id = relay.iter().last().and_then(peer_of).is_some();
+    let has_transport = relay.iter().count() > 1;
+    if !ends_with_peer_id || !has_transport {
+        return invalid_address("lacks the address of the relay");
     }
     let relay = Relay { peer, addr: relay };
     match rest[..] {
         [] => Some(Ok((relay, None))),
         [Protocol::P2p(target)] => Some(Ok((relay, Some(target)))),
-        _ => wrong("has no valid peer ID after /p2p-circuit"),
+        _ => invalid_address("has no valid peer ID after /p2p-circuit"),
     }
 }
 

@@ -77,9 +77,9 @@ pub struct RendezvousPoint {
     registrations: Vec<Registration>,
     /// The number of the first registration. It is random, so that a cookie from before a restart hides no
     /// registration.
-    first: u64,
+    first_number: u64,
     /// The number of the next registration.
-    next: u64,
+    next_number: u64,
     /// The token buckets of the rate limit per peer.
     peers: FlatMap<PeerId, Bucket>,
     /// The token buckets of the rate limit per network (IPv4 /24 or IPv6 /48).
@@ -99,7 +99,7 @@ struct Registration {
     /// Whether the record is signed with rust-libp2p's own domain string, instead of that of go-libp2p and
     /// js-libp2p.
     is_legacy: bool,
-    until: Instant,
+    expires_at: Instant,
 }
 
 /// The statuses other than OK.
@@ -123,13 +123,13 @@ impl RendezvousPoint {
     pub fn new(random: u32) -> Self {
         // Different random values start at least 2^31 numbers apart, and all below 2^63, far from an
         // overflow.
-        let first = u64::from(random) << 31;
-        RendezvousPoint { first, next: first, ..Self::default() }
+        let first_number = u64::from(random) << 31;
+        RendezvousPoint { first_number, next_number: first_number, ..Self::default() }
     }
 
     /// Returns the number of unexpired registrations.
     pub fn registrations(&self, now: Instant) -> usize {
-        self.registrations.iter().filter(|entry| now < entry.until).count()
+        self.registrations.iter().filter(|entry| now < entry.expires_at).count()
     }
 
     /// Returns how many registrations and how many discoveries were rejected by a limit.
@@ -137,43 +137,60 @@ impl RendezvousPoint {
         self.refused
     }
 
-    /// Handles a request, and returns the encoded response, which is empty if none is to be sent. `most` is
-    /// the maximum total number of registrations.
-    pub fn on_request(&mut self, caller: Caller, bytes: &[u8], most: usize, now: Instant) -> Vec<u8> {
-        self.registrations.retain(|entry| now < entry.until);
+    /// Handles a request, and returns the encoded response, which is empty if none is to be sent.
+    /// `max_registrations` is the limit for all peers together.
+    pub fn on_request(
+        &mut self,
+        caller: Caller,
+        bytes: &[u8],
+        max_registrations: usize,
+        now: Instant,
+    ) -> Vec<u8> {
+        self.registrations.retain(|entry| now < entry.expires_at);
         // `Fields` reads protobuf fields by their tags, which the module's header lists.
         let kind = Fields(bytes).number(1).unwrap_or(REGISTER);
         let request = Fields(Fields(bytes).bytes(kind.saturating_add(2)));
         let mut response = Vec::new();
-        let (result, status_tag, refused) = match kind {
-            REGISTER => (self.register(caller, request, most, &mut response, now), 1, &mut self.refused[0]),
-            DISCOVER => (self.discover(caller, request, &mut response, now), 3, &mut self.refused[1]),
+        let result = match kind {
+            REGISTER => self.register(caller, request, max_registrations, &mut response, now),
+            DISCOVER => self.discover(caller, request, &mut response, now),
             UNREGISTER => {
-                self.remove(&caller.peer, request.bytes(1));
+                let namespace = request.bytes(1);
+                self.remove(&caller.peer, namespace);
                 return Vec::new();
             }
             _ => return Vec::new(),
         };
         if result == Err(Rejection::Unavailable) {
+            let [registrations, discoveries] = &mut self.refused;
+            let refused = if kind == REGISTER { registrations } else { discoveries };
             *refused = refused.wrapping_add(1);
         }
-        write_number(&mut response, status_tag, result.map_or_else(|rejection| rejection as u64, |()| 0));
+        let status_tag = if kind == REGISTER { 1 } else { 3 };
+        let status = match result {
+            Ok(()) => 0,
+            Err(rejection) => rejection as u64,
+        };
+        write_number(&mut response, status_tag, status);
         message(kind + 1, &response)
     }
 
+    /// Adds or renews a registration, and writes its lifetime to `response`.
     fn register(
         &mut self,
         caller: Caller,
         request: Fields<'_>,
-        most: usize,
+        max_registrations: usize,
         response: &mut Vec<u8>,
         now: Instant,
     ) -> Result<(), Rejection> {
         self.admit(caller, now)?;
         let namespace = namespace(request)?;
         let record = request.bytes(2);
+        if namespace.is_empty() {
+            return Err(Rejection::Namespace);
+        }
         let ttl = match request.number(3).unwrap_or(0) {
-            _ if namespace.is_empty() => return Err(Rejection::Namespace),
             0 => REGISTRATION_SECONDS,
             ttl @ ..=REGISTRATION_SECONDS_MOST => ttl,
             _ => return Err(Rejection::Ttl),
@@ -183,27 +200,28 @@ impl RendezvousPoint {
             return Err(Rejection::NotAuthorized);
         }
         let others = || self.registrations.iter().filter(|entry| !entry.matches(&caller.peer, namespace));
-        let own = others().filter(|entry| entry.caller.peer == caller.peer).count();
-        // A renewal from the same address always fits. Any other registration needs one of the `most` slots.
-        // `has_slot` grants one only while more slots are free than the caller's network already holds.
-        let has_room = self
+        let held_by_peer = others().filter(|entry| entry.caller.peer == caller.peer).count();
+        // A renewal from the same address always fits. Any other registration needs a free slot. `has_slot`
+        // grants one only while more slots are free than the caller's network already holds.
+        let is_renewal = self
             .registrations
             .iter()
-            .any(|entry| entry.matches(&caller.peer, namespace) && entry.caller.origin == caller.origin)
-            || has_slot(caller.origin, most, others().map(|entry| entry.caller.origin));
-        if own >= REGISTRATIONS_PER_PEER || !has_room {
+            .any(|entry| entry.matches(&caller.peer, namespace) && entry.caller.origin == caller.origin);
+        let fits = is_renewal
+            || has_slot(caller.origin, max_registrations, others().map(|entry| entry.caller.origin));
+        if held_by_peer >= REGISTRATIONS_PER_PEER || !fits {
             return Err(Rejection::Unavailable);
         }
         self.remove(&caller.peer, namespace);
         self.registrations.push(Registration {
-            number: self.next,
+            number: self.next_number,
             caller,
             namespace: namespace.into(),
             record: record.into(),
             is_legacy,
-            until: now + Duration::from_secs(ttl),
+            expires_at: now + Duration::from_secs(ttl),
         });
-        self.next += 1;
+        self.next_number += 1;
         write_number(response, 3, ttl);
         Ok(())
     }
@@ -220,35 +238,33 @@ impl RendezvousPoint {
         self.admit(caller, now)?;
         let namespace = namespace(request)?;
         let cookie = request.bytes(3);
-        let mut next = match cookie.split_first_chunk() {
+        let mut resume_at = match cookie.split_first_chunk() {
             Some((number, rest)) if rest.is_empty() || rest == namespace => u64::from_be_bytes(*number),
-            None if cookie.is_empty() => self.first,
+            None if cookie.is_empty() => self.first_number,
             _ => return Err(Rejection::Cookie),
         };
         // This server has not issued such a number since it started, so begin with the first registration.
-        if next > self.next {
-            next = self.first;
+        if resume_at > self.next_number {
+            resume_at = self.first_number;
         }
-        let mut left = request.number(2).filter(|limit| *limit > 0).unwrap_or(u64::MAX);
+        let mut records_left = request.number(2).filter(|limit| *limit > 0).unwrap_or(u64::MAX);
         // rust-libp2p rejects a whole response if one record is signed with the other domain string. So a
         // caller whose own record is a legacy one gets only legacy records.
         let needs_legacy =
             self.registrations.iter().any(|entry| entry.caller.peer == caller.peer && entry.is_legacy);
         for entry in self.registrations.iter().filter(|entry| entry.is_legacy || !needs_legacy) {
-            if left == 0 || response.len() >= DISCOVERY_BYTES {
+            if records_left == 0 || response.len() >= DISCOVERY_BYTES {
                 break;
             }
-            if entry.number >= next && (namespace.is_empty() || *entry.namespace == *namespace) {
-                write_bytes(
-                    response,
-                    1,
-                    &register(&entry.namespace, &entry.record, (entry.until - now).as_secs().max(1)),
-                );
-                next = entry.number + 1;
-                left -= 1;
+            if entry.number >= resume_at && (namespace.is_empty() || *entry.namespace == *namespace) {
+                let ttl = (entry.expires_at - now).as_secs().max(1);
+                write_bytes(response, 1, &register(&entry.namespace, &entry.record, ttl));
+                resume_at = entry.number + 1;
+                records_left -= 1;
             }
         }
-        write_bytes(response, 2, &[&next.to_be_bytes(), namespace].concat());
+        let next_cookie = [&resume_at.to_be_bytes(), namespace].concat();
+        write_bytes(response, 2, &next_cookie);
         Ok(())
     }
 
@@ -304,8 +320,10 @@ fn verify(record: &[u8]) -> Option<(PeerId, bool)> {
     if record.len() > PEER_RECORD_BYTES {
         return None;
     }
-    let readers = [PeerRecord::from_signed_envelope, PeerRecord::from_signed_envelope_interop];
-    readers.iter().zip([true, false]).find_map(|(read, is_legacy)| {
-        Some((read(SignedEnvelope::from_protobuf_encoding(record).ok()?).ok()?.peer_id(), is_legacy))
-    })
+    let envelope = || SignedEnvelope::from_protobuf_encoding(record).ok();
+    if let Ok(legacy) = PeerRecord::from_signed_envelope(envelope()?) {
+        return Some((legacy.peer_id(), true));
+    }
+    let standard = PeerRecord::from_signed_envelope_interop(envelope()?).ok()?;
+    Some((standard.peer_id(), false))
 }

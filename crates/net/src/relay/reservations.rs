@@ -106,7 +106,9 @@ impl Reservations {
         self.known.retain(|peer, relay| {
             let named = new.iter().find(|(other, _)| other == peer).map(|(_, addr)| addr.clone());
             let stays = match &named {
+                // The relay is configured, at the address that is in use or that was configured before.
                 Some(addr) => *addr == relay.addr || relay.named.as_ref() == Some(addr),
+                // A discovered relay stays, and one that is no longer configured goes.
                 None => relay.named.is_none(),
             };
             relay.named = named;
@@ -157,10 +159,10 @@ impl Reservations {
 
     /// Whether `relay` is a discovered relay for members while another such relay is already in use.
     fn is_redundant(&self, relay: &KnownRelay) -> bool {
-        let is_member = |relay: &KnownRelay| relay.is_for_members && relay.named.is_none();
+        let is_discovered_for_members = |relay: &KnownRelay| relay.is_for_members && relay.named.is_none();
         features::MEMBER_RELAYS
-            && is_member(relay)
-            && self.known.values().any(|other| is_member(other) && !other.is_idle())
+            && is_discovered_for_members(relay)
+            && self.known.values().any(|other| is_discovered_for_members(other) && !other.is_idle())
     }
 
     /// Sets how many reservations this node needs: none if every peer can dial it. Returns whether that has changed.
@@ -197,7 +199,7 @@ impl Reservations {
 
     /// Returns the next action that is due. Call it until it returns `None`.
     pub fn poll(&mut self, now: Instant) -> Option<ReservationAction> {
-        let used = self.used();
+        let used = self.used_count();
         if used > self.wanted {
             // Release discovered relays before named ones, and requests before reservations.
             let surplus = self.known.iter_mut().filter(|(_, relay)| !relay.is_idle());
@@ -206,25 +208,29 @@ impl Reservations {
             });
             return surplus.and_then(|(_, relay)| relay.release(now)).map(ReservationAction::Close);
         }
-        if let Some(renewal) = self.renewal(now) {
-            return Some(renewal);
+        if let Some(action) = self.poll_held(now) {
+            return Some(action);
         }
-        let is_due = |relay: &KnownRelay| matches!(relay.state, ReservationState::Idle(at) if at <= now);
-        let due = self
-            .known
-            .iter()
-            .filter(|(_, relay)| used < self.wanted && is_due(relay) && !self.is_redundant(relay));
-        let (peer, relay) = due.min_by_key(|&(peer, relay)| (relay.named.is_none(), relay.delay, peer))?;
+        if used == self.wanted {
+            return None;
+        }
+        let may_request = |relay: &KnownRelay| {
+            matches!(relay.state, ReservationState::Idle(at) if at <= now) && !self.is_redundant(relay)
+        };
+        let candidates = self.known.iter().filter(|(_, relay)| may_request(relay));
+        // Prefer named relays, and then those with the fewest recent failures, whose delay is the shortest.
+        let (peer, relay) =
+            candidates.min_by_key(|&(peer, relay)| (relay.named.is_none(), relay.delay, peer))?;
         Some(ReservationAction::Reserve(*peer, relay.addr.clone()))
     }
 
     /// Returns the number of reservations that are held or requested.
-    fn used(&self) -> usize {
+    fn used_count(&self) -> usize {
         self.known.values().filter(|relay| !relay.is_idle()).count()
     }
 
     /// Returns the action for a reservation that has expired or is due for renewal.
-    fn renewal(&mut self, now: Instant) -> Option<ReservationAction> {
+    fn poll_held(&mut self, now: Instant) -> Option<ReservationAction> {
         self.known.values_mut().find_map(|relay| match &mut relay.state {
             ReservationState::Held { listener, expires, .. } if *expires <= now => {
                 let listener = *listener;
@@ -241,7 +247,7 @@ impl Reservations {
 
     /// Returns the next time at which [`Self::poll`] has work to do.
     pub fn next_timeout(&self) -> Option<Instant> {
-        let used = self.used();
+        let used = self.used_count();
         let due = |relay: &KnownRelay| match relay.state {
             ReservationState::Idle(at) => (used < self.wanted && !self.is_redundant(relay)).then_some(at),
             ReservationState::Requested(_) => None,
@@ -313,10 +319,10 @@ impl Reservations {
 
     /// Returns the status of the relays that the user configured.
     pub fn named(&self, now: Instant) -> impl Iterator<Item = NamedHost> {
-        let is_needed = self.used() < self.wanted;
+        let needs_another = self.used_count() < self.wanted;
         self.known.values().filter_map(move |relay| {
             let due = match relay.state {
-                ReservationState::Idle(at) => is_needed.then_some(at),
+                ReservationState::Idle(at) => needs_another.then_some(at),
                 ReservationState::Requested(_) => Some(now),
                 ReservationState::Held { .. } => None,
             };
@@ -324,8 +330,8 @@ impl Reservations {
             let mut host = relay.health.report(HostKind::Relay, addr, due, now);
             // An idle relay is shown as unused if no further reservation is needed. But one that is down
             // stays shown as down, unless the node wants no reservation at all.
-            let is_idle = relay.is_idle() && !is_needed;
-            if is_idle && (self.wanted == 0 || !relay.health.is_down()) {
+            let is_spare = relay.is_idle() && !needs_another;
+            if is_spare && (self.wanted == 0 || !relay.health.is_down()) {
                 host.state = HostState::Unused;
                 host.cause = None;
             }

@@ -71,17 +71,17 @@ pub struct Behaviour {
     /// Connected peers.
     peers: HashMap<PeerId, PeerState>,
     /// The streams of sources whose target has not answered yet.
-    pending: HashMap<CircuitId, Stream>,
+    waiting_sources: HashMap<CircuitId, Stream>,
     /// Peers with a reservation or a circuit, as last reported to the node.
-    active: HashSet<PeerId>,
+    active_peers: HashSet<PeerId>,
     /// The networks of this machine. Peers in them are exempt from the per-network limits.
     networks: Networks,
     /// The relay's external addresses, which it lists in reservations.
-    own: OwnAddresses,
+    external_addrs: OwnAddresses,
     /// The node's memory budget for unread stream data, which grows with the number of circuits.
     unread: Option<Arc<Budget>>,
     /// Actions for the swarm.
-    queue: VecDeque<ToSwarm<Event, HandlerCommand>>,
+    actions: VecDeque<ToSwarm<Event, HandlerCommand>>,
     /// Fires when the next reservation expires.
     timer: Delay,
     waker: Option<Waker>,
@@ -122,12 +122,12 @@ impl Behaviour {
             refused: [0; 2],
             budgets: SharedBudgets::new(&limits),
             peers: HashMap::new(),
-            pending: HashMap::new(),
-            active: HashSet::new(),
+            waiting_sources: HashMap::new(),
+            active_peers: HashSet::new(),
             networks: Networks::default(),
-            own: OwnAddresses::new(limits::RELAY_ADDRESSES, limits::CIRCUIT_MESSAGE_BYTES / 2),
+            external_addrs: OwnAddresses::new(limits::RELAY_ADDRESSES, limits::CIRCUIT_MESSAGE_BYTES / 2),
             unread: None,
-            queue: VecDeque::new(),
+            actions: VecDeque::new(),
             timer: Delay::never(),
             waker: None,
         }
@@ -151,11 +151,11 @@ impl Behaviour {
         if !self.is_for_members {
             return;
         }
-        let Some(known) = self.peers.get_mut(&peer) else { return };
-        known.standing = known.standing.max(Standing::Member);
-        let was_member = std::mem::replace(&mut known.is_member, is_member);
-        if was_member && !is_member && self.active.contains(&peer) {
-            self.queue
+        let Some(peer_state) = self.peers.get_mut(&peer) else { return };
+        peer_state.standing = peer_state.standing.max(Standing::Member);
+        let was_member = std::mem::replace(&mut peer_state.is_member, is_member);
+        if was_member && !is_member && self.active_peers.contains(&peer) {
+            self.actions
                 .push_back(ToSwarm::CloseConnection { peer_id: peer, connection: CloseConnection::All });
         }
         self.update_offers();
@@ -163,15 +163,15 @@ impl Behaviour {
 
     /// Notifies the handlers of each peer that has started or stopped being served.
     fn update_offers(&mut self) {
-        let is_dialable = self.own.iter().next().is_some();
-        for (peer, known) in &mut self.peers {
-            let is_offered = is_dialable && known.is_member;
-            if known.is_offered != is_offered {
-                known.is_offered = is_offered;
-                for id in known.connections.keys() {
+        let is_dialable = self.external_addrs.iter().next().is_some();
+        for (peer, peer_state) in &mut self.peers {
+            let is_offered = is_dialable && peer_state.is_member;
+            if peer_state.is_offered != is_offered {
+                peer_state.is_offered = is_offered;
+                for id in peer_state.connections.keys() {
                     let handler = NotifyHandler::One(*id);
                     let event = HandlerCommand::Serve(is_offered);
-                    self.queue.push_back(ToSwarm::NotifyHandler { peer_id: *peer, handler, event });
+                    self.actions.push_back(ToSwarm::NotifyHandler { peer_id: *peer, handler, event });
                 }
             }
         }
@@ -207,8 +207,8 @@ impl Behaviour {
     /// Raises the standing of a connected peer, which selects the data budget of its circuits. A standing is
     /// never lowered.
     pub fn set_standing(&mut self, peer: &PeerId, standing: Standing) {
-        if let Some(known) = self.peers.get_mut(peer) {
-            known.standing = known.standing.max(standing);
+        if let Some(peer_state) = self.peers.get_mut(peer) {
+            peer_state.standing = peer_state.standing.max(standing);
         }
     }
 
@@ -219,7 +219,7 @@ impl Behaviour {
 
     /// Whether a peer has a reservation or is an end of a circuit.
     pub fn has(&self, peer: &PeerId) -> bool {
-        self.active.contains(peer)
+        self.active_peers.contains(peer)
     }
 
     /// Whether there is a circuit between two peers, in either direction.
@@ -245,22 +245,22 @@ impl Behaviour {
 
     /// How many peers have a reservation or a circuit.
     pub fn holders(&self) -> usize {
-        self.active.len()
+        self.active_peers.len()
     }
 
     /// Handles a request: responds to it, or offers the requested circuit to its target.
     fn on_request(&mut self, peer: PeerId, connection: ConnectionId, stream: Stream, request: HopRequest) {
         let now = Instant::now();
         self.expire(now);
-        let Some(known) = self.peers.get_mut(&peer) else { return };
-        let ip = known.connections.get(&connection).copied().flatten();
+        let Some(peer_state) = self.peers.get_mut(&peer) else { return };
+        let ip = peer_state.connections.get(&connection).copied().flatten();
         // The IP address under which the peer counts for the limits per network. A peer in a local network is
         // exempt, and has none.
         let origin = ip.filter(|ip| !self.networks.is_neighbour(*ip));
-        let allowed = if self.is_for_members && !known.is_offered {
+        let allowed = if self.is_for_members && !peer_state.is_offered {
             Err(QuotaRefusal::NotServed)
         } else {
-            self.quota.admit((&peer, &request), &mut known.buckets, origin, now)
+            self.quota.admit(&peer, &request, &mut peer_state.buckets, origin, now)
         };
         let response = match request {
             HopRequest::Reserve => {
@@ -270,13 +270,10 @@ impl Behaviour {
                 })
             }
             HopRequest::Connect(target) => {
-                // Use the connection of the target's reservation if it is still open, or else any other.
-                let own = self.quota.connection_of(&target);
-                let open = self.peers.get(&target).map(|peer| &peer.connections);
-                let to = open.and_then(|open| {
-                    own.filter(|id| open.contains_key(id)).or_else(|| open.keys().next().copied())
-                });
-                match allowed.and_then(|()| self.quota.connect((peer, connection), origin, target, to)) {
+                let target_connection = self.connection_for_circuit(&target);
+                match allowed
+                    .and_then(|()| self.quota.connect((peer, connection), origin, target, target_connection))
+                {
                     Ok(circuit) => return self.offer(circuit, peer, stream),
                     Err(refusal) => Err(refusal),
                 }
@@ -289,33 +286,44 @@ impl Behaviour {
                 self.quota.circuits()
             );
             if status(refusal) == Status::RESOURCE_LIMIT_EXCEEDED {
+                let [reservations, circuits] = &mut self.refused;
                 let refused = match request {
-                    HopRequest::Reserve => &mut self.refused[0],
-                    HopRequest::Connect(_) => &mut self.refused[1],
+                    HopRequest::Reserve => reservations,
+                    HopRequest::Connect(_) => circuits,
                 };
                 *refused = refused.wrapping_add(1);
             }
             message::refused(status(refusal))
         });
         self.notify_handler(peer, connection, HandlerCommand::Respond(stream, bytes));
-        self.report([peer]);
+        self.report_usage_changes([peer]);
+    }
+
+    /// Returns the connection over which to offer a circuit to `target`: that of its reservation if it is
+    /// still open, or else any other direct one.
+    fn connection_for_circuit(&self, target: &PeerId) -> Option<ConnectionId> {
+        let open = &self.peers.get(target)?.connections;
+        match self.quota.connection_of(target) {
+            Some(reserved) if open.contains_key(&reserved) => Some(reserved),
+            _ => open.keys().next().copied(),
+        }
     }
 
     /// Offers a new circuit to its target.
     fn offer(&mut self, circuit: CircuitId, source: PeerId, stream: Stream) {
         let Some([_, (target, connection)]) = self.quota.ends(circuit) else { return };
-        self.pending.insert(circuit, stream);
+        self.waiting_sources.insert(circuit, stream);
         self.update_unread_budget();
         self.notify_handler(target, connection, HandlerCommand::Offer(CircuitOffer { circuit, source }));
-        self.report([source, target]);
+        self.report_usage_changes([source, target]);
     }
 
     /// Starts forwarding if the target accepted the circuit, and closes the circuit otherwise.
     fn on_offer_answered(&mut self, circuit: CircuitId, target: Option<Stream>) {
         let Some(target) = target else { return self.close(circuit) };
         let Some([(peer, connection), _]) = self.quota.ends(circuit) else { return };
-        if let Some(source) = self.pending.remove(&circuit) {
-            let standing = self.peers.get(&peer).map(|known| known.standing).unwrap_or_default();
+        if let Some(source) = self.waiting_sources.remove(&circuit) {
+            let standing = self.peers.get(&peer).map(|peer_state| peer_state.standing).unwrap_or_default();
             // The meter charges the circuit's data to the budget of the source's network.
             let meter = Box::new(self.budgets.meter(self.quota.origin(circuit), standing));
             self.notify_handler(peer, connection, HandlerCommand::Forward { circuit, source, target, meter });
@@ -325,43 +333,43 @@ impl Behaviour {
     /// Removes a circuit that has ended or that its target rejected. A source that is still waiting gets an
     /// error.
     fn close(&mut self, circuit: CircuitId) {
-        let Some([source, target]) = self.quota.close(circuit) else { return };
+        let Some([(source, source_connection), (target, _)]) = self.quota.close(circuit) else { return };
         self.update_unread_budget();
-        if let Some(stream) = self.pending.remove(&circuit) {
+        if let Some(stream) = self.waiting_sources.remove(&circuit) {
             let bytes = message::refused(Status::CONNECTION_FAILED);
-            self.notify_handler(source.0, source.1, HandlerCommand::Respond(stream, bytes));
+            self.notify_handler(source, source_connection, HandlerCommand::Respond(stream, bytes));
         }
-        self.report([source.0, target.0]);
+        self.report_usage_changes([source, target]);
     }
 
     fn expire(&mut self, now: Instant) {
         let expired = self.quota.expire(now);
-        self.report(expired);
+        self.report_usage_changes(expired);
     }
 
     fn on_disconnected(&mut self, peer: PeerId, connection: ConnectionId) {
         for circuit in self.quota.circuits_over((peer, connection)) {
             self.close(circuit);
         }
-        if let Some(known) = self.peers.get_mut(&peer) {
-            known.connections.remove(&connection);
-            if known.connections.is_empty() {
+        if let Some(peer_state) = self.peers.get_mut(&peer) {
+            peer_state.connections.remove(&connection);
+            if peer_state.connections.is_empty() {
                 self.peers.remove(&peer);
                 self.quota.remove_reservation(&peer);
             }
         }
-        self.report([peer]);
+        self.report_usage_changes([peer]);
     }
 
     /// Emits an [`Event`] for each of these peers that has started or stopped using the relay.
-    fn report(&mut self, peers: impl IntoIterator<Item = PeerId>) {
+    fn report_usage_changes(&mut self, peers: impl IntoIterator<Item = PeerId>) {
         for peer in peers {
             if self.quota.has(&peer) {
-                if self.active.insert(peer) {
-                    self.queue.push_back(ToSwarm::GenerateEvent(Event::Holds(peer)));
+                if self.active_peers.insert(peer) {
+                    self.actions.push_back(ToSwarm::GenerateEvent(Event::Holds(peer)));
                 }
-            } else if self.active.remove(&peer) {
-                self.queue.push_back(ToSwarm::GenerateEvent(Event::Lost(peer)));
+            } else if self.active_peers.remove(&peer) {
+                self.actions.push_back(ToSwarm::GenerateEvent(Event::Lost(peer)));
             }
         }
         wake(&mut self.waker);
@@ -369,7 +377,7 @@ impl Behaviour {
 
     fn notify_handler(&mut self, peer_id: PeerId, connection: ConnectionId, command: HandlerCommand) {
         let handler = NotifyHandler::One(connection);
-        self.queue.push_back(ToSwarm::NotifyHandler { peer_id, handler, event: command });
+        self.actions.push_back(ToSwarm::NotifyHandler { peer_id, handler, event: command });
         wake(&mut self.waker);
     }
 
@@ -379,7 +387,7 @@ impl Behaviour {
             Some(Protocol::P2p(_)) => Some(addr.clone()),
             _ => addr.clone().with_p2p(self.local).ok(),
         };
-        self.own.iter().filter_map(with_peer)
+        self.external_addrs.iter().filter_map(with_peer)
     }
 }
 
@@ -413,17 +421,21 @@ impl NetworkBehaviour for Behaviour {
             // This node cannot relay at an address that is itself relayed.
             FromSwarm::ExternalAddrConfirmed(confirmed) if scope::is_circuit(confirmed.addr) => {}
             FromSwarm::ExternalAddrConfirmed(_) | FromSwarm::ExternalAddrExpired(_) => {
-                self.own.on_swarm_event(event, |_| ());
+                self.external_addrs.on_swarm_event(event, |_| ());
                 self.update_offers();
             }
-            FromSwarm::ConnectionEstablished(made) => {
-                let peer = self.peers.entry(made.peer_id).or_default();
+            FromSwarm::ConnectionEstablished(established) => {
+                let peer = self.peers.entry(established.peer_id).or_default();
                 // Circuits cannot be nested, in either direction.
-                if !made.endpoint.is_relayed() {
-                    let ip = scope::ip_of(made.endpoint.get_remote_address());
-                    peer.connections.insert(made.connection_id, ip);
+                if !established.endpoint.is_relayed() {
+                    let ip = scope::ip_of(established.endpoint.get_remote_address());
+                    peer.connections.insert(established.connection_id, ip);
                     if peer.is_offered {
-                        self.notify_handler(made.peer_id, made.connection_id, HandlerCommand::Serve(true));
+                        self.notify_handler(
+                            established.peer_id,
+                            established.connection_id,
+                            HandlerCommand::Serve(true),
+                        );
                     }
                 }
             }
@@ -442,7 +454,7 @@ impl NetworkBehaviour for Behaviour {
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<ToSwarm<Event, THandlerInEvent<Self>>> {
         loop {
-            if let Some(event) = self.queue.pop_front() {
+            if let Some(event) = self.actions.pop_front() {
                 return Poll::Ready(event);
             }
             self.timer.set(self.quota.next_timeout());

@@ -80,18 +80,19 @@ impl RelayLimits {
     /// for which the process has file descriptors.
     #[doc(hidden)]
     pub fn within(budget: usize, most_peers: usize) -> Self {
-        let least = Self::default();
-        // The budget pays for `times` the default limits, which serve `unit` peers. The resulting number of
-        // peers is split between reservations and circuits in the default ratio.
-        let times = (budget / RELAY_BUDGET_BYTES)
-            .clamp(1, limits::RELAY_RESERVATIONS_MOST as usize / least.reservations);
-        let unit = least.reservations + least.circuits;
+        let base = Self::default();
+        // The budget pays for a multiple of the default limits. Each reservation and each circuit stands for
+        // one peer. The resulting number of peers is split between the two in the default ratio.
+        let max_multiple = limits::RELAY_RESERVATIONS_MOST as usize / base.reservations;
+        let multiple = (budget / RELAY_BUDGET_BYTES).clamp(1, max_multiple);
+        let base_peers = base.reservations + base.circuits;
         // Even a relay with hardly any descriptors serves some peers, since QUIC needs none.
-        let peers = (times * unit).min(most_peers.max(MEMBER_RESERVATIONS + MEMBER_CIRCUITS));
+        let peer_limit = most_peers.max(MEMBER_RESERVATIONS + MEMBER_CIRCUITS);
+        let peers = (multiple * base_peers).min(peer_limit);
         Self {
-            reservations: peers * least.reservations / unit,
-            circuits: peers * least.circuits / unit,
-            ..least
+            reservations: peers * base.reservations / base_peers,
+            circuits: peers * base.circuits / base_peers,
+            ..base
         }
     }
 

@@ -58,13 +58,13 @@ pub struct Behaviour {
     /// single purpose.
     pub(super) connections: HashMap<PeerId, Vec<ConnectionId>>,
     /// The direct connections that this node has dialled, each with the IP address that answered.
-    reached: Vec<(ConnectionId, Multiaddr)>,
+    dialled_addrs: Vec<(ConnectionId, Multiaddr)>,
     /// Relays that are being dialled. Boxed, since a full table has 4 kB.
     dialing: Box<LinearMap<PeerId, Dialing, { PENDING_OUTBOUND as usize }>>,
     listeners: LinearMap<ListenerId, RelayListener, { limits::CIRCUIT_LISTENERS }>,
     reservations: Reservations,
     /// The IP addresses that answered when DNS names were dialled.
-    resolved: ResolvedNames,
+    resolved_names: ResolvedNames,
     /// The circuit limits that each connected relay last announced.
     #[doc(hidden)]
     pub announced: Vec<(PeerId, CircuitLimit)>,
@@ -84,7 +84,7 @@ type Action = ToSwarm<Event, HandlerCommand>;
 #[derive(Default)]
 struct Dialing {
     /// The dial to a public IP address.
-    by_ip: Option<ConnectionId>,
+    by_public_ip: Option<ConnectionId>,
     /// The dial to a private IP address. A relay at home also announces its LAN address, which must not block
     /// the dial to its public address from other networks.
     by_private_ip: Option<ConnectionId>,
@@ -92,6 +92,22 @@ struct Dialing {
     /// the relay has moved since, only the name works.
     by_name: Option<ConnectionId>,
     requests: Vec<HopRequest>,
+}
+
+impl Dialing {
+    /// Forgets the dial with this ID, if it is a dial of this relay.
+    fn remove_dial(&mut self, connection: ConnectionId) {
+        for dial in [&mut self.by_public_ip, &mut self.by_private_ip, &mut self.by_name] {
+            if *dial == Some(connection) {
+                *dial = None;
+            }
+        }
+    }
+
+    /// Whether any dial is still in progress.
+    fn has_dial(&self) -> bool {
+        self.by_public_ip.is_some() || self.by_private_ip.is_some() || self.by_name.is_some()
+    }
 }
 
 /// A listener at a relay, with a reservation or a request for one.
@@ -106,7 +122,7 @@ struct RelayListener {
     /// The node's addresses at the relay, once they are published.
     published: Vec<Multiaddr>,
     /// The channel to the transport's listener.
-    to: mpsc::Sender<ListenerEvent>,
+    events: mpsc::Sender<ListenerEvent>,
 }
 
 #[derive(Debug)]
@@ -121,11 +137,11 @@ impl Behaviour {
             local,
             requests,
             connections: HashMap::new(),
-            reached: Vec::new(),
+            dialled_addrs: Vec::new(),
             dialing: Box::default(),
             listeners: LinearMap::new(),
             reservations: Reservations::default(),
-            resolved: ResolvedNames::default(),
+            resolved_names: ResolvedNames::default(),
             announced: Vec::new(),
             begun: Vec::new(),
             actions: VecDeque::new(),
@@ -137,7 +153,7 @@ impl Behaviour {
     /// Returns the shared table in which the DNS transport records the addresses that names resolved to.
     #[doc(hidden)]
     pub fn resolved_names(&self) -> ResolvedNames {
-        self.resolved.clone()
+        self.resolved_names.clone()
     }
 
     /// The known relays, and those at which this node has a reservation.
@@ -157,6 +173,7 @@ impl Behaviour {
         if let Some(ids) = self.connections.get_mut(&peer)
             && let Some(at) = ids.iter().position(|id| *id == connection)
         {
+            // Move this connection to the front, so that requests use it.
             ids[..=at].rotate_right(1);
         }
         if scope::has_name(&addr) {
@@ -221,7 +238,7 @@ impl Behaviour {
     pub(super) fn renew(&mut self, listener: ListenerId) {
         if let Some(entry) = self.listeners.get(&listener) {
             let relay = entry.relay.clone();
-            self.request(&relay, HopRequest::Reserve(listener));
+            self.send_request(&relay, HopRequest::Reserve(listener));
         }
     }
 
@@ -240,7 +257,7 @@ impl Behaviour {
     }
 
     /// Sends a request to a relay, and dials the relay first if it is not connected.
-    fn request(&mut self, relay: &Relay, request: HopRequest) {
+    fn send_request(&mut self, relay: &Relay, request: HopRequest) {
         let first = self.connections.get(&relay.peer).and_then(|ids| ids.first().copied());
         let connection = match request {
             HopRequest::Connect(..) => first,
@@ -271,7 +288,7 @@ impl Behaviour {
         let dial = match scope::ip_of(&relay.addr) {
             _ if scope::has_name(&relay.addr) => &mut dialing.by_name,
             Some(ip) if !scope::is_public(ip) => &mut dialing.by_private_ip,
-            _ => &mut dialing.by_ip,
+            _ => &mut dialing.by_public_ip,
         };
         if dial.is_some() {
             return;
@@ -302,22 +319,22 @@ impl Behaviour {
     fn on_request(&mut self, request: TransportRequest) {
         match request {
             TransportRequest::Dial { relay, peer, reply } => {
-                self.request(&relay, HopRequest::Connect(peer, reply))
+                self.send_request(&relay, HopRequest::Connect(peer, reply))
             }
             // The listener was closed in the meantime, and nothing would remove its entry again.
-            TransportRequest::Listen { to, .. } if to.is_closed() => {}
-            TransportRequest::Listen { listener, relay, to } => {
+            TransportRequest::Listen { events, .. } if events.is_closed() => {}
+            TransportRequest::Listen { listener, relay, events } => {
                 let entry = RelayListener {
                     relay: relay.clone(),
                     connection: None,
                     resolved: None,
                     is_reserved: false,
                     published: Vec::new(),
-                    to,
+                    events,
                 };
                 // A full table drops the sender, which closes the listener.
                 if self.listeners.insert(listener, entry).is_ok() {
-                    self.request(&relay, HopRequest::Reserve(listener));
+                    self.send_request(&relay, HopRequest::Reserve(listener));
                 }
             }
         }
@@ -328,20 +345,22 @@ impl Behaviour {
         | HandlerEvent::Circuit { limit, .. }
         | HandlerEvent::Reservation(_, Ok(wire::ReservationInfo { limit, .. })) = event
         {
+            // Replace this relay's entry, and drop those of relays that have disconnected.
             self.announced.retain(|(other, _)| *other != relay && self.connections.contains_key(other));
             self.announced.push((relay, limit));
         }
         match event {
             HandlerEvent::CircuitFailed | HandlerEvent::Connected(_) => {}
             HandlerEvent::Circuit { peer, stream, .. } => {
-                let at = |entry: &&mut RelayListener| entry.relay.peer == relay && entry.is_reserved;
-                if let Some(entry) = self.listeners.values_mut().find(at) {
+                let is_reserved_at_relay =
+                    |entry: &&mut RelayListener| entry.relay.peer == relay && entry.is_reserved;
+                if let Some(entry) = self.listeners.values_mut().find(is_reserved_at_relay) {
                     // Use the resolved address, because the per-network connection limits need the relay's IP
                     // address.
                     let relay_addr = entry.resolved.as_ref().unwrap_or(&entry.relay.addr);
                     let local_addr = relay_addr.clone().with(Protocol::P2pCircuit);
                     // A full queue drops the stream, which the peer notices.
-                    let _ = entry.to.try_send(ListenerEvent::Circuit { local_addr, peer, stream });
+                    let _ = entry.events.try_send(ListenerEvent::Circuit { local_addr, peer, stream });
                 }
             }
             HandlerEvent::Reservation(listener, Ok(info)) => {
@@ -349,6 +368,7 @@ impl Behaviour {
             }
             HandlerEvent::Reservation(listener, Err(error)) => {
                 let Some(entry) = self.listeners.get_mut(&listener) else { return };
+                // The listener has moved to another connection since this request was sent.
                 if entry.connection != Some(connection) {
                     return;
                 }
@@ -359,7 +379,7 @@ impl Behaviour {
                 let cause = || HostError::new(DialOutcome::Denied, &error);
                 self.reservations.on_error(&relay, &cause, Instant::now());
                 // A cloned sender always has room for one more.
-                let _ = entry.to.clone().try_send(ListenerEvent::Refused(error));
+                let _ = entry.events.clone().try_send(ListenerEvent::Refused(error));
                 self.remove_listener(listener);
             }
         }
@@ -387,18 +407,20 @@ impl Behaviour {
         self.notify_handlers(peer, || HandlerCommand::AcceptCircuits);
         let Some(entry) = self.listeners.get_mut(&listener) else { return };
         if scope::has_name(&entry.relay.addr) {
-            // Prefer the IP address of this very connection. `self.resolved` has that of the latest dial by
-            // name, which may have made another connection.
-            let reached = self.reached.iter().find(|(id, _)| *id == connection).map(|(_, addr)| addr.clone());
-            entry.resolved = reached.or_else(|| self.resolved.get(&entry.relay.addr, peer));
+            // Prefer the IP address of this very connection. `self.resolved_names` has that of the latest
+            // dial by name, which may have made another connection.
+            let dialled_addr =
+                self.dialled_addrs.iter().find(|(id, _)| *id == connection).map(|(_, addr)| addr.clone());
+            entry.resolved = dialled_addr.or_else(|| self.resolved_names.get(&entry.relay.addr, peer));
         }
-        let wanted = external(&entry.relay, entry.resolved.clone(), &info.addrs, self.local);
+        let external_addrs =
+            external_addresses(&entry.relay, entry.resolved.clone(), &info.addrs, self.local);
         if entry.published.is_empty() {
             let addrs = addresses(&entry.relay, info.addrs);
-            let _ = entry.to.clone().try_send(ListenerEvent::Reserved(addrs));
+            let _ = entry.events.clone().try_send(ListenerEvent::Reserved(addrs));
         }
-        if entry.published != wanted {
-            for addr in std::mem::replace(&mut entry.published, wanted) {
+        if entry.published != external_addrs {
+            for addr in std::mem::replace(&mut entry.published, external_addrs) {
                 self.actions.push_back(ToSwarm::ExternalAddrExpired(addr));
             }
             for addr in &entry.published {
@@ -424,9 +446,9 @@ impl Behaviour {
 
     /// Records the IP address at which a dial has connected.
     fn on_dialled(&mut self, peer: PeerId, connection: ConnectionId, addr: &Multiaddr) {
-        let reached = self.resolved.get(addr, peer).or_else(|| addr.clone().with_p2p(peer).ok());
+        let reached = self.resolved_names.get(addr, peer).or_else(|| addr.clone().with_p2p(peer).ok());
         if let Some(reached) = reached.filter(scope::is_transport_address) {
-            self.reached.push((connection, reached));
+            self.dialled_addrs.push((connection, reached));
         }
     }
 
@@ -452,7 +474,7 @@ impl Behaviour {
     /// Handles a closed connection, whose reservations are lost with it. They are requested again if there is
     /// another connection to the relay.
     fn on_connection_closed(&mut self, peer: PeerId, connection: ConnectionId) {
-        self.reached.retain(|(id, _)| *id != connection);
+        self.dialled_addrs.retain(|(id, _)| *id != connection);
         let Some(ids) = self.connections.get_mut(&peer) else { return };
         ids.retain(|id| *id != connection);
         let other = ids.first().copied();
@@ -478,14 +500,8 @@ impl Behaviour {
     fn on_dial_failure(&mut self, connection: ConnectionId, why: &DialError) {
         let mut unreachable = None;
         for (peer, dialing) in self.dialing.iter_mut() {
-            let mut is_dialing = false;
-            for dial in [&mut dialing.by_ip, &mut dialing.by_private_ip, &mut dialing.by_name] {
-                if *dial == Some(connection) {
-                    *dial = None;
-                }
-                is_dialing |= dial.is_some();
-            }
-            if !is_dialing {
+            dialing.remove_dial(connection);
+            if !dialing.has_dial() {
                 unreachable = Some(*peer);
             }
         }
@@ -503,7 +519,7 @@ impl Behaviour {
                 HopRequest::Connect(_, reply) => drop(reply.send(Err(error))),
                 HopRequest::Reserve(listener) => {
                     if let Some(entry) = self.listeners.get_mut(&listener) {
-                        let _ = entry.to.try_send(ListenerEvent::Refused(error));
+                        let _ = entry.events.try_send(ListenerEvent::Refused(error));
                     }
                     self.remove_listener(listener);
                 }
@@ -517,7 +533,7 @@ impl Behaviour {
 ///
 /// Peers do not dial DNS names that others report, and a relay behind a NAT reports no public address. So
 /// `resolved` is included, unless it is private and the relay has reported a public address.
-fn external(
+fn external_addresses(
     relay: &Relay,
     resolved: Option<Multiaddr>,
     reported: &[Multiaddr],

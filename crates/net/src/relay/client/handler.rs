@@ -37,7 +37,7 @@ pub struct Handler {
     requests: VecDeque<HopRequest>,
     tasks: FuturesUnordered<BoxFuture<'static, Option<HandlerEvent>>>,
     /// Number of inbound circuits that are being negotiated.
-    offered: usize,
+    offers_in_progress: usize,
     /// Whether the relay granted a reservation over this connection. That keeps the connection alive.
     is_reserved: bool,
     /// Whether there is a reservation at the relay over any connection, so that circuits are accepted.
@@ -113,14 +113,14 @@ impl Handler {
         Handler {
             requests: VecDeque::new(),
             tasks: FuturesUnordered::new(),
-            offered: 0,
+            offers_in_progress: 0,
             is_reserved: false,
             accepts_circuits: false,
             waker: None,
         }
     }
 
-    fn run(&mut self, task: impl Future<Output = Option<HandlerEvent>> + Send + 'static) {
+    fn spawn(&mut self, task: impl Future<Output = Option<HandlerEvent>> + Send + 'static) {
         self.tasks.push(task.boxed());
         wake(&mut self.waker);
     }
@@ -154,7 +154,7 @@ impl ConnectionHandler for Handler {
             let Some(event) = event else { continue };
             match &event {
                 HandlerEvent::Connected(_) => {}
-                HandlerEvent::Circuit { .. } | HandlerEvent::CircuitFailed => self.offered -= 1,
+                HandlerEvent::Circuit { .. } | HandlerEvent::CircuitFailed => self.offers_in_progress -= 1,
                 HandlerEvent::Reservation(_, result) => self.is_reserved |= result.is_ok(),
             }
             return Poll::Ready(ConnectionHandlerEvent::NotifyBehaviour(event));
@@ -181,7 +181,7 @@ impl ConnectionHandler for Handler {
     ) {
         match event {
             ConnectionEvent::FullyNegotiatedOutbound(FullyNegotiatedOutbound { protocol, info }) => {
-                self.run(info.run(protocol));
+                self.spawn(info.run(protocol));
             }
             ConnectionEvent::DialUpgradeError(DialUpgradeError { info, error }) => {
                 let error = match error {
@@ -191,18 +191,18 @@ impl ConnectionHandler for Handler {
                     StreamUpgradeError::Apply(e) => match e {},
                 };
                 if let Some(event) = info.fail(error) {
-                    self.run(futures::future::ready(Some(event)));
+                    self.spawn(futures::future::ready(Some(event)));
                 }
             }
             ConnectionEvent::FullyNegotiatedInbound(FullyNegotiatedInbound { protocol, .. }) => {
                 // More simultaneous offers indicate an attack. Dropping the stream rejects the circuit.
-                if self.offered >= limits::CIRCUITS_OFFERED {
+                if self.offers_in_progress >= limits::CIRCUITS_OFFERED {
                     return;
                 }
-                self.offered += 1;
+                self.offers_in_progress += 1;
                 let mut stream = protocol;
                 let accepts_circuits = self.is_reserved || self.accepts_circuits;
-                self.run(async move {
+                self.spawn(async move {
                     match with_timeout(wire::accept(&mut stream, accepts_circuits)).await {
                         Ok((peer, limit)) => Some(HandlerEvent::Circuit { peer, stream, limit }),
                         Err(e) => {

@@ -322,8 +322,11 @@ fn a_listener_beyond_a_full_table_is_closed() {
     let mut listen = || {
         let (peer, (to, events)) = (PeerId::random(), mpsc::channel(1));
         let addr = format!("/ip4/203.0.113.1/tcp/4001/p2p/{peer}").parse().expect("a multiaddr");
-        let request =
-            TransportRequest::Listen { listener: ListenerId::next(), relay: Relay { peer, addr }, to };
+        let request = TransportRequest::Listen {
+            listener: ListenerId::next(),
+            relay: Relay { peer, addr },
+            events: to,
+        };
         requests.try_send(request).expect("the queue has room");
         events
     };

@@ -77,8 +77,8 @@ impl libp2p::Transport for Transport {
             }
             Some(Err(e)) => return Err(TransportError::Other(e)),
         };
-        let (to, receiver) = mpsc::channel(limits::CIRCUIT_BACKLOG);
-        self.unsent.push_back(TransportRequest::Listen { listener: id, relay, to });
+        let (event_sender, receiver) = mpsc::channel(limits::CIRCUIT_BACKLOG);
+        self.unsent.push_back(TransportRequest::Listen { listener: id, relay, events: event_sender });
         self.listeners.push(Listener { id, receiver: Some(receiver), events: VecDeque::new() });
         wake(&mut self.waker);
         Ok(())

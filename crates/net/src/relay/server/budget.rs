@@ -32,7 +32,7 @@ const HOUR: Duration = Duration::from_secs(60 * 60);
 const KIB: usize = 1024;
 
 /// The rate of a throttled circuit.
-const SLOW: Rate = Rate { burst: limits::RELAY_SLOW_BURST, interval: limits::RELAY_SLOW_INTERVAL };
+const THROTTLED_RATE: Rate = Rate { burst: limits::RELAY_SLOW_BURST, interval: limits::RELAY_SLOW_INTERVAL };
 
 /// How a relay treats the circuits of a peer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,7 +53,7 @@ struct Budgets {
     /// The hourly budget, as a rate of KiB.
     rate: Rate,
     /// The token bucket of each account that has been charged.
-    used: FlatMap<Account, Bucket>,
+    buckets: FlatMap<Account, Bucket>,
 }
 
 /// The key of a budget: a network, and whether the budget is for its strangers or its members.
@@ -67,17 +67,17 @@ fn budget_factor(standing: Standing) -> u32 {
 
 impl Budgets {
     fn new(limits: &Limits) -> Self {
-        Budgets { rate: rate(limits), used: FlatMap::default() }
+        Budgets { rate: rate(limits), buckets: FlatMap::default() }
     }
 
     /// Takes `kib` from an account's budget. Returns `false`, and takes nothing, if too little is left.
     fn take(&mut self, account: Account, kib: u32, now: Instant) -> bool {
-        let kib = kib.div_ceil(budget_factor(account.1));
-        let used = self.rate.take_many(self.used.get(&account).copied(), kib, now);
-        if let Some(used) = used {
-            rate_limit::store(&mut self.used, limits::RELAY_OWNERS, account, used);
-        }
-        used.is_some()
+        let (_, standing) = account;
+        let tokens = kib.div_ceil(budget_factor(standing));
+        let bucket = self.buckets.get(&account).copied();
+        let Some(charged) = self.rate.take_many(bucket, tokens, now) else { return false };
+        rate_limit::store(&mut self.buckets, limits::RELAY_OWNERS, account, charged);
+        true
     }
 }
 
@@ -103,12 +103,12 @@ impl SharedBudgets {
     /// Creates the meter for a circuit that a peer requested. `origin` is the peer's IP address, or `None` if
     /// the peer is exempt from the limits per network.
     pub(super) fn meter(&self, origin: Origin, standing: Standing) -> Meter {
-        let account = if standing == Standing::Named { None } else { origin };
+        let charged_ip = if standing == Standing::Named { None } else { origin };
         Meter {
             budgets: self.clone(),
-            account: account.map(|ip| (Prefix::of_owner(ip), standing)),
-            slow: None,
-            rest: 0,
+            account: charged_ip.map(|ip| (Prefix::of_owner(ip), standing)),
+            throttle: None,
+            uncharged_bytes: 0,
             pause: Delay::never(),
         }
     }
@@ -121,9 +121,9 @@ pub struct Meter {
     /// The budget to charge. `None` if the circuit is exempt.
     account: Option<Account>,
     /// The token bucket that throttles the circuit while the budget is spent.
-    slow: Option<Bucket>,
+    throttle: Option<Bucket>,
     /// Bytes that are not charged yet, because they are worth less than one token (see `budget_factor`).
-    rest: usize,
+    uncharged_bytes: usize,
     /// Fires when a throttled circuit may carry more.
     pause: Delay,
 }
@@ -133,11 +133,11 @@ impl Meter {
         matches!(self.account, Some((_, Standing::Stranger)))
     }
 
-    /// Waits until the circuit may carry more, and returns how many bytes, up to `most`.
-    pub(super) fn poll(&mut self, most: usize, cx: &mut Context<'_>) -> Poll<usize> {
+    /// Waits until the circuit may carry more, and returns how many bytes, up to `max_bytes`.
+    pub(super) fn poll(&mut self, max_bytes: usize, cx: &mut Context<'_>) -> Poll<usize> {
         loop {
-            match self.room(most, Instant::now()) {
-                Ok(room) => return Poll::Ready(room),
+            match self.allowed_bytes(max_bytes, Instant::now()) {
+                Ok(allowed) => return Poll::Ready(allowed),
                 Err(due) => self.pause.set(Some(due)),
             }
             ready!(Pin::new(&mut self.pause).poll(cx));
@@ -145,22 +145,25 @@ impl Meter {
     }
 
     /// Returns how many bytes the circuit may carry now, or else when it may carry some.
-    fn room(&self, most: usize, now: Instant) -> Result<usize, Instant> {
-        let Some(account) = self.account else { return Ok(most) };
+    fn allowed_bytes(&self, max_bytes: usize, now: Instant) -> Result<usize, Instant> {
+        let Some(account) = self.account else { return Ok(max_bytes) };
         let budgets = self.budgets.0.lock();
-        // An upper bound on the tokens that `most` bytes will cost. The extra token covers `self.rest`.
-        let whole = most.div_ceil(KIB) as u32 + 1;
-        let used = budgets.used.get(&account).copied();
-        if budgets.rate.take_many(used, whole, now).is_some() {
-            return Ok(most);
+        // An upper bound on the tokens that `max_bytes` will cost. The extra token covers
+        // `self.uncharged_bytes`.
+        let max_tokens = max_bytes.div_ceil(KIB) as u32 + 1;
+        let bucket = budgets.buckets.get(&account).copied();
+        if budgets.rate.take_many(bucket, max_tokens, now).is_some() {
+            return Ok(max_bytes);
         }
         // The budget is spent, so allow as many KiB as the throttling bucket has tokens. A bucket is stored
         // as the time at which it is full again, so an empty one gets a token `burst - 1` intervals before
         // that.
-        match (1..=SLOW.burst).rev().find(|kib| SLOW.take_many(self.slow, *kib, now).is_some()) {
-            Some(kib) => Ok(most.min(kib as usize * KIB)),
-            None => Err(self.slow.map_or(now, |full| full - SLOW.interval * (SLOW.burst - 1))),
+        let has_tokens = |kib: &u32| THROTTLED_RATE.take_many(self.throttle, *kib, now).is_some();
+        if let Some(kib) = (1..=THROTTLED_RATE.burst).rev().find(has_tokens) {
+            return Ok(max_bytes.min(kib as usize * KIB));
         }
+        let first_token_to_full = THROTTLED_RATE.interval * (THROTTLED_RATE.burst - 1);
+        Err(self.throttle.map_or(now, |full_at| full_at - first_token_to_full))
     }
 
     /// Charges `bytes` that the circuit has carried, which must be no more than [`Self::poll`] returned.
@@ -172,17 +175,25 @@ impl Meter {
 
     fn count_at(&mut self, bytes: usize, now: Instant) {
         let Some(account) = self.account else { return };
-        // Charge only whole units, and carry over the rest, so that small messages are not rounded up.
-        let unit = budget_factor(account.1) as usize * KIB;
-        let all = self.rest + bytes;
-        self.rest = all % unit;
-        let kib = ((all - self.rest) / KIB) as u32;
-        if kib > 0 && !self.budgets.0.lock().take(account, kib, now) {
-            if self.slow.is_none() {
-                logs::debug!("the circuits of {} have used up their budget, and are slow", account.0);
-            }
-            self.slow = SLOW.take_many(self.slow, kib, now).or(Some(now + SLOW.interval * SLOW.burst));
+        // Charge only whole tokens, and carry over the rest, so that small messages are not rounded up.
+        let (network, standing) = account;
+        let bytes_per_token = budget_factor(standing) as usize * KIB;
+        let total = self.uncharged_bytes + bytes;
+        self.uncharged_bytes = total % bytes_per_token;
+        let kib = ((total - self.uncharged_bytes) / KIB) as u32;
+        if kib == 0 {
+            return;
         }
+        let is_within_budget = self.budgets.0.lock().take(account, kib, now);
+        if is_within_budget {
+            return;
+        }
+        if self.throttle.is_none() {
+            logs::debug!("the circuits of {network} have used up their budget, and are slow");
+        }
+        // Charge the throttling bucket instead, and empty it if it has too few tokens.
+        let empty_bucket = now + THROTTLED_RATE.interval * THROTTLED_RATE.burst;
+        self.throttle = Some(THROTTLED_RATE.take_many(self.throttle, kib, now).unwrap_or(empty_bucket));
     }
 }
 
@@ -201,11 +212,11 @@ mod tests {
     fn carry(meter: &mut Meter, start: Instant, end: Instant) -> usize {
         let (mut now, mut carried) = (start, 0);
         while now <= end && carried < 1000 * MIB {
-            match meter.room(limits::RELAY_BUFFER, now) {
-                Ok(room) => {
-                    assert!(room > 0);
-                    meter.count_at(room, now);
-                    carried += room;
+            match meter.allowed_bytes(limits::RELAY_BUFFER, now) {
+                Ok(allowed) => {
+                    assert!(allowed > 0);
+                    meter.count_at(allowed, now);
+                    carried += allowed;
                 }
                 Err(due) => {
                     assert!(due > now);
@@ -238,8 +249,8 @@ mod tests {
         let meter = |standing| budgets.meter(ip("203.0.113.1"), standing);
         carry(&mut meter(Standing::Stranger), now, now);
         let members = carry(&mut meter(Standing::Member), now, now);
-        let most = limits::RELAY_MEMBER_PART as usize * 8 * MIB;
-        assert!((most - MIB..=most + MIB).contains(&members), "{members}");
+        let max_bytes = limits::RELAY_MEMBER_PART as usize * 8 * MIB;
+        assert!((max_bytes - MIB..=max_bytes + MIB).contains(&members), "{members}");
         assert!(carry(&mut meter(Standing::Named), now, now) >= 1000 * MIB);
         assert!(carry(&mut budgets.meter(None, Standing::Stranger), now, now) >= 1000 * MIB, "a neighbour");
     }
@@ -249,8 +260,8 @@ mod tests {
         let (budgets, now) = (budgets(1), Instant::now());
         let mut chat = budgets.meter(ip("203.0.113.1"), Standing::Stranger);
         (0..3000).for_each(|_| chat.count_at(300, now));
-        assert_eq!(chat.slow, None, "900 kB");
+        assert_eq!(chat.throttle, None, "900 kB");
         (0..1000).for_each(|_| chat.count_at(300, now));
-        assert!(chat.slow.is_some());
+        assert!(chat.throttle.is_some());
     }
 }

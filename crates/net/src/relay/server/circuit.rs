@@ -45,22 +45,22 @@ pub(super) enum CloseReason {
 /// Bytes on their way are in the streams' own windows, and up to [`limits::RELAY_BUFFER`] are held here in each
 /// direction while one end reads less than the other one writes. An idle circuit has no buffer.
 pub(super) async fn forward(
-    a: impl AsyncRead + AsyncWrite + Unpin,
-    b: impl AsyncRead + AsyncWrite + Unpin,
+    source: impl AsyncRead + AsyncWrite + Unpin,
+    target: impl AsyncRead + AsyncWrite + Unpin,
     limits: &Limits,
     meter: Meter,
 ) -> (u64, CloseReason) {
-    let mut a = a;
-    let mut b = b;
+    let mut source = source;
+    let mut target = target;
     let mut meter = meter;
-    let mut to_b = Direction::default();
-    let mut to_a = Direction::default();
+    let mut to_target = Direction::default();
+    let mut to_source = Direction::default();
     let mut timer = limits.time_limit().map_or_else(Delay::never, Delay::new);
     let reason = poll_fn(|cx| {
         let results = BUFFER.with_borrow_mut(|buffer| {
             [
-                to_b.poll(&mut a, &mut b, (buffer, &mut meter), cx),
-                to_a.poll(&mut b, &mut a, (buffer, &mut meter), cx),
+                to_target.poll(&mut source, &mut target, buffer, &mut meter, cx),
+                to_source.poll(&mut target, &mut source, buffer, &mut meter, cx),
             ]
         });
         let mut is_finished = true;
@@ -71,7 +71,7 @@ pub(super) async fn forward(
                 Poll::Pending => is_finished = false,
             }
         }
-        if limits.byte_limit().is_some_and(|most| to_b.forwarded.max(to_a.forwarded) > most) {
+        if limits.byte_limit().is_some_and(|most| to_target.forwarded.max(to_source.forwarded) > most) {
             return Poll::Ready(CloseReason::ByteLimit);
         }
         if is_finished {
@@ -80,7 +80,7 @@ pub(super) async fn forward(
         Pin::new(&mut timer).poll(cx).map(|()| CloseReason::TimeLimit)
     })
     .await;
-    (to_b.forwarded + to_a.forwarded, reason)
+    (to_target.forwarded + to_source.forwarded, reason)
 }
 
 /// The state of forwarding in one direction.
@@ -107,14 +107,15 @@ impl Direction {
         &mut self,
         from: &mut (impl AsyncRead + Unpin),
         to: &mut (impl AsyncWrite + Unpin),
-        (buffer, meter): (&mut [u8], &mut Meter),
+        buffer: &mut [u8],
+        meter: &mut Meter,
         cx: &mut Context<'_>,
     ) -> Poll<Result<(), CloseReason>> {
         if self.is_closed {
             return Poll::Ready(Ok(()));
         }
         for _ in 0..limits::RELAY_READS {
-            if self.poll_write(to, cx)?.is_pending() {
+            if self.poll_write_buffered(to, cx)?.is_pending() {
                 return self.poll_stall(cx);
             }
             if self.is_eof {
@@ -126,10 +127,11 @@ impl Direction {
             }
             // The meter says how many bytes may be read now, and is pending while it throttles the circuit.
             let read = match meter.poll(buffer.len(), cx) {
-                Poll::Ready(room) => Pin::new(&mut *from).poll_read(cx, &mut buffer[..room])?,
+                Poll::Ready(allowed) => Pin::new(&mut *from).poll_read(cx, &mut buffer[..allowed])?,
                 Poll::Pending => Poll::Pending,
             };
             let Poll::Ready(count) = read else {
+                // Nothing waits to be written, so the destination is not stalling. Flush what it has.
                 self.stall = None;
                 if self.needs_flush {
                     self.needs_flush = Pin::new(&mut *to).poll_flush(cx)?.is_pending();
@@ -139,6 +141,7 @@ impl Direction {
             meter.count(count);
             self.forwarded += count as u64;
             self.is_eof = count == 0;
+            // Write straight from the shared buffer, and copy only what the destination does not accept.
             let written = match Pin::new(&mut *to).poll_write(cx, &buffer[..count]) {
                 _ if count == 0 => 0,
                 Poll::Ready(Ok(0)) => {
@@ -160,7 +163,7 @@ impl Direction {
     }
 
     /// Writes the buffered bytes, and frees their memory.
-    fn poll_write(
+    fn poll_write_buffered(
         &mut self,
         to: &mut (impl AsyncWrite + Unpin),
         cx: &mut Context<'_>,

@@ -255,9 +255,9 @@ async fn respond(stream: &mut Stream, bytes: &[u8]) {
     }
 }
 
-/// Waits for one step of a negotiation. Returns `late` after [`limits::RELAY_STEP_TIMEOUT`].
-async fn with_timeout<T>(step: impl Future<Output = T>, late: T) -> T {
-    timeout(limits::RELAY_STEP_TIMEOUT, step).await.unwrap_or(late)
+/// Waits for one step of a negotiation. Returns `timeout_result` after [`limits::RELAY_STEP_TIMEOUT`].
+async fn with_timeout<T>(step: impl Future<Output = T>, timeout_result: T) -> T {
+    timeout(limits::RELAY_STEP_TIMEOUT, step).await.unwrap_or(timeout_result)
 }
 
 impl std::fmt::Debug for Handler {

@@ -62,7 +62,7 @@ pub(super) struct Quota {
     limits: Limits,
     reservations: HashMap<PeerId, Reservation>,
     circuits: HashMap<CircuitId, Circuit>,
-    next: CircuitId,
+    next_id: CircuitId,
     /// The token bucket of each network's owner, see [`Quota::allows_request`].
     buckets: FlatMap<Prefix, Bucket>,
 }
@@ -84,13 +84,25 @@ struct Circuit {
     origin: Origin,
 }
 
+impl Circuit {
+    /// Returns the source's peer ID.
+    fn source_peer(&self) -> PeerId {
+        self.source.0
+    }
+
+    /// Returns the target's peer ID.
+    fn target_peer(&self) -> PeerId {
+        self.target.0
+    }
+}
+
 impl Quota {
     pub(super) fn new(limits: Limits) -> Self {
         Self {
             limits,
             reservations: HashMap::new(),
             circuits: HashMap::new(),
-            next: 0,
+            next_id: 0,
             buckets: FlatMap::default(),
         }
     }
@@ -110,13 +122,16 @@ impl Quota {
     /// Whether a peer has a reservation or is an end of a circuit.
     pub(super) fn has(&self, peer: &PeerId) -> bool {
         self.reservations.contains_key(peer)
-            || self.circuits.values().any(|circuit| circuit.source.0 == *peer || circuit.target.0 == *peer)
+            || self
+                .circuits
+                .values()
+                .any(|circuit| circuit.source_peer() == *peer || circuit.target_peer() == *peer)
     }
 
     /// Whether there is a circuit between two peers, in either direction.
     pub(super) fn has_circuit(&self, one: PeerId, other: PeerId) -> bool {
-        let ends = self.circuits.values().map(|circuit| (circuit.source.0, circuit.target.0));
-        ends.into_iter().any(|ends| ends == (one, other) || ends == (other, one))
+        let mut ends = self.circuits.values().map(|circuit| (circuit.source_peer(), circuit.target_peer()));
+        ends.any(|ends| ends == (one, other) || ends == (other, one))
     }
 
     /// Counts a request against the rate limits.
@@ -125,7 +140,8 @@ impl Quota {
     /// others that have left, and this rejection costs no more than one by the rate limit.
     pub(super) fn admit(
         &mut self,
-        (peer, request): (&PeerId, &HopRequest),
+        peer: &PeerId,
+        request: &HopRequest,
         buckets: &mut PeerBuckets,
         origin: Origin,
         now: Instant,
@@ -145,13 +161,13 @@ impl Quota {
 
     /// Takes a token from the peer's `bucket` and from its network's. Returns `false` if either is empty.
     fn allows_request(&mut self, bucket: &mut Option<Bucket>, origin: Origin, now: Instant) -> bool {
-        let Some(own) = PEER.take(*bucket, now) else { return false };
+        let Some(charged) = PEER.take(*bucket, now) else { return false };
         if let Some(ip) = origin
             && !OWNER.admit_key(&mut self.buckets, limits::RELAY_OWNERS, Prefix::of_owner(ip), now)
         {
             return false;
         }
-        *bucket = Some(own);
+        *bucket = Some(charged);
         true
     }
 
@@ -190,28 +206,30 @@ impl Quota {
         target: PeerId,
         connection: Option<ConnectionId>,
     ) -> Result<CircuitId, QuotaRefusal> {
-        if source.0 == target {
+        let (source_peer, _) = source;
+        if source_peer == target {
             return Err(QuotaRefusal::Itself);
         }
         let Some(connection) = connection else { return Err(QuotaRefusal::NoReservation) };
         if !self.reservations.contains_key(&target) {
             return Err(QuotaRefusal::NoReservation);
         }
-        let all = self.circuits.values();
-        let from_source = all.clone().filter(|circuit| circuit.source.0 == source.0).count();
-        let to_target =
-            all.clone().filter(|circuit| circuit.target.0 == target).map(|circuit| circuit.origin);
-        if from_source >= self.limits.circuits_per_peer
-            || !has_slot(origin, self.limits.circuits_per_peer, to_target)
-            || !has_slot(origin, self.limits.circuits, all.map(|circuit| circuit.origin))
+        let circuits = self.circuits.values();
+        let from_source = circuits.clone().filter(|circuit| circuit.source_peer() == source_peer).count();
+        let is_source_full = from_source >= self.limits.circuits_per_peer;
+        // The slots of one target are shared among the sources' networks, as are those of the whole relay.
+        let to_target = circuits.clone().filter(|circuit| circuit.target_peer() == target);
+        if is_source_full
+            || !has_slot(origin, self.limits.circuits_per_peer, to_target.map(|circuit| circuit.origin))
+            || !has_slot(origin, self.limits.circuits, circuits.map(|circuit| circuit.origin))
         {
             return Err(QuotaRefusal::Full);
         }
-        while self.circuits.contains_key(&self.next) {
-            self.next = self.next.wrapping_add(1);
+        while self.circuits.contains_key(&self.next_id) {
+            self.next_id = self.next_id.wrapping_add(1);
         }
-        let id = self.next;
-        self.next = self.next.wrapping_add(1);
+        let id = self.next_id;
+        self.next_id = self.next_id.wrapping_add(1);
         self.circuits.insert(id, Circuit { source, target: (target, connection), origin });
         Ok(id)
     }

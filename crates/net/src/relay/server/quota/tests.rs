@@ -135,7 +135,7 @@ fn requests_have_a_burst_and_a_rate() {
 fn dials_of_absent_peers_are_free_and_no_dial_costs_the_reservation() {
     let (mut quota, mut buckets, now) = (quota(8, 8), PeerBuckets::default(), Instant::now());
     assert_eq!(quota.reserve(end(1), at(2, 1), now), Ok(()));
-    let mut admit = |request| quota.admit((&end(0).0, &request), &mut buckets, at(1, 1), now);
+    let mut admit = |request| quota.admit(&end(0).0, &request, &mut buckets, at(1, 1), now);
     assert!((0..1000).all(|_| admit(HopRequest::Connect(end(2).0)) == Err(QuotaRefusal::NoReservation)));
     let dials = (0..1000).filter(|_| admit(HopRequest::Connect(end(1).0)).is_ok()).count();
     assert_eq!(dials, limits::RELAY_BURST_PER_PEER as usize);
@@ -143,7 +143,7 @@ fn dials_of_absent_peers_are_free_and_no_dial_costs_the_reservation() {
 
     while quota.allows_request(&mut None, at(2, 2), now) {}
     let mut reserve =
-        |n| quota.admit((&end(n).0, &HopRequest::Reserve), &mut PeerBuckets::default(), at(2, 1), now);
+        |n| quota.admit(&end(n).0, &HopRequest::Reserve, &mut PeerBuckets::default(), at(2, 1), now);
     assert_eq!(
         [reserve(1), reserve(3)],
         [Ok(()), Err(QuotaRefusal::RateLimited)],
