@@ -3,8 +3,11 @@
 //! The loop never waits for the disk. It sends writes and queries to the database's thread, and gets the
 //! results as [`ArchiveEvent`]. Writes that are ready at about the same time share one commit.
 //!
+//! A write is queued per room (`write`), sent to the thread (`flush`), and then committed (`commit`).
+//!
 //! After a failure the node continues in memory. From time to time it makes an *attempt*: the thread checks
-//! the disk, and the loop then writes again all that the disk lacks.
+//! the disk (`retry`), and the loop then writes again all that the disk lacks (`resume`). The failure is over
+//! once a commit has succeeded.
 //!
 //! A room's *log* is its messages in the order of their delivery, each at an *offset*. Its *ledger* records
 //! which of each author's numbered messages have arrived. The ledger's *counts* are the number of those
@@ -25,7 +28,7 @@ use std::{
 pub(crate) use self::opener::Opener;
 use self::{
     thread::Thread,
-    worker::{Done, Job, Outcome, Worker},
+    worker::{Answer, Job, Outcome, Worker},
 };
 use super::{
     database::Database,
@@ -89,18 +92,17 @@ pub(crate) struct Archive<A, W> {
     /// When the next commit is due.
     commit_due: Option<Instant>,
     /// When the commit would be due if no write had been deferred.
-    undeferred_due: Option<Instant>,
+    undeferred_commit_due: Option<Instant>,
     /// The callers that wait for the next commit.
     waiters: Vec<W>,
-    /// The steady time of the commit that is under way, and the callers that wait for it. The *steady time*
-    /// is this node's count of the milliseconds for which it has been running.
-    commit: Option<(Steady, Vec<W>)>,
+    running_commit: Option<RunningCommit<W>>,
     /// When the latest commit was requested, or the latest failure occurred.
     last_commit_or_failure: Instant,
-    /// Messages that arrived before this time are on the disk.
+    /// Messages that arrived before this time are on the disk. A *steady time* is this node's count of the
+    /// milliseconds for which it has been running.
     pub(crate) committed: Steady,
-    /// The reason of the current failure, and the pause before the next attempt.
-    failure: Option<(String, Duration)>,
+    /// Set from a failure until the next successful commit.
+    failure: Option<DiskFailure>,
     /// Whether the thread has found the disk usable again after a failure, so that [`Self::resume`] can
     /// begin.
     can_resume: bool,
@@ -115,7 +117,7 @@ pub(crate) struct Archive<A, W> {
     /// Whether writes are sent to the thread. After a failure they are sent only during an attempt.
     is_writing: bool,
     /// An unfinished job of expiry, which continues after the next commit.
-    tidy: Option<Tidy>,
+    unfinished_tidy: Option<Tidy>,
     /// The callers of the queries that the thread has yet to answer, in order.
     askers: VecDeque<A>,
     /// The results that the caller has yet to fetch with `next_event`.
@@ -125,24 +127,40 @@ pub(crate) struct Archive<A, W> {
     faults: FaultList,
 }
 
+/// A commit that the thread has been asked for, and has not answered yet.
+struct RunningCommit<W> {
+    /// The steady time at which the commit was requested.
+    steady: Steady,
+    /// The callers that wait for this commit.
+    waiters: Vec<W>,
+}
+
+/// The current failure of the disk.
+struct DiskFailure {
+    /// The message for users.
+    reason: String,
+    /// The pause before the next attempt.
+    retry_pause: Duration,
+}
+
 /// The progress of one room's writes on their way to the disk.
 #[derive(Default)]
 struct RoomWrites {
     /// The writes that have not been sent to the thread yet.
     pending: Vec<Write>,
     /// The part of [`Archive::unwritten_bytes`] that `pending` takes.
-    bytes: usize,
+    pending_bytes: usize,
     /// Whether the room's ledger has to be written even if its counts are unchanged.
     is_ledger_dirty: bool,
     /// The counts of the room's ledger as sent to the thread, as in the commit under way, and as on the disk.
-    written: Counts,
-    committing: Counts,
-    committed: Counts,
+    sent_counts: Counts,
+    committing_counts: Counts,
+    committed_counts: Counts,
     /// A ledger gets a new ID at each start of the node. These flags tell whether the ledger with that ID has
     /// been sent to the thread, is in the commit under way, and is on the disk.
-    has_written_start: bool,
-    has_committing_start: bool,
-    has_committed_start: bool,
+    is_ledger_id_sent: bool,
+    is_ledger_id_committing: bool,
+    is_ledger_id_committed: bool,
     /// How many more commits have to succeed until a [`Write::Forget`] is surely on the disk.
     commits_until_forgotten: u8,
 }
@@ -159,7 +177,7 @@ impl<A, W> Archive<A, W> {
     /// Starts the database's thread. If `database` is an error, the archive begins in the failed state.
     pub(crate) fn new(opener: Opener, database: io::Result<Database>, opened: &Opened, now: Instant) -> Self {
         let failure = database.as_ref().err().map(io::Error::to_string);
-        let transaction = database.as_ref().map_or(usize::MAX, Database::transaction_bytes);
+        let transaction_bytes = database.as_ref().map_or(usize::MAX, Database::transaction_bytes);
         let dir = opener.dir.clone();
         let keep = opener.keep;
         let faults = opener.faults.clone();
@@ -173,11 +191,11 @@ impl<A, W> Archive<A, W> {
             rooms: FlatMap::default(),
             unwritten_bytes: 0,
             uncommitted_bytes: 0,
-            max_unwritten_bytes: transaction.min(MAX_UNWRITTEN_BYTES),
+            max_unwritten_bytes: transaction_bytes.min(MAX_UNWRITTEN_BYTES),
             commit_due: None,
-            undeferred_due: None,
+            undeferred_commit_due: None,
             waiters: Vec::new(),
-            commit: None,
+            running_commit: None,
             last_commit_or_failure: now,
             committed: opened.steady,
             failure: None,
@@ -186,7 +204,7 @@ impl<A, W> Archive<A, W> {
             was_unreachable: false,
             has_had_data: false,
             is_writing: true,
-            tidy: None,
+            unfinished_tidy: None,
             askers: VecDeque::new(),
             events: VecDeque::new(),
             extents: opened.rooms.iter().map(|stored| (stored.room.clone(), stored.extent.clone())).collect(),
@@ -209,20 +227,26 @@ impl<A, W> Archive<A, W> {
 
     /// Whether so many writes wait for the disk that the node should accept no more messages.
     pub(crate) fn is_behind(&self) -> bool {
-        self.is_writing
-            && self.unwritten_bytes
-                > self.max_unwritten_bytes.min(limits::HISTORY_SAVE_BYTES.saturating_add(memory::window()))
+        if !self.is_writing {
+            return false;
+        }
+        // The limit shrinks when memory is short.
+        let limit_by_memory = limits::HISTORY_SAVE_BYTES.saturating_add(memory::window());
+        self.unwritten_bytes > self.max_unwritten_bytes.min(limit_by_memory)
     }
 
     /// Returns the counts of a room's ledger as a query of the database sees them.
     pub(crate) fn counts(&self, room: &Room) -> Counts {
-        let counts = |writes: &RoomWrites| if self.has_failed() { writes.committed } else { writes.written };
+        let counts = |writes: &RoomWrites| {
+            if self.has_failed() { writes.committed_counts } else { writes.sent_counts }
+        };
         self.rooms.get(room).map(counts).unwrap_or_default()
     }
 
     /// Returns the length of a room's log on the disk, once a commit of this start has stored the room.
     pub(crate) fn stored_length(&self, room: &Room) -> Option<u64> {
-        self.rooms.get(room).filter(|writes| writes.has_committed_start).map(|writes| writes.committed.length)
+        let writes = self.rooms.get(room)?;
+        writes.is_ledger_id_committed.then_some(writes.committed_counts.length)
     }
 
     /// Queues a write, and schedules a commit for it.
@@ -237,9 +261,10 @@ impl<A, W> Archive<A, W> {
         self.has_had_data |= is_retained || matches!(write, Write::Add(_) | Write::Forget);
         let writes = self.rooms.get_or_insert(room.clone(), RoomWrites::default());
         if matches!(write, Write::Forget) {
+            // A commit that is under way does not include this write, so then only the second one counts.
             *writes = RoomWrites {
-                bytes: writes.bytes,
-                commits_until_forgotten: 1 + u8::from(self.commit.is_some()),
+                pending_bytes: writes.pending_bytes,
+                commits_until_forgotten: 1 + u8::from(self.running_commit.is_some()),
                 ..RoomWrites::default()
             };
         }
@@ -251,7 +276,7 @@ impl<A, W> Archive<A, W> {
             };
             let bytes = size + size_of::<Write>();
             writes.pending.push(write);
-            writes.bytes += bytes;
+            writes.pending_bytes += bytes;
             self.unwritten_bytes += bytes;
             self.uncommitted_bytes += size;
             let due = if self.uncommitted_bytes > limits::HISTORY_SAVE_BYTES || self.is_behind() {
@@ -259,19 +284,19 @@ impl<A, W> Archive<A, W> {
             } else if self.keep.is_lazy && is_retained {
                 (now + RETAINED_COMMIT_DELAY).max(self.last_commit_or_failure + RETAINED_COMMIT_INTERVAL)
             } else if !self.keep.is_lazy && may_wait {
-                self.undeferred_due.get_or_insert(now + COMMIT_DELAY);
+                self.undeferred_commit_due.get_or_insert(now + COMMIT_DELAY);
                 now + COMMIT_DEFERRED
             } else {
                 now + self.delay()
             };
-            self.commit_at(due);
+            self.schedule_commit(due);
         }
     }
 
     /// Cancels the deferral, so that deferred writes are committed as soon as ordinary ones.
     pub(crate) fn hurry(&mut self) {
-        if let Some(due) = self.undeferred_due.take() {
-            self.commit_at(due);
+        if let Some(due) = self.undeferred_commit_due.take() {
+            self.schedule_commit(due);
         }
     }
 
@@ -283,22 +308,21 @@ impl<A, W> Archive<A, W> {
     /// Schedules a commit of a room's ledger for the time `at`, after a change that its counts do not show.
     pub(crate) fn touch(&mut self, room: &Room, at: Instant) {
         self.rooms.get_or_insert(room.clone(), RoomWrites::default()).is_ledger_dirty = true;
-        self.commit_at(at);
+        self.schedule_commit(at);
     }
 
     /// Requests a commit. [`ArchiveEvent::Stored`] reports when all writes so far are on the disk, or have failed.
     pub(crate) fn wait(&mut self, waiter: W, now: Instant) {
         // The user may just have freed space, so a waiter justifies an early attempt.
-        let may_try = self.thread.accepts_jobs() && now >= self.last_commit_or_failure + COMMIT_DELAY;
-        if let Some((why, _)) = &self.failure
-            && !self.is_writing
-            && !may_try
-        {
-            self.events.push_back(ArchiveEvent::Stored(waiter, Some(why.clone())));
-        } else {
-            self.waiters.push(waiter);
+        let may_attempt = self.thread.accepts_jobs() && now >= self.last_commit_or_failure + COMMIT_DELAY;
+        let has_chance = self.is_writing || may_attempt;
+        match &self.failure {
+            Some(failure) if !has_chance => {
+                self.events.push_back(ArchiveEvent::Stored(waiter, Some(failure.reason.clone())));
+            }
+            _ => self.waiters.push(waiter),
         }
-        self.commit_at(now);
+        self.schedule_commit(now);
     }
 
     /// Sends a room's queued writes and the changes of its ledger to the thread.
@@ -309,16 +333,16 @@ impl<A, W> Archive<A, W> {
         let Some(writes) = self.rooms.get_mut(room) else { return };
         let mut pending = mem::take(&mut writes.pending);
         if let Some(ledger) = ledger
-            && (writes.is_ledger_dirty || ledger.counts != writes.written)
+            && (writes.is_ledger_dirty || ledger.counts != writes.sent_counts)
         {
             writes.is_ledger_dirty = false;
-            writes.has_written_start = true;
+            writes.is_ledger_id_sent = true;
             pending.insert(0, Write::HasQueue(ledger.queued > 0));
-            pending.extend(ledger.writes(writes.written));
-            writes.written = ledger.counts;
+            pending.extend(ledger.writes(writes.sent_counts));
+            writes.sent_counts = ledger.counts;
         }
         if !pending.is_empty() {
-            let bytes = mem::take(&mut writes.bytes);
+            let bytes = mem::take(&mut writes.pending_bytes);
             self.thread.send(Job::Write(room.clone(), pending, bytes));
         }
     }
@@ -350,7 +374,7 @@ impl<A, W> Archive<A, W> {
             Some(now)
         } else if self.has_failed() && !self.is_writing {
             self.next_attempt()
-        } else if self.commit.is_none() {
+        } else if self.running_commit.is_none() {
             self.commit_due
         } else {
             None
@@ -358,22 +382,22 @@ impl<A, W> Archive<A, W> {
     }
 
     pub(crate) fn is_commit_due(&self, now: Instant) -> bool {
-        self.is_writing && self.commit.is_none() && self.commit_due.is_some_and(|due| due <= now)
+        self.is_writing && self.running_commit.is_none() && self.commit_due.is_some_and(|due| due <= now)
     }
 
     /// Starts a commit of all flushed writes.
     pub(crate) fn commit(&mut self, steady: Steady, now: Instant) {
         for writes in self.rooms.values_mut() {
-            writes.committing = writes.written;
-            writes.has_committing_start = writes.has_written_start;
+            writes.committing_counts = writes.sent_counts;
+            writes.is_ledger_id_committing = writes.is_ledger_id_sent;
         }
-        self.commit = Some((steady, mem::take(&mut self.waiters)));
+        self.running_commit = Some(RunningCommit { steady, waiters: mem::take(&mut self.waiters) });
         self.commit_due = None;
-        self.undeferred_due = None;
+        self.undeferred_commit_due = None;
         self.uncommitted_bytes = 0;
         self.last_commit_or_failure = now;
         self.thread.send(Job::Commit(steady));
-        if let Some(tidy) = self.tidy.take() {
+        if let Some(tidy) = self.unfinished_tidy.take() {
             self.tidy(tidy);
         }
     }
@@ -420,25 +444,25 @@ impl<A, W> Archive<A, W> {
             }
             writes.is_ledger_dirty = true;
         }
-        self.commit_at(now);
+        self.schedule_commit(now);
         true
     }
 
     /// Waits until the thread has finished a job, and handles all answers that are ready. If a busy node
     /// handled only one answer in each turn, the disk would be idle and still count as behind.
     pub(crate) async fn next(&mut self, now: impl Fn() -> Instant) {
-        let done = self.thread.next(MAX_MISSED_CHECKS).await;
-        self.on_done(done, now());
-        while let Some(done) = self.thread.ready() {
-            self.on_done(Some(done), now());
+        let answer = self.thread.next(MAX_MISSED_CHECKS).await;
+        self.on_answer(answer, now());
+        while let Some(answer) = self.thread.try_next() {
+            self.on_answer(Some(answer), now());
         }
     }
 
     /// Waits until the thread has finished all jobs, or has stopped answering.
     pub(crate) async fn finish(&mut self, now: Instant) {
         while self.thread.is_busy() && self.thread.accepts_jobs() {
-            let done = self.thread.next(limits::MAX_MISSED_CHECKS_AT_STOP).await;
-            self.on_done(done, now);
+            let answer = self.thread.next(limits::MAX_MISSED_CHECKS_AT_STOP).await;
+            self.on_answer(answer, now);
         }
     }
 
@@ -460,55 +484,58 @@ impl<A, W> Archive<A, W> {
             let counts = Counts { length, changes };
             self.rooms.insert(
                 room.clone(),
-                RoomWrites { written: counts, committed: counts, ..RoomWrites::default() },
+                RoomWrites { sent_counts: counts, committed_counts: counts, ..RoomWrites::default() },
             );
         }
     }
 
     /// Makes sure that a commit is due no later than `at`.
-    fn commit_at(&mut self, at: Instant) {
+    fn schedule_commit(&mut self, at: Instant) {
         self.commit_due = Some(self.commit_due.map_or(at, |due| due.min(at)));
     }
 
     /// Returns when to check a failed disk again. `None` if there is no failure, or if the thread cannot do
     /// that at present.
     fn next_attempt(&self) -> Option<Instant> {
-        let (_, pause) = self.failure.as_ref()?;
-        let may_try =
-            !self.is_writing && !self.can_resume && self.thread.accepts_jobs() && !self.thread.is_busy();
-        if !may_try {
+        let failure = self.failure.as_ref()?;
+        let is_attempt_under_way = self.is_writing || self.can_resume;
+        let is_thread_free = self.thread.accepts_jobs() && !self.thread.is_busy();
+        if is_attempt_under_way || !is_thread_free {
             return None;
         }
-        Some(if self.waiters.is_empty() {
-            self.last_commit_or_failure + *pause
+        // The pause is skipped if a caller waits for a commit.
+        if self.waiters.is_empty() {
+            Some(self.last_commit_or_failure + failure.retry_pause)
         } else {
-            self.last_commit_or_failure
-        })
+            Some(self.last_commit_or_failure)
+        }
     }
 
     /// Handles an answer of the thread. `None` means that the disk does not answer. The thread may still do
     /// its jobs later, which is harmless: a repeated write changes nothing.
-    fn on_done(&mut self, done: Option<Done>, now: Instant) {
-        let Some(Done { outcome, failure, wants_commit, is_transient, extents }) = done else {
+    fn on_answer(&mut self, answer: Option<Answer>, now: Instant) {
+        let Some(Answer { outcome, failure, wants_commit, may_recover_by_reopening, extents }) = answer
+        else {
             self.was_unreachable = true;
             self.events.extend(self.askers.drain(..).map(|asker| ArchiveEvent::Found(asker, None)));
             return self.fail(opener::no_answer_error(&self.dir).to_string(), now);
         };
         self.extents = extents;
-        self.was_unreachable |= is_transient;
+        self.was_unreachable |= may_recover_by_reopening;
         self.can_resume |= matches!(outcome, Outcome::Resumed(_)) && !self.thread.has_timed_out();
+        // The thread repeats its failure in every answer. It counts only while writing, or during an attempt.
         if let Some(why) = failure
             && (self.is_writing || self.can_resume)
         {
             // If opening the database again may help, the waiters get one more attempt before they are told
             // of the failure.
             let kept_waiters =
-                if is_transient && !self.has_failed() { self.take_waiters() } else { Vec::new() };
+                if may_recover_by_reopening && !self.has_failed() { self.take_waiters() } else { Vec::new() };
             self.fail(why, now);
             self.waiters = kept_waiters;
         }
-        if wants_commit && self.commit.is_none() {
-            self.commit_at(now);
+        if wants_commit && self.running_commit.is_none() {
+            self.schedule_commit(now);
         }
         match outcome {
             Outcome::Written(bytes) => self.unwritten_bytes -= bytes,
@@ -519,22 +546,22 @@ impl<A, W> Archive<A, W> {
                 }
             }
             Outcome::Tidied(more) => {
-                self.commit_at(now);
-                self.tidy = more;
+                self.schedule_commit(now);
+                self.unfinished_tidy = more;
             }
             Outcome::Resumed(other) => self.other_database = other.or(self.other_database.take()),
         }
     }
 
     fn on_committed(&mut self) {
-        let Some((steady, waiters)) = self.commit.take() else { return };
+        let Some(RunningCommit { steady, waiters }) = self.running_commit.take() else { return };
         self.committed = steady;
         self.events.extend(waiters.into_iter().map(|waiter| ArchiveEvent::Stored(waiter, None)));
         self.rooms.retain(|_, writes| {
-            writes.has_committed_start = writes.has_committing_start;
+            writes.is_ledger_id_committed = writes.is_ledger_id_committing;
             // A room whose deletion this commit has stored loses its entry, unless it was written to since.
-            let is_forgotten = writes.commits_until_forgotten == 1 && writes.written == Counts::default();
-            writes.committed = writes.committing;
+            let is_forgotten = writes.commits_until_forgotten == 1 && writes.sent_counts == Counts::default();
+            writes.committed_counts = writes.committing_counts;
             writes.commits_until_forgotten = writes.commits_until_forgotten.saturating_sub(1);
             !is_forgotten || writes.is_ledger_dirty || !writes.pending.is_empty()
         });
@@ -543,8 +570,9 @@ impl<A, W> Archive<A, W> {
         }
     }
 
+    /// Removes and returns the callers that wait for the running commit or the next one.
     fn take_waiters(&mut self) -> Vec<W> {
-        let mut waiters = self.commit.take().map(|(_, waiters)| waiters).unwrap_or_default();
+        let mut waiters = self.running_commit.take().map(|commit| commit.waiters).unwrap_or_default();
         waiters.append(&mut self.waiters);
         waiters
     }
@@ -553,14 +581,14 @@ impl<A, W> Archive<A, W> {
     fn fail(&mut self, why: String, now: Instant) {
         faults!(self.faults, Kind::NotStored).begin(&self.dir.display(), why.clone());
         for writes in self.rooms.values_mut() {
-            self.unwritten_bytes -= mem::take(&mut writes.bytes);
+            self.unwritten_bytes -= mem::take(&mut writes.pending_bytes);
             writes.pending = Vec::new();
-            writes.written = writes.committed;
+            writes.sent_counts = writes.committed_counts;
         }
         let waiters = self.take_waiters().into_iter();
         self.events.extend(waiters.map(|waiter| ArchiveEvent::Stored(waiter, Some(why.clone()))));
-        let pause = DISK_RETRY.after(self.failure.take().map_or(Duration::ZERO, |(_, pause)| pause));
-        self.failure = Some((why, pause));
+        let previous_pause = self.failure.take().map_or(Duration::ZERO, |failure| failure.retry_pause);
+        self.failure = Some(DiskFailure { reason: why, retry_pause: DISK_RETRY.after(previous_pause) });
         self.last_commit_or_failure = now;
         self.is_writing = false;
         self.can_resume = false;
@@ -586,7 +614,13 @@ mod tests {
                 Job::Resume { .. } => Outcome::Resumed(None),
                 _ => Outcome::Committed,
             };
-            Done { outcome, failure: None, wants_commit: false, is_transient: false, extents: Vec::new() }
+            Answer {
+                outcome,
+                failure: None,
+                wants_commit: false,
+                may_recover_by_reopening: false,
+                extents: Vec::new(),
+            }
         });
         let resume = |archive: &mut Archive<(), ()>| {
             archive.retry(true, now);

@@ -109,7 +109,7 @@ impl Database {
         rebuilding::report(dir, faults);
         let mut database = Self::load(&path, keep, faults).map_err(|failure| failure.explain(&path))?;
         // Reading comes first, so that nothing is written to a damaged file.
-        let mut opened = database.read(|view, _| view.opened())?;
+        let mut opened = database.read(|view, _| view.load_rooms())?;
         database.file.is_sound = true;
         database.books.warn_of_options(&path);
         if let Some(warning) =
@@ -117,21 +117,22 @@ impl Database {
         {
             logs::warn!("{warning}");
         }
-        // `is_cut`: damage has cut the latest commits off from the write-ahead log.
-        let is_cut = database.file.check_wal().map_err(|failure| failure.explain(&path))?;
+        let has_lost_commits =
+            database.file.check_for_lost_commits().map_err(|failure| failure.explain(&path))?;
         if database.import(dir, keep, now, describe)? {
+            // The import has changed the rooms. The outdated ones are freed before they are read again.
             opened.rooms.clear();
-            opened = database.read(|view, _| view.opened())?;
+            opened = database.read(|view, _| view.load_rooms())?;
         }
         // On a full disk the history can still be read, and a later commit stores the options.
         let _ = database.commit(opened.steady);
-        Ok((database, Opened { is_cut, ..opened }))
+        Ok((database, Opened { is_cut: has_lost_commits, ..opened }))
     }
 
     fn load(path: &Path, keep: DiskKeep, faults: &FaultList) -> Result<Self> {
         let file = File::open(path, keep.is_of_leaf, faults)?;
         let books = Books::load(&Sql::new(&file.connection), keep, path)?;
-        let space = Space::new(&file, books.bytes())?;
+        let space = Space::new(&file, books.size_limit())?;
         Ok(Database {
             file,
             books,
@@ -149,11 +150,11 @@ impl Database {
 
     /// Whether the open transaction is so large that it should be committed. The bound on the size of the
     /// files holds only if the caller does that.
-    pub(crate) fn is_due(&self) -> bool {
-        self.space.is_due()
+    pub(crate) fn is_commit_due(&self) -> bool {
+        self.space.is_commit_due()
     }
 
-    /// Returns how many bytes of messages make a transaction [due](Self::is_due).
+    /// Returns how many bytes of messages make a transaction [due](Self::is_commit_due).
     pub(crate) fn transaction_bytes(&self) -> usize {
         self.space.step_bytes() as usize
     }
@@ -161,7 +162,8 @@ impl Database {
     /// Commits the open transaction, together with `steady`: this node's count of the milliseconds for which
     /// it has been running. An error discards the transaction.
     pub(crate) fn commit(&mut self, steady: Steady) -> io::Result<()> {
-        if !self.file.is_in_transaction() && !self.books.are_options_new && self.rollback_error.is_none() {
+        let has_changes = self.file.is_in_transaction() || self.books.are_options_new;
+        if !has_changes && self.rollback_error.is_none() {
             return Ok(());
         }
         self.change(|work| {
@@ -275,7 +277,7 @@ impl Database {
                 return Err(Failure::Gone);
             }
             self.file.connection.execute_batch("BEGIN")?;
-            self.space.on_begun(&self.file, self.books.bytes())?;
+            self.space.on_begun(&self.file, self.books.size_limit())?;
         }
         Ok(())
     }

@@ -43,7 +43,7 @@ pub(crate) struct Opener {
     pub(super) keep: DiskKeep,
     pub(super) faults: FaultList,
     /// The file `history-disk`, which records on which mounted disk the history is.
-    note: MountNote,
+    mount_note: MountNote,
     /// Whether a database has been opened since the node started.
     has_opened: bool,
     /// When the latest rebuild finished, and the pause before the next one.
@@ -63,12 +63,12 @@ struct Attempt {
 }
 
 impl Opener {
-    pub(crate) fn new(dir: &Path, note: Option<PathBuf>, keep: DiskKeep, faults: &FaultList) -> Self {
+    pub(crate) fn new(dir: &Path, mount_note: Option<PathBuf>, keep: DiskKeep, faults: &FaultList) -> Self {
         Opener {
             dir: dir.into(),
             keep,
             faults: faults.clone(),
-            note: MountNote::read(note),
+            mount_note: MountNote::read(mount_note),
             has_opened: false,
             rebuilt_at: Instant::now(),
             rebuild_pause: Duration::ZERO,
@@ -141,7 +141,7 @@ impl Opener {
         let mut opener = Box::new(Opener {
             dir: self.dir.clone(),
             faults: self.faults.clone(),
-            note: self.note.clone(),
+            mount_note: self.mount_note.clone(),
             pending_attempt: None,
             ..*self
         });
@@ -174,8 +174,10 @@ impl Opener {
     ) -> io::Result<(Database, Opened)> {
         self.check_may_create()?;
         let path = self.dir.join("history.db");
-        // The note shows that there was a database here before this start.
-        if !store::exists(&path) && self.note.has(&self.dir) && !self.has_opened && !is_in_memory(&self.dir) {
+        // The mount note shows that there was a database here before this start. One in RAM is expected to
+        // vanish.
+        let was_removed = !store::exists(&path) && self.mount_note.has(&self.dir) && !self.has_opened;
+        if was_removed && !is_in_memory(&self.dir) {
             logs::warn!("the history '{}' was removed, so a new one begins", path.display());
             // Create an empty file for the next step to set aside as damaged. That reports the loss and
             // protects the backup. An error is ignored, since opening then fails too.
@@ -183,12 +185,14 @@ impl Opener {
         }
         // Set an empty database aside, unless its disk is not mounted. In that case the user has made the
         // empty file to request a new history (see `check_may_create`), and it stays.
-        if is_empty(&path) && !self.has_opened && matches!(self.note.missing_disk(&self.dir), Ok(None)) {
+        let is_empty_at_start = is_empty(&path) && !self.has_opened;
+        if is_empty_at_start && matches!(self.mount_note.missing_disk(&self.dir), Ok(None)) {
             // If this fails, so does opening.
             let _ = store::set_aside(&path);
         }
         let is_new = !store::exists(&path);
         let opened = match Database::open(&self.dir, self.keep, now, describe, &self.faults) {
+            // The attempt has created the file, but could not write to it.
             Err(e) if is_new && is_empty(&path) => {
                 // If the file stays, the next attempt treats it as damaged.
                 let _ = fs::remove_file(&path);
@@ -202,7 +206,7 @@ impl Opener {
 
     fn on_opened(&mut self) {
         self.has_opened = true;
-        self.note.enter(&self.dir, &self.faults);
+        self.mount_note.enter(&self.dir, &self.faults);
     }
 
     fn needs_rebuild(&self, error: &io::Error) -> bool {
@@ -227,9 +231,9 @@ impl Opener {
         if store::exists(&path) {
             return Ok(());
         }
-        let remedy = match self.note.missing_disk(&self.dir)? {
-            Some(point) => {
-                format!("mount its disk at '{}'", point.display())
+        let remedy = match self.mount_note.missing_disk(&self.dir)? {
+            Some(mount_point) => {
+                format!("mount its disk at '{}'", mount_point.display())
             }
             _ if self.has_opened && !store::exists(&self.dir) => "put its directory back".into(),
             _ => return Ok(()),

@@ -30,15 +30,15 @@ pub(super) struct Skew(pub(super) Steady);
 impl Skew {
     /// Converts a time of the node to one of the database. The extreme values that mean "always" and "never"
     /// are unchanged.
-    pub(super) fn time(self, time: Steady) -> Steady {
+    pub(super) fn convert_time(self, time: Steady) -> Steady {
         if time.saturating_abs() < LONGEST { time + self.0 } else { time }
     }
 
     /// Converts the times in a write to the database's clock.
-    pub(super) fn write(self, write: &mut Write) {
+    pub(super) fn write_to_database_clock(self, write: &mut Write) {
         match write {
-            Write::Add(entry) | Write::Replace(entry) | Write::Retain(entry) => self.entry(entry),
-            Write::Run(run) => self.run(run),
+            Write::Add(entry) | Write::Replace(entry) | Write::Retain(entry) => self.convert_entry(entry),
+            Write::Run(run) => self.convert_run(run),
             Write::Counts { state, .. } => Ledger::shift_state(state, self.0),
             Write::Offset(..) | Write::Release(_) | Write::HasQueue(_) | Write::Deny(_) => {}
             Write::KeepConversation | Write::Forget => {}
@@ -46,12 +46,12 @@ impl Skew {
     }
 
     /// Converts the times in a query to the database's clock.
-    pub(super) fn query(self, query: &mut Query) {
+    pub(super) fn query_to_database_clock(self, query: &mut Query) {
         match query {
-            Query::Changed { since, .. } => *since = self.time(*since),
+            Query::Changed { since, .. } => *since = self.convert_time(*since),
             Query::Lines { wants, .. } => {
                 for want in wants {
-                    want.since = self.time(want.since);
+                    want.since = self.convert_time(want.since);
                 }
             }
             Query::FromOffset(_) | Query::Page { .. } | Query::Runs(_) | Query::Window { .. } => {}
@@ -59,28 +59,28 @@ impl Skew {
     }
 
     /// Converts the times in a query's result to the node's clock.
-    pub(super) fn found(self, mut found: Found) -> Found {
+    pub(super) fn found_to_node_clock(self, mut found: Found) -> Found {
         let inverse = Skew(-self.0);
         for entry in &mut found.entries {
-            inverse.entry(entry);
+            inverse.convert_entry(entry);
         }
         for run in &mut found.runs {
-            inverse.run(run);
+            inverse.convert_run(run);
         }
         found.floors.shift(inverse.0);
         found
     }
 
     /// Converts the times in a database's contents to the node's clock.
-    pub(super) fn opened(self, mut opened: Opened) -> Opened {
+    pub(super) fn opened_to_node_clock(self, mut opened: Opened) -> Opened {
         let inverse = Skew(-self.0);
-        opened.steady = inverse.time(opened.steady);
+        opened.steady = inverse.convert_time(opened.steady);
         for room in &mut opened.rooms {
             for entry in room.retained.iter_mut().chain(&mut room.waiting).chain(&mut room.large) {
-                inverse.entry(entry);
+                inverse.convert_entry(entry);
             }
             for run in &mut room.runs {
-                inverse.run(run);
+                inverse.convert_run(run);
             }
             room.floors.shift(inverse.0);
             Ledger::shift_state(&mut room.state, inverse.0);
@@ -88,19 +88,19 @@ impl Skew {
         opened
     }
 
-    fn entry(self, entry: &mut Entry) {
-        entry.said.at = self.time(entry.said.at);
-        entry.arrived = self.time(entry.arrived);
+    fn convert_entry(self, entry: &mut Entry) {
+        entry.said.at = self.convert_time(entry.said.at);
+        entry.arrived = self.convert_time(entry.arrived);
     }
 
-    fn run(self, run: &mut Run) {
-        run.began = self.time(run.began);
-        run.last_written_at = self.time(run.last_written_at);
-        if let Some(heard) = &mut run.since_join {
-            heard.written_until = self.time(heard.written_until);
+    fn convert_run(self, run: &mut Run) {
+        run.began = self.convert_time(run.began);
+        run.last_written_at = self.convert_time(run.last_written_at);
+        if let Some(part) = &mut run.since_join {
+            part.written_until = self.convert_time(part.written_until);
         }
         if let Some(unseen) = &mut run.unseen {
-            unseen.until = self.time(unseen.until);
+            unseen.until = self.convert_time(unseen.until);
         }
     }
 }

@@ -12,7 +12,7 @@ use std::{
 use async_channel::{Receiver, Sender};
 use smol::future;
 
-use super::worker::{Done, Job};
+use super::worker::{Answer, Job};
 use crate::{
     base::{delay::Delay, on_thread},
     engine::rooms::history::limits,
@@ -27,7 +27,7 @@ const CLOSE_CHECK_INTERVAL: Duration = Duration::from_millis(1);
 
 pub(super) struct Thread {
     jobs: Sender<Box<Job>>,
-    done: Receiver<Box<Done>>,
+    answers: Receiver<Box<Answer>>,
     handle: io::Result<JoinHandle<()>>,
     /// The number of jobs that the thread has not answered.
     unanswered_jobs: usize,
@@ -41,11 +41,11 @@ pub(super) struct Thread {
 
 impl Thread {
     /// Starts a thread that calls `work` for each job, in order.
-    pub(super) fn start(mut work: impl FnMut(Job) -> Done + Send + 'static) -> Self {
-        let (jobs, to_do) = async_channel::unbounded::<Box<Job>>();
-        let (sender, done) = async_channel::unbounded();
+    pub(super) fn start(mut work: impl FnMut(Job) -> Answer + Send + 'static) -> Self {
+        let (jobs, job_receiver) = async_channel::unbounded::<Box<Job>>();
+        let (sender, answers) = async_channel::unbounded();
         let run = move || {
-            while let Ok(job) = to_do.recv_blocking() {
+            while let Ok(job) = job_receiver.recv_blocking() {
                 // The node may have stopped.
                 let _ = sender.try_send(work(*job).into());
             }
@@ -53,7 +53,7 @@ impl Thread {
         let handle = on_thread::start(Box::new(run), limits::DATABASE_STACK_BYTES);
         Thread {
             jobs,
-            done,
+            answers,
             handle,
             unanswered_jobs: 0,
             check_timer: None,
@@ -89,10 +89,10 @@ impl Thread {
     }
 
     /// Returns the next answer if it is ready, without waiting.
-    pub(super) fn ready(&mut self) -> Option<Done> {
-        let done = self.done.try_recv().ok()?;
+    pub(super) fn try_next(&mut self) -> Option<Answer> {
+        let answer = self.answers.try_recv().ok()?;
         self.on_answer();
-        Some(*done)
+        Some(*answer)
     }
 
     fn on_answer(&mut self) {
@@ -105,14 +105,16 @@ impl Thread {
 
     /// Waits for the next answer. Returns `None` if the thread has timed out, which is when the number of
     /// checks without an answer exceeds `max_checks`.
-    pub(super) async fn next(&mut self, max_checks: u32) -> Option<Done> {
+    pub(super) async fn next(&mut self, max_checks: u32) -> Option<Answer> {
         loop {
-            let done = async {
-                match self.done.recv().await {
-                    Ok(done) => Some(*done),
+            let answer = async {
+                match self.answers.recv().await {
+                    Ok(answer) => Some(*answer),
+                    // The thread is not running. If it owes an answer, the checks time out.
                     Err(_) => future::pending().await,
                 }
             };
+            // Ends with `None` when a check finds no answer. No check runs while no answer is expected.
             let check = async {
                 if self.unanswered_jobs == 0 || self.has_timed_out {
                     return future::pending().await;
@@ -120,9 +122,9 @@ impl Thread {
                 self.check_timer.get_or_insert_with(|| Delay::new(ANSWER_CHECK_INTERVAL)).await;
                 None
             };
-            if let Some(done) = future::or(done, check).await {
+            if let Some(answer) = future::or(answer, check).await {
                 self.on_answer();
-                return Some(done);
+                return Some(answer);
             }
             // The timer of the first check may have been started for an earlier job. The test below therefore
             // uses `>`, which allows one check more than `max_checks`.
@@ -142,10 +144,8 @@ impl Drop for Thread {
     fn drop(&mut self) {
         self.jobs.close();
         let give_up = Instant::now() + ANSWER_CHECK_INTERVAL * limits::MAX_MISSED_CHECKS_AT_STOP;
-        while !self.has_timed_out
-            && self.handle.as_ref().is_ok_and(|handle| !handle.is_finished())
-            && Instant::now() < give_up
-        {
+        let is_running = || self.handle.as_ref().is_ok_and(|handle| !handle.is_finished());
+        while !self.has_timed_out && is_running() && Instant::now() < give_up {
             sleep(CLOSE_CHECK_INTERVAL);
         }
     }

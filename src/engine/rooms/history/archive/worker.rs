@@ -23,7 +23,7 @@ use crate::{
     },
 };
 
-/// A request to the thread. Each job is answered by one [`Done`].
+/// A request to the thread. Each job is answered by one [`Answer`].
 pub(super) enum Job {
     /// Applies writes. The number is the memory that they take in the queue, which the answer returns.
     Write(Room, Vec<Write>, usize),
@@ -39,14 +39,14 @@ pub(super) enum Job {
 }
 
 /// The answer to a job, with the state of the database after that job.
-pub(super) struct Done {
+pub(super) struct Answer {
     pub(super) outcome: Outcome,
     /// The reason why nothing has been written since the latest commit, if there is a failure.
     pub(super) failure: Option<String>,
     /// Whether the open transaction is so large that it should be committed.
     pub(super) wants_commit: bool,
     /// Whether the database was or will be opened again, so that the failure may be over at once.
-    pub(super) is_transient: bool,
+    pub(super) may_recover_by_reopening: bool,
     /// How much of each room's history is on the disk.
     pub(super) extents: Vec<(Room, Extent)>,
 }
@@ -74,11 +74,11 @@ pub(super) struct Worker {
     /// When the latest attempt to clear a failure was made.
     attempted_at: Instant,
     /// Identifies the database that was closed last, to tell whether opening again yields the same one.
-    trace: Option<Trace>,
+    closed_database: Option<Trace>,
     /// The contents of a different database that has been opened, until they are sent to the loop.
     other_database: Option<Opened>,
     /// Whether the database was opened again during this job.
-    is_reopened: bool,
+    was_reopened: bool,
     /// The difference between the database's steady time and the node's.
     skew: Skew,
     /// The node's steady time at the latest commit.
@@ -92,55 +92,58 @@ impl Worker {
             failure: database.as_ref().err().map(io::Error::to_string),
             database: database.ok(),
             attempted_at: Instant::now(),
-            trace: None,
+            closed_database: None,
             other_database: None,
-            is_reopened: false,
+            was_reopened: false,
             skew: Skew::default(),
             steady,
         }
     }
 
-    pub(super) fn answer(&mut self, job: Job) -> Done {
-        Done {
-            outcome: self.work(job),
+    pub(super) fn answer(&mut self, job: Job) -> Answer {
+        Answer {
+            outcome: self.perform(job),
             failure: self.failure.clone(),
-            wants_commit: self.database.as_ref().is_some_and(Database::is_due),
-            is_transient: mem::take(&mut self.is_reopened) || self.must_reopen(),
+            wants_commit: self.database.as_ref().is_some_and(Database::is_commit_due),
+            may_recover_by_reopening: mem::take(&mut self.was_reopened) || self.must_reopen(),
             extents: self.database.as_ref().map(Database::extents).unwrap_or_default(),
         }
     }
 
-    fn work(&mut self, job: Job) -> Outcome {
+    fn perform(&mut self, job: Job) -> Outcome {
         let skew = self.skew;
         match job {
             Job::Write(room, mut writes, bytes) => {
                 for write in &mut writes {
-                    skew.write(write);
+                    skew.write_to_database_clock(write);
                 }
                 self.change(|database| database.write(&room, writes));
                 Outcome::Written(bytes)
             }
             Job::Commit(steady) => {
                 self.steady = steady;
-                self.change(|database| database.commit(skew.time(steady)));
+                self.change(|database| database.commit(skew.convert_time(steady)));
                 Outcome::Committed
             }
             Job::Query(room, mut query, since) => {
-                skew.query(&mut query);
-                Outcome::Found(self.query(&room, &query, skew.time(since)).map(|found| skew.found(found)))
+                skew.query_to_database_clock(&mut query);
+                Outcome::Found(
+                    self.query(&room, &query, skew.convert_time(since))
+                        .map(|found| skew.found_to_node_clock(found)),
+                )
             }
             Job::Tidy(tidy) => {
-                let converted = Tidy { steady: skew.time(tidy.steady), ..tidy.clone() };
+                let converted = Tidy { steady: skew.convert_time(tidy.steady), ..tidy.clone() };
                 let has_more = self.change(|database| database.tidy(&converted)) == Some(true);
                 Outcome::Tidied(has_more.then_some(tidy))
             }
             Job::Resume { is_urgent } => {
                 // On a full disk, an attempt that nobody waits for is made only once in `STORE_RETRY_FULL`.
-                if is_urgent
+                let is_attempt_due = is_urgent
                     || self.opener.has_pending_attempt()
-                    || self.attempted_at.elapsed() >= STORE_RETRY_FULL
-                    || Disk::of(&self.opener.dir).is_none_or(|disk| disk.free > 0)
-                {
+                    || self.attempted_at.elapsed() >= STORE_RETRY_FULL;
+                let is_disk_full = || Disk::of(&self.opener.dir).is_some_and(|disk| disk.free == 0);
+                if is_attempt_due || !is_disk_full() {
                     self.attempted_at = Instant::now();
                     self.failure = self.reopen().err().map(|e| e.to_string());
                 }
@@ -155,7 +158,7 @@ impl Worker {
         let database = match &mut self.database {
             Some(database) if self.other_database.is_none() => database,
             // The history counts as empty if no database has been open yet, and otherwise as unreadable.
-            _ => return self.trace.is_none().then(Found::default),
+            _ => return self.closed_database.is_none().then(Found::default),
         };
         let result = match *query {
             Query::FromOffset(from) if since > Steady::MIN => first_page_since(database, room, from, since),
@@ -165,7 +168,8 @@ impl Worker {
             Ok(found) => return Some(found),
             Err(error) => error,
         };
-        if self.is_reopened || !self.must_reopen() {
+        // The database is opened again at most once for each job.
+        if self.was_reopened || !self.must_reopen() {
             faults!(self.opener.faults, Kind::Unreadable)
                 .occur(&self.opener.dir.display(), error.to_string());
             return None;
@@ -193,16 +197,15 @@ impl Worker {
     /// Whether the database has to be opened again: its connection is unusable (*detached*), or it is damaged
     /// and may be rebuilt now.
     fn must_reopen(&self) -> bool {
-        self.database.as_ref().is_some_and(|database| {
-            database.is_detached() || database.is_damaged() && self.opener.may_rebuild()
-        })
+        let Some(database) = &self.database else { return false };
+        database.is_detached() || (database.is_damaged() && self.opener.may_rebuild())
     }
 
     /// Closes the database if it is detached or damaged, and opens it if it is closed.
     fn reopen(&mut self) -> io::Result<()> {
         if self.must_reopen() {
             let is_damaged = self.database.as_ref().is_some_and(Database::is_damaged);
-            self.trace = self.database.take().map(Database::close);
+            self.closed_database = self.database.take().map(Database::close);
             if is_damaged {
                 self.opener.rebuild(None)?;
             }
@@ -211,16 +214,16 @@ impl Worker {
             // Only the event loop has the keys to read messages, so any import is left to a later start.
             let (mut database, opened) =
                 self.opener.open(Timestamp::default(), &mut |_, _| Import::Later, None)?;
-            let is_same = match self.trace {
+            let is_same = match self.closed_database {
                 Some(trace) => database.resume(trace),
                 None => false,
             };
             if !is_same {
                 self.skew = Skew(opened.steady - self.steady);
-                self.other_database = Some(self.skew.opened(opened));
+                self.other_database = Some(self.skew.opened_to_node_clock(opened));
             }
             self.database = Some(database);
-            self.is_reopened = true;
+            self.was_reopened = true;
             faults!(self.opener.faults, Kind::Unreadable).end(&self.opener.dir.display());
         }
         Ok(())
@@ -234,12 +237,19 @@ fn first_page_since(database: &mut Database, room: &Room, mut from: u64, since: 
     let mut step = 0;
     loop {
         let found = database.query(room, &Query::FromOffset(from + step))?;
-        let is_early = found.next.is_some() && found.entries.iter().all(|entry| entry.arrived < since);
-        match found.entries.last().and_then(|last| Some(last.offset?.0 + u64::from(last.lines))) {
-            Some(end) if is_early => {
+        let is_before_target =
+            found.next.is_some() && found.entries.iter().all(|entry| entry.arrived < since);
+        let page_end = found.entries.last().and_then(|last| {
+            let (offset, _) = last.offset?;
+            Some(offset + u64::from(last.lines))
+        });
+        match page_end {
+            // All messages up to `end` are too old, and more follow.
+            Some(end) if is_before_target => {
                 step = 2 * (end - from);
                 from = end;
             }
+            // Nothing was skipped before this page, so it is the first that qualifies.
             _ if step == 0 => return Ok(found),
             _ => step /= 8,
         }

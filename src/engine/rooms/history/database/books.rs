@@ -1,7 +1,7 @@
 //! The options and counters of the database, which it calls its *books*. They are kept in memory, and a
 //! commit writes those that have changed to the table `books`.
 //!
-//! The [`Head`] applies to all rooms, and each room has a [`Tally`]. A [`Share`] counts the messages of one
+//! The [`Globals`] apply to all rooms, and each room has a [`Tally`]. A [`Share`] counts the messages of one
 //! class (chat, data or deletions) of one author in a room.
 //!
 //! A *start* is one start of the node, and a *line* is a message. A *run* is the series of lines that an
@@ -12,7 +12,7 @@ use std::{path::Path, time::Duration};
 use super::{
     failure::{Failure, Result},
     limits,
-    rows::{KINDS, RoomId, ShareId, seal, unseal},
+    rows::{KINDS, RoomId, ShareId, decode_record, encode_record},
     sql::Sql,
 };
 use crate::{
@@ -32,21 +32,27 @@ use crate::{
 /// share changes two database pages fewer, since the table `shares` and its index are not touched.
 const MAX_RECENT_SHARES: usize = 16;
 
+/// Identifies a commit by the start number and the steady time that it has stored.
+type CommitStamp = (i64, Steady);
+
 /// The options and counters, and their state before the open transaction.
 #[derive(Default)]
 pub(super) struct Books {
-    pub(super) head: Head,
-    /// The head as it was before the open transaction.
-    committed: Head,
-    /// Three copies of the head's start number and steady time: `[0]` as loaded from the file, `[1]` as last
-    /// committed, and `[2]` as last written, by a commit that may have failed. `resume` compares them.
-    commit_stamps: [(i64, Steady); 3],
+    pub(super) globals: Globals,
+    /// The globals as they were before the open transaction.
+    committed_globals: Globals,
+    /// The stamp of the commit that the file had when it was opened.
+    loaded_stamp: CommitStamp,
+    /// The stamp of the latest commit that is known to have succeeded.
+    committed_stamp: CommitStamp,
+    /// The stamp of the latest commit that was attempted. Even one that has failed may be on the disk.
+    attempted_stamp: CommitStamp,
     rooms: FlatMap<RoomId, Tally>,
     /// The tallies that the open transaction has touched, as they were before. `None` for a new room.
     tallies_before: Vec<(RoomId, Option<Tally>)>,
     /// Whether the open transaction has changed a row of any table.
     pub(super) is_changed: bool,
-    /// Whether the head has options that are not in the file yet.
+    /// Whether the globals have options that are not in the file yet.
     pub(super) are_options_new: bool,
     /// Whether this start keeps messages for a shorter time than the previous one.
     pub(super) is_age_limit_lowered: bool,
@@ -55,15 +61,15 @@ pub(super) struct Books {
     /// Whether this start has `--keep`.
     pub(super) is_age_given: bool,
     /// The size limit of the files if `--keep-disk` was never given.
-    default_bytes: u64,
+    default_size_limit: u64,
 }
 
 /// The options and counters that apply to all rooms.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Head {
+pub(super) struct Globals {
     /// The number of this start. It counts the starts that have written anything.
     #[prost(int64, tag = "1")]
-    pub(super) start: i64,
+    pub(super) start_number: i64,
     /// The latest *steady time* that the database has seen. That is this node's count of the milliseconds for
     /// which it has been running.
     #[prost(int64, tag = "2")]
@@ -73,7 +79,7 @@ pub(super) struct Head {
     age_ms: Option<u64>,
     /// The latest `--keep-disk`.
     #[prost(uint64, optional, tag = "4")]
-    pub(super) bytes: Option<u64>,
+    pub(super) size_limit: Option<u64>,
     /// The number of runs without a message.
     #[prost(uint64, tag = "5")]
     pub(super) empty_runs: u64,
@@ -89,26 +95,26 @@ pub(super) struct Tally {
     /// The length of the room's log. This field and the next two belong to the room's *ledger*, which records
     /// which of each author's numbered messages have arrived.
     #[prost(uint64, tag = "2")]
-    pub(super) length: u64,
+    pub(super) log_length: u64,
     /// The ledger's count of changes to runs. It rises with each numbered message that arrives, with each
     /// imported message, and for each run that `Ledger::renew_runs` marks as changed.
     #[prost(uint64, tag = "3")]
     pub(super) changes: u64,
     /// The other fields of the ledger, encoded.
     #[prost(bytes = "vec", tag = "4")]
-    pub(super) state: Vec<u8>,
+    pub(super) ledger_state: Vec<u8>,
     /// Whether the room's chat is exempt from expiry, unless `--keep` is given.
     #[prost(bool, tag = "5")]
     pub(super) keeps_conversation: bool,
     /// The number of messages that were ever added.
     #[prost(int64, tag = "6")]
-    pub(super) added: i64,
+    pub(super) messages_added: i64,
     /// The sum of all shares.
     #[prost(message, required, tag = "7")]
     pub(super) total: Share,
     /// The number of shares that have a message.
     #[prost(uint64, tag = "8")]
-    pub(super) shares: u64,
+    pub(super) share_count: u64,
     /// The most recently changed shares. Their rows in the table `shares` are out of date.
     #[prost(message, repeated, tag = "9")]
     recent_shares: Vec<Share>,
@@ -137,9 +143,10 @@ pub(super) struct Tally {
     /// Whether the room has lines of this node that no other member has yet.
     #[prost(bool, tag = "17")]
     pub(super) has_queue: bool,
-    /// For each author, the latest shown time of an evicted line without a number. 0.4 has only `evicted_ms`.
+    /// For each author, the latest shown time of an evicted line without a number. warren 0.4 stores only
+    /// `evicted_ms`.
     #[prost(message, optional, tag = "18")]
-    pub(super) unnumbered: Option<Floors>,
+    pub(super) unnumbered_floors: Option<Floors>,
 }
 
 /// The number and size of the messages of one class of one author.
@@ -154,52 +161,59 @@ pub(super) struct Share {
     pub(super) cost: i64,
 }
 
-/// A share of a *denied* author, whose messages are no longer accepted. The stored ones (its *envelopes*) are
-/// being removed step by step, and queries return none of them.
+/// A share of a *denied* author, whose messages are no longer accepted. The *envelopes* (signed data) of the
+/// stored ones are being removed step by step, and queries return none of them.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(super) struct Denial {
     #[prost(sfixed64, tag = "1")]
     pub(super) share: ShareId,
     /// The envelopes before this value of the column `time` have been removed.
     #[prost(sfixed64, tag = "2")]
-    pub(super) from: i64,
+    pub(super) removed_before: i64,
 }
 
 impl Books {
     /// Reads the books, applies the options of this start, and gives the start its number.
     pub(super) fn load(sql: &Sql<'_>, keep: DiskKeep, path: &Path) -> Result<Self> {
-        let default_bytes = super::file::default_bytes(path);
-        let mut books = Books { is_age_given: keep.age.is_some(), default_bytes, ..Books::default() };
+        let default_size_limit = super::file::default_size_limit(path);
+        let mut books = Books { is_age_given: keep.age.is_some(), default_size_limit, ..Books::default() };
         sql.each("SELECT room, record FROM books", &[], &mut |row| {
-            // The row with room ID 0 is the head.
+            // The row with room ID 0 has the globals.
             match row.get(0)? {
-                0 => books.head = unseal(row, 1).ok_or(Failure::Damaged)?,
-                room => books.rooms.insert(room, unseal(row, 1).ok_or(Failure::Damaged)?),
+                0 => books.globals = decode_record(row, 1).ok_or(Failure::Damaged)?,
+                room => books.rooms.insert(room, decode_record(row, 1).ok_or(Failure::Damaged)?),
             }
             Ok(true)
         })?;
-        let age = books.age();
-        let bytes = books.bytes();
-        let stored = books.head.clone();
+        let previous_age_limit = books.age_limit();
+        let previous_size_limit = books.size_limit();
+        let stored = books.globals.clone();
+        // An option that this start does not give keeps its stored value.
         let age_ms = keep.age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
-        books.head.age_ms = age_ms.or(stored.age_ms);
-        books.head.bytes = keep.bytes.or(stored.bytes);
-        books.are_options_new = books.head != stored;
-        let ends_conversations = books.head.age_ms != stored.age_ms
-            && books.age() != Duration::MAX
-            && books.rooms.values().any(|tally| tally.keeps_conversation);
-        books.is_age_limit_lowered = (!books.rooms.is_empty() && books.age() < age) || ends_conversations;
-        books.is_size_limit_lowered = !books.rooms.is_empty() && books.bytes() < bytes;
-        books.commit_stamps = [(stored.start, stored.steady); 3];
-        books.head.start += 1;
-        books.committed = books.head.clone();
+        books.globals.age_ms = age_ms.or(stored.age_ms);
+        books.globals.size_limit = keep.bytes.or(stored.size_limit);
+        books.are_options_new = books.globals != stored;
+
+        // `--keep` also applies to chat that was exempt from expiry, so for that chat any new limit is lower.
+        let has_new_age_limit = books.globals.age_ms != stored.age_ms && books.age_limit() != Duration::MAX;
+        let ends_exemptions = has_new_age_limit && books.rooms.values().any(|tally| tally.keeps_conversation);
+        let has_rooms = !books.rooms.is_empty();
+        books.is_age_limit_lowered = (has_rooms && books.age_limit() < previous_age_limit) || ends_exemptions;
+        books.is_size_limit_lowered = has_rooms && books.size_limit() < previous_size_limit;
+
+        let stamp = (stored.start_number, stored.steady);
+        books.loaded_stamp = stamp;
+        books.committed_stamp = stamp;
+        books.attempted_stamp = stamp;
+        books.globals.start_number += 1;
+        books.committed_globals = books.globals.clone();
         Ok(books)
     }
 
     pub(super) fn warn_of_options(&self, path: &Path) {
         let name = path.display();
-        let seconds = self.age().as_secs();
-        let bytes = self.bytes();
+        let seconds = self.age_limit().as_secs();
+        let bytes = self.size_limit();
         if self.is_age_limit_lowered {
             logs::warn!("--keep is shorter than before: '{name}' now drops messages after {seconds} seconds");
         }
@@ -212,23 +226,23 @@ impl Books {
 
     /// Returns the values by which `resume` recognises this database after it was closed and opened again.
     pub(super) fn trace(&self) -> Trace {
-        Trace { start: self.head.start, commits: [self.commit_stamps[1], self.commit_stamps[2]] }
+        Trace { start: self.globals.start_number, commits: [self.committed_stamp, self.attempted_stamp] }
     }
 
     /// Continues with the start number in `trace`, if the file's latest commit is one that the trace names.
     /// Returns whether it is.
     pub(super) fn resume(&mut self, trace: Trace) -> bool {
-        let is_same = trace.commits.contains(&self.commit_stamps[0]);
+        let is_same = trace.commits.contains(&self.loaded_stamp);
         if is_same {
-            self.head.start = trace.start;
-            self.committed.start = trace.start;
+            self.globals.start_number = trace.start;
+            self.committed_globals.start_number = trace.start;
         }
         is_same
     }
 
     /// Returns the age at which messages expire.
-    pub(super) fn age(&self) -> Duration {
-        match self.head.age_ms {
+    pub(super) fn age_limit(&self) -> Duration {
+        match self.globals.age_ms {
             None => HISTORY_AGE,
             Some(u64::MAX) => Duration::MAX,
             Some(ms) => Duration::from_millis(ms),
@@ -236,37 +250,37 @@ impl Books {
     }
 
     /// Returns the size limit of the files.
-    pub(super) fn bytes(&self) -> u64 {
-        self.head.bytes.unwrap_or(self.default_bytes).max(limits::MIN_DISK_BYTES)
+    pub(super) fn size_limit(&self) -> u64 {
+        self.globals.size_limit.unwrap_or(self.default_size_limit).max(limits::MIN_DISK_BYTES)
     }
 
     /// Sets the size limit as if `--keep-disk` had given it.
-    pub(super) fn set_bytes(&mut self, bytes: u64) {
-        self.head.bytes = Some(bytes);
-        self.committed.bytes = Some(bytes);
+    pub(super) fn set_size_limit(&mut self, bytes: u64) {
+        self.globals.size_limit = Some(bytes);
+        self.committed_globals.size_limit = Some(bytes);
         self.are_options_new = true;
     }
 
     /// Raises the stored steady time to `steady`.
-    pub(super) fn advance(&mut self, steady: Steady) {
-        self.head.steady = self.head.steady.max(steady);
+    pub(super) fn advance_steady_time(&mut self, steady: Steady) {
+        self.globals.steady = self.globals.steady.max(steady);
     }
 
     /// Returns the number of messages in all rooms.
-    pub(super) fn count_all(&self) -> i64 {
+    pub(super) fn message_count(&self) -> i64 {
         self.rooms.values().map(|tally| tally.total.count).sum()
     }
 
     /// Resets the counts of messages and of empty runs, so that a rebuild can count them again. Returns all
     /// rooms.
     pub(super) fn clear_counts(&mut self) -> Vec<RoomId> {
-        self.head.empty_runs = 0;
+        self.globals.empty_runs = 0;
         self.is_changed = true;
         let rooms = Vec::from_iter(self.rooms.keys().copied());
         for room in &rooms {
-            let tally = self.edit(*room);
+            let tally = self.tally_mut(*room);
             tally.total = Share::default();
-            tally.shares = 0;
+            tally.share_count = 0;
             tally.recent_shares = Vec::new();
             tally.oldest_ms = None;
         }
@@ -274,24 +288,26 @@ impl Books {
     }
 
     /// Returns all rooms, including forgotten ones.
-    pub(super) fn all(&self) -> impl Iterator<Item = (RoomId, &Tally)> {
+    pub(super) fn all_rooms(&self) -> impl Iterator<Item = (RoomId, &Tally)> {
         self.rooms.iter().map(|(id, tally)| (*id, tally))
     }
 
     /// Returns the rooms that are not forgotten.
     pub(super) fn unforgotten_rooms(&self) -> impl Iterator<Item = (RoomId, Room, &Tally)> {
-        self.all().filter_map(|(id, tally)| Some((id, tally.name.parse().ok()?, tally)))
+        self.all_rooms().filter_map(|(id, tally)| Some((id, tally.name.parse().ok()?, tally)))
     }
 
     pub(super) fn find(&self, name: &str) -> Option<RoomId> {
-        self.all().find(|(_, tally)| tally.name == name).map(|(id, _)| id)
+        self.all_rooms().find(|(_, tally)| tally.name == name).map(|(id, _)| id)
     }
 
     /// Returns the ID of a room. A new room gets the lowest free ID.
     pub(super) fn find_or_add(&mut self, room: &Room) -> RoomId {
         self.find(room.as_str()).unwrap_or_else(|| {
-            let id = 1 + self.rooms.keys().zip(1..).take_while(|(id, nth)| *id == nth).count() as RoomId;
-            self.edit(id).name = room.as_str().into();
+            // The IDs are sorted, so the first one that differs from its position follows a free ID.
+            let consecutive_ids = self.rooms.keys().zip(1..).take_while(|(id, nth)| *id == nth).count();
+            let id = 1 + consecutive_ids as RoomId;
+            self.tally_mut(id).name = room.as_str().into();
             id
         })
     }
@@ -303,7 +319,7 @@ impl Books {
 
     /// Returns the tally of a room for a change, and saves a copy for a rollback. Creates the tally if
     /// necessary.
-    pub(super) fn edit(&mut self, room: RoomId) -> &mut Tally {
+    pub(super) fn tally_mut(&mut self, room: RoomId) -> &mut Tally {
         if !self.tallies_before.iter().any(|(touched, _)| *touched == room) {
             self.tallies_before.push((room, self.rooms.get(&room).cloned()));
         }
@@ -311,7 +327,8 @@ impl Books {
     }
 
     pub(super) fn remove(&mut self, room: RoomId) {
-        self.edit(room);
+        // This saves the tally for a rollback.
+        self.tally_mut(room);
         self.rooms.remove(&room);
     }
 
@@ -338,6 +355,7 @@ impl Books {
             "SELECT share, count, cost FROM shares INDEXED BY by_cost WHERE room = ? ORDER BY cost DESC";
         let rows = sql.numbers(text, &[&room], max_shares + recent_shares.len())?.into_iter();
         let mut shares: Vec<Share> = rows.map(|[id, count, cost]| Share { id, count, cost }).collect();
+        // The rows of recently changed shares are out of date, and are replaced by the tally's counts.
         shares.retain(|share| recent_shares.iter().all(|recent| recent.id != share.id));
         for share in recent_shares.iter().filter(|share| share.count > 0) {
             shares.insert(shares.partition_point(|other| other.cost > share.cost), *share);
@@ -346,12 +364,13 @@ impl Books {
     }
 
     /// Adds a change, which may be negative, to its share and to the room.
-    pub(super) fn count(&mut self, sql: &Sql<'_>, room: RoomId, change: Share) -> Result<()> {
+    pub(super) fn add_to_share(&mut self, sql: &Sql<'_>, room: RoomId, change: Share) -> Result<()> {
         let old = self.share(sql, room, change.id)?;
         let new = old.plus(change);
-        let tally = self.edit(room);
+        let tally = self.tally_mut(room);
         tally.total = tally.total.plus(change);
-        tally.shares = (tally.shares + u64::from(new.count > 0)).saturating_sub(u64::from(old.count > 0));
+        tally.share_count =
+            (tally.share_count + u64::from(new.count > 0)).saturating_sub(u64::from(old.count > 0));
         tally.recent_shares.retain(|share| share.id != new.id);
         if new.count == 0 {
             sql.change("DELETE FROM shares WHERE room = ? AND share = ?", &[&room, &new.id])?;
@@ -368,28 +387,28 @@ impl Books {
     /// Writes the records that have changed. If only time has passed, nothing is written, to spare the flash.
     pub(super) fn save(&mut self, sql: &Sql<'_>, steady: Steady) -> Result<()> {
         const SAVE: &str = "REPLACE INTO books VALUES(?, ?)";
-        self.advance(steady);
+        self.advance_steady_time(steady);
         for (room, before) in &self.tallies_before {
             let tally = self.rooms.get(room);
             if tally == before.as_ref() {
                 continue;
             }
             match tally {
-                Some(tally) => sql.change(SAVE, &[room, &seal(tally)])?,
+                Some(tally) => sql.change(SAVE, &[room, &encode_record(tally)])?,
                 None => sql.change("DELETE FROM books WHERE room = ?", &[room])?,
             };
         }
         if self.is_changed || self.are_options_new || sql.has_changed() {
-            sql.change(SAVE, &[&0_i64, &seal(&self.head)])?;
-            self.commit_stamps[2] = (self.head.start, self.head.steady);
+            sql.change(SAVE, &[&0_i64, &encode_record(&self.globals)])?;
+            self.attempted_stamp = (self.globals.start_number, self.globals.steady);
         }
         Ok(())
     }
 
     pub(super) fn on_committed(&mut self) {
         self.tallies_before.clear();
-        self.commit_stamps[1] = self.commit_stamps[2];
-        self.committed = self.head.clone();
+        self.committed_stamp = self.attempted_stamp;
+        self.committed_globals = self.globals.clone();
         self.is_changed = false;
         self.are_options_new = false;
     }
@@ -401,7 +420,7 @@ impl Books {
                 None => _ = self.rooms.remove(&room),
             }
         }
-        self.head = self.committed.clone();
+        self.globals = self.committed_globals.clone();
         self.is_changed = false;
     }
 }
@@ -418,14 +437,15 @@ impl Tally {
             bytes,
             ..HistoryExtent::default()
         };
-        Extent { reach, unnumbered: self.unnumbered.clone().unwrap_or(self.shared_floor()) }
+        Extent { reach, unnumbered: self.unnumbered_floors.clone().unwrap_or(self.shared_floor()) }
     }
 
-    /// Returns the substitute for `unnumbered` in a record that lacks it: one floor for all authors.
+    /// Returns the substitute for `unnumbered_floors` in a record that lacks it: one floor for all authors.
     pub(super) fn shared_floor(&self) -> Floors {
         Floors::shared(self.evicted_ms.map(|ms| ms as i64))
     }
 
+    /// Returns the values of the column `kind` that the room's messages have had.
     pub(super) fn kinds(&self) -> impl Iterator<Item = i64> {
         KINDS.filter(|kind| self.kinds & 1 << kind != 0)
     }

@@ -25,22 +25,23 @@ pub(crate) fn is_sound(path: &Path) -> bool {
 
 /// Reads all tables and indexes, and returns whether all checksums are valid.
 fn scan(path: &Path) -> Result<bool> {
-    let database = file::peek(path)?;
-    let mut trees = database.prepare("SELECT name, tbl_name, sql FROM sqlite_master WHERE sql NOT NULL")?;
-    let mut trees = trees.query([])?;
-    while let Some(tree) = trees.next()? {
-        let (name, table, sql): (String, String, String) = tree.try_into()?;
-        // Each `tree` is a table or an index. SQLite uses a partial index only for a query that repeats the
-        // index's `WHERE` clause.
-        let condition = sql.find(" WHERE ").map_or("", |at| &sql[at..]);
-        let text = if name == table {
+    let database = file::open_read_only(path)?;
+    let mut schema_query =
+        database.prepare("SELECT name, tbl_name, sql FROM sqlite_master WHERE sql NOT NULL")?;
+    let mut tables_and_indexes = schema_query.query([])?;
+    while let Some(schema_row) = tables_and_indexes.next()? {
+        let (name, table, definition): (String, String, String) = schema_row.try_into()?;
+        // SQLite uses a partial index only for a query that repeats the index's `WHERE` clause.
+        let condition = definition.find(" WHERE ").map_or("", |at| &definition[at..]);
+        let is_table = name == table;
+        let text = if is_table {
             format!("SELECT * FROM {table} NOT INDEXED")
         } else {
             format!("SELECT 1 FROM {table} INDEXED BY {name}{condition}")
         };
-        let mut rows = database.prepare(&text)?;
-        let columns = ["id", "data", "record"].map(|name| rows.column_index(name).ok());
-        let mut rows = rows.query([])?;
+        let mut statement = database.prepare(&text)?;
+        let columns = ["id", "data", "record"].map(|name| statement.column_index(name).ok());
+        let mut rows = statement.query([])?;
         while let Some(row) = rows.next()? {
             if !has_valid_checksums(row, columns) {
                 return Ok(false);

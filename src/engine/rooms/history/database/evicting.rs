@@ -9,8 +9,9 @@
 use super::{
     Work,
     books::Share,
+    expiring::Removal,
     failure::{Failure, Result},
-    rows::{RoomId, cost_of},
+    rows::{ANY_KIND, RoomId, cost_of},
     sql::numbers_of,
     walk::Direction,
 };
@@ -25,17 +26,19 @@ impl Work<'_> {
         while !self.space.reserve(&self.sql, data_bytes)? {
             // `has_queue`: a room has messages of this node that no other member has. Evicting could lose
             // those, so the database first takes more of the disk if it can.
-            if self.books.all().any(|(_, tally)| tally.has_queue) && self.space.stretch_for_queue() {
+            if self.books.all_rooms().any(|(_, tally)| tally.has_queue)
+                && self.space.raise_ceiling_for_queue()
+            {
                 continue;
             }
             // If the file may not even grow to its minimum size, nothing is evicted: each new message would
             // evict one that was just acknowledged.
-            let is_cramped = self.space.ceiling < self.space.min_file_bytes;
+            let is_below_minimum = self.space.ceiling < self.space.min_file_bytes;
             let max_rows = MAX_EVICTED_ROWS.min(self.space.step_rows());
-            let has_evicted = if is_cramped { false } else { self.evict(max_rows)? };
+            let has_evicted = if is_below_minimum { false } else { self.evict(max_rows)? };
             // Only retained values (the current value of each subject) may be left, which are never evicted.
             // They may take some more of the disk.
-            if !has_evicted && !self.space.stretch_for_retained() {
+            if !has_evicted && !self.space.raise_ceiling_for_retained() {
                 return Err(if self.space.is_disk_short { Failure::DiskFull } else { Failure::BoundReached });
             }
         }
@@ -49,17 +52,18 @@ impl Work<'_> {
         if self.remove_unwanted()? || self.prune_runs(Steady::MIN)? {
             return Ok(true);
         }
-        let rooms = self.books.all().filter(|(_, tally)| tally.total.count > 0);
+        let rooms = self.books.all_rooms().filter(|(_, tally)| tally.total.count > 0);
         let Some((room, _)) = rooms.max_by_key(|(_, tally)| tally.total.cost) else { return Ok(false) };
         let shares = self.books.largest_shares(&self.sql, room, 2)?;
         let Some(largest) = shares.first() else { return Ok(false) };
-        let (mut victims, mut written_by_ms) = self.future_dated_lines(room, largest, max_rows)?;
+        let (mut victims, mut shown_ms_limit) = self.future_dated_lines(room, largest, max_rows)?;
         if victims.is_empty() {
             victims = self.oldest_victims(room, largest, shares.get(1), max_rows)?;
-            written_by_ms = i64::MAX;
+            // The times of these messages are credible.
+            shown_ms_limit = i64::MAX;
         }
         self.space.has_evicted |= !victims.is_empty();
-        self.remove(room, &victims, Some(written_by_ms))?;
+        self.remove(room, &victims, Removal::Eviction { shown_ms_limit })?;
         Ok(!victims.is_empty())
     }
 
@@ -77,17 +81,19 @@ impl Work<'_> {
     ) -> Result<(Vec<[i64; 1]>, i64)> {
         let text =
             "SELECT said, shown FROM messages INDEXED BY by_share WHERE room = ? AND share = ? ORDER BY time";
-        let [said, shown] = self.sql.numbers(text, &[&room, &share.id], 1)?.pop().unwrap_or_default();
+        let [first_written_at, first_shown_ms] =
+            self.sql.numbers(text, &[&room, &share.id], 1)?.pop().unwrap_or_default();
         let mut lines = Vec::new();
         let text = "SELECT seq, run != 0 AND arrived < ? FROM messages INDEXED BY by_share WHERE room = ? AND share = ? ORDER BY time DESC";
-        self.sql.each(text, &[&said, &room, &share.id], &mut |row| {
-            let [seq, is_older] = numbers_of(row)?;
-            if is_older != 0 {
+        self.sql.each(text, &[&first_written_at, &room, &share.id], &mut |row| {
+            let [seq, arrived_earlier] = numbers_of(row)?;
+            let is_future_dated = arrived_earlier != 0;
+            if is_future_dated {
                 lines.push([seq]);
             }
-            Ok(is_older != 0 && lines.len() < max_rows)
+            Ok(is_future_dated && lines.len() < max_rows)
         })?;
-        Ok((lines, shown))
+        Ok((lines, first_shown_ms))
     }
 
     /// Returns the `seq` of up to `max_rows` old messages to evict, given the room's two largest shares.
@@ -104,16 +110,15 @@ impl Work<'_> {
         // and no flooder. Then the room's oldest messages are evicted, except those of shares below half of
         // the mean size.
         if largest.cost < tally.total.cost / EVICTION_DIVISOR as i64 {
-            let mean = tally.total.cost / tally.shares.max(1) as i64;
-            let mut seen = 0;
-            // The mask 0 selects messages of all kinds.
-            self.view().walk_kinds(room, 0, i64::MIN, Direction::Forward, &mut |key| {
+            let mean_share_cost = tally.total.cost / tally.share_count.max(1) as i64;
+            let mut visited_count = 0;
+            self.view().walk_kinds(room, ANY_KIND, i64::MIN, Direction::Forward, &mut |key| {
                 let share = self.sql.number("SELECT share FROM messages WHERE seq = ?", &[&key.seq])?;
-                if self.books.share(&self.sql, room, share.unwrap_or_default())?.cost >= mean / 2 {
+                if self.books.share(&self.sql, room, share.unwrap_or_default())?.cost >= mean_share_cost / 2 {
                     victims.push([key.seq]);
                 }
-                seen += 1;
-                Ok(seen < max_rows)
+                visited_count += 1;
+                Ok(visited_count < max_rows)
             })?;
         }
         if victims.is_empty() {

@@ -11,7 +11,7 @@ use super::{
     Work,
     books::{Denial, Share},
     failure::{Failure, Result},
-    rows::{LANES, NOT_CHAT, RoomId, cost_of, lane_start, signed},
+    rows::{LANES, NOT_CHAT, RoomId, author_of_share, cost_of, lane_start, signed},
     sql::numbers_of,
 };
 use crate::{
@@ -26,7 +26,7 @@ const EMPTY_RUN_AGE: Duration = Duration::from_secs(90 * 24 * 60 * 60);
 /// The limit of expiry, by the steady clock and by the wall clock. A message that arrived before either time
 /// has expired. The wall clock applies only to dated messages, since the others have no `wall` column value.
 #[derive(Clone, Copy)]
-struct Horizon {
+struct ExpiryHorizon {
     /// By this node's count of the milliseconds for which it has been running.
     steady: Steady,
     /// In milliseconds since 1970. `i64::MIN`, so that nothing expires by it, unless another clock confirms
@@ -34,21 +34,31 @@ struct Horizon {
     wall_ms: i64,
 }
 
+/// Why messages are removed.
+#[derive(Clone, Copy)]
+pub(super) enum Removal {
+    /// The messages have expired, or their room is forgotten.
+    NoLongerWanted,
+    /// The messages are *evicted* for lack of space, and the history then counts as complete only after them.
+    /// `shown_ms_limit` is the latest time at which they can have been written, as readers see it.
+    Eviction { shown_ms_limit: i64 },
+}
+
 impl Work<'_> {
     /// Performs one step. Returns `false` if there was nothing to do.
     pub(super) fn tidy(&mut self, now: &Tidy) -> Result<bool> {
-        self.books.advance(now.steady);
-        let age = millis(self.books.age());
-        let wall_ms = now.confirmed_ms.map_or(i64::MIN, |ms| signed(ms) - age);
-        let horizon = Horizon { steady: now.steady.saturating_sub(age), wall_ms };
-        let long_ago = now.steady.saturating_sub(millis(EMPTY_RUN_AGE));
+        self.books.advance_steady_time(now.steady);
+        let age_limit = millis(self.books.age_limit());
+        let wall_ms = now.confirmed_ms.map_or(i64::MIN, |ms| signed(ms) - age_limit);
+        let horizon = ExpiryHorizon { steady: now.steady.saturating_sub(age_limit), wall_ms };
+        let empty_run_horizon = now.steady.saturating_sub(millis(EMPTY_RUN_AGE));
         if self.remove_unwanted()? {
             return Ok(true);
         }
         let rooms: Vec<_> =
             self.books.unforgotten_rooms().map(|(id, room, _)| (id, now.joined.contains(&room))).collect();
         for (room, is_joined) in rooms {
-            let tally = self.books.edit(room);
+            let tally = self.books.tally_mut(room);
             // An evicted message may have had a timestamp in the future, but it was written no later than
             // now.
             tally.evicted_ms = tally.evicted_ms.map(|ms| ms.min(now.confirmed_ms.unwrap_or(u64::MAX)));
@@ -63,52 +73,53 @@ impl Work<'_> {
             if absent_since < horizon.steady && self.expire_retained(room, horizon)? {
                 return Ok(true);
             }
-            if absent_since < horizon.steady.max(long_ago) && self.is_empty(room)? {
+            // A room that is not joined and has nothing left loses its tally, too.
+            if absent_since < horizon.steady.max(empty_run_horizon) && self.is_empty(room)? {
                 self.purge(room)?;
             }
         }
-        // The second result of `measure` is the size of the used pages.
-        let exceeds_limit = self.space.measure(&self.sql)?.1 > self.space.bound;
-        if self.prune_runs(long_ago)? || self.space.shrink(&self.sql)? {
+        let exceeds_limit = self.space.is_over_limit(&self.sql)?;
+        if self.prune_runs(empty_run_horizon)? || self.space.shrink(&self.sql)? {
             return Ok(true);
         }
         if exceeds_limit { self.evict(self.space.step_rows()) } else { Ok(false) }
     }
 
     /// Removes some expired messages of a room. Returns whether there were any.
-    fn expire_messages(&mut self, room: RoomId, horizon: Horizon) -> Result<bool> {
+    fn expire_messages(&mut self, room: RoomId, horizon: ExpiryHorizon) -> Result<bool> {
         // Some rooms keep their chat beyond the age limit, unless the user has set that limit with `--keep`.
         let keeps_chat = self.books.tally(room).keeps_conversation && !self.books.is_age_given;
-        let tally = self.books.edit(room);
+        let tally = self.books.tally_mut(room);
         // Forget the evictions once all evicted messages would have expired anyway.
         if !keeps_chat && tally.evicted_arrival < horizon.steady {
             tally.evicted_ms = None;
-            tally.unnumbered = None;
+            tally.unnumbered_floors = None;
         }
         let mut expired = Vec::new();
         let max_rows = self.space.step_rows();
         // `seq` is the primary key of a message's row. A lane is a range of `seq` whose messages expire by
         // the same rules, and so in the order of `seq`.
         for lane in LANES.filter(|lane| !keeps_chat || lane & NOT_CHAT != 0) {
+            // The second column says whether the message has expired.
             let text = "SELECT seq, arrived < ? OR ifnull(wall < ?, 0) FROM messages WHERE seq >= ? AND seq < ? ORDER BY seq";
             let start = lane_start(room, lane);
             let end = lane_start(room, lane + 1);
             self.sql.each(text, &[&horizon.steady, &horizon.wall_ms, &start, &end], &mut |row| {
-                let is_selected = expired.len() < max_rows && row.get(1)?;
+                let is_expired_and_fits = expired.len() < max_rows && row.get(1)?;
                 let seq = row.get(0)?;
-                if is_selected {
+                if is_expired_and_fits {
                     expired.push([seq]);
                 }
-                Ok(is_selected)
+                Ok(is_expired_and_fits)
             })?;
         }
-        self.remove(room, &expired, None)?;
+        self.remove(room, &expired, Removal::NoLongerWanted)?;
         Ok(!expired.is_empty())
     }
 
     /// Removes some expired retained values of a room. Returns whether there were any. A *retained value* is
     /// the message that members keep as the current one of its *subject*, a label such as `kitchen/temp`.
-    fn expire_retained(&mut self, room: RoomId, horizon: Horizon) -> Result<bool> {
+    fn expire_retained(&mut self, room: RoomId, horizon: ExpiryHorizon) -> Result<bool> {
         let text =
             "SELECT subject, ifnull(size, 0) FROM retained WHERE room = ? AND (arrived < ? OR wall < ?)";
         let expired =
@@ -116,7 +127,7 @@ impl Work<'_> {
         let mut bytes_left = self.space.step_bytes();
         for &[subject, size] in &expired {
             self.release(room, subject)?;
-            if !self.spend(&mut bytes_left, size) {
+            if !self.count_against_step(&mut bytes_left, size) {
                 break;
             }
         }
@@ -138,7 +149,7 @@ impl Work<'_> {
     /// is neither.
     pub(super) fn remove_unwanted(&mut self) -> Result<bool> {
         let room_with_denials =
-            self.books.all().find(|(_, tally)| !tally.denials.is_empty()).map(|(room, _)| room);
+            self.books.all_rooms().find(|(_, tally)| !tally.denials.is_empty()).map(|(room, _)| room);
         // A forgotten room has an empty name.
         if let Some(room) = self.books.find("") {
             self.purge(room)?;
@@ -156,11 +167,12 @@ impl Work<'_> {
         let end = lane_start(room, LANES.end);
         let max_rows = self.space.step_rows();
         let text = "SELECT seq FROM messages WHERE seq >= ? AND seq < ?";
-        self.remove(room, &self.sql.numbers(text, &[&start, &end], max_rows)?, None)?;
+        self.remove(room, &self.sql.numbers(text, &[&start, &end], max_rows)?, Removal::NoLongerWanted)?;
         if self.sql.number(text, &[&start, &end])?.is_some() {
             return Ok(());
         }
-        self.expire_retained(room, Horizon { steady: Steady::MAX, wall_ms: i64::MAX })?;
+        // With this horizon, every retained value counts as expired.
+        self.expire_retained(room, ExpiryHorizon { steady: Steady::MAX, wall_ms: i64::MAX })?;
         for run in
             self.sql.numbers("SELECT room, author, run FROM runs WHERE room = ?", &[&room], max_rows)?
         {
@@ -177,24 +189,26 @@ impl Work<'_> {
     /// Removes some envelopes of the share that was denied last. A *share* is the messages of one class
     /// (chat, data or deletions) of one author.
     pub(super) fn remove_denied_data(&mut self, room: RoomId) -> Result<()> {
-        let Some(Denial { share, from }) = self.books.edit(room).denials.pop() else { return Ok(()) };
+        let Some(Denial { share, removed_before }) = self.books.tally_mut(room).denials.pop() else {
+            return Ok(());
+        };
         let text = "SELECT seq, time, size, run FROM messages INDEXED BY by_share \
                     WHERE room = ? AND share = ? AND time >= ? AND size IS NOT NULL ORDER BY time";
         let max_rows = self.space.step_rows();
         let mut bytes_left = self.space.step_bytes();
         for ([seq, time, size, run], nth) in
-            self.sql.numbers(text, &[&room, &share, &from], max_rows)?.into_iter().zip(1..)
+            self.sql.numbers(text, &[&room, &share, &removed_before], max_rows)?.into_iter().zip(1..)
         {
             self.sql.change("UPDATE messages SET data = NULL, size = NULL WHERE seq = ?", &[&seq])?;
-            self.books.count(
+            self.books.add_to_share(
                 &self.sql,
                 room,
                 Share { id: share, count: 0, cost: cost_of(0) - cost_of(size) },
             )?;
-            // Without its lowest two bits, which hold the class, a share's ID is that of its author.
-            self.update_emptied([room, share & !0b11, run])?;
-            if !self.spend(&mut bytes_left, size) || nth == max_rows {
-                self.books.edit(room).denials.push(Denial { share, from: time });
+            self.update_emptied([room, author_of_share(share), run])?;
+            if !self.count_against_step(&mut bytes_left, size) || nth == max_rows {
+                // The next step continues from this message.
+                self.books.tally_mut(room).denials.push(Denial { share, removed_before: time });
                 return Ok(());
             }
         }
@@ -202,15 +216,8 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Removes the messages with these `seq` until a step is full, but at least one. An *eviction*, which is
-    /// a removal for lack of space, passes `written_by_ms`: the latest time at which they can have been
-    /// written, as readers see it. The history then counts as complete only after them.
-    pub(super) fn remove(
-        &mut self,
-        room: RoomId,
-        messages: &[[i64; 1]],
-        written_by_ms: Option<i64>,
-    ) -> Result<()> {
+    /// Removes the messages with these `seq` until a step is full, but at least one.
+    pub(super) fn remove(&mut self, room: RoomId, messages: &[[i64; 1]], removal: Removal) -> Result<()> {
         let mut bytes_left = self.space.step_bytes();
         let mut runs = Vec::new();
         for [seq] in messages {
@@ -218,26 +225,26 @@ impl Work<'_> {
             let [id, run, size, shown, arrived] =
                 self.sql.first(text, &[seq], numbers_of)?.ok_or(Failure::Damaged)?;
             self.sql.change("DELETE FROM messages WHERE seq = ?", &[seq])?;
-            self.books.count(&self.sql, room, Share { id, count: -1, cost: -cost_of(size) })?;
-            // Without its lowest two bits, a share's ID is that of its author.
-            runs.push([room, id & !0b11, run]);
-            if let Some(written_by_ms) = written_by_ms {
-                let shown = shown.min(written_by_ms);
-                let tally = self.books.edit(room);
+            self.books.add_to_share(&self.sql, room, Share { id, count: -1, cost: -cost_of(size) })?;
+            let author = author_of_share(id);
+            runs.push([room, author, run]);
+            if let Removal::Eviction { shown_ms_limit } = removal {
+                let shown = shown.min(shown_ms_limit);
+                let tally = self.books.tally_mut(room);
                 // An author's *floor* is the time of its latest evicted message that has no run (`run == 0`).
-                let floors = tally.unnumbered.get_or_insert(tally.shared_floor());
+                let floors = tally.unnumbered_floors.get_or_insert(tally.shared_floor());
                 if run == 0 {
-                    floors.raise(((id & !0b11) as u64, 0), shown);
+                    floors.raise((author as u64, 0), shown);
                 }
                 tally.evicted_ms = tally.evicted_ms.max(Some(shown as u64));
                 tally.evicted_arrival = tally.evicted_arrival.max(arrived);
             }
-            if !self.spend(&mut bytes_left, size) {
+            if !self.count_against_step(&mut bytes_left, size) {
                 break;
             }
         }
         if !messages.is_empty() {
-            self.books.edit(room).oldest_ms = self.view().oldest_ms(room)?;
+            self.books.tally_mut(room).oldest_ms = self.view().oldest_ms(room)?;
         }
         runs.dedup();
         for run in runs {
@@ -248,8 +255,8 @@ impl Work<'_> {
 
     /// Subtracts the size of removed data from the `bytes_left` of a step. Returns whether the step
     /// may continue.
-    fn spend(&mut self, bytes_left: &mut u64, size: i64) -> bool {
-        self.space.touch(size as u64);
+    fn count_against_step(&mut self, bytes_left: &mut u64, size: i64) -> bool {
+        self.space.count_changed_row(size as u64);
         *bytes_left = bytes_left.saturating_sub(size as u64);
         *bytes_left > 0
     }

@@ -73,8 +73,11 @@ pub(super) struct File {
     pub(super) is_on_fat: bool,
     /// Whether the file has been read without finding damage. Until then, nothing is written to it.
     pub(super) is_sound: bool,
-    /// The size limit of the log in bytes, and the number of pages in it at which a commit runs a checkpoint.
-    wal_limits: Cell<(u64, u64)>,
+    /// The size limit of the log in bytes.
+    wal_limit: Cell<u64>,
+    /// The number of pages in the log at which a commit runs a *checkpoint*, which copies them into the main
+    /// file.
+    checkpoint_pages: Cell<u64>,
     /// Whether those automatic checkpoints are suspended because of a backup.
     is_checkpoint_suspended: Cell<bool>,
     /// Whether a backup has kept the log from being emptied.
@@ -86,9 +89,9 @@ pub(super) struct File {
 
 /// The exclusive flock on the log. It is released explicitly, because closing the file would not release it
 /// while a program that another thread is starting has a copy of the descriptor.
-struct LogLock(fs::File);
+struct WalLock(fs::File);
 
-impl Drop for LogLock {
+impl Drop for WalLock {
     fn drop(&mut self) {
         // A file system without locks has none to release.
         let _ = rustix::fs::flock(&self.0, rustix::fs::FlockOperation::Unlock);
@@ -114,7 +117,8 @@ impl File {
             identity: files::locked::identity(path),
             is_on_fat,
             is_sound: false,
-            wal_limits: Cell::default(),
+            wal_limit: Cell::default(),
+            checkpoint_pages: Cell::default(),
             is_checkpoint_suspended: Cell::default(),
             owes_checkpoint: Cell::default(),
             faults: faults.clone(),
@@ -141,6 +145,7 @@ impl File {
             (APPLICATION, VERSION) => {}
             (APPLICATION, 0) => return Err(Failure::Damaged),
             (APPLICATION, _) => return Err(Failure::NewerVersion),
+            // A file without any table is new.
             (0, 0) if sql.pragma("schema_version")? == 0 && length(&self.path) <= limits::PAGE_BYTES => {
                 self.create(&sql, wants_small_pages)?;
             }
@@ -169,29 +174,30 @@ impl File {
 
     /// Returns whether damage has cut commits off from the log. Call this before the first write overwrites
     /// them.
-    pub(super) fn check_wal(&self) -> Result<bool> {
+    pub(super) fn check_for_lost_commits(&self) -> Result<bool> {
         let path = wal_of(&self.path);
-        let lost = wal::lost_commits(&files::open(&path)?);
+        let lost_commits = wal::lost_commits(&files::open(&path)?);
         // One lost commit is not reported: a power cut can tear the last one on a sound disk, too.
-        if lost > 1 {
+        if lost_commits > 1 {
             let name = path.display();
             let message = format!(
                 "'{name}' was damaged, and the history has lost its latest messages, unless a member has them; check the disk"
             );
             faults!(self.faults, Kind::Damaged).occur(&name, message);
         }
-        if lost > 0 {
+        if lost_commits > 0 {
             // The log is emptied, so that no later start finds the same commits.
-            self.checkpoint(true);
+            self.empty_wal();
         }
-        Ok(lost > 0)
+        Ok(lost_commits > 0)
     }
 
     /// Limits the log to `bytes`. A checkpoint runs once a quarter of that is used, so the limit holds if no
     /// transaction takes more than three quarters.
     pub(super) fn limit_wal(&self, bytes: u64, page_bytes: u64) -> Result<()> {
         let sql = Sql::new(&self.connection);
-        self.wal_limits.set((bytes, bytes / 4 / page_bytes));
+        self.wal_limit.set(bytes);
+        self.checkpoint_pages.set(bytes / 4 / page_bytes);
         self.suspend_checkpoints(false)?;
         if self.is_on_fat {
             let mut wal = fs::OpenOptions::new().append(true).open(wal_of(&self.path))?;
@@ -232,8 +238,10 @@ impl File {
 
     pub(super) fn commit(&self) -> Result<()> {
         let lock = self.lock_main_file();
-        if lock.is_err() != self.is_checkpoint_suspended.get() {
-            self.suspend_checkpoints(lock.is_err())?;
+        // A commit may run a checkpoint, which must not change the main file while a backup copies it.
+        let is_backup_running = lock.is_err();
+        if is_backup_running != self.is_checkpoint_suspended.get() {
+            self.suspend_checkpoints(is_backup_running)?;
         }
         Sql::new(&self.connection).batch("COMMIT")
     }
@@ -242,9 +250,17 @@ impl File {
         self.owes_checkpoint.get()
     }
 
-    /// Copies the log into the main file, unless a backup is under way. `empties_wal` also truncates the log,
-    /// except on FAT.
-    pub(super) fn checkpoint(&self, empties_wal: bool) {
+    /// Copies the log into the main file, unless a backup is under way.
+    pub(super) fn checkpoint(&self) {
+        self.run_checkpoint(false);
+    }
+
+    /// Like [`Self::checkpoint`], but also truncates the log, except on FAT.
+    pub(super) fn empty_wal(&self) {
+        self.run_checkpoint(true);
+    }
+
+    fn run_checkpoint(&self, empties_wal: bool) {
         let pragma =
             if empties_wal && !self.is_on_fat { "wal_checkpoint(TRUNCATE)" } else { "wal_checkpoint" };
         let lock = self.lock_main_file();
@@ -261,26 +277,27 @@ impl File {
         // This fails if no transaction is open, as after SQLite's own rollback.
         let _ = self.connection.execute_batch("ROLLBACK");
         // On a full disk, this lets the next transaction reuse the space of the log.
-        self.checkpoint(false);
+        self.checkpoint();
     }
 
     /// Takes the flock under which the main file may be written. Fails while a backup needs the file
     /// unchanged. Returns `Ok(None)` if writing has to go ahead without the lock, as when the log cannot grow
     /// any further.
-    fn lock_main_file(&self) -> std::result::Result<Option<LogLock>, store::InUse> {
+    fn lock_main_file(&self) -> std::result::Result<Option<WalLock>, store::InUse> {
         let in_use = match store::lock(&wal_of(&self.path), Duration::ZERO) {
-            Ok(file) => return Ok(file.map(LogLock)),
+            Ok(file) => return Ok(file.map(WalLock)),
             Err(in_use) => in_use,
         };
-        let bytes = self.wal_bytes();
-        let (bound, _) = self.wal_limits.get();
-        let has_space = store::Disk::of(&self.path).is_none_or(|disk| disk.free > bytes.max(bound));
-        if has_space && bytes < bound * BACKUP_WAL_FACTOR { Err(in_use) } else { Ok(None) }
+        let wal_bytes = self.wal_bytes();
+        let wal_limit = self.wal_limit.get();
+        let has_space = store::Disk::of(&self.path).is_none_or(|disk| disk.free > wal_bytes.max(wal_limit));
+        let can_wal_grow = has_space && wal_bytes < wal_limit * BACKUP_WAL_FACTOR;
+        if can_wal_grow { Err(in_use) } else { Ok(None) }
     }
 
     /// Suspends or resumes automatic checkpoints.
     fn suspend_checkpoints(&self, is_checkpoint_suspended: bool) -> Result<()> {
-        let pages = if is_checkpoint_suspended { 0 } else { self.wal_limits.get().1 };
+        let pages = if is_checkpoint_suspended { 0 } else { self.checkpoint_pages.get() };
         Sql::new(&self.connection).pragma(&format!("wal_autocheckpoint={pages}"))?;
         self.is_checkpoint_suspended.set(is_checkpoint_suspended);
         Ok(())
@@ -298,7 +315,7 @@ impl Drop for File {
 
 /// Opens the files for reading, without a lock. Beside a running node, a statement may fail. That node's own
 /// process must not call this, since closing the connection would release the node's lock.
-pub(super) fn peek(path: &Path) -> Result<Connection> {
+pub(super) fn open_read_only(path: &Path) -> Result<Connection> {
     let name: String =
         path.as_os_str().as_encoded_bytes().iter().map(|byte| format!("%{byte:02x}")).collect();
     // `unix-none` reads the log without locking. It would create a missing log, so without one the file is
@@ -315,7 +332,7 @@ pub(super) fn peek(path: &Path) -> Result<Connection> {
 
 /// Returns the size limit without `--keep-disk`. It may be lower in a tmpfs such as OpenWrt's `/tmp`, where
 /// files take memory.
-pub(super) fn default_bytes(path: &Path) -> u64 {
+pub(super) fn default_size_limit(path: &Path) -> u64 {
     if rustix::fs::statfs(path).is_ok_and(|disk| i128::from(disk.f_type) == TMPFS_TYPE) {
         DISK_BYTES.min((memory::budget() / memory::limits::KEEP_TIMES) as u64)
     } else {
@@ -338,16 +355,17 @@ fn prepare_file(path: &Path) -> Result<()> {
         durable::settle(&file, path)?;
     }
     let file = fs::metadata(path)?;
-    // SQLite would treat the missing end of a page as zeros. After a crash the log has that page.
-    if file.is_file()
-        && file.len() % limits::SMALL_PAGE_BYTES != 0
-        && length(&wal) == 0
-        && !store::exists(&store::with_suffix(path, "-journal"))
-    {
+    if !file.is_file() {
+        return Err(Failure::Foreign);
+    }
+    // SQLite would treat the missing end of a page as zeros. After a crash, the log or a rollback journal has
+    // that page.
+    let ends_within_page = file.len() % limits::SMALL_PAGE_BYTES != 0;
+    if ends_within_page && length(&wal) == 0 && !store::exists(&store::with_suffix(path, "-journal")) {
         return Err(Failure::Foreign);
     }
     // SQLite overwrites a file of one byte, and removes the log of an empty one.
-    if !file.is_file() || file.len() == 1 || file.len() == 0 && length(&wal) > 0 {
+    if file.len() == 1 || (file.len() == 0 && length(&wal) > 0) {
         return Err(Failure::Foreign);
     }
     // SQLite would not report why it cannot write.

@@ -84,18 +84,19 @@ impl OldMessage {
 
 impl<'a> ReadAhead<'a> {
     /// Removes and returns the oldest message, if the messages take more than `max_bytes` bytes.
-    fn take_beyond(&mut self, max_bytes: u64) -> Option<OldMessage> {
+    fn take_oldest_beyond(&mut self, max_bytes: u64) -> Option<OldMessage> {
         if self.bytes <= max_bytes {
             return None;
         }
-        let old = self.messages.pop()?;
-        self.bytes -= old.bytes();
-        Some(old)
+        let message = self.messages.pop()?;
+        self.bytes -= message.bytes();
+        Some(message)
     }
 
     /// Removes and returns a file that has no message left here.
-    fn take_done(&mut self) -> Option<Source<'a>> {
-        let is_done = |source: &Source<'_>| self.messages.iter().rev().all(|old| old.source != source.number);
+    fn take_finished_source(&mut self) -> Option<Source<'a>> {
+        let is_done =
+            |source: &Source<'_>| self.messages.iter().rev().all(|message| message.source != source.number);
         let at = self.sources.iter().position(is_done)?;
         Some(self.sources.remove(at))
     }
@@ -113,38 +114,41 @@ impl Database {
         let numbers =
             disk::own_files(dir, &self.file.faults).map_err(|e| super::Failure::from(e).explain(dir))?;
         let paths: Vec<_> = numbers.into_iter().map(|number| disk::path(dir, number)).collect();
-        // The age of a message is counted back from `newest`. That is normally `now`. If the clock is behind
-        // the messages in the files, it is the time of the newest message.
-        let mut newest = now;
+        // The age of a message is counted back from `reference_time`. That is normally `now`. If the clock is
+        // behind the messages in the files, it is the time of the newest message.
+        let mut reference_time = now;
         for bytes in paths.iter().rev().filter_map(|path| disk::read(path, &self.file.faults)) {
             disk::decode(&bytes, &mut |room, data| {
                 if let Import::Message(entry, ..) = describe(&room, data) {
-                    newest = newest.max(entry.time);
+                    reference_time = reference_time.max(entry.time);
                 }
             });
-            if newest == now && now.is_plausible() {
+            // The files are read from the last one back. If the clock is not behind that one, it is trusted.
+            if reference_time == now && now.is_plausible() {
                 break;
             }
         }
-        let may_grow = self.books.head.bytes.is_none();
-        // Without `--keep-disk`, a new database (`start` is 1) derives its size limit from `--keep-bytes`.
+        let may_raise_limit = self.books.globals.size_limit.is_none();
+        // Without `--keep-disk`, a new database (start number 1) derives its size limit from `--keep-bytes`.
         // One that an earlier start has written keeps its limit.
-        let derives_limit = may_grow && self.books.head.start == 1 && !paths.is_empty();
+        let derives_limit = may_raise_limit && self.books.globals.start_number == 1 && !paths.is_empty();
         if derives_limit {
-            self.books.set_bytes(self.books.bytes().min(keep.memory_bytes * IMPORTED_LIMIT_FACTOR));
-            self.space = Space::new(&self.file, self.books.bytes()).map_err(|e| e.explain(dir))?;
+            self.books.set_size_limit(self.books.size_limit().min(keep.memory_bytes * IMPORTED_LIMIT_FACTOR));
+            self.space = Space::new(&self.file, self.books.size_limit()).map_err(|e| e.explain(dir))?;
         }
-        let mut ahead = ReadAhead::default();
+        let mut read_ahead = ReadAhead::default();
         for (number, path) in paths.iter().enumerate() {
             // After the last file, nothing is held back.
             let max_bytes =
                 if number + 1 < paths.len() { keep.memory_bytes.min(IMPORT_AHEAD_BYTES) } else { 0 };
-            let read = self.read_source((number, path), newest, describe, &mut ahead);
-            match read.and_then(|()| self.import_beyond(max_bytes, may_grow, &mut ahead)) {
+            let read = self.read_source(number, path, reference_time, describe, &mut read_ahead);
+            match read.and_then(|()| self.import_until_left(max_bytes, may_raise_limit, &mut read_ahead)) {
                 Ok(()) => {}
+                // A damaged database has to be rebuilt. After any other error, the node starts without the
+                // rest.
                 Err(e) if e.kind() == io::ErrorKind::InvalidData => return Err(e),
                 Err(e) => {
-                    let path = ahead.sources.first().map_or(&**path, |source| source.path);
+                    let path = read_ahead.sources.first().map_or(&**path, |source| source.path);
                     let name = path.display();
                     let file = path.to_owned();
                     let message = format!("the next start imports '{name}' and the later files, since {e}");
@@ -156,47 +160,49 @@ impl Database {
         }
         if derives_limit {
             let name = dir.display();
-            let bytes = self.books.bytes();
+            let bytes = self.books.size_limit();
             logs::warn!("the imported history '{name}' keeps up to {bytes} bytes; --keep-disk changes that");
         }
         Ok(!paths.is_empty())
     }
 
-    /// Reads the messages of a file into `ahead`, except those that an earlier start has dealt with.
+    /// Reads the messages of a file into `read_ahead`, except those that an earlier start has dealt with.
     fn read_source<'a>(
         &mut self,
-        (number, path): (usize, &'a Path),
-        newest: Timestamp,
+        number: usize,
+        path: &'a Path,
+        reference_time: Timestamp,
         describe: Describe<'_>,
-        ahead: &mut ReadAhead<'a>,
+        read_ahead: &mut ReadAhead<'a>,
     ) -> io::Result<()> {
         let Some(bytes) = disk::read(path, &self.file.faults) else { return Ok(()) };
         let hash = sha256(&bytes);
-        let steady = self.books.head.steady;
+        let steady = self.books.globals.steady;
         let text = "SELECT open FROM imports WHERE hash = ?";
         let stored_postponed: Option<Vec<u8>> =
             self.read(|view, _| view.sql.first(text, &[&hash], |row| Ok(row.get(0)?)))?;
         let mut postponed = Vec::new();
-        let mut count = 0_usize;
+        let mut message_index = 0_usize;
         let damaged = disk::decode(&bytes, &mut |room, data| {
-            let byte = count / 8;
-            let bit = 1_u8 << (count % 8);
-            count += 1;
-            if stored_postponed
-                .as_ref()
-                .is_some_and(|postponed| postponed.get(byte).is_none_or(|bits| bits & bit == 0))
-            {
-                return;
+            let byte = message_index / 8;
+            let bit = 1_u8 << (message_index % 8);
+            message_index += 1;
+            // If an earlier start has read this file, only the messages that it has postponed are left.
+            if let Some(stored_bits) = &stored_postponed {
+                let was_postponed = stored_bits.get(byte).is_some_and(|bits| bits & bit != 0);
+                if !was_postponed {
+                    return;
+                }
             }
             match describe(&room, data) {
                 Import::Message(mut entry, author, nick) => {
                     // The message's age is converted to steady time, this node's count of its running time.
-                    let at = steady - newest.ms().saturating_sub(entry.time.ms()) as Steady;
+                    let at = steady - reference_time.ms().saturating_sub(entry.time.ms()) as Steady;
                     entry.said = Dating { at, is_exact: false, is_dated: true };
                     entry.arrived = steady;
-                    let old = OldMessage { source: number, room, entry, author, nick };
-                    ahead.bytes += old.bytes();
-                    ahead.messages.push(old);
+                    let message = OldMessage { source: number, room, entry, author, nick };
+                    read_ahead.bytes += message.bytes();
+                    read_ahead.messages.push(message);
                 }
                 Import::Later => {
                     postponed.resize(byte + 1, 0);
@@ -206,9 +212,9 @@ impl Database {
             }
         });
         disk::report_damage(path, damaged, &self.file.faults);
-        ahead.messages.sort_unstable_by_key(|old| Reverse((old.entry.time, old.entry.id)));
+        read_ahead.messages.sort_unstable_by_key(|message| Reverse((message.entry.time, message.entry.id)));
         let is_postponed_stored = stored_postponed.as_ref() == Some(&postponed);
-        ahead.sources.push(Source {
+        read_ahead.sources.push(Source {
             number,
             path,
             hash,
@@ -221,28 +227,35 @@ impl Database {
 
     /// Imports messages until only `max_bytes` bytes of them are left. Each file is removed as early as
     /// possible, since the disk may be small.
-    fn import_beyond(&mut self, max_bytes: u64, may_grow: bool, ahead: &mut ReadAhead<'_>) -> io::Result<()> {
+    fn import_until_left(
+        &mut self,
+        max_bytes: u64,
+        may_raise_limit: bool,
+        read_ahead: &mut ReadAhead<'_>,
+    ) -> io::Result<()> {
         loop {
-            while let Some(source) = ahead.take_done() {
-                self.end_source(source)?;
+            while let Some(source) = read_ahead.take_finished_source() {
+                self.finish_source(source)?;
             }
-            if ahead.bytes <= max_bytes {
+            if read_ahead.bytes <= max_bytes {
                 return Ok(());
             }
-            self.commit(self.books.head.steady)?;
-            self.change(|work| work.import_some(&mut || ahead.take_beyond(max_bytes), may_grow))?;
+            self.commit(self.books.globals.steady)?;
+            self.change(|work| {
+                work.import_some(&mut || read_ahead.take_oldest_beyond(max_bytes), may_raise_limit)
+            })?;
         }
     }
 
     /// Commits the messages of a file, and removes the file unless a later start needs it.
-    fn end_source(
+    fn finish_source(
         &mut self,
         Source { path, hash, postponed, is_postponed_stored, is_damaged, .. }: Source<'_>,
     ) -> io::Result<()> {
         if !is_postponed_stored {
             self.change(|work| work.sql.change("REPLACE INTO imports VALUES(?, ?)", &[&hash, &postponed]))?;
         }
-        self.commit(self.books.head.steady)?;
+        self.commit(self.books.globals.steady)?;
         if postponed.is_empty() {
             let removed = if is_damaged { store::set_aside(path) } else { fs::remove_file(path) };
             match removed.and_then(|()| durable::sync_path(durable::dir_of(path))) {
@@ -257,18 +270,22 @@ impl Database {
 }
 
 impl Work<'_> {
-    /// Imports as many messages as fit into a transaction, and evicts nothing. `may_grow`: the user has set
-    /// no size limit, so the limit is raised if necessary.
-    fn import_some(&mut self, next: &mut dyn FnMut() -> Option<OldMessage>, may_grow: bool) -> Result<()> {
-        while !self.space.is_due()
-            && let Some(old) = next()
+    /// Imports as many messages as fit into a transaction, and evicts nothing. `may_raise_limit`: the user
+    /// has set no size limit, so the limit is raised if necessary.
+    fn import_some(
+        &mut self,
+        next: &mut dyn FnMut() -> Option<OldMessage>,
+        may_raise_limit: bool,
+    ) -> Result<()> {
+        while !self.space.is_commit_due()
+            && let Some(message) = next()
         {
-            self.import(old)?;
+            self.import(message)?;
         }
         // Double the limit if the used pages exceed it: 0.3 may have run with a larger `--keep-bytes` than
         // this start has.
-        if may_grow && self.space.measure(&self.sql)?.1 > self.space.bound {
-            self.books.head.bytes = Some(2 * self.books.bytes());
+        if may_raise_limit && self.space.is_over_limit(&self.sql)? {
+            self.books.globals.size_limit = Some(2 * self.books.size_limit());
         }
         Ok(())
     }
@@ -281,11 +298,11 @@ impl Work<'_> {
         if self.find(room, entry.time, &entry.id)?.is_some() || self.replace(room, &entry)? {
             return Ok(());
         }
-        let tally = self.books.edit(room);
-        entry.offset = Some((tally.length, Origin::Earlier));
-        let length = tally.length + u64::from(entry.lines);
+        let tally = self.books.tally_mut(room);
+        entry.offset = Some((tally.log_length, Origin::Earlier));
+        let length = tally.log_length + u64::from(entry.lines);
         let changes = tally.changes + 1;
-        tally.length = length;
+        tally.log_length = length;
         tally.changes = changes;
         self.add(room, &entry)?;
         // A *retained value* is the message that members keep as the current one of its subject, a label such
@@ -295,7 +312,8 @@ impl Work<'_> {
         let subject = entry.subject as i64;
         let time = time_column(entry.time);
         if subject != 0 && self.sql.number(text, &[&room, &subject, &time, &entry.id])?.is_none() {
-            self.retain(room, &entry, true)?;
+            let is_imported = true;
+            self.retain(room, &entry, is_imported)?;
         }
         // A *run* is the series of messages that an author numbers from 0 after a start. Run 0 means that the
         // message belongs to none.

@@ -57,7 +57,7 @@ impl Database {
         match *self {}
     }
 
-    pub(crate) fn is_due(&self) -> bool {
+    pub(crate) fn is_commit_due(&self) -> bool {
         match *self {}
     }
 

@@ -8,7 +8,7 @@ use super::{
     View,
     failure::Result,
     limits,
-    rows::{RoomId, ShareId, shares_of, time_column, time_of},
+    rows::{RoomId, ShareId, shares_of, time_column, timestamp_of_column},
     sql::numbers_of,
     walk::{Direction, IndexKey, walk},
 };
@@ -35,11 +35,14 @@ impl View<'_, '_> {
         let mut starts = Vec::new();
         for want in wants.iter().filter(|want| !want.numbers.is_empty()) {
             // A *share* is the messages of one class (chat, data or deletions) of one author, and has a
-            // stretch of its own. `run.0` is the author, whose first share is that of chat.
-            for share in shares_of(want.run.0).into_iter().take(if want.is_chat { 1 } else { usize::MAX }) {
+            // stretch of its own. An author's first share is that of chat.
+            let (author, _) = want.run;
+            let max_shares = if want.is_chat { 1 } else { usize::MAX };
+            for share in shares_of(author).into_iter().take(max_shares) {
                 if !self.books.tally(room).is_denied(share)
-                    && let Some(first) = self.first_wanted(room, share, want, after)?
+                    && let Some(first) = self.first_wanted_number(room, share, want, after)?
                 {
+                    // A walk begins after its start key.
                     starts.push(IndexKey {
                         number: first - 1,
                         stretch: stretches.len() as i64,
@@ -74,12 +77,13 @@ impl View<'_, '_> {
                 return Ok(true);
             }
             bytes_left = bytes_left.saturating_sub(key.size);
-            if bytes_left < 0 && !found.entries.is_empty() || found.entries.len() >= HISTORY_WINDOW {
-                found.next = Some(time_of(key.time));
+            // The first message is returned even if it alone exceeds the limit.
+            let is_too_large = bytes_left < 0 && !found.entries.is_empty();
+            if is_too_large || found.entries.len() >= HISTORY_WINDOW {
+                found.next = Some(timestamp_of_column(key.time));
                 return Ok(false);
             }
-            // `true` reads the message's envelope, too.
-            found.entries.extend(self.message(room, key.seq, true)?);
+            found.entries.extend(self.message(room, key.seq)?);
             Ok(true)
         })?;
         // Messages with equal timestamps stay together in one answer, unless it has no others.
@@ -92,17 +96,23 @@ impl View<'_, '_> {
     /// Returns the first number from which a share's messages satisfy a want, or `None` if none does. Within
     /// a run, neither the timestamps nor the times of writing fall as the numbers rise, so a binary search
     /// finds it.
-    fn first_wanted(&self, room: RoomId, share: ShareId, want: &Want, after: i64) -> Result<Option<i64>> {
-        const BEFORE: &str = "SELECT number, lines FROM messages INDEXED BY by_number WHERE room = ? AND share = ? \
+    fn first_wanted_number(
+        &self,
+        room: RoomId,
+        share: ShareId,
+        want: &Want,
+        after: i64,
+    ) -> Result<Option<i64>> {
+        const AT_OR_BEFORE: &str = "SELECT number, lines FROM messages INDEXED BY by_number WHERE room = ? AND share = ? \
                               AND run = ? AND run != 0 AND size IS NOT NULL AND number <= ? ORDER BY number DESC";
-        const FROM: &str = "SELECT number, time, said FROM messages INDEXED BY by_number WHERE room = ? AND share = ? \
+        const AT_OR_AFTER: &str = "SELECT number, time, said FROM messages INDEXED BY by_number WHERE room = ? AND share = ? \
                             AND run = ? AND run != 0 AND size IS NOT NULL AND number >= ? ORDER BY number";
         let run = want.run.1 as i64;
         let mut low = i64::from(want.numbers.start);
         let mut high = i64::from(want.numbers.end);
         // A message that begins before the wanted range may have lines in it.
         if let Some([number @ 0..=i64::MAX, lines]) =
-            self.sql.first(BEFORE, &[&room, &share, &run, &low], numbers_of)?
+            self.sql.first(AT_OR_BEFORE, &[&room, &share, &run, &low], numbers_of)?
             && number.saturating_add(lines) > low
         {
             low = number;
@@ -111,15 +121,18 @@ impl View<'_, '_> {
         let mut probe = low;
         let mut is_found = false;
         while low < high {
-            let row = self.sql.first(FROM, &[&room, &share, &run, &probe], numbers_of)?;
+            let row = self.sql.first(AT_OR_AFTER, &[&room, &share, &run, &probe], numbers_of)?;
             match row.filter(|[number, _, _]| *number < high) {
+                // This message is too old, and so are all before it.
                 Some([number, time, written_at]) if time <= after || written_at < want.since => {
                     low = number.max(probe) + 1
                 }
+                // This message is wanted, but an earlier one may be too.
                 Some(_) => {
                     high = probe;
                     is_found = true;
                 }
+                // The share has no message in `probe..high`.
                 None => high = probe,
             }
             probe = low.midpoint(high);

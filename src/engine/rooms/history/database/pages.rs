@@ -32,39 +32,40 @@ pub(super) struct Pages<'a> {
     wal_offsets: HashMap<u32, u64>,
     page_bytes: usize,
     /// The number of pages in the database.
-    count: u32,
+    page_count: u32,
     /// The number of reads that have failed.
-    errors: usize,
+    read_errors: usize,
 }
 
 impl<'a> Pages<'a> {
     pub(super) fn new(main: &'a File, wal: Option<&'a File>, page_bytes: u64) -> io::Result<Self> {
-        let (wal_offsets, count) = wal.map(|wal| wal::pages(wal, page_bytes as usize)).unwrap_or_default();
-        let count = count.unwrap_or(main.metadata()?.len().div_ceil(page_bytes) as u32);
-        Ok(Pages { main, wal, wal_offsets, page_bytes: page_bytes as usize, count, errors: 0 })
+        let (wal_offsets, page_count) =
+            wal.map(|wal| wal::pages(wal, page_bytes as usize)).unwrap_or_default();
+        let page_count = page_count.unwrap_or(main.metadata()?.len().div_ceil(page_bytes) as u32);
+        Ok(Pages { main, wal, wal_offsets, page_bytes: page_bytes as usize, page_count, read_errors: 0 })
     }
 
     /// Calls `visit` for the records of all tables and indexes. The row ID is filled in for the column that
     /// is its alias.
     pub(super) fn each_row(mut self, visit: &mut dyn FnMut(&[Value]) -> Result<()>) -> Result<()> {
         // The first page has only the schema.
-        for number in 2..=self.count {
+        for number in 2..=self.page_count {
             let page = self.read(number);
             // A page begins with its type, and bytes 3 and 4 count its cells (records). After the header
             // comes a 2-byte offset for each cell. Pages of other types are skipped, as if all were header.
-            let header = match page[0] {
+            let header_bytes = match page[0] {
                 INDEX_INNER => 12,
                 INDEX_LEAF | TABLE_LEAF => 8,
                 _ => page.len(),
             };
-            for pointer in page[header..].chunks_exact(2).take(read_big_endian(&page[3..5]) as usize) {
-                let row =
-                    page.get(read_big_endian(pointer) as usize..).and_then(|cell| self.row(page[0], cell));
-                if let Some(row) = row {
+            let cell_count = read_big_endian(&page[3..5]) as usize;
+            for cell_offset in page[header_bytes..].chunks_exact(2).take(cell_count) {
+                let Some(cell) = page.get(read_big_endian(cell_offset) as usize..) else { continue };
+                if let Some(row) = self.row(page[0], cell) {
                     visit(&row)?;
                 }
             }
-            if self.errors > UNREADABLE_PAGES {
+            if self.read_errors > UNREADABLE_PAGES {
                 return Err(io::Error::from(rustix::io::Errno::IO).into());
             }
         }
@@ -81,7 +82,7 @@ impl<'a> Pages<'a> {
             }
         };
         if result.is_err_and(|e| e.kind() != io::ErrorKind::UnexpectedEof) {
-            self.errors += 1;
+            self.read_errors += 1;
         }
         page
     }
@@ -97,8 +98,9 @@ impl<'a> Pages<'a> {
         // These formulas from section 1.6 give the part of the record that is in the cell itself.
         let max_local = if kind == TABLE_LEAF { page - 35 } else { (page - 12) * 64 / 255 - 23 };
         let min_local = (page - 12) * 32 / 255 - 23;
-        let local = if size <= max_local { size } else { min_local + (size - min_local) % (page - 4) };
-        let mut record = cell.split_off(..if local <= max_local { local } else { min_local })?.to_vec();
+        let local_bytes = if size <= max_local { size } else { min_local + (size - min_local) % (page - 4) };
+        let local_bytes = if local_bytes <= max_local { local_bytes } else { min_local };
+        let mut record = cell.split_off(..local_bytes)?.to_vec();
         // The cell ends with the number of the first overflow page, and each such page begins with the number
         // of the next one.
         let mut next = cell.get(..4).map(read_big_endian);
@@ -107,7 +109,7 @@ impl<'a> Pages<'a> {
             record.extend(overflow[4..].iter().take(size - record.len()));
             next = Some(read_big_endian(&overflow[..4]));
         }
-        let mut row = values(&record)?;
+        let mut row = decode_columns(&record)?;
         if let Some(id) = id
             && let Some(first @ Value::Null) = row.first_mut()
         {
@@ -119,8 +121,11 @@ impl<'a> Pages<'a> {
 
 /// Decodes the columns of a record. Returns `None` for text and floating-point values, which the history does
 /// not use.
-fn values(record: &[u8]) -> Option<Vec<Value>> {
-    let (mut types, mut body) = record.split_at_checked(varint(&mut &*record)? as usize)?;
+fn decode_columns(record: &[u8]) -> Option<Vec<Value>> {
+    // A record has a header, which is its own size and the type of each column, and then the values.
+    let header_bytes = varint(&mut &*record)? as usize;
+    let (mut types, mut body) = record.split_at_checked(header_bytes)?;
+    // Skip the size.
     varint(&mut types)?;
     let mut row = Vec::new();
     // The serial types of section 2.1: 1 to 6 are signed integers of several widths, 8 and 9 are the
@@ -130,6 +135,7 @@ fn values(record: &[u8]) -> Option<Vec<Value>> {
             0 => Value::Null,
             1..=6 => {
                 let bytes = body.split_off(..[1, 2, 3, 4, 6, 8][kind as usize - 1])?;
+                // Shifting left and back extends the sign.
                 let unused = 64 - 8 * bytes.len();
                 Value::Integer((read_big_endian(bytes) << unused).cast_signed() >> unused)
             }

@@ -9,7 +9,7 @@ use super::{
     cutoffs::Cutoffs,
     failure::Result,
     limits,
-    rows::{AHEAD, NOT_CHAT, RoomId, signed, time_column, time_of},
+    rows::{AHEAD, NOT_CHAT, RoomId, signed, time_column, timestamp_of_column},
     walk::{Direction, IndexKey, walk},
 };
 use crate::{
@@ -22,8 +22,8 @@ use crate::{
     },
 };
 
-/// Maximum number of waiting messages, and of large values, that a start reads of a room. A node knows at
-/// most as many bodies.
+/// Maximum number of waiting messages, and of large values, that a start reads of a room. A node keeps track
+/// of at most as many bodies.
 ///
 /// A *waiting* message has no offset yet, because earlier ones are missing. A *large value* is a message
 /// whose payload, the *body*, is too large to travel with it and is fetched separately.
@@ -39,15 +39,15 @@ struct Page {
 
 impl View<'_, '_> {
     /// Reads the part of each room that the node loads into memory.
-    pub(super) fn opened(&self) -> Result<Opened> {
+    pub(super) fn load_rooms(&self) -> Result<Opened> {
         const WAITING: &str = "SELECT * FROM messages INDEXED BY waiting \
                                WHERE room = ? AND turn IS NULL AND size IS NOT NULL ORDER BY time, id";
         const LARGE: &str = "SELECT * FROM messages INDEXED BY large \
                              WHERE room = ? AND large AND size IS NOT NULL AND turn >= 0 ORDER BY turn DESC";
         let mut rooms = Vec::new();
         for (id, room, tally) in self.books.unforgotten_rooms() {
-            let read = |text, entries, bytes| -> Result<Vec<Entry>> {
-                let mut page = Page::new(entries, bytes);
+            let read = |text, max_entries, max_bytes| -> Result<Vec<Entry>> {
+                let mut page = Page::new(max_entries, max_bytes);
                 self.sql.each(text, &[&id], &mut |row| Ok(page.push(self.entry(id, row))))?;
                 Ok(page.found.entries)
             };
@@ -57,9 +57,9 @@ impl View<'_, '_> {
             large.reverse();
             rooms.push(StoredRoom {
                 room,
-                length: tally.length,
+                length: tally.log_length,
                 changes: tally.changes,
-                state: tally.state.clone(),
+                state: tally.ledger_state.clone(),
                 keeps_conversation: tally.keeps_conversation,
                 extent: tally.extent(),
                 runs: self.latest_runs(id)?,
@@ -70,8 +70,14 @@ impl View<'_, '_> {
             });
         }
         // The node's steady clock, which counts its running time, continues just after the latest commit.
-        let steady = self.books.head.steady.saturating_add(1);
-        Ok(Opened { steady, age: self.books.age(), bytes: self.books.bytes(), rooms, is_cut: false })
+        let steady = self.books.globals.steady.saturating_add(1);
+        Ok(Opened {
+            steady,
+            age: self.books.age_limit(),
+            bytes: self.books.size_limit(),
+            rooms,
+            is_cut: false,
+        })
     }
 
     pub(super) fn query(&self, room: &Room, query: &Query, cutoffs: &mut Cutoffs) -> Result<Found> {
@@ -116,26 +122,18 @@ impl View<'_, '_> {
         is_chat: bool,
     ) -> Result<Found> {
         let before = IndexKey { shown: signed(shown), time: time_column(time), id, ..IndexKey::default() };
-        // `by_time` is the same position for the messages without `AHEAD`, which are read from the index by
-        // timestamp. The low 16 bits of a timestamp order it within its millisecond, so `first` is the first
-        // timestamp of the millisecond `shown`, and `first | u16::MAX` is the last.
-        let first = time_column(Timestamp::from_ms(shown));
-        let by_time = if shown > Timestamp::END.ms() {
-            IndexKey::after(i64::MAX, 0)
-        } else if shown > time.ms() {
-            IndexKey::before(first, 0)
-        } else if shown < time.ms() {
-            IndexKey::after(first | i64::from(u16::MAX), 0)
-        } else {
-            before
-        };
+        let before_by_timestamp = position_in_time_index(before, shown, time);
         let kinds = self.books.tally(room).kinds().filter(|kind| !is_chat || kind & NOT_CHAT == 0);
-        let starts =
-            kinds.map(|kind| IndexKey { stretch: kind, ..if kind & AHEAD == 0 { by_time } else { before } });
+        let starts = kinds.map(|kind| {
+            let start = if kind & AHEAD == 0 { before_by_timestamp } else { before };
+            IndexKey { stretch: kind, ..start }
+        });
         let step = |key: &IndexKey| {
             if key.stretch & AHEAD == 0 {
                 let next = self.next_of_kind(room, key, Direction::Back)?;
-                return Ok(next.map(|next| IndexKey { shown: signed(time_of(next.time).ms()), ..next }));
+                return Ok(
+                    next.map(|next| IndexKey { shown: signed(timestamp_of_column(next.time).ms()), ..next })
+                );
             }
             // `lead != 0` holds for all messages with `AHEAD`. It is the condition of this partial index.
             let text = "SELECT shown, time, seq, 0, 0, id FROM messages INDEXED BY by_shown \
@@ -145,8 +143,7 @@ impl View<'_, '_> {
         };
         let mut page = Page::new(QUERY_ENTRIES, QUERY_BYTES);
         walk(starts.collect(), Direction::Back, &step, &mut |key| {
-            // `true`: read the message's data too.
-            Ok(page.push(self.message(room, key.seq, true)?))
+            Ok(page.push(self.message(room, key.seq)?))
         })?;
         Ok(page.found)
     }
@@ -163,9 +160,30 @@ impl View<'_, '_> {
                     "SELECT shown FROM messages INDEXED BY by_shown WHERE room = ? AND kind = ? AND lead != 0 ORDER BY shown"
                 }
             };
-            oldest = self.sql.number(text, &[&room, &kind])?.into_iter().chain(oldest).min();
+            let oldest_of_kind = self.sql.number(text, &[&room, &kind])?;
+            oldest = oldest_of_kind.into_iter().chain(oldest).min();
         }
         Ok(oldest.map(|ms| ms as u64))
+    }
+}
+
+/// Converts the position `before`, which has the shown time `shown_ms` and the timestamp `time`, to the same
+/// position in the index `by_time`. That index serves the messages without `AHEAD`, whose shown time is the
+/// millisecond of their timestamp.
+fn position_in_time_index(before: IndexKey, shown_ms: u64, time: Timestamp) -> IndexKey {
+    // The low 16 bits of a timestamp order it within its millisecond.
+    let first_of_ms = time_column(Timestamp::from_ms(shown_ms));
+    let last_of_ms = first_of_ms | i64::from(u16::MAX);
+    if shown_ms > Timestamp::END.ms() {
+        IndexKey::after(i64::MAX, 0)
+    } else if shown_ms > time.ms() {
+        // The messages of that millisecond have later timestamps than `time`, so none is before the position.
+        IndexKey::before(first_of_ms, 0)
+    } else if shown_ms < time.ms() {
+        // They have earlier timestamps, so all are before the position.
+        IndexKey::after(last_of_ms, 0)
+    } else {
+        before
     }
 }
 

@@ -5,7 +5,7 @@
 //! interruption at any point loses nothing.
 //!
 //! A *run* is the series of messages (*lines*) that an author numbers from 0 after a start. The *books* are
-//! the database's options and counters. They have a *tally* for each room, and a *head* (row 0) that applies
+//! the database's options and counters. They have a *tally* for each room, and *globals* (row 0) that apply
 //! to all rooms.
 
 use std::{
@@ -61,9 +61,10 @@ impl Database {
             let _ = fs::remove_file(&new_path);
         };
         discard();
-        let copied = copy(&path, &new_path, identify, faults).inspect_err(|_| discard());
+        let copied = copy_intact_rows(&path, &new_path, identify, faults).inspect_err(|_| discard());
         let (copied_count, old_count) = copied.map_err(|failure| failure.explain(&path))?;
         store::set_aside(&path).and_then(|()| finish(dir)).map_err(|e| Failure::from(e).explain(&path))?;
+        // A count below that of the copied messages is wrong, and is left out of the warning.
         let old_count = if old_count < copied_count { "its".into() } else { format!("its {old_count}") };
         logs::warn!(
             "the history '{}' was damaged, and is rebuilt with {copied_count} of {old_count} messages",
@@ -108,7 +109,7 @@ fn paths(dir: &Path) -> (PathBuf, PathBuf) {
 
 /// Copies the intact rows into a new database at `new_path`. Returns the number of messages that were copied,
 /// and the number that the old database had counted.
-fn copy(
+fn copy_intact_rows(
     path: &Path,
     new_path: &Path,
     identify: Option<Identify<'_>>,
@@ -131,12 +132,12 @@ fn copy(
     let sizes = [limits::PAGE_BYTES, limits::SMALL_PAGE_BYTES];
     let header_page_bytes = read_big_endian(&header[16..18]);
     // If the header names neither of warren's page sizes, both are tried.
-    for page_bytes in
-        sizes.into_iter().filter(|size| *size == header_page_bytes || !sizes.contains(&header_page_bytes))
-    {
+    let is_header_valid = sizes.contains(&header_page_bytes);
+    for page_bytes in sizes.into_iter().filter(|size| !is_header_valid || *size == header_page_bytes) {
         Pages::new(&main, wal.as_ref(), page_bytes)?.each_row(&mut |row| {
-            if let Some(text) = insertion(row) {
+            if let Some(text) = insert_statement_for(row) {
                 let values: Vec<_> = row.iter().map(|value| value as &dyn ToSql).collect();
+                // An intact row identifies the file, even if its header is destroyed.
                 if sql.change(text, &values)? {
                     is_warren_file = true;
                 }
@@ -147,32 +148,32 @@ fn copy(
     if !is_warren_file {
         return Err(Failure::Foreign);
     }
-    // If the head is lost, so are the options for how much to keep. Their defaults might delete messages, so
-    // the age is then unlimited, and the size is at least twice that of the old file.
-    let has_head = sql.number("SELECT 1 FROM books WHERE room = 0", &[])?.is_some();
-    let bytes = Some(2 * file::length(path)).filter(|bytes| *bytes > file::default_bytes(path));
+    // If the globals are lost, so are the options for how much to keep. Their defaults might delete messages,
+    // so the age is then unlimited, and the size is at least twice that of the old file.
+    let has_globals = sql.number("SELECT 1 FROM books WHERE room = 0", &[])?.is_some();
+    let twice_old_size = 2 * file::length(path);
+    let bytes = if twice_old_size > file::default_size_limit(path) { Some(twice_old_size) } else { None };
     let cautious = DiskKeep { age: Some(Duration::MAX), bytes, ..DiskKeep::default() };
-    new.books = Books::load(&sql, if has_head { DiskKeep::default() } else { cautious }, new_path)?;
+    new.books = Books::load(&sql, if has_globals { DiskKeep::default() } else { cautious }, new_path)?;
     drop(sql);
-    let old_count = new.books.count_all();
+    let old_count = new.books.message_count();
     recount(&mut new.work(), identify)?;
     new.file.connection.execute_batch("COMMIT")?;
     durable::sync_path(new_path)?;
-    Ok((new.books.count_all(), old_count))
+    Ok((new.books.message_count(), old_count))
 }
 
 /// Returns the statement that inserts a recovered row into its table, or `None` if the row is damaged or not
 /// needed. The row's shape identifies the table, since no two tables or indexes have records of the same
 /// shape.
-fn insertion(row: &[Value]) -> Option<&'static str> {
-    // A sealed record has a valid checksum in front.
-    let is_sealed = |record: &[u8]| rows::strip_checksum(record).is_some();
+fn insert_statement_for(row: &[Value]) -> Option<&'static str> {
+    let has_valid_checksum = |record: &[u8]| rows::strip_checksum(record).is_some();
     let are_numbers = |values: &[Value]| values.iter().all(|value| matches!(value, Integer(_)));
     match row {
-        [Integer(_), Blob(record)] if is_sealed(record) => Some("REPLACE INTO books VALUES(?,?)"),
+        [Integer(_), Blob(record)] if has_valid_checksum(record) => Some("REPLACE INTO books VALUES(?,?)"),
         [Blob(hash), Blob(_)] if hash.len() == 32 => Some("REPLACE INTO imports VALUES(?,?)"),
         [numbers @ .., _, Blob(record)]
-            if numbers.len() == 6 && are_numbers(numbers) && is_sealed(record) =>
+            if numbers.len() == 6 && are_numbers(numbers) && has_valid_checksum(record) =>
         {
             Some("REPLACE INTO runs VALUES(?,?,?,?,?,?,NULL,?8)")
         }
@@ -203,9 +204,10 @@ fn insertion(row: &[Value]) -> Option<&'static str> {
                 0 | 1 => {
                     Some("REPLACE INTO retained VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)")
                 }
-                seq => (seq / rows::lane_start(1, 0) == *room).then_some(
-                    "REPLACE INTO messages VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
-                ),
+                seq if seq / rows::lane_start(1, 0) == *room => {
+                    Some("REPLACE INTO messages VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)")
+                }
+                _ => None,
             }
         }
         _ => None,
@@ -215,10 +217,10 @@ fn insertion(row: &[Value]) -> Option<&'static str> {
 /// Recomputes the counters, and restores the records of runs, from the copied messages.
 fn recount(work: &mut Work<'_>, identify: Option<Identify<'_>>) -> Result<()> {
     let reader = Sql::new(&work.file.connection);
-    let known = work.books.clear_counts();
+    let rooms_with_tally = work.books.clear_counts();
     reader.each("SELECT room, author, run, changed FROM runs NOT INDEXED", &[], &mut |row| {
         let [room, author, run, changed] = numbers_of(row)?;
-        let tally = work.books.edit(room);
+        let tally = work.books.tally_mut(room);
         tally.changes = tally.changes.max(changed as u64);
         work.update_emptied([room, author, run])?;
         Ok(true)
@@ -226,35 +228,40 @@ fn recount(work: &mut Work<'_>, identify: Option<Identify<'_>>) -> Result<()> {
     for (text, is_message) in [("SELECT * FROM messages", true), ("SELECT * FROM retained", false)] {
         reader.each(text, &[], &mut |row| {
             let [seq, room, kind] = numbers_of(row)?;
-            let is_nameless = work.books.edit(room).name.is_empty() && !known.contains(&room);
+            let is_nameless = work.books.tally_mut(room).name.is_empty() && !rooms_with_tally.contains(&room);
             let Some(entry) = work.view().entry(room, row) else { return Ok(true) };
-            // A room that stays without a name counts as forgotten.
+            // If the room's tally is lost, its name is read from a message. A room that stays without a name
+            // counts as forgotten.
             if is_nameless
                 && let Some(data) = &entry.data
                 && let Some((name, _)) = identify.ok_or(Failure::Nameless)?(data)
                 && work.books.find(name.as_str()).is_none()
             {
-                work.books.edit(room).name = name.as_str().into();
+                work.books.tally_mut(room).name = name.as_str().into();
             }
-            work.books.advance(entry.arrived);
+            work.books.advance_steady_time(entry.arrived);
             if is_message {
-                let tally = work.books.edit(room);
+                let tally = work.books.tally_mut(room);
                 // The low bits of `seq` count the arrivals.
-                tally.added = tally.added.max(seq % rows::lane_start(0, 1));
+                tally.messages_added = tally.messages_added.max(seq % rows::lane_start(0, 1));
                 tally.kinds |= 1 << kind;
-                tally.length = tally.length.max(end_of(&entry));
+                tally.log_length = tally.log_length.max(end_offset_of(&entry));
                 tally.oldest_ms = Some(tally.oldest_ms.unwrap_or(u64::MAX).min(entry.shown_ms()));
-                // Column 5 is `size`.
-                let cost = rows::cost_of(row.get::<_, Option<i64>>(5)?.unwrap_or(0));
-                work.books.count(&work.sql, room, Share { id: entry.author as i64, count: 1, cost })?;
+                let size: Option<i64> = row.get(rows::Column::Size as usize)?;
+                let cost = rows::cost_of(size.unwrap_or(0));
+                work.books.add_to_share(
+                    &work.sql,
+                    room,
+                    Share { id: entry.author as i64, count: 1, cost },
+                )?;
                 restore_run(work, room, &entry, identify)?;
             }
             Ok(true)
         })?;
     }
-    // The head keeps the start number of the latest commit, so that a running node recognises its database.
-    work.books.head.start -= 1;
-    work.books.save(&work.sql, work.books.head.steady)
+    // The globals keep the start number of the latest commit, so that a running node recognises its database.
+    work.books.globals.start_number -= 1;
+    work.books.save(&work.sql, work.books.globals.steady)
 }
 
 /// Adds a message to the record of its run if it is missing there. Members learn of a message only from that
@@ -266,27 +273,31 @@ fn restore_run(
     identify: Option<Identify<'_>>,
 ) -> Result<()> {
     let stored = work.view().run(room, entry.run())?;
-    // A run of 0 means an unnumbered message.
-    if entry.place.run == 0
-        || stored.as_ref().is_some_and(|run| run.received_lines.missing(entry.span()) == 0)
-    {
+    let is_unnumbered = entry.place.run == 0;
+    let has_entry = |run: &Run| run.received_lines.missing(entry.span()) == 0;
+    if is_unnumbered || stored.as_ref().is_some_and(has_entry) {
         return Ok(());
     }
-    let new = || Some(Run::new(identify?(entry.data.as_ref()?)?.1, entry.place.run, entry.said.at));
-    let Some(mut run) = stored.clone().or_else(new) else { return Ok(()) };
-    let tally = work.books.edit(room);
+    // A lost record needs the author's peer ID, which only the message's data has.
+    let new_record = || {
+        let identify = identify?;
+        let (_, author) = identify(entry.data.as_ref()?)?;
+        Some(Run::new(author, entry.place.run, entry.said.at))
+    };
+    let Some(mut run) = stored.clone().or_else(new_record) else { return Ok(()) };
+    let tally = work.books.tally_mut(room);
     tally.changes += 1;
     run.add(entry, tally.changes);
     if entry.offset.is_some() {
         run.next = entry.span().numbers().end;
         run.time = entry.time;
-        run.end_offset = end_of(entry);
+        run.end_offset = end_offset_of(entry);
     }
     work.merge_run(room, run, stored.as_ref())
 }
 
 /// Returns the offset (the position in the room's order of delivery) after the entry's last line, or 0 if the
 /// entry has no offset.
-fn end_of(entry: &Entry) -> u64 {
+fn end_offset_of(entry: &Entry) -> u64 {
     entry.offset.map_or(0, |(offset, _)| offset.saturating_add(entry.lines.into()))
 }

@@ -15,11 +15,23 @@ use super::{
 };
 use crate::engine::rooms::history::{Entry, limits::VERSIONS};
 
+/// The latest stored version of a line.
+struct CurrentVersion {
+    seq: i64,
+    entry: Entry,
+    /// The number of stored versions of the line, up to [`VERSIONS`].
+    version_count: usize,
+}
+
 impl Work<'_> {
     /// Stores a message that the room does not have yet, if it is another version of a stored line. Returns
     /// whether it is.
     pub(super) fn replace(&mut self, room: RoomId, entry: &Entry) -> Result<bool> {
-        let Some((seq, current, count)) = self.current_version(room, entry)? else { return Ok(false) };
+        let Some(CurrentVersion { seq, entry: current, version_count }) =
+            self.current_version(room, entry)?
+        else {
+            return Ok(false);
+        };
         let outdated = if entry.replaces(&current) {
             // The row is updated in place, so that the line keeps its position in the order of delivery, and
             // its age.
@@ -28,8 +40,8 @@ impl Work<'_> {
             let data = entry.data.as_deref();
             self.sql.change(text, &[&entry.id, &version_column(entry), &data.map(|_| size), &data, &seq])?;
             let share = Share { id: entry.author as ShareId, count: 0, cost: size - current.size() as i64 };
-            self.books.count(&self.sql, room, share)?;
-            self.space.touch((entry.size() + current.size()) as u64);
+            self.books.add_to_share(&self.sql, room, share)?;
+            self.space.count_changed_row((entry.size() + current.size()) as u64);
             // SQLite's write-ahead log should not keep the replaced text.
             self.space.wants_checkpoint = true;
             &current
@@ -39,15 +51,15 @@ impl Work<'_> {
             return Ok(false);
         };
         // The outdated version gets a row without data, so that its ID stays known.
-        if count < VERSIONS {
+        if version_count < VERSIONS {
             let Entry { id, revision, version, .. } = *outdated;
             self.add(room, &Entry { id, revision, version, data: None, offset: None, ..current })?;
         }
         Ok(true)
     }
 
-    /// Returns the `seq` and the entry of the latest stored version of a line, and the number of versions.
-    fn current_version(&self, room: RoomId, line: &Entry) -> Result<Option<(i64, Entry, usize)>> {
+    /// Finds the latest stored version of a line. Only numbered chat lines can have versions.
+    fn current_version(&self, room: RoomId, line: &Entry) -> Result<Option<CurrentVersion>> {
         // A run of 0 means an unnumbered message.
         if !line.is_chat() || line.place.run == 0 {
             return Ok(None);
@@ -56,16 +68,16 @@ impl Work<'_> {
         let text = "SELECT * FROM messages INDEXED BY by_share WHERE room = ? AND share = ? AND time = ? \
                     ORDER BY size DESC";
         let mut current = None::<(i64, Entry)>;
-        let mut count = 0;
+        let mut version_count = 0;
         self.sql.each(text, &[&room, &(line.author as ShareId), &time_column(line.time)], &mut |row| {
             if let Some(other) = self.view().entry(room, row).filter(|other| other.is_same_line(line))
-                && current.as_ref().is_none_or(|(_, best)| other.replaces(best))
+                && current.as_ref().is_none_or(|(_, latest)| other.replaces(latest))
             {
                 current = Some((row.get(0)?, other));
             }
-            count += 1;
-            Ok(count < VERSIONS)
+            version_count += 1;
+            Ok(version_count < VERSIONS)
         })?;
-        Ok(current.map(|(seq, entry)| (seq, entry, count)))
+        Ok(current.map(|(seq, entry)| CurrentVersion { seq, entry, version_count }))
     }
 }

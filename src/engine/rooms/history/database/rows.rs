@@ -8,7 +8,7 @@
 //! | `kind` | Flags that partition the index `by_time`, so that it also finds chat and unnumbered messages. |
 //! | `wall` | The arrival in milliseconds since 1970, if the message is [dated](Dating::is_dated). |
 //! | `size` | Bytes of `data`, or null. |
-//! | `exact` | The start for which `said` is exact, or 0. |
+//! | `exact` | The start for which `said` is exact, or 0. A restart makes it inexact. |
 //! | `version` | The version of a retained value. For an edited or deleted line, the negative of its revision. |
 //! | `turn` | The offset of the message in the room's log, or null. |
 //! | `start` | The start in which the message was appended, and for which `origin` holds. |
@@ -54,6 +54,9 @@ pub(super) const AHEAD: i64 = 4;
 /// All values of the column `kind`.
 pub(super) const KINDS: Range<i64> = 0..8;
 
+/// The mask of kind bits that every kind matches, so that `walk_kinds` visits all messages.
+pub(super) const ANY_KIND: i64 = 0;
+
 /// The bit of a lane that marks dated messages, which can also expire by the wall clock.
 const DATED: i64 = 2;
 /// All lanes. A *lane* is one combination of the bits `NOT_CHAT` and `DATED`. The messages of one lane expire
@@ -63,15 +66,36 @@ pub(super) const LANES: Range<i64> = 0..4;
 /// Bits of `seq` that count a room's arrivals: enough for 50 years at 10,000 a second.
 const ARRIVAL_BITS: u32 = 44;
 
-/// The index of the column `time`, with which the fields of an entry begin.
-const FIRST_FIELD_COLUMN: usize = 6;
+/// The indices of the columns of `messages` and `retained`, as `schema.sql` lists them.
+#[derive(Clone, Copy)]
+pub(super) enum Column {
+    Size = 5,
+    Time,
+    Id,
+    Share,
+    Subject,
+    Run,
+    Number,
+    Lines,
+    Lead,
+    Large,
+    Said,
+    Exact,
+    Dated,
+    Arrived,
+    Turn,
+    Origin,
+    Start,
+    Version,
+    Data,
+}
 
 /// Converts a timestamp to a signed number that sorts in the same order.
 pub(super) fn time_column(time: Timestamp) -> i64 {
     time.bits() as i64 ^ i64::MIN
 }
 
-pub(super) fn time_of(column: i64) -> Timestamp {
+pub(super) fn timestamp_of_column(column: i64) -> Timestamp {
     Timestamp::from_bits((column ^ i64::MIN) as u64)
 }
 
@@ -88,6 +112,11 @@ pub(super) fn cost_of(size: i64) -> i64 {
 /// Returns the shares of an author, that of chat first.
 pub(super) fn shares_of(author: Author) -> [ShareId; 3] {
     [Class::Chat, Class::Data, Class::Deletion].map(|class| (author | class as Author) as ShareId)
+}
+
+/// Returns the author of a share, by clearing the two bits of its class.
+pub(super) fn author_of_share(share: ShareId) -> i64 {
+    share & !0b11
 }
 
 /// Returns the `seq` with which a lane begins.
@@ -130,13 +159,13 @@ fn origin_of(column: i64) -> Origin {
 }
 
 /// Encodes a record, with a checksum in front.
-pub(super) fn seal(record: &impl prost::Message) -> Vec<u8> {
+pub(super) fn encode_record(record: &impl prost::Message) -> Vec<u8> {
     let bytes = record.encode_to_vec();
     [&sha256(&bytes)[..4], &bytes].concat()
 }
 
-/// Decodes the sealed record in a column. Returns `None` if it is damaged.
-pub(super) fn unseal<T: prost::Message + Default>(row: &Row<'_>, column: usize) -> Option<T> {
+/// Decodes a column that [`encode_record`] has encoded. Returns `None` if it is damaged.
+pub(super) fn decode_record<T: prost::Message + Default>(row: &Row<'_>, column: usize) -> Option<T> {
     T::decode(strip_checksum(row.get_ref(column).ok()?.as_blob().ok()?)?).ok()
 }
 
@@ -147,25 +176,30 @@ pub(super) fn strip_checksum(record: &[u8]) -> Option<&[u8]> {
 }
 
 impl View<'_, '_> {
-    /// Reads a message by its `seq`, with its envelope if `has_data` is set. Returns `None` if it is damaged.
+    /// Reads a message by its `seq`. Returns `None` if it is damaged.
+    pub(super) fn message(&self, room: RoomId, seq: i64) -> Result<Option<Entry>> {
+        self.read_message(room, seq, true)
+    }
+
+    /// Like [`Self::message`], but reads the envelope only if `with_data` is set.
     ///
     /// The query without the envelope selects zeros for the first six columns, so that `decode` finds each
     /// field at its usual index.
-    pub(super) fn message(&self, room: RoomId, seq: i64, has_data: bool) -> Result<Option<Entry>> {
-        let text = if has_data {
+    pub(super) fn read_message(&self, room: RoomId, seq: i64, with_data: bool) -> Result<Option<Entry>> {
+        let text = if with_data {
             "SELECT * FROM messages WHERE seq = ?"
         } else {
             "SELECT 0, 0, 0, 0, 0, 0, time, id, share, subject, run, number, lines, lead, large, said, exact, dated, \
              arrived, turn, origin, start, version, NULL FROM messages WHERE seq = ?"
         };
         let entry = self.sql.first(text, &[&seq], |row| Ok(self.entry(room, row)))?;
-        Ok(self.unless_damaged(entry).flatten())
+        Ok(self.report_if_damaged(entry).flatten())
     }
 
     /// Decodes a whole row, and leaves out the envelope of a denied author. Returns `None` if the row is
     /// damaged.
     pub(super) fn entry(&self, room: RoomId, row: &Row<'_>) -> Option<Entry> {
-        let mut entry = self.unless_damaged(decode(row, self.books.head.start))?;
+        let mut entry = self.report_if_damaged(decode(row, self.books.globals.start_number))?;
         if entry.data.is_some() && self.books.tally(room).is_denied(entry.author as ShareId) {
             entry.data = None;
         }
@@ -173,7 +207,7 @@ impl View<'_, '_> {
     }
 
     /// Returns `read` unchanged, and reports a fault if it is `None`.
-    pub(super) fn unless_damaged<T>(&self, read: Option<T>) -> Option<T> {
+    pub(super) fn report_if_damaged<T>(&self, read: Option<T>) -> Option<T> {
         if read.is_none() {
             let name = self.path.display();
             let message = format!("'{name}' has damaged messages, which are left out; check its disk");
@@ -183,39 +217,41 @@ impl View<'_, '_> {
     }
 }
 
-/// Decodes a whole row. `start` is the number of the current start.
-fn decode(row: &Row<'_>, start: i64) -> Option<Entry> {
-    // The fields are numbered from `FIRST_FIELD_COLUMN`: 0 time, 1 id, 2 share, 3 subject, 4 run, 5 number,
-    // 6 lines, 7 lead, 8 large, 9 said, 10 exact, 11 dated, 12 arrived, 13 turn, 14 origin, 15 start,
-    // 16 version, 17 data.
-    let number = |field: usize| row.get::<_, i64>(FIRST_FIELD_COLUMN + field).ok();
-    let small = |field| u32::try_from(number(field)?).ok();
-    let id = row.get(FIRST_FIELD_COLUMN + 1).ok()?;
-    let data = match row.get_ref(FIRST_FIELD_COLUMN + 17).ok()? {
+/// Decodes a whole row. `current_start` is the number of this start of the node.
+fn decode(row: &Row<'_>, current_start: i64) -> Option<Entry> {
+    let integer = |column: Column| row.get::<_, i64>(column as usize).ok();
+    let small_integer = |column: Column| u32::try_from(integer(column)?).ok();
+    let id = row.get(Column::Id as usize).ok()?;
+    let data = match row.get_ref(Column::Data as usize).ok()? {
         ValueRef::Null => None,
         ValueRef::Blob(data) if sha256(data) == id => Some(Arc::from(data)),
         _ => return None,
     };
-    let origin = if number(15)? == start { origin_of(number(14)?) } else { Origin::Earlier };
-    let subject = number(3)? as u64;
-    let version = number(16)?;
+    let is_of_this_start = integer(Column::Start)? == current_start;
+    let origin = if is_of_this_start { origin_of(integer(Column::Origin)?) } else { Origin::Earlier };
+    let subject = integer(Column::Subject)? as u64;
+    let version = integer(Column::Version)?;
     // Only a message that is not retained can have a revision.
     let revision = if subject == 0 { u8::try_from(version.wrapping_neg()).unwrap_or(0) } else { 0 };
     Some(Entry {
-        time: time_of(number(0)?),
+        time: timestamp_of_column(integer(Column::Time)?),
         id,
-        author: number(2)? as Author,
+        author: integer(Column::Share)? as Author,
         subject,
         version: Version(version as u64),
         data,
-        place: SequenceNumber { run: number(4)? as u64, number: small(5)? },
-        lines: small(6)?,
-        lead: small(7)?,
-        is_large: number(8)? != 0,
+        place: SequenceNumber { run: integer(Column::Run)? as u64, number: small_integer(Column::Number)? },
+        lines: small_integer(Column::Lines)?,
+        lead: small_integer(Column::Lead)?,
+        is_large: integer(Column::Large)? != 0,
         revision,
-        said: Dating { at: number(9)?, is_exact: number(10)? == start, is_dated: number(11)? != 0 },
-        arrived: number(12)?,
-        offset: number(13).map(|offset| (offset as u64, origin)),
+        said: Dating {
+            at: integer(Column::Said)?,
+            is_exact: integer(Column::Exact)? == current_start,
+            is_dated: integer(Column::Dated)? != 0,
+        },
+        arrived: integer(Column::Arrived)?,
+        offset: integer(Column::Turn).map(|offset| (offset as u64, origin)),
         serial: 0,
         first_serial: 0,
     })

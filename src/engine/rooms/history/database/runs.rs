@@ -4,6 +4,9 @@
 //! The record of a run outlives its messages, so that they are not fetched again. Records of runs that have
 //! long been empty, or are too many, are pruned and leave only a floor (see `floors.rs`).
 //!
+//! Three columns repeat fields of the record for the indexes: `changed` is [`Run::last_change`], `said` is
+//! [`Run::last_written_at`], and `period` is a coarse `said`.
+//!
 //! A *floor* summarises the pruned runs of an author, so that their lines are not accepted twice. A *line* is
 //! one message.
 
@@ -14,7 +17,7 @@ use libp2p::PeerId;
 use super::{
     View, Work,
     failure::{Failure, Result},
-    rows::{RoomId, seal, shares_of, signed, unseal},
+    rows::{RoomId, decode_record, encode_record, shares_of, signed},
     sql::numbers_of,
 };
 use crate::{
@@ -35,8 +38,7 @@ const RUN_PERIOD_MS: i64 = 15 * 60 * 1000;
 /// each MiB that the main file may use. Together such runs take a sixteenth of that.
 const LIMIT_BYTES_PER_EMPTY_RUN: u64 = 4096;
 
-/// The stored form of a [`Run`], which documents the fields. `encode` shows which of them are named
-/// differently there.
+/// The stored form of a [`Run`], which documents the fields.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Record {
     #[prost(bytes = "vec", tag = "1")]
@@ -45,7 +47,7 @@ struct Record {
     nick: String,
     /// The numbers of the lines that have arrived, as the first number and the length of each span.
     #[prost(uint32, repeated, tag = "3")]
-    had: Vec<u32>,
+    received_lines: Vec<u32>,
     #[prost(uint64, tag = "4")]
     chat_bytes: u64,
     #[prost(uint64, tag = "5")]
@@ -53,9 +55,9 @@ struct Record {
     #[prost(int64, tag = "6")]
     began: Steady,
     #[prost(int64, tag = "7")]
-    said: Steady,
+    last_written_at: Steady,
     #[prost(uint64, tag = "8")]
-    changed: u64,
+    last_change: u64,
     #[prost(uint32, tag = "9")]
     next: u32,
     #[prost(uint64, tag = "10")]
@@ -65,12 +67,12 @@ struct Record {
     /// How the run has ended: 0 not yet, 1 after an unknown number of lines, 2 after a known number.
     #[prost(uint32, tag = "12")]
     end: u32,
-    /// The number from which on `had` lists only lines that have really arrived. warren 0.4 does not write
-    /// it.
+    /// The number from which on `received_lines` lists only lines that have really arrived. warren 0.4 does
+    /// not write it.
     #[prost(uint32, optional, tag = "13")]
     exact_from: Option<u32>,
     #[prost(message, optional, tag = "14")]
-    heard: Option<PartSinceJoin>,
+    since_join: Option<PartSinceJoin>,
     #[prost(message, optional, tag = "15")]
     unseen: Option<UnseenStart>,
 }
@@ -79,7 +81,7 @@ impl View<'_, '_> {
     pub(super) fn run(&self, room: RoomId, (author, run): RunId) -> Result<Option<Run>> {
         let text = "SELECT record FROM runs WHERE room = ? AND author = ? AND run = ?";
         let found = self.sql.first(text, &[&room, &(author as i64), &(run as i64)], |row| {
-            Ok(self.unless_damaged(unseal(row, 0).and_then(|record| decode(run, &record))))
+            Ok(self.report_if_damaged(decode_record(row, 0).and_then(|record| decode(run, &record))))
         });
         Ok(found?.flatten())
     }
@@ -106,6 +108,7 @@ impl View<'_, '_> {
         const BY_PERIOD: &str =
             "SELECT changed, said, author, run FROM runs INDEXED BY by_period WHERE room = ? AND period >= ?";
         let after = signed(after);
+        // A max-heap that keeps the runs with the lowest `changed`: a page of them, and one more.
         let mut page = BinaryHeap::new();
         let mut row_limit = 2 * QUERY_RUNS as u64;
         let mut uses_change_index = true;
@@ -123,9 +126,12 @@ impl View<'_, '_> {
                     page.pop();
                 }
                 rows_left -= 1;
-                Ok(rows_left > 0 && !(uses_change_index && page.len() > QUERY_RUNS))
+                // The index `by_change` has the order of the page, so no later row can belong to a full page.
+                let is_page_final = uses_change_index && page.len() > QUERY_RUNS;
+                Ok(rows_left > 0 && !is_page_final)
             })?;
-            if rows_left > 0 {
+            let has_finished_within_limit = rows_left > 0;
+            if has_finished_within_limit {
                 break;
             }
             row_limit *= 2;
@@ -149,8 +155,9 @@ impl Work<'_> {
         if stored.is_some_and(|stored| encode(stored) == record) {
             return Ok(());
         }
-        let author = new.id().0 as i64;
-        let run = new.id().1 as i64;
+        let (author, run) = new.id();
+        let author = author as i64;
+        let run = run as i64;
         let period = period_of(new.last_written_at);
         let values = rusqlite::params![
             room,
@@ -159,7 +166,7 @@ impl Work<'_> {
             signed(new.last_change),
             new.last_written_at,
             period,
-            seal(&record)
+            encode_record(&record)
         ];
         // SQLite writes the index of each column that is set, even to the same value.
         let text = if stored.is_some_and(|stored| period_of(stored.last_written_at) == period) {
@@ -170,7 +177,7 @@ impl Work<'_> {
         };
         self.sql.change(text, values)?;
         // Counts the row in the estimate of changed bytes, with no payload.
-        self.space.touch(0);
+        self.space.count_changed_row(0);
         self.update_emptied([room, author, run]).map(drop)
     }
 
@@ -187,11 +194,13 @@ impl Work<'_> {
                 break;
             }
         }
+        // The row changes only if the run has become empty, or has stopped being empty.
         let text = "UPDATE runs SET emptied = ?4 \
                     WHERE room = ?1 AND author = ?2 AND run = ?3 AND (emptied IS NULL) != (?4 IS NULL)";
-        let head = &mut self.books.head;
-        if self.sql.change(text, &[&room, &author, &run, &is_empty.then_some(head.steady)])? {
-            head.empty_runs = head.empty_runs.saturating_add_signed(if is_empty { 1 } else { -1 });
+        let globals = &mut self.books.globals;
+        let emptied_at = is_empty.then_some(globals.steady);
+        if self.sql.change(text, &[&room, &author, &run, &emptied_at])? {
+            globals.empty_runs = globals.empty_runs.saturating_add_signed(if is_empty { 1 } else { -1 });
         }
         Ok(is_empty)
     }
@@ -200,15 +209,15 @@ impl Work<'_> {
     /// many. Returns whether it has found any.
     pub(super) fn prune_runs(&mut self, before: Steady) -> Result<bool> {
         let surplus =
-            self.books.head.empty_runs.saturating_sub(self.space.ceiling / LIMIT_BYTES_PER_EMPTY_RUN);
+            self.books.globals.empty_runs.saturating_sub(self.space.ceiling / LIMIT_BYTES_PER_EMPTY_RUN);
         let (before, max_rows) = if surplus > 0 { (Steady::MAX, surplus) } else { (before, u64::MAX) };
         let text =
             "SELECT room, author, run, said FROM runs INDEXED BY emptied WHERE emptied < ? ORDER BY emptied";
         let runs =
             self.sql.numbers(text, &[&before], max_rows.min(self.space.step_rows() as u64) as usize)?;
-        for &[room, author, run, said] in &runs {
+        for &[room, author, run, last_written_at] in &runs {
             if self.remove_run_if_empty([room, author, run])? {
-                self.books.edit(room).floors.raise((author as u64, run as u64), said);
+                self.books.tally_mut(room).floors.raise((author as u64, run as u64), last_written_at);
             }
         }
         Ok(!runs.is_empty())
@@ -222,68 +231,68 @@ impl Work<'_> {
             if !self.sql.change(text, &[&room, &author, &run])? {
                 return Err(Failure::Damaged);
             }
-            self.books.head.empty_runs = self.books.head.empty_runs.saturating_sub(1);
-            self.space.touch(0);
+            self.books.globals.empty_runs = self.books.globals.empty_runs.saturating_sub(1);
+            self.space.count_changed_row(0);
         }
         Ok(is_empty)
     }
 }
 
-fn period_of(said: Steady) -> i64 {
-    said.div_euclid(RUN_PERIOD_MS)
+fn period_of(last_written_at: Steady) -> i64 {
+    last_written_at.div_euclid(RUN_PERIOD_MS)
 }
 
 fn encode(run: &Run) -> Record {
     let Run {
         author,
         ref nick,
-        received_lines: ref had,
+        ref received_lines,
         bytes: [chat_bytes, other_bytes],
         began,
-        last_written_at: said,
-        last_change: changed,
+        last_written_at,
+        last_change,
         next,
         time,
         end_offset,
         end,
-        since_join: heard,
+        since_join,
         unseen,
     } = *run;
     Record {
         author: author.to_bytes(),
         nick: nick.as_ref().map_or("", |nick| nick.as_str()).into(),
-        had: had.iter().flat_map(|span| [span.first.number, span.lines]).collect(),
+        received_lines: received_lines.iter().flat_map(|span| [span.first.number, span.lines]).collect(),
         chat_bytes,
         other_bytes,
         began,
-        said,
-        changed,
+        last_written_at,
+        last_change,
         next,
         time: time.bits(),
         end_offset,
         end: end as u32,
-        exact_from: Some(had.exact_from()),
-        heard,
+        exact_from: Some(received_lines.exact_from()),
+        since_join,
         unseen,
     }
 }
 
 fn decode(run: u64, record: &Record) -> Option<Run> {
-    let Record { began, said, changed, next, end_offset, .. } = *record;
+    let Record { began, last_written_at, last_change, next, end_offset, .. } = *record;
     let mut decoded = Run {
         nick: record.nick.parse().ok(),
         bytes: [record.chat_bytes, record.other_bytes],
         began,
-        last_change: changed,
+        last_change,
         next,
         time: Timestamp::from_bits(record.time),
         end_offset,
         end: *[End::Open, End::Unknown, End::Known].get(record.end as usize)?,
-        since_join: record.heard,
+        since_join: record.since_join,
         unseen: record.unseen,
-        ..Run::new(PeerId::from_bytes(&record.author).ok()?, run, said)
+        ..Run::new(PeerId::from_bytes(&record.author).ok()?, run, last_written_at)
     };
-    for &[number, lines] in record.had.as_chunks().0 {
+    for &[number, lines] in record.received_lines.as_chunks().0 {
         decoded.received_lines.cover(Span { first: SequenceNumber { run, number }, lines }, next);
     }
     match record.exact_from {

@@ -12,7 +12,7 @@ use crate::base::model::{DiskKeep, Timestamp};
 /// a running node.
 pub(crate) fn check_keep(dir: &Path, keep: DiskKeep, now: Timestamp) -> Option<String> {
     let path = dir.join(file::NAME);
-    let connection = file::peek(&path).ok()?;
+    let connection = file::open_read_only(&path).ok()?;
     let sql = Sql::new(&connection);
     warning(&sql, &Books::load(&sql, keep, &path).ok()?, &path, now)
 }
@@ -24,10 +24,10 @@ pub(super) fn warning(sql: &Sql<'_>, books: &Books, path: &Path, now: Timestamp)
         return None;
     }
     let text = "SELECT count(*) FROM messages INDEXED BY by_time WHERE time < ?";
-    let old = sql.number(text, &[&time_column(now.back(books.age()))]).ok()??;
-    let all = books.count_all();
+    let old = sql.number(text, &[&time_column(now.back(books.age_limit()))]).ok()??;
+    let all = books.message_count();
     let name = path.display();
-    let seconds = books.age().as_secs();
+    let seconds = books.age_limit().as_secs();
     let deleted = format!("{old} of the {all} messages in '{name}'");
     let remedy = "if you did not mean that, give a longer time, as 180d";
     (old > all / 2).then(|| {

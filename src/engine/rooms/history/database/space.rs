@@ -1,6 +1,11 @@
 //! Decides how large the database's files may get, by `--keep-disk` and by the free space on the disk. It
 //! also estimates the size of the open transaction, so that the write-ahead log stays within its part.
 //!
+//! The size limit is divided between the write-ahead log ("the log") and the main file. At the start of each
+//! transaction, the main file gets a *ceiling*: its part of the limit, or less if the disk is short of space.
+//! A write that would exceed the ceiling evicts old messages first. For data that must not be evicted, the
+//! ceiling can be raised until the transaction ends.
+//!
 //! When other programs fill the disk, the database stops growing but does not shrink. Otherwise one large
 //! download would erase the history.
 //!
@@ -62,19 +67,19 @@ pub(super) struct Space {
     wal_limit: u64,
     is_on_fat: bool,
     /// The size limit of the main file, by `--keep-disk`.
-    pub(super) bound: u64,
-    /// The limit for the used pages of the main file during this transaction. After `bound` was lowered, the
-    /// ceiling stays above it, so that no single write has to evict the whole difference.
+    configured_limit: u64,
+    /// The limit for the used pages of the main file during this transaction. After `configured_limit` was
+    /// lowered, the ceiling stays above it, so that no single write has to evict the whole difference.
     pub(super) ceiling: u64,
     /// The ceiling when only retained values are left, which cannot be evicted. They may take half of the
     /// headroom.
-    for_retained: u64,
+    retained_ceiling: u64,
     /// The ceiling while the database has lines of this node that no other member has yet.
     queue_ceiling: u64,
     /// Whether the disk's free space determines the ceiling, and not `--keep-disk`.
     pub(super) is_disk_short: bool,
     /// A lower bound of the space that is left below the ceiling.
-    spare: u64,
+    spare_bytes: u64,
     /// An estimate of how much the transaction has changed.
     changed_bytes: u64,
     /// Whether the transaction has evicted messages that had not expired.
@@ -84,61 +89,71 @@ pub(super) struct Space {
     pub(super) wants_checkpoint: bool,
 }
 
+/// The size of the main file in bytes.
+struct FileSize {
+    total: u64,
+    /// The part of `total` that is not on SQLite's list of free pages.
+    used: u64,
+}
+
 impl Space {
-    pub(super) fn new(file: &File, bytes: u64) -> Result<Self> {
+    /// Divides `size_limit`, the limit of both files together, and applies the log's part.
+    pub(super) fn new(file: &File, size_limit: u64) -> Result<Self> {
         let page_bytes = Sql::new(&file.connection).pragma("page_size")?;
         let min_file_bytes = MIN_PAGES * page_bytes + MIN_DATA_BYTES;
         let max_wal_bytes = if file.is_on_fat { FAT_WAL_BYTES } else { WAL_BYTES };
-        let usual = allowed(Disk::of(&file.path), file.bytes()).usual;
-        let wal_limit = (bytes.min(usual) / WAL_DIVISOR).min(max_wal_bytes).max(min_file_bytes);
+        let allowed_by_disk = allowed(Disk::of(&file.path), file.bytes()).usual;
+        let wal_limit =
+            (size_limit.min(allowed_by_disk) / WAL_DIVISOR).min(max_wal_bytes).max(min_file_bytes);
         file.limit_wal(wal_limit, page_bytes)?;
         Ok(Space { page_bytes, min_file_bytes, wal_limit, is_on_fat: file.is_on_fat, ..Space::default() })
     }
 
-    /// Computes the limits for a transaction that has just begun. `bytes` is the limit of both files.
-    pub(super) fn on_begun(&mut self, file: &File, bytes: u64) -> Result<()> {
-        let (size, used) = self.measure(&Sql::new(&file.connection))?;
+    /// Computes the limits for a transaction that has just begun. `size_limit` applies to both files
+    /// together.
+    pub(super) fn on_begun(&mut self, file: &File, size_limit: u64) -> Result<()> {
+        let FileSize { total, used } = self.measure(&Sql::new(&file.connection))?;
         let disk = Disk::of(&file.path);
-        let taken = file.bytes();
-        let Allowed { usual, for_retained } = allowed(disk, taken);
-        let [by_disk, for_retained] =
-            [usual, for_retained].map(|bytes| bytes.saturating_sub(self.wal_limit).max(size));
-        self.bound = bytes.saturating_sub(self.wal_limit);
-        let queue_ceiling = disk.map_or(0, |disk| allowed_for_queue(disk, taken));
-        self.queue_ceiling = self.bound.min(queue_ceiling.saturating_sub(self.wal_limit));
-        self.is_disk_short = by_disk < self.bound;
-        self.ceiling = self.bound.min(by_disk).max(used);
-        self.spare = self.ceiling - used;
-        self.for_retained = self.bound.min(for_retained).max(used);
+        let taken_bytes = file.bytes();
+        let Allowed { usual, for_retained } = allowed(disk, taken_bytes);
+        // The main file gets what remains after the log's part. It may always use the pages that it has.
+        let usual_by_disk = usual.saturating_sub(self.wal_limit).max(total);
+        let retained_by_disk = for_retained.saturating_sub(self.wal_limit).max(total);
+        let queue_by_disk =
+            disk.map_or(0, |disk| allowed_for_queue(disk, taken_bytes)).saturating_sub(self.wal_limit);
+
+        self.configured_limit = size_limit.saturating_sub(self.wal_limit);
+        self.is_disk_short = usual_by_disk < self.configured_limit;
+        self.ceiling = self.configured_limit.min(usual_by_disk).max(used);
+        self.retained_ceiling = self.configured_limit.min(retained_by_disk).max(used);
+        self.queue_ceiling = self.configured_limit.min(queue_by_disk);
+        self.spare_bytes = self.ceiling - used;
         Ok(())
     }
 
     /// Raises the ceiling to its maximum, because nothing can be evicted. Returns whether it has risen.
-    pub(super) fn stretch_for_retained(&mut self) -> bool {
-        let rises = self.ceiling < self.for_retained;
-        self.ceiling = self.for_retained;
-        rises
+    pub(super) fn raise_ceiling_for_retained(&mut self) -> bool {
+        let has_risen = self.ceiling < self.retained_ceiling;
+        self.ceiling = self.retained_ceiling;
+        has_risen
     }
 
     /// Raises the ceiling because an eviction might remove the only copy of a line. Returns whether it has
     /// risen.
-    pub(super) fn stretch_for_queue(&mut self) -> bool {
-        let rises = self.ceiling < self.queue_ceiling;
+    pub(super) fn raise_ceiling_for_queue(&mut self) -> bool {
+        let has_risen = self.ceiling < self.queue_ceiling;
         self.ceiling = self.ceiling.max(self.queue_ceiling);
-        self.for_retained = self.for_retained.max(self.queue_ceiling);
-        self.is_disk_short &= self.queue_ceiling < self.bound;
-        rises
+        self.retained_ceiling = self.retained_ceiling.max(self.queue_ceiling);
+        self.is_disk_short &= self.queue_ceiling < self.configured_limit;
+        has_risen
     }
 
     /// Empties the write-ahead log if that is needed, and reports to the user if the transaction has evicted
     /// messages.
     pub(super) fn on_committed(&mut self, file: &File) {
-        if self.wants_checkpoint
-            || file.owes_checkpoint()
-            || (self.is_due() && file.wal_bytes() > self.wal_limit)
-        {
-            // `true`: also empty the log after copying it into the main file.
-            file.checkpoint(true);
+        let has_oversized_log = || self.is_commit_due() && file.wal_bytes() > self.wal_limit;
+        if self.wants_checkpoint || file.owes_checkpoint() || has_oversized_log() {
+            file.empty_wal();
         }
         if self.has_evicted {
             let name = file.path.display();
@@ -151,56 +166,62 @@ impl Space {
                 format!("the history '{name}' is full, and drops old messages before their age; {remedy}");
             faults!(file.faults, Kind::OverBudget).occur(&name, message);
         }
-        self.on_ended();
+        self.reset_transaction_state();
     }
 
     /// Empties an oversized log, so that a transaction that was too large for the disk does not keep the disk
     /// full.
     pub(super) fn on_rolled_back(&mut self, file: &File) {
         if file.wal_bytes() > self.wal_limit {
-            file.checkpoint(true);
+            file.empty_wal();
         }
-        self.on_ended();
+        self.reset_transaction_state();
     }
 
-    fn on_ended(&mut self) {
+    fn reset_transaction_state(&mut self) {
         self.changed_bytes = 0;
         self.has_evicted = false;
         self.wants_checkpoint = false;
     }
 
-    /// Returns the size of the main file, and the size of its used pages.
-    pub(super) fn measure(&self, sql: &Sql<'_>) -> Result<(u64, u64)> {
+    fn measure(&self, sql: &Sql<'_>) -> Result<FileSize> {
         let pages = sql.pragma("page_count")?;
-        Ok((pages * self.page_bytes, pages.saturating_sub(sql.pragma("freelist_count")?) * self.page_bytes))
+        let used_pages = pages.saturating_sub(sql.pragma("freelist_count")?);
+        Ok(FileSize { total: pages * self.page_bytes, used: used_pages * self.page_bytes })
+    }
+
+    /// Whether the used pages of the main file take more than `--keep-disk` allows.
+    pub(super) fn is_over_limit(&self, sql: &Sql<'_>) -> Result<bool> {
+        Ok(self.measure(sql)?.used > self.configured_limit)
     }
 
     /// Reserves space for a row with `data_bytes` bytes. Returns `false` if there is not enough.
     pub(super) fn reserve(&mut self, sql: &Sql<'_>, data_bytes: usize) -> Result<bool> {
         let needed = data_bytes as u64 + ROW_PAGES * self.page_bytes;
-        if self.spare < needed {
-            self.spare = self.ceiling.saturating_sub(self.measure(sql)?.1);
+        if self.spare_bytes < needed {
+            self.spare_bytes = self.ceiling.saturating_sub(self.measure(sql)?.used);
         }
-        if self.spare < needed {
+        if self.spare_bytes < needed {
             return Ok(false);
         }
-        self.spare -= needed;
+        self.spare_bytes -= needed;
         Ok(true)
     }
 
     /// Records that a row with `data_bytes` bytes was added, changed or removed. The estimate adds only half
     /// a page, since a row shares most index pages with its neighbours.
-    pub(super) fn touch(&mut self, data_bytes: u64) {
+    pub(super) fn count_changed_row(&mut self, data_bytes: u64) {
         self.changed_bytes =
             self.changed_bytes.saturating_add(data_bytes).saturating_add(self.page_bytes / 2);
     }
 
     /// Whether the transaction is so large that it should be committed.
-    pub(super) fn is_due(&self) -> bool {
+    pub(super) fn is_commit_due(&self) -> bool {
         self.changed_bytes >= self.step_bytes()
     }
 
-    /// Returns the bytes of data that one step of expiry or eviction removes.
+    /// Returns the bytes of data that one step of expiry or eviction removes. A transaction that has changed
+    /// this much is due.
     pub(super) fn step_bytes(&self) -> u64 {
         self.wal_limit / WAL_DIVISOR
     }
@@ -211,19 +232,22 @@ impl Space {
         (self.step_bytes() / self.page_bytes).max(1) as usize
     }
 
-    /// Returns some free pages to the file system, if there are many or the file exceeds its bound. The
+    /// Returns some free pages to the file system, if there are many or the file exceeds its limit. The
     /// result is whether the file has shrunk.
     pub(super) fn shrink(&mut self, sql: &Sql<'_>) -> Result<bool> {
-        let (size, used) = self.measure(sql)?;
-        let has_many_free_pages = size - used > (size / FREE_PAGES_DIVISOR).max(self.min_file_bytes);
-        let is_worthwhile = has_many_free_pages && (!self.is_on_fat || used <= size / 2);
-        if size == used || (size <= self.bound && !is_worthwhile) {
+        let FileSize { total, used } = self.measure(sql)?;
+        let has_many_free_pages = total - used > (total / FREE_PAGES_DIVISOR).max(self.min_file_bytes);
+        // On FAT, a power cut during a change of size can break the file (see `file.rs`), so it shrinks
+        // rarely.
+        let is_worthwhile = has_many_free_pages && (!self.is_on_fat || used <= total / 2);
+        let should_shrink = total > self.configured_limit || is_worthwhile;
+        if total == used || !should_shrink {
             return Ok(false);
         }
         sql.pragma(&format!("incremental_vacuum({})", self.step_rows()))?;
-        self.touch(self.step_bytes());
+        self.count_changed_row(self.step_bytes());
         self.wants_checkpoint = true;
-        Ok(self.measure(sql)?.0 < size)
+        Ok(self.measure(sql)?.total < total)
     }
 }
 
@@ -235,28 +259,29 @@ pub(super) struct Allowed {
     pub(super) for_retained: u64,
 }
 
-fn allowed(disk: Option<Disk>, taken: u64) -> Allowed {
-    disk.map_or(Allowed { usual: u64::MAX, for_retained: u64::MAX }, |disk| allowed_of(disk, taken))
+/// Like [`allowed_of`], but a disk whose size is unknown sets no limit.
+fn allowed(disk: Option<Disk>, taken_bytes: u64) -> Allowed {
+    disk.map_or(Allowed { usual: u64::MAX, for_retained: u64::MAX }, |disk| allowed_of(disk, taken_bytes))
 }
 
 /// Returns the bytes that the disk allows while lines are queued. It is 0, which raises no limit, for a small
 /// disk: a router's flash has nothing to spare.
-fn allowed_for_queue(disk: Disk, taken: u64) -> u64 {
+fn allowed_for_queue(disk: Disk, taken_bytes: u64) -> u64 {
     let free = disk.size / QUEUE_FREE_DIVISOR + HEADROOM_BYTES;
     if disk.size < limits::SMALL_DISK_BYTES {
         0
     } else {
-        disk.free.saturating_add(taken).saturating_sub(free)
+        disk.free.saturating_add(taken_bytes).saturating_sub(free)
     }
 }
 
-/// Returns what a disk allows for files that take `taken` bytes of it already.
-pub(super) fn allowed_of(disk: Disk, taken: u64) -> Allowed {
-    let usable = disk.free.saturating_add(taken);
+/// Returns what a disk allows for files that take `taken_bytes` bytes of it already.
+pub(super) fn allowed_of(disk: Disk, taken_bytes: u64) -> Allowed {
+    let usable = disk.free.saturating_add(taken_bytes);
     let granted = (disk.size / GRANTED_DIVISOR).min(usable / 2);
     let headroom = HEADROOM_BYTES.min(usable.saturating_sub(limits::MIN_DISK_BYTES) / 2);
-    let leaving = |free: u64| disk.allows(taken).min(usable - free).max(granted);
-    Allowed { usual: leaving(headroom), for_retained: leaving(headroom / 2) }
+    let allowed_leaving = |free: u64| disk.allows(taken_bytes).min(usable - free).max(granted);
+    Allowed { usual: allowed_leaving(headroom), for_retained: allowed_leaving(headroom / 2) }
 }
 
 #[cfg(test)]
@@ -265,8 +290,8 @@ mod tests {
 
     #[test]
     fn the_ceiling_stretches_once_in_a_transaction() {
-        let mut space = Space { ceiling: 100, for_retained: 150, ..Space::default() };
-        assert_eq!([space.stretch_for_retained(), space.stretch_for_retained()], [true, false]);
+        let mut space = Space { ceiling: 100, retained_ceiling: 150, ..Space::default() };
+        assert_eq!([space.raise_ceiling_for_retained(), space.raise_ceiling_for_retained()], [true, false]);
         assert_eq!(space.ceiling, 150);
     }
 }

@@ -116,7 +116,7 @@ impl Database {
         while writes.peek().is_some() {
             let batch = writes.by_ref().take(self.space.step_rows() / 2).collect();
             self.write(room, batch).expect("it writes");
-            if self.is_due() || writes.peek().is_none() {
+            if self.is_commit_due() || writes.peek().is_none() {
                 self.commit(0).expect("it commits");
             }
         }

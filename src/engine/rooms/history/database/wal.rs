@@ -19,8 +19,10 @@ const HEADER_BYTES: usize = 32;
 /// Length of the header before each page in that log.
 const FRAME_HEADER_BYTES: usize = 24;
 
-/// The magic numbers of logs whose checksums read the data as little-endian and as big-endian.
-const MAGIC: [u32; 2] = [0x377f_0682, 0x377f_0683];
+/// The magic number of a log whose checksums read the data as little-endian.
+const LITTLE_ENDIAN_MAGIC: u32 = 0x377f_0682;
+/// The magic number of a log whose checksums read the data as big-endian.
+const BIG_ENDIAN_MAGIC: u32 = 0x377f_0683;
 
 /// Counts the commits that end after the first damage.
 pub(super) fn lost_commits(wal: &File) -> usize {
@@ -37,15 +39,16 @@ pub(super) fn lost_commits(wal: &File) -> usize {
 pub(super) fn pages(wal: &File, page_bytes: usize) -> (HashMap<u32, u64>, Option<u32>) {
     let mut pages = HashMap::new();
     let mut uncommitted = Vec::new();
-    let mut count = None;
-    scan(wal, page_bytes, &mut |[number, committed], offset| {
-        uncommitted.push((number, offset));
-        if committed != 0 {
+    let mut page_count = None;
+    scan(wal, page_bytes, &mut |[page_number, pages_after_commit], offset| {
+        uncommitted.push((page_number, offset));
+        let ends_commit = pages_after_commit != 0;
+        if ends_commit {
             pages.extend(uncommitted.drain(..));
-            count = Some(committed);
+            page_count = Some(pages_after_commit);
         }
     });
-    (pages, count)
+    (pages, page_count)
 }
 
 /// Reads all frames, and returns the number of commits after the first damage. For each frame before that
@@ -56,38 +59,39 @@ fn scan(wal: &File, page_bytes: usize, on_intact_frame: &mut dyn FnMut([u32; 2],
     if wal.read_exact_at(&mut header, 0).is_err() {
         return 0;
     }
-    let [magic, _] = pair(&header);
-    let [header_page_bytes, _] = pair(&header[8..]);
-    let mut previous = pair(&header[24..]);
-    let has_header = MAGIC.contains(&magic) && checksum([0; 2], &header[..24], magic == MAGIC[1]) == previous;
-    if has_header && header_page_bytes as usize != page_bytes {
+    let [magic, _] = two_numbers(&header);
+    let [header_page_bytes, _] = two_numbers(&header[8..]);
+    let mut previous_checksum = two_numbers(&header[24..]);
+    let has_valid_header = [LITTLE_ENDIAN_MAGIC, BIG_ENDIAN_MAGIC].contains(&magic)
+        && checksum([0; 2], &header[..24], magic == BIG_ENDIAN_MAGIC) == previous_checksum;
+    if has_valid_header && header_page_bytes as usize != page_bytes {
         return 0;
     }
-    let is_big_endian = if has_header { magic == MAGIC[1] } else { cfg!(target_endian = "big") };
+    let is_big_endian =
+        if has_valid_header { magic == BIG_ENDIAN_MAGIC } else { cfg!(target_endian = "big") };
     let mut offset = HEADER_BYTES as u64;
-    let mut is_intact_so_far = has_header;
+    let mut is_intact_so_far = has_valid_header;
     let mut lost = 0;
     while wal.read_exact_at(&mut frame, offset).is_ok() {
-        let has_salt = frame[8..16] == header[16..24];
-        let stored = pair(&frame[16..]);
-        // Whether the frame's checksum is the valid continuation of the previous one.
-        let follows = || {
-            checksum(
-                checksum(previous, &frame[..8], is_big_endian),
-                &frame[FRAME_HEADER_BYTES..],
-                is_big_endian,
-            ) == stored
+        let has_current_salt = frame[8..16] == header[16..24];
+        let stored_checksum = two_numbers(&frame[16..]);
+        let [page_number, pages_after_commit] = two_numbers(&frame);
+        // A frame's checksum continues the previous one over the frame's first two numbers, and then its
+        // page.
+        let has_valid_checksum = || {
+            let after_numbers = checksum(previous_checksum, &frame[..8], is_big_endian);
+            checksum(after_numbers, &frame[FRAME_HEADER_BYTES..], is_big_endian) == stored_checksum
         };
         if is_intact_so_far {
-            is_intact_so_far = has_salt && follows();
+            is_intact_so_far = has_current_salt && has_valid_checksum();
             if is_intact_so_far {
-                on_intact_frame(pair(&frame), offset + FRAME_HEADER_BYTES as u64);
+                on_intact_frame([page_number, pages_after_commit], offset + FRAME_HEADER_BYTES as u64);
             }
-        } else if pair(&frame)[1] != 0 {
+        } else if pages_after_commit != 0 {
             // Without a header the salt is unknown, so any commit with a valid checksum counts.
-            lost += usize::from(if has_header { has_salt } else { follows() });
+            lost += usize::from(if has_valid_header { has_current_salt } else { has_valid_checksum() });
         }
-        previous = stored;
+        previous_checksum = stored_checksum;
         offset += frame.len() as u64;
     }
     lost
@@ -96,7 +100,8 @@ fn scan(wal: &File, page_bytes: usize, on_intact_frame: &mut dyn FnMut([u32; 2],
 /// Continues the checksum of the write-ahead log over `bytes`, as SQLite computes it.
 fn checksum([mut first, mut second]: [u32; 2], bytes: &[u8], is_big_endian: bool) -> [u32; 2] {
     for words in bytes.chunks_exact(8) {
-        let [one, other] = if is_big_endian { pair(words) } else { pair(words).map(u32::swap_bytes) };
+        let [one, other] =
+            if is_big_endian { two_numbers(words) } else { two_numbers(words).map(u32::swap_bytes) };
         first = first.wrapping_add(one).wrapping_add(second);
         second = second.wrapping_add(other).wrapping_add(first);
     }
@@ -104,7 +109,7 @@ fn checksum([mut first, mut second]: [u32; 2], bytes: &[u8], is_big_endian: bool
 }
 
 /// Returns the first two big-endian numbers of `bytes`.
-fn pair(bytes: &[u8]) -> [u32; 2] {
+fn two_numbers(bytes: &[u8]) -> [u32; 2] {
     let both = bytes.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes));
     [(both >> 32) as u32, both as u32]
 }

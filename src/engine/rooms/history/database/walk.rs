@@ -2,6 +2,9 @@
 //! has to sort. A stretch is a range that is sorted already, such as a room's messages of one kind. A walk
 //! holds one key of each stretch in memory, and seeks once for each step.
 //!
+//! For example, stretches with the timestamps 1, 4 and 2, 3 are visited as 1, 2, 3, 4: a heap has the next
+//! message of each stretch, and a visited message is replaced by its successor in its stretch.
+//!
 //! A *kind* is a value of the column `kind`, whose flags `rows.rs` describes. A *share* is the messages of
 //! one class (chat, data or deletions) of one author.
 
@@ -41,9 +44,9 @@ pub(super) enum Direction {
     Back,
 }
 
-/// The next message of a stretch. It is ordered so that the greatest head is the one to visit first.
+/// The next message of a stretch. It is ordered so that the greatest one is the one to visit first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Head {
+enum NextOfStretch {
     Forward(Reverse<IndexKey>),
     Back(IndexKey),
 }
@@ -61,30 +64,30 @@ pub(super) fn walk(
     step: Step<'_>,
     visit: Visit<'_>,
 ) -> Result<()> {
-    let head_of = |key| match direction {
-        Direction::Forward => Head::Forward(Reverse(key)),
-        Direction::Back => Head::Back(key),
+    let heap_item = |key| match direction {
+        Direction::Forward => NextOfStretch::Forward(Reverse(key)),
+        Direction::Back => NextOfStretch::Back(key),
     };
-    let mut heads = BinaryHeap::new();
+    let mut heap = BinaryHeap::new();
     for start in starts {
         if let Some(first) = step(&start)? {
-            heads.push(head_of(first));
+            heap.push(heap_item(first));
         }
     }
-    while let Some(Head::Forward(Reverse(head)) | Head::Back(head)) = heads.pop()
-        && visit(&head)?
+    while let Some(NextOfStretch::Forward(Reverse(current)) | NextOfStretch::Back(current)) = heap.pop()
+        && visit(&current)?
     {
-        let Some(next) = step(&head)? else { continue };
+        let Some(next) = step(&current)? else { continue };
         // In a damaged index a walk could go round for ever.
         let order = |key: &IndexKey| (key.number, key.shown, key.time, key.id);
         let is_stuck = match direction {
-            Direction::Forward => order(&next) <= order(&head),
-            Direction::Back => order(&next) >= order(&head),
+            Direction::Forward => order(&next) <= order(&current),
+            Direction::Back => order(&next) >= order(&current),
         };
         if is_stuck {
             return Err(Failure::Damaged);
         }
-        heads.push(head_of(next));
+        heap.push(heap_item(next));
     }
     Ok(())
 }

@@ -11,10 +11,11 @@ use super::{
     cutoffs::{Cut, Cutoffs},
     failure::Result,
     limits,
-    rows::{RoomId, UNNUMBERED, time_column, time_of},
+    rows::{ANY_KIND, RoomId, UNNUMBERED, time_column, timestamp_of_column},
     walk::{Direction::Forward, IndexKey, walk},
 };
 use crate::engine::rooms::history::{
+    Entry,
     limits::{HISTORY_ENTRIES, HISTORY_WINDOW},
     query::Found,
     window::Window,
@@ -37,21 +38,23 @@ impl View<'_, '_> {
     ) -> Result<Found> {
         let since = window.terms.map_or(window.from, |terms| terms.since.max(window.from));
         let [from, since, until, needed] = [window.from, since, window.until, window.needed].map(time_column);
-        let (count, mut bytes_left) = match window.terms {
+        // warren 0.2 has no terms, and compares all its messages in one window.
+        let (max_count, mut bytes_left) = match window.terms {
             Some(_) => (HISTORY_WINDOW, max_bytes.min(limits::ANSWER_BYTES) as i64),
             None => (HISTORY_ENTRIES, i64::MAX),
         };
         let mut keys = Vec::new();
-        let mut next = None;
-        let mut take = |key: &IndexKey| {
+        // Set if the window has to be shortened.
+        let mut shortened_until = None;
+        let mut select_key = |key: &IndexKey| {
             if key.time >= until {
                 return Ok(false);
             }
             bytes_left = bytes_left.saturating_sub(key.size);
-            if bytes_left < 0 || keys.len() >= count {
+            if bytes_left < 0 || keys.len() >= max_count {
                 // The window ends before this timestamp, so that messages with equal timestamps stay
                 // together. It covers at least one timestamp, though.
-                next = Some(key.time.max(from.saturating_add(1)));
+                shortened_until = Some(key.time.max(from.saturating_add(1)));
                 return Ok(false);
             }
             keys.push(*key);
@@ -60,16 +63,15 @@ impl View<'_, '_> {
         // The timestamp of the first message that is left out because of the budget.
         let mut first_omitted_time = i64::MAX;
         let cut = if only_unnumbered { None } else { Some(cutoffs.cut(self, room, window.terms)?) };
-        // `walk_kinds` visits the messages whose kind has all bits of a mask, so the mask 0 selects all.
         match cut {
-            None => self.walk_kinds(room, UNNUMBERED, since, Forward, &mut take)?,
+            None => self.walk_kinds(room, UNNUMBERED, since, Forward, &mut select_key)?,
             Some(Cut::Common(cutoff)) => {
                 // Messages after `needed` are compared even if they do not fit into the budget.
-                let first = cutoff.min(needed).saturating_add(1).max(since);
-                self.walk_kinds(room, 0, first, Forward, &mut take)?;
+                let first_selected_time = cutoff.min(needed).saturating_add(1).max(since);
+                self.walk_kinds(room, ANY_KIND, first_selected_time, Forward, &mut select_key)?;
                 // Look at only the oldest message from `since` on, to find out whether any was left out.
-                self.walk_kinds(room, 0, since, Forward, &mut |key| {
-                    if key.time < first {
+                self.walk_kinds(room, ANY_KIND, since, Forward, &mut |key| {
+                    if key.time < first_selected_time {
                         first_omitted_time = key.time;
                     }
                     Ok(false)
@@ -77,34 +79,42 @@ impl View<'_, '_> {
             }
             Some(Cut::ByShare(mut starts)) => {
                 let step = |key: &IndexKey| self.next_of_share(room, key, Forward);
-                let before = since.saturating_sub(1);
+                let just_before_since = since.saturating_sub(1);
                 for start in &mut starts {
-                    start.time = start.time.min(needed).max(before);
-                    if start.time > before
-                        && let Some(first) = step(&IndexKey { time: before, ..*start })?
-                        && first.time <= start.time
+                    // The walk of a share begins after its cutoff, or after `needed` if that is earlier, but
+                    // not before `since`.
+                    start.time = start.time.min(needed).max(just_before_since);
+                    // If the share's oldest message from `since` on is not after that start, it is left out.
+                    if start.time > just_before_since
+                        && let Some(oldest) = step(&IndexKey { time: just_before_since, ..*start })?
+                        && oldest.time <= start.time
                     {
-                        first_omitted_time = first_omitted_time.min(first.time);
+                        first_omitted_time = first_omitted_time.min(oldest.time);
                     }
                 }
-                walk(starts, Forward, &step, &mut take)?;
+                walk(starts, Forward, &step, &mut select_key)?;
             }
         }
-        let until = next.unwrap_or(until);
-        // The single window of 0.2 may have more data than an answer holds. Only its latest messages get
-        // their envelopes then.
+        let until = shortened_until.unwrap_or(until);
+        Ok(Found {
+            entries: self.read_selected(room, &keys, until)?,
+            next: shortened_until.map(timestamp_of_column),
+            has_omissions: first_omitted_time < until,
+            ..Found::default()
+        })
+    }
+
+    /// Reads the messages of those `keys` that are before `until`. The single window of 0.2 may have more
+    /// data than an answer holds. Only its latest messages get their envelopes then.
+    fn read_selected(&self, room: RoomId, keys: &[IndexKey], until: i64) -> Result<Vec<Entry>> {
         let mut entries = Vec::with_capacity(keys.len());
         let mut bytes_left = limits::ANSWER_BYTES as i64;
         for key in keys.iter().rev().filter(|key| key.time < until) {
             bytes_left = bytes_left.saturating_sub(key.size);
-            entries.extend(self.message(room, key.seq, bytes_left >= 0)?);
+            let with_data = bytes_left >= 0;
+            entries.extend(self.read_message(room, key.seq, with_data)?);
         }
         entries.reverse();
-        Ok(Found {
-            entries,
-            next: next.map(time_of),
-            has_omissions: first_omitted_time < until,
-            ..Found::default()
-        })
+        Ok(entries)
     }
 }

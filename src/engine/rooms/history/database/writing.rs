@@ -32,16 +32,18 @@ impl<'sql> Work<'sql> {
         for write in writes {
             let room = self.books.find_or_add(name);
             match write {
-                Write::Add(entry) => match (self.find(room, entry.time, &entry.id)?, entry.offset) {
-                    (None, _) => {
+                Write::Add(entry) => {
+                    let is_new = self.find(room, entry.time, &entry.id)?.is_none();
+                    if is_new {
                         self.make_space(entry.size())?;
-                        if !self.replace(room, &entry)? {
+                        let is_version_of_stored_line = self.replace(room, &entry)?;
+                        if !is_version_of_stored_line {
                             self.add(room, &entry)?;
                         }
+                    } else if let Some(offset) = entry.offset {
+                        self.set_offset(room, entry.time, &entry.id, offset)?;
                     }
-                    (Some(_), Some(offset)) => self.set_offset(room, entry.time, &entry.id, offset)?,
-                    (Some(_), None) => {}
-                },
+                }
                 Write::Replace(entry) => {
                     if self.find(room, entry.time, &entry.id)?.is_none() {
                         self.make_space(entry.size())?;
@@ -52,10 +54,12 @@ impl<'sql> Work<'sql> {
                 Write::Retain(entry) => {
                     let text = "SELECT ifnull(size, 0) FROM retained WHERE room = ? AND subject = ?";
                     // A full history still accepts a value that is no larger than the one that it replaces.
-                    if self.sql.number(text, &[&room, &(entry.subject as i64)])? < Some(entry.size() as i64) {
+                    let stored_size = self.sql.number(text, &[&room, &(entry.subject as i64)])?;
+                    if stored_size.is_none_or(|stored_size| stored_size < entry.size() as i64) {
                         self.make_space(entry.size())?;
                     }
-                    self.retain(room, &entry, false)?;
+                    let is_imported = false;
+                    self.retain(room, &entry, is_imported)?;
                 }
                 Write::Release(subject) => self.release(room, subject as i64)?,
                 Write::Run(run) => {
@@ -66,18 +70,19 @@ impl<'sql> Work<'sql> {
                     self.merge_run(room, *run, stored.as_ref())?;
                 }
                 Write::Counts { length, changes, state } => {
-                    let tally = self.books.edit(room);
-                    tally.length = length;
+                    let tally = self.books.tally_mut(room);
+                    tally.log_length = length;
                     tally.changes = changes;
-                    tally.state = state;
+                    tally.ledger_state = state;
                 }
-                Write::HasQueue(has_queue) => self.books.edit(room).has_queue = has_queue,
+                Write::HasQueue(has_queue) => self.books.tally_mut(room).has_queue = has_queue,
                 Write::Deny(author) => self.deny(room, author)?,
-                Write::KeepConversation => self.books.edit(room).keeps_conversation = true,
+                Write::KeepConversation => self.books.tally_mut(room).keeps_conversation = true,
                 Write::Forget => {
-                    let tally = self.books.edit(room);
+                    // An empty name marks the room as forgotten. Later steps of `tidy` remove what remains.
+                    let tally = self.books.tally_mut(room);
                     tally.name = String::new();
-                    tally.state = Vec::new();
+                    tally.ledger_state = Vec::new();
                     self.purge(room)?;
                 }
             }
@@ -100,16 +105,16 @@ impl<'sql> Work<'sql> {
 
     /// Adds a message that the room does not have.
     pub(super) fn add(&mut self, room: RoomId, entry: &Entry) -> Result<()> {
-        let tally = self.books.edit(room);
+        let tally = self.books.tally_mut(room);
         // A *share* is the messages of one class (chat, data or deletions) of one author.
         let id = entry.author as ShareId;
-        tally.added += 1;
+        tally.messages_added += 1;
         tally.kinds |= 1 << kind_of(entry);
         tally.oldest_ms = Some(tally.oldest_ms.unwrap_or(u64::MAX).min(entry.shown_ms()));
         // A *denial* is the ongoing removal of an author's envelopes, begun by `deny`. A new message with an
         // envelope shows that its author is no longer denied.
         tally.denials.retain(|denial| denial.share != id || entry.data.is_none());
-        let seq = lane_start(room, lane_of(entry)) + tally.added;
+        let seq = lane_start(room, lane_of(entry)) + tally.messages_added;
         self.insert(
             "INSERT INTO messages VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
             seq,
@@ -121,7 +126,7 @@ impl<'sql> Work<'sql> {
         if self.cutoffs.is_cached() && self.books.share(&self.sql, room, id)?.count == 0 {
             self.cutoffs.clear();
         }
-        self.books.count(&self.sql, room, Share { id, count: 1, cost: cost_of(entry.size() as i64) })
+        self.books.add_to_share(&self.sql, room, Share { id, count: 1, cost: cost_of(entry.size() as i64) })
     }
 
     /// Stores a *retained value*: the message that members keep as the current one of its *subject*, a label
@@ -131,17 +136,21 @@ impl<'sql> Work<'sql> {
         self.insert(text, is_imported.into(), room, entry)
     }
 
-    /// Inserts a row into `messages` or `retained`, which differ in their `first` column only.
-    fn insert(&mut self, text: &'static str, first: i64, room: RoomId, entry: &Entry) -> Result<()> {
+    /// Inserts a row into `messages` or `retained`, which differ in their first column only: `seq` or
+    /// `imported`.
+    fn insert(&mut self, text: &'static str, first_column: i64, room: RoomId, entry: &Entry) -> Result<()> {
         let Entry { place, said, arrived, .. } = entry;
-        let start = self.books.head.start;
+        let start = self.books.globals.start_number;
         let shown = signed(entry.shown_ms());
+        // The arrival by the wall clock is the time of writing, plus the message's age when it arrived.
+        let arrived_wall_ms = said.is_dated.then(|| shown.saturating_add(arrived.saturating_sub(said.at)));
+        // The values are in the order of the columns in `schema.sql`.
         let values = rusqlite::params![
-            first,
+            first_column,
             room,
             kind_of(entry),
             shown,
-            said.is_dated.then(|| shown.saturating_add(arrived.saturating_sub(said.at))),
+            arrived_wall_ms,
             entry.data.as_ref().map(|data| data.len() as i64),
             time_column(entry.time),
             entry.id,
@@ -163,14 +172,14 @@ impl<'sql> Work<'sql> {
             entry.data.as_deref(),
         ];
         self.sql.change(text, values)?;
-        self.books.advance(*arrived);
-        self.space.touch(entry.size() as u64);
+        self.books.advance_steady_time(*arrived);
+        self.space.count_changed_row(entry.size() as u64);
         Ok(())
     }
 
     /// Removes the retained value of a subject.
     pub(super) fn release(&mut self, room: RoomId, subject: i64) -> Result<()> {
-        self.space.touch(0);
+        self.space.count_changed_row(0);
         self.sql.change("DELETE FROM retained WHERE room = ? AND subject = ?", &[&room, &subject]).map(drop)
     }
 
@@ -186,10 +195,10 @@ impl<'sql> Work<'sql> {
         let Some([seq, subject]) = self.find(room, time, id)? else { return Ok(()) };
         let offset = signed(offset);
         let origin = origin_column(origin);
-        let start = self.books.head.start;
+        let start = self.books.globals.start_number;
         let text = "SELECT ifnull(size, 0) FROM messages WHERE seq = ? AND turn IS NULL";
         if let Some(size) = self.sql.number(text, &[&seq])? {
-            self.space.touch(size as u64);
+            self.space.count_changed_row(size as u64);
             let text = "UPDATE messages SET turn = ?, origin = ?, start = ? WHERE seq = ?";
             self.sql.change(text, &[&offset, &origin, &start, &seq])?;
         }
@@ -211,7 +220,7 @@ impl<'sql> Work<'sql> {
             let Share { count, cost, .. } = self.books.share(&self.sql, room, share)?;
             // A message without an envelope costs `cost_of(0)`, so a higher total means that some remain.
             if cost > count.saturating_mul(cost_of(0)) && !self.books.tally(room).is_denied(share) {
-                self.books.edit(room).denials.push(Denial { share, from: i64::MIN });
+                self.books.tally_mut(room).denials.push(Denial { share, removed_before: i64::MIN });
                 self.remove_denied_data(room)?;
             }
         }

@@ -92,7 +92,7 @@ fn evicted_unnumbered_lines_leave_a_floor_for_their_author_above_that_of_0_4() {
     let dir = TestDir::new();
     let mut database = open_with(&dir, bounded(MB)).0;
     let room = database.books.find_or_add(&den());
-    database.books.edit(room).evicted_ms = Some(NOW_MS + 5);
+    database.books.tally_mut(room).evicted_ms = Some(NOW_MS + 5);
     for number in 10..300 {
         database.put(&den(), [Write::Add(unnumbered(1, number))]);
     }

@@ -138,7 +138,7 @@ fn damage_before_the_last_commit_of_the_log_is_reported_once() {
     // A power cut can tear the last commit, and a log that has begun anew ends with outdated frames.
     let (mut reopened, _copy) = crashed(&dir, end - 5000..end - 4999);
     assert_eq!((reopened.numbers().len(), fault_kinds(&reopened)), (8, vec![]));
-    database.file.checkpoint(false);
+    database.file.checkpoint();
     database.put(&den(), with_run(0, line(0, 9, 100)));
     let (mut reopened, _copy) = crashed(&dir, 0..0);
     assert_eq!((reopened.numbers().len(), fault_kinds(&reopened)), (10, vec![]));
