@@ -67,29 +67,29 @@ pub(crate) fn own_files(dir: &Path, faults: &FaultList) -> io::Result<Vec<u32>> 
         }
     }
     numbers.sort_unstable();
-    let mut own = Vec::new();
-    let mut has_foreign = false;
+    let mut own_numbers = Vec::new();
+    let mut has_warned_of_foreign = false;
     for number in numbers {
         let path = path(dir, number);
         let name = path.display();
         // Only the first line is read, since a user's file may be large.
-        let head = store::read(&path, MAGIC.len() as u64);
-        if !head.as_ref().is_ok_and(|head| head == MAGIC) {
-            if let Err(e) = head
+        let first_line = store::read(&path, MAGIC.len() as u64);
+        if !first_line.as_ref().is_ok_and(|first_line| first_line == MAGIC) {
+            if let Err(e) = first_line
                 && path.is_file()
             {
                 report_unreadable(&path, &e, faults);
-            } else if !has_foreign {
-                has_foreign = true;
+            } else if !has_warned_of_foreign {
+                has_warned_of_foreign = true;
                 logs::warn!(
                     "'{name}' is another program's, or a later warren's, or begins with damaged bytes; such files are left alone"
                 );
             }
             continue;
         }
-        own.push(number);
+        own_numbers.push(number);
     }
-    Ok(own)
+    Ok(own_numbers)
 }
 
 /// Reads a file. If that fails, it reports a fault and returns `None`.
@@ -118,7 +118,7 @@ fn report_unreadable(path: &Path, error: &io::Error, faults: &FaultList) {
 
 /// Removes the temporary file of an interrupted write, if it begins like a file of warren.
 fn remove_leftover(path: &Path) {
-    if store::read(path, MAGIC.len() as u64).is_ok_and(|head| MAGIC.starts_with(&head)) {
+    if store::read(path, MAGIC.len() as u64).is_ok_and(|first_line| MAGIC.starts_with(&first_line)) {
         logs::warn!("removed '{}', whose write was interrupted: what was new is lost", path.display());
         // If this fails, the file only takes space.
         let _ = fs::remove_file(path);
@@ -168,11 +168,11 @@ pub(crate) fn decode<'a>(bytes: &'a [u8], found: &mut dyn FnMut(Room, &'a [u8]))
 
 /// Decodes one record without its length. Returns `None` if it is damaged.
 fn message_of(bytes: &[u8]) -> Option<(Room, &[u8])> {
-    let (sum, rest) = bytes.split_first_chunk::<8>()?;
+    let (checksum, rest) = bytes.split_first_chunk::<8>()?;
     let (length, tail) = rest.split_first()?;
     let (name, data) = tail.split_at_checked(usize::from(*length))?;
     let room = std::str::from_utf8(name).ok()?.parse().ok()?;
-    (sha256(rest)[..8] == *sum).then_some((room, data))
+    (sha256(rest)[..8] == *checksum).then_some((room, data))
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use futures::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use libp2p::PeerId;
 
 use super::{
-    limits,
+    Entry, limits,
     link::{Link, Need},
     log::Remembered,
     pass::Pass,
@@ -64,7 +64,8 @@ pub struct Ended {
     pub(crate) until: Timestamp,
     /// Whether the peer began the exchange, and its window covered all that both sides keep.
     pub(super) covers_everything: bool,
-    /// Whether this node has sent as much as one exchange allows, so that the peer may still lack messages.
+    /// Whether this node has reached the limit of what it sends in one exchange, so that the peer may still
+    /// lack messages. It is `false` if this node has sent messages, but all that the peer lacked.
     pub(crate) has_pushed: bool,
     /// Whether the peer wants *retained values*: for each subject, such as `kitchen/temp`, the message that
     /// members keep as the current one. A node that only visits the room does not want them.
@@ -114,12 +115,9 @@ impl Ended {
 /// fails later. A `link` is a channel through which this task reads the history from the node's loop. With
 /// one, the offer only names the window, and its messages are read when they are needed.
 ///
-/// The sides greet once, or twice if a comparison by numbers follows the first greeting. After a comparison
-/// by numbers, only the *rest* is compared by time: unnumbered messages and retained values.
-///
-/// The sides may select different messages (`would_differ`). A peer without terms runs 0.2, and compares all
-/// its messages at once. Any other peer selects fewer messages if its budget is below the bytes that the room
-/// takes here.
+/// Each round of the loop is one pair of greetings. The sides greet once if they compare only by time. If a
+/// comparison by numbers follows the first greeting, they greet a second time, and then compare only the
+/// *rest* by time: unnumbered messages and retained values.
 pub(super) async fn ask(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     Offer { topic, since, mut own, pass }: Offer,
@@ -134,15 +132,18 @@ pub(super) async fn ask(
     let mut sent_retained_ids: Option<Vec<MessageId>> = None;
     let (hello, answer) = loop {
         let is_rest = sent_retained_ids.is_some();
-        if let Some(link) = link.as_ref().filter(|link| is_rest || !link.has_compared_by_numbers) {
-            own = link
-                .get(&ended.room, ended.peer, Need::Window { window, most: link.most, has_retained, is_rest })
-                .await?
-                .own;
+        // The window's messages are not needed for a greeting that is known to lead to a comparison by
+        // numbers.
+        if let Some(link) = &link
+            && (is_rest || !link.has_compared_by_numbers)
+        {
+            let need = Need::Window { window, most: link.most, has_retained, is_rest };
+            own = link.get(&ended.room, ended.peer, need).await?.own;
         }
-        let mut hello = Hello::new(&topic, since, has_retained, &pass).with(&own);
-        let link = if is_rest { None } else { link.as_ref() };
-        hello.request = link.map(|link| link.request.clone()).unwrap_or_default();
+        let mut hello = Hello::new(&topic, since, has_retained, &pass).with_selection(&own);
+        // Only the first greeting requests a comparison by numbers.
+        let numbers_link = if is_rest { None } else { link.as_ref() };
+        hello.request = numbers_link.map(|link| link.request.clone()).unwrap_or_default();
         write(&mut stream, hello.clone()).await?;
         let answer: Hello = read_with_timeout(&mut stream).await?;
         if !pass.accepts(&answer.proof) {
@@ -150,14 +151,13 @@ pub(super) async fn ask(
         }
         ended.window = answer.window();
         ended.wants_retained = answer.wants_retained;
-        match link {
+        match numbers_link {
             Some(link) if !hello.request.is_empty() && !answer.request.is_empty() => {
                 own = Remembered::default();
                 sent_retained_ids =
                     Some(by_numbers::compare(&mut stream, link, (answer.request, window), ended).await?);
                 if ended.has_more_lines() {
-                    // `terms` is known from the second exchange of a sweep on.
-                    if sweep.terms.is_some() {
+                    if !sweep.is_first_exchange() {
                         return stream.close().await;
                     }
                     // The first exchange of a sweep fetches the unnumbered lines too, since an author wrote
@@ -179,19 +179,14 @@ pub(super) async fn ask(
     {
         own.leave_out_sent(&sent_retained_ids, link.began);
     }
-    let would_differ = ended.window.terms.map_or(!own.matches_v0_2, |terms| terms.budget < own.cost);
-    if sweep.terms.is_none() && would_differ && ended.by_numbers.is_none() {
-        // The sides would select different messages. The next exchange repeats this window on the peer's
-        // terms.
+    let has_compared_by_numbers = ended.by_numbers.is_some();
+    if sweep.is_first_exchange() && !has_compared_by_numbers && would_select_differently(&own, &ended.window)
+    {
+        // The next exchange repeats this window on the peer's terms.
         ended.until = sweep.from;
         return stream.close().await;
     }
-    own.end_at(ended.window.until);
-    own.leave_out_evicted(&answer.evicted);
-    let common = hello.common(&answer);
-    let has_retained = hello.wants_last(&answer);
-    ended.until = if has_retained { own.window.until } else { own.window.until.max(common) };
-    let entries = own.since(common, has_retained);
+    let entries = entries_to_compare(own, hello, &answer, ended);
     if let Some(mut side) = Initiator::new(hello, &answer, entries)? {
         if sweep.has_pushed || ended.has_pushed {
             side.push_nothing();
@@ -199,6 +194,28 @@ pub(super) async fn ask(
         run_steps(&mut stream, &mut side, ended).await?;
     }
     stream.close().await
+}
+
+/// Returns the initiator's entries that both greetings cover, and records in `ended` how far they reach.
+fn entries_to_compare(mut own: Remembered, hello: &Hello, answer: &Hello, ended: &mut Ended) -> Vec<Entry> {
+    own.end_at(ended.window.until);
+    own.leave_out_evicted(&answer.evicted);
+    let kept_by_both_since = hello.common(answer);
+    let both_want_retained = hello.wants_last(answer);
+    // Without retained values, there is nothing to compare before `kept_by_both_since`.
+    ended.until =
+        if both_want_retained { own.window.until } else { own.window.until.max(kept_by_both_since) };
+    own.since(kept_by_both_since, both_want_retained)
+}
+
+/// Whether a peer that has greeted with `peer_window` would select other messages than `own` has.
+fn would_select_differently(own: &Remembered, peer_window: &Window) -> bool {
+    match peer_window.terms {
+        // A peer without terms runs warren 0.2, and compares all its messages at once.
+        None => !own.matches_v0_2,
+        // The peer selects fewer messages if its budget is below the bytes that the room takes here.
+        Some(terms) => terms.budget < own.cost,
+    }
 }
 
 /// Sends the initiator's steps of a comparison by time, and adds the envelopes of the responses to `ended`.
@@ -212,11 +229,12 @@ async fn run_steps(
         let response = read_with_timeout(stream).await?;
         ended.envelopes.extend(side.receive(response)?);
     }
-    ended.has_pushed |= side.has_pushed();
+    ended.has_pushed |= side.has_reached_push_limit();
     Ok(())
 }
 
-/// Runs the responder's side of an exchange that a peer has begun with `hello`.
+/// Runs the responder's side of an exchange that a peer has begun with `hello`. It mirrors [`ask`]: if both
+/// sides request it, they compare by numbers and greet again, before they compare by time.
 pub(super) async fn respond(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     hello: &Hello,
@@ -229,10 +247,10 @@ pub(super) async fn respond(
     ended.window = hello.window();
     ended.wants_retained = hello.wants_retained;
     if let Some(link) = link {
-        let is_rest = !hello.request.is_empty() && !link.request.is_empty();
+        let compares_by_numbers = !hello.request.is_empty() && !link.request.is_empty();
         let mut sent_retained_ids = Vec::new();
-        if is_rest {
-            let mut answer = Hello::new(&topic, since, has_retained, &pass).with(&own);
+        if compares_by_numbers {
+            let mut answer = Hello::new(&topic, since, has_retained, &pass).with_selection(&own);
             answer.request.clone_from(&link.request);
             write(&mut stream, answer).await?;
             sent_retained_ids =
@@ -243,35 +261,36 @@ pub(super) async fn respond(
                 read => read?,
             };
         }
+        // The messages are selected on the peer's terms, but the answer states this node's own terms.
         let peer_window = hello.window();
-        let terms = own.window.terms;
-        let window = Window { until: peer_window.until, terms: peer_window.terms, ..own.window };
-        let most = peer_window.bytes + peer_window.step();
-        // Retained values that the peer does not want would only shorten the window.
-        let has_retained = has_retained && hello.wants_retained;
-        own = link
-            .get(&ended.room, ended.peer, Need::Window { window, most, has_retained, is_rest })
-            .await?
-            .own;
-        own.window.terms = terms;
-        if is_rest {
+        let own_terms = own.window.terms;
+        let need = Need::Window {
+            window: Window { until: peer_window.until, terms: peer_window.terms, ..own.window },
+            most: peer_window.bytes + peer_window.step(),
+            // Retained values that the peer does not want would only shorten the window.
+            has_retained: has_retained && hello.wants_retained,
+            is_rest: compares_by_numbers,
+        };
+        own = link.get(&ended.room, ended.peer, need).await?.own;
+        own.window.terms = own_terms;
+        if compares_by_numbers {
             own.leave_out_sent(&sent_retained_ids, link.began);
         }
     }
     let hello = &hello;
-    let mut answer = Hello::new(&topic, since, has_retained, &pass).with(&own);
-    let common = hello.common(&answer);
+    let mut answer = Hello::new(&topic, since, has_retained, &pass).with_selection(&own);
+    let kept_by_both_since = hello.common(&answer);
     ended.window = hello.window();
-    let is_complete = ended.window.from == Timestamp::default()
+    let spans_all_time = ended.window.from == Timestamp::default()
         && own.window.until == Timestamp::END
         && !ended.window.only_fetches;
     // A peer that has more than this node keeps repeats the window on this node's terms. So the exchange
     // counts as covering everything only if the peer's messages take less than half of this node's budget.
     ended.covers_everything =
-        is_complete && own.window.terms.is_none_or(|terms| ended.window.bytes < terms.budget / 2);
+        spans_all_time && own.window.terms.is_none_or(|terms| ended.window.bytes < terms.budget / 2);
     ended.until = if ended.covers_everything { Timestamp::END } else { Timestamp::default() };
     own.leave_out_evicted(&hello.evicted);
-    let entries = own.since(common, hello.wants_last(&answer));
+    let entries = own.since(kept_by_both_since, hello.wants_last(&answer));
     let mut side = Responder::new(&mut answer, hello, entries)?;
     write(&mut stream, answer).await?;
     // The initiator ends the exchange by closing the stream.

@@ -104,7 +104,7 @@ pub(crate) fn samples() -> Vec<Vec<u8>> {
         let room: Room = parsed("den");
         let mut own = offer(&history(&room, count), whole(), usize::MAX).own;
         own.evicted = vec![1; 16];
-        let hello = Hello::new(&room, Timestamp::default(), true, &Pass::default()).with(&own);
+        let hello = Hello::new(&room, Timestamp::default(), true, &Pass::default()).with_selection(&own);
         let side = Initiator::new(&hello, &hello, own.since(Timestamp::default(), true));
         let step = side.ok().flatten().and_then(|mut side| side.next_step()).unwrap_or_default();
         [hello.encode_length_delimited_to_vec(), step.encode_length_delimited_to_vec()].concat()

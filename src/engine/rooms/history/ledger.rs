@@ -56,7 +56,7 @@ pub(crate) struct Ledger {
     pub(crate) id: u64,
     pub(crate) counts: Counts,
     /// The ID and the final counts of each earlier start, the oldest first.
-    starts: Vec<(u64, Counts)>,
+    earlier_starts: Vec<(u64, Counts)>,
     /// One checkpoint for each neighbour, the most recently updated one last.
     checkpoints: Vec<(Author, Checkpoint)>,
     /// When this node first joined the room to stay, and not only for a client's visit. The first value
@@ -120,10 +120,10 @@ impl Ledger {
     /// Whether this run's line at `offset` came late: a later run of the same author has appended lines, and
     /// all of them before `offset`. No line after `late_offset` came late.
     pub(crate) fn was_overtaken(&self, (author, run): RunId, offset: u64) -> bool {
-        let is_before = |later| {
-            self.get((author, later)).is_some_and(|later| later.end_offset <= offset && later.next > 0)
+        let was_appended_before = |later_run| {
+            self.get((author, later_run)).is_some_and(|later| later.end_offset <= offset && later.next > 0)
         };
-        offset <= self.late_offset && self.run_order.after((author, run)).any(is_before)
+        offset <= self.late_offset && self.run_order.after((author, run)).any(was_appended_before)
     }
 
     /// The runs in memory, sorted by author and run.
@@ -145,14 +145,15 @@ impl Ledger {
     /// forgotten the run, or `Steady::MIN` if there is no such time. If a forgotten run has continued, and so
     /// has a new record, the floor applies only to the lines before the first one in that record.
     pub(crate) fn floor(&self, id: RunId, number: u32) -> Steady {
-        let first = || self.get(id)?.received_lines.iter().next();
-        match self.floors.until(id).max(self.disk_floors.until(id)) {
-            Some(last_written) if first().is_none_or(|span| number < span.first.number) => {
-                // A neighbour may have received the line a moment later than this node.
-                last_written.saturating_add(millis(GOSSIP_SPREAD_TIME))
-            }
-            _ => Steady::MIN,
+        let Some(last_written_at) = self.floors.until(id).max(self.disk_floors.until(id)) else {
+            return Steady::MIN;
+        };
+        let first_span = self.get(id).and_then(|run| run.received_lines.iter().next());
+        if first_span.is_some_and(|span| number >= span.first.number) {
+            return Steady::MIN;
         }
+        // A neighbour may have received the line a moment later than this node.
+        last_written_at.saturating_add(millis(GOSSIP_SPREAD_TIME))
     }
 
     /// Records the arrival of a numbered message.
@@ -185,29 +186,32 @@ impl Ledger {
             return appended;
         }
         let post = &appended.post;
-        let first = self.take_offsets(appended.lost_offsets());
+        // The lines that were lost before the post take the offsets from `first_offset` to `offset`.
+        let first_offset = self.take_offsets(appended.lost_offsets());
         let offset = self.take_offsets(if post.message.is_some() { post.lines } else { 0 });
         if appended.is_late && post.lines > 0 {
             self.late_offset = offset;
         }
         let next = post.place.after(post.lines);
         let length = self.counts.length;
-        // A run of 0 means an unnumbered message. `is_cut` means that the author has crashed during the run,
-        // which is recorded even if the run has no line.
-        if next.run != 0 && (next.number > 0 || post.is_cut) {
+        let is_numbered = next.run != 0;
+        // `is_cut` means that the author has crashed during the run, which is recorded even if the run has no
+        // line.
+        if is_numbered && (next.number > 0 || post.is_cut) {
             let run = self.run_of(post);
             // `since_join` marks the part of a run that was written while this node was in the room, so that
             // missing lines of it count as lost.
-            if length > first && (appended.was_listening || !post.is_earlier()) {
+            let has_taken_offsets = length > first_offset;
+            if has_taken_offsets && (appended.was_listening || !post.is_earlier()) {
                 let number = post.place.before(appended.gap).number.max(run.next);
-                let heard = run.since_join.get_or_insert(PartSinceJoin {
-                    offset: first,
+                let part = run.since_join.get_or_insert(PartSinceJoin {
+                    offset: first_offset,
                     number,
                     written_until: appended.written_by,
                 });
-                heard.written_until = heard.written_until.max(appended.written_by);
+                part.written_until = part.written_until.max(appended.written_by);
             }
-            run.note_unseen_start(&appended, first);
+            run.note_unseen_start(&appended, first_offset);
             run.next = run.next.max(next.number);
             run.end_offset = length;
             run.nick = post.nick.clone();
@@ -225,7 +229,7 @@ impl Ledger {
     /// Returns the current counts if `id` names this start of the node, or the final counts of an earlier
     /// start.
     pub(crate) fn counts_of(&self, id: u64) -> Option<Counts> {
-        let earlier = self.starts.iter().find(|(other, _)| *other == id).map(|(_, counts)| *counts);
+        let earlier = self.earlier_starts.iter().find(|(other, _)| *other == id).map(|(_, counts)| *counts);
         earlier.or((id == self.id).then_some(self.counts))
     }
 
@@ -259,19 +263,20 @@ impl Ledger {
     /// `next` is `Some`, with a timestamp that has no meaning.
     pub(crate) fn changed(&self, after: u64, since: Steady) -> Found {
         let changed = || self.runs().filter(|run| run.last_change > after && run.last_written_at >= since);
-        let mut counts: Vec<u64> = changed().map(|run| run.last_change).collect();
-        let is_cut = counts.len() > limits::QUERY_RUNS;
-        let end = if is_cut {
-            counts.sort_unstable();
-            counts[limits::QUERY_RUNS]
+        let mut change_counts: Vec<u64> = changed().map(|run| run.last_change).collect();
+        let has_more = change_counts.len() > limits::QUERY_RUNS;
+        let first_change_of_next_page = if has_more {
+            change_counts.sort_unstable();
+            change_counts[limits::QUERY_RUNS]
         } else {
             u64::MAX
         };
-        let runs = changed().filter(|run| run.last_change < end).cloned().collect();
-        Found { runs, next: is_cut.then(Timestamp::default), ..Found::default() }
+        let runs = changed().filter(|run| run.last_change < first_change_of_next_page).cloned().collect();
+        Found { runs, next: has_more.then(Timestamp::default), ..Found::default() }
     }
 
-    /// Whether there are enough runs to justify [`Self::prune`], which scans all runs and all messages.
+    /// Whether there are enough runs to justify [`Self::prune`], which scans all runs and all messages. They
+    /// have to exceed the limit, or what remained the last time, by an eighth.
     pub(crate) fn is_crowded(&self) -> bool {
         self.runs.len() > self.runs_after_prune.max(limits::RUNS) / 8 * 9
     }
@@ -287,18 +292,19 @@ impl Ledger {
                 is_needed[at] = true;
             }
         }
-        let mut ends: Vec<u64> = self.runs().map(|run| run.end_offset).collect();
-        let Some(surplus) = ends.len().checked_sub(limits::RUNS) else { return Steady::MIN };
-        ends.sort_unstable();
-        let last = ends[surplus];
+        let mut end_offsets: Vec<u64> = self.runs().map(|run| run.end_offset).collect();
+        let Some(surplus) = end_offsets.len().checked_sub(limits::RUNS) else { return Steady::MIN };
+        end_offsets.sort_unstable();
+        let max_dropped_end = end_offsets[surplus];
         let mut is_needed = is_needed.into_iter();
         let mut last_written = Steady::MIN;
         self.runs.retain(|_, run| {
-            let stays = is_needed.next() == Some(true) || run.end_offset > last;
+            let stays = is_needed.next() == Some(true) || run.end_offset > max_dropped_end;
             if !stays {
                 last_written = last_written.max(run.last_written_at);
                 self.forgotten_end = self.forgotten_end.max(run.end_offset);
-                if !is_stored && run.received_lines.iter().next().is_some() {
+                let has_lines = run.received_lines.iter().next().is_some();
+                if !is_stored && has_lines {
                     self.floors.raise(run.id(), run.last_written_at);
                 }
             }

@@ -160,6 +160,8 @@ impl History {
         }
     }
 
+    /// Adds a message unless its timestamp is before `since`, and expires the room's messages before that
+    /// time.
     fn add(&mut self, room: &Room, entry: Entry, since: Timestamp) -> bool {
         if entry.time < since {
             return false;
@@ -175,7 +177,7 @@ impl History {
         let log = self.logs.get_or_insert(room.clone(), Log::default());
         // A numbered message (its `run` is not 0) skips the check for eviction: the ledger knows which
         // numbers have arrived, and an author's timestamps can go back.
-        let was_evicted = entry.place.run == 0 && entry.time <= log.floor(entry.author);
+        let was_evicted = entry.place.run == 0 && entry.time <= log.evicted_until(entry.author);
         let is_new = if was_evicted { false } else { log.insert(entry) };
         self.evict_excess();
         is_new
@@ -195,7 +197,7 @@ impl History {
     }
 
     fn evict_excess(&mut self) {
-        while self.message_cost() > self.message_bytes()
+        while self.message_cost() > self.message_budget()
             && let Some(largest) = self.logs.values_mut().max_by_key(|log| log.cost())
         {
             // Each eviction scans the whole log, so it removes many messages at once.
@@ -205,10 +207,11 @@ impl History {
 
     /// Returns the bytes that the messages of all rooms may take. Together with the retained values, they
     /// exceed the budget by a quarter at most.
-    fn message_bytes(&self) -> usize {
+    fn message_budget(&self) -> usize {
         let entries: usize = self.logs.values().map(|log| log.entries.len()).sum();
-        let taken = self.retained_cost().saturating_sub(self.keep.bytes / 4).max(self.reserved);
-        self.keep.bytes.saturating_sub(taken + entries * UNCOUNTED_BYTES).min(self.max_message_cost)
+        let retained_excess = self.retained_cost().saturating_sub(self.keep.bytes / 4);
+        let unavailable = retained_excess.max(self.reserved) + entries * UNCOUNTED_BYTES;
+        self.keep.bytes.saturating_sub(unavailable).min(self.max_message_cost)
     }
 
     /// Records the offset at which a message was appended to the room's log.
@@ -302,12 +305,13 @@ impl History {
 
     /// Returns the room and the envelope of each message and retained value, without duplicates.
     pub fn stored(&self) -> impl Iterator<Item = (Room, Arc<[u8]>)> {
-        let is_missing = |room: &Room, entry: &Entry| {
-            let at = self.logs.get(room).and_then(|log| Some((log, log.find(entry.time, &entry.id).ok()?)));
-            at.is_none_or(|(log, at)| log.entries[at].data.is_none())
+        let is_only_retained = |room: &Room, entry: &Entry| {
+            let Some(log) = self.logs.get(room) else { return true };
+            let Ok(at) = log.find(entry.time, &entry.id) else { return true };
+            log.entries[at].data.is_none()
         };
-        let retained = entries(&self.retained).filter(move |(room, entry)| is_missing(room, entry));
-        let messages = entries(&self.logs).chain(retained);
+        let retained = all_entries(&self.retained).filter(move |(room, entry)| is_only_retained(room, entry));
+        let messages = all_entries(&self.logs).chain(retained);
         messages.filter_map(|(room, entry)| Some((room.clone(), entry.data.clone()?)))
     }
 
@@ -328,6 +332,7 @@ impl History {
             // An evicted message may have had a timestamp in the future, but it was written no later than
             // now.
             log.evicted = log.evicted.min(confirmed.unwrap_or(Timestamp::END));
+            // Once stored messages expire, the evicted ones count as expired too.
             if log.remove_if(&mut |entry, _| entry.arrived < since) > 0 {
                 log.evicted = Timestamp::default();
             }
@@ -344,7 +349,7 @@ impl History {
     }
 }
 
-fn entries(logs: &FlatMap<Room, Log>) -> impl Iterator<Item = (&Room, &Entry)> {
+fn all_entries(logs: &FlatMap<Room, Log>) -> impl Iterator<Item = (&Room, &Entry)> {
     logs.iter().flat_map(|(room, log)| log.entries.iter().map(move |entry| (room, entry)))
 }
 
@@ -354,7 +359,7 @@ impl Log {
     }
 
     /// Returns the timestamp up to which an author's messages were evicted.
-    fn floor(&self, author: Author) -> Timestamp {
+    fn evicted_until(&self, author: Author) -> Timestamp {
         self.authors.get(&author).map(|share| share.evicted_until).unwrap_or_default()
     }
 
@@ -369,7 +374,11 @@ impl Log {
     /// Returns the entries after a bookmark, which is the timestamp and ID of the last entry that a reader
     /// has got.
     fn entries_after(&self, (time, id): &Bookmark) -> Iter<'_, Entry> {
-        self.entries.range(self.find(*time, id).map_or_else(|at| at, |at| at + 1)..)
+        let start = match self.find(*time, id) {
+            Ok(at) => at + 1,
+            Err(at) => at,
+        };
+        self.entries.range(start..)
     }
 
     /// Returns the bytes that the log has allocated. An `Arc` has two counters.
@@ -385,7 +394,7 @@ impl Log {
     fn insert(&mut self, entry: Entry) -> bool {
         let Err(at) = self.find(entry.time, &entry.id) else { return false };
         let share = self.authors.entry(entry.author).or_default();
-        let size = size(&entry);
+        let size = entry.size();
         share.entries += 1;
         share.bytes += size;
         self.bytes += size;
@@ -415,7 +424,7 @@ impl Log {
     fn expire(&mut self, since: Timestamp) {
         let count = self.count_before(since);
         for entry in self.entries.drain(..count) {
-            let size = size(&entry);
+            let size = entry.size();
             self.bytes -= size;
             if let Some(share) = self.authors.get_mut(&entry.author) {
                 share.entries -= 1;
@@ -435,17 +444,13 @@ impl Log {
     /// Drops the envelope of the entry at an index, and keeps its ID.
     fn drop_data(&mut self, at: usize) {
         let entry = &mut self.entries[at];
-        let size = size(entry);
+        let size = entry.size();
         entry.data = None;
         self.bytes -= size;
         if let Some(share) = self.authors.get_mut(&entry.author) {
             share.bytes -= size;
         }
     }
-}
-
-fn size(entry: &Entry) -> usize {
-    entry.data.as_ref().map_or(0, |data| data.len())
 }
 
 #[cfg(test)]

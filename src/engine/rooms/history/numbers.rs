@@ -88,12 +88,14 @@ pub(crate) fn decode_request(mut bytes: &[u8], ledger: &Ledger, now: Steady) -> 
 /// query.
 pub(crate) fn encode_runs(found: &Found, end: Checkpoint, peer: Author, now: Steady) -> Vec<u8> {
     // If the list is cut short, its checkpoint is that of its last change.
-    let latest = if found.next.is_some() { found.runs.iter().map(|run| run.last_change).max() } else { None };
+    let last_listed_change =
+        if found.next.is_some() { found.runs.iter().map(|run| run.last_change).max() } else { None };
+    let has_more_runs = last_listed_change.is_some();
     let mut bytes = Vec::new();
-    write_varints(&mut bytes, &[end.id, latest.unwrap_or(end.changes), latest.is_some().into()]);
+    write_varints(&mut bytes, &[end.id, last_listed_change.unwrap_or(end.changes), has_more_runs.into()]);
     for run in &found.runs {
         let (author, id) = run.id();
-        let [chat, data] = run.bytes;
+        let [chat_bytes, other_bytes] = run.bytes;
         // All runs have to fit into one step, so the number of spans of each run is limited.
         let mut received_lines = run.received_lines.clone();
         // This merges spans if there are too many, so the list may include lines that never arrived. With
@@ -104,7 +106,7 @@ pub(crate) fn encode_runs(found: &Found, end: Checkpoint, peer: Author, now: Ste
         }
         write_varints(
             &mut bytes,
-            &[author, id, age(run.began, now), chat, data, received_lines.iter().count() as u64],
+            &[author, id, age(run.began, now), chat_bytes, other_bytes, received_lines.iter().count() as u64],
         );
         for span in received_lines.iter() {
             write_varints(&mut bytes, &[span.first.number.into(), span.lines.into()]);
@@ -123,21 +125,25 @@ pub(super) fn decode_runs_header(bytes: &mut &[u8]) -> Option<(Checkpoint, bool)
 pub(crate) fn decode_runs(mut bytes: &[u8], now: Steady) -> Vec<Offered> {
     let bytes = &mut bytes;
     let mut runs = Vec::<Offered>::new();
+    // Skip the header.
     decode_runs_header(bytes);
-    while let Some([author, run, age, chat, data, count]) = varints(bytes)
+    while let Some([author, run, age, chat_bytes, other_bytes, span_count]) = varints(bytes)
         && runs.len() < limits::QUERY_RUNS
     {
         let id = (author, run);
         let mut received_lines = Spans::default();
         received_lines.set_run(run);
-        for [number, lines] in (0..count).map_while(|_| varints(bytes)) {
+        for [number, lines] in (0..span_count).map_while(|_| varints(bytes)) {
             received_lines.cover(
                 Span { first: SequenceNumber { run, number: number as u32 }, lines: lines as u32 },
                 u32::MAX,
             );
         }
         if let Err(at) = runs.binary_search_by_key(&id, |other| other.id) {
-            runs.insert(at, Offered { id, began: time_of(age, now), bytes: [chat, data], received_lines });
+            runs.insert(
+                at,
+                Offered { id, began: time_of(age, now), bytes: [chat_bytes, other_bytes], received_lines },
+            );
         }
     }
     runs
@@ -164,48 +170,63 @@ pub(crate) fn wants<'a>(
     budget: u64,
     interest: &dyn Fn(&Offered) -> Interest<'a>,
 ) -> Vec<Want> {
-    // A binary search for the largest size to which the runs can be capped so that all fit.
-    let mut share_cap = 0;
-    for bit in (0..=budget.max(1).ilog2()).rev() {
-        let shares = runs.iter().flat_map(|run| run.bytes).map(|bytes| bytes.min(share_cap | 1 << bit));
-        if shares.fold(0, u64::saturating_add) <= budget {
-            share_cap |= 1 << bit;
-        }
-    }
+    let share_cap = share_cap(runs, budget);
     let mut wants = Vec::new();
     for run in runs {
         let Interest { received_lines, needed_from_number, since } = interest(run);
         // The first line number from which on the run's chat fits the cap, and the same for its other lines.
-        let [chat, data] =
+        let [chat_fits_from, other_fits_from] =
             run.bytes.map(|bytes| run.first_number_that_fits(bytes, share_cap).min(needed_from_number));
-        let all = chat.max(data);
-        // Three ranges: where only chat fits the budget, where all lines fit, and the needed lines. A run
-        // without chat skips the first.
+        let all_fit_from = chat_fits_from.max(other_fits_from);
+        // The run is divided into three parts: where only chat fits the budget, where all lines fit, and the
+        // needed lines. A run without chat skips the first.
         let parts = [
-            (chat..all, true, since),
-            (all..needed_from_number, false, since),
-            (needed_from_number..u32::MAX, false, Steady::MIN),
+            Want { run: run.id, numbers: chat_fits_from..all_fit_from, is_chat: true, since },
+            Want { run: run.id, numbers: all_fit_from..needed_from_number, is_chat: false, since },
+            Want { run: run.id, numbers: needed_from_number..u32::MAX, is_chat: false, since: Steady::MIN },
         ];
-        for (part, is_chat, since) in parts.into_iter().skip(usize::from(run.bytes[0] == 0)) {
-            for offered in run.received_lines.iter().map(Span::numbers) {
-                let mut start = offered.start.max(part.start);
-                let end = offered.end.min(part.end);
-                // Want the parts of `start..end` that lie between this node's own spans. The empty span at
-                // `end` yields the part after the last of them.
-                let own = received_lines.into_iter().flat_map(Spans::iter).map(Span::numbers);
-                for own in own.chain(std::iter::once(end..end)) {
-                    let numbers = start..own.start.min(end);
-                    start = start.max(own.end);
-                    if !numbers.is_empty() {
-                        wants.push(Want { run: run.id, numbers, is_chat, since });
-                    }
-                }
-            }
+        let [chat_bytes, _] = run.bytes;
+        for part in parts.into_iter().skip(usize::from(chat_bytes == 0)) {
+            push_missing(&mut wants, &part, &run.received_lines, received_lines);
         }
     }
     wants
 }
 
+/// Returns the largest size to which the chat and the other messages of each run can be capped so that all
+/// fit into the budget. This is a binary search, which decides one bit of the result in each round.
+fn share_cap(runs: &[Offered], budget: u64) -> u64 {
+    let mut share_cap = 0;
+    for bit in (0..=budget.max(1).ilog2()).rev() {
+        let candidate: u64 = share_cap | 1 << bit;
+        let capped_sizes = runs.iter().flat_map(|run| run.bytes).map(|bytes| bytes.min(candidate));
+        if capped_sizes.fold(0, u64::saturating_add) <= budget {
+            share_cap = candidate;
+        }
+    }
+    share_cap
+}
+
+/// Adds a want for each range within `part` that the neighbour has and this node lacks. If the neighbour has
+/// the lines 0..10 and this node has 3..5, those are 0..3 and 5..10.
+fn push_missing(wants: &mut Vec<Want>, part: &Want, offered_lines: &Spans, own_lines: Option<&Spans>) {
+    for offered in offered_lines.iter().map(Span::numbers) {
+        let mut start = offered.start.max(part.numbers.start);
+        let end = offered.end.min(part.numbers.end);
+        // The missing lines lie between this node's own spans. The empty span at `end` yields those after the
+        // last of them.
+        let own_spans = own_lines.into_iter().flat_map(Spans::iter).map(Span::numbers);
+        for own in own_spans.chain(std::iter::once(end..end)) {
+            let numbers = start..own.start.min(end);
+            start = start.max(own.end);
+            if !numbers.is_empty() {
+                wants.push(Want { numbers, ..*part });
+            }
+        }
+    }
+}
+
+/// Encodes the first [`MAX_WANTS`] wants. Nothing up to the timestamp `after` is wanted.
 pub(crate) fn encode_wants(wants: &[Want], after: Timestamp, now: Steady) -> Vec<u8> {
     let mut bytes = Vec::new();
     write_varints(&mut bytes, &[after.bits()]);
@@ -245,15 +266,18 @@ impl Offered {
     /// Estimates the number of the first line to fetch, so that the lines from there on take `share_cap` bytes.
     /// All lines together take `bytes`.
     fn first_number_that_fits(&self, bytes: u64, share_cap: u64) -> u32 {
-        let (lines, end) = self
-            .received_lines
-            .iter()
-            .fold((0, 0), |(lines, _), span| (lines + span.lines, span.numbers().end));
-        if bytes > share_cap {
-            end.saturating_sub(u64::from(lines).saturating_mul(share_cap).div_ceil(bytes) as u32)
-        } else {
-            0
+        let mut line_count: u32 = 0;
+        let mut end: u32 = 0;
+        for span in self.received_lines.iter() {
+            line_count += span.lines;
+            end = span.numbers().end;
         }
+        if bytes <= share_cap {
+            return 0;
+        }
+        // All lines are assumed to have the same size.
+        let fitting_lines = u64::from(line_count).saturating_mul(share_cap).div_ceil(bytes);
+        end.saturating_sub(fitting_lines as u32)
     }
 }
 

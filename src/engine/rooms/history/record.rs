@@ -115,7 +115,8 @@ pub(crate) struct Extent {
 impl Extent {
     /// Whether a line without a number may have been evicted.
     pub(crate) fn covers(&self, entry: &Entry) -> bool {
-        Some(entry.shown_ms() as i64) <= self.unnumbered.until(entry.run())
+        let evicted_until_ms = self.unnumbered.until(entry.run());
+        evicted_until_ms.is_some_and(|until_ms| entry.shown_ms() as i64 <= until_ms)
     }
 }
 

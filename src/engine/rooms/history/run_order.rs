@@ -7,6 +7,10 @@
 //! first. Then the ages of the runs decide, and last the IDs. A message travels with its age, to which each
 //! node adds the time for which it has held the message. The age is *exact* if none of them has restarted
 //! meanwhile.
+//!
+//! For example, an author begins a run with the ID 900, restarts with its clock set back, and begins one with
+//! the ID 400. By their IDs, 400 would come first. But the posts of 400 name 900 as ended, so 900 comes
+//! first. Without that ending, the greater age of 900 would show the same.
 
 use std::ops::Range;
 
@@ -92,6 +96,7 @@ impl RunOrder {
             }
             order.insert(order.runs.len(), RunTimes::stored(id, began));
         }
+        // A stored order replaces the one that the IDs gave.
         while let [author, count, rest @ ..] = words
             && let Some((runs, rest)) = rest.split_at_checked(*count as usize)
         {
@@ -112,8 +117,9 @@ impl RunOrder {
         let mut words = Vec::new();
         for known in self.runs.chunk_by(|one, other| one.author == other.author) {
             let author = known[0].author;
-            let stored = &stored[stored.partition_point(|(id, _)| id.0 < author)
-                ..stored.partition_point(|(id, _)| id.0 <= author)];
+            let author_start = stored.partition_point(|((other, _), _)| *other < author);
+            let author_end = stored.partition_point(|((other, _), _)| *other <= author);
+            let stored = &stored[author_start..author_end];
             let is_stored = |run: &u64| stored.binary_search_by_key(run, |(id, _)| id.1).is_ok();
             let runs: Vec<_> = known.iter().map(|known| known.run).filter(is_stored).collect();
             let is_order_implied = runs.is_sorted() && stored.is_sorted_by_key(|(_, began)| began);
@@ -126,7 +132,7 @@ impl RunOrder {
     }
 
     /// Updates the times and the position of a post's run from the age of the post.
-    fn note(&mut self, post: &Post) {
+    fn note_post(&mut self, post: &Post) {
         let new = RunTimes::from_post(post);
         if new.run == 0 {
             return;
@@ -143,16 +149,18 @@ impl RunOrder {
     pub(crate) fn note_endings(&mut self, post: &Post, goodbyes: &[Post]) {
         let author = author_of(&post.author);
         let mut successor = post.place.run;
-        self.note(post);
+        self.note_post(post);
         for goodbye in goodbyes.iter().rev() {
-            self.note(goodbye);
+            self.note_post(goodbye);
             let run = goodbye.place.run;
             let Some(at) = self.position((author, run)) else { return };
             // An author's first line begins a new run, so a post from before that line is in a run that stays
             // empty. Such a run does not replace a known successor that has lines.
-            let is_empty = successor == post.place.run && post.place.after(post.lines).number == 0;
-            let known = self.position((author, self.runs[at].successor));
-            if !is_empty || known.is_none_or(|known| self.runs[known].active_until == Steady::MIN) {
+            let is_successor_empty = successor == post.place.run && post.place.after(post.lines).number == 0;
+            let known_successor = self.position((author, self.runs[at].successor));
+            let known_successor_has_lines =
+                known_successor.is_some_and(|index| self.runs[index].active_until != Steady::MIN);
+            if !(is_successor_empty && known_successor_has_lines) {
                 self.runs[at].successor = successor;
             }
             successor = run;
@@ -166,19 +174,23 @@ impl RunOrder {
         let Some(at) = self.position(id) else { return };
         let runs = &self.runs;
         let run = &self.runs[at];
-        if runs[start..at].iter().all(|before| run.evidence_to_precede(before).is_none())
-            && runs[at + 1..end].iter().all(|behind| behind.evidence_to_precede(run).is_none())
-        {
+        let is_contradicted = runs[start..at].iter().any(|before| run.evidence_to_precede(before).is_some())
+            || runs[at + 1..end].iter().any(|behind| behind.evidence_to_precede(run).is_some());
+        if !is_contradicted {
             return;
         }
-        // Evidence can be contradictory. Each step picks the run that has the weakest evidence against being
-        // next.
+        // A selection sort. Evidence can be contradictory, so each step picks the run that has the weakest
+        // evidence against being next.
         for next in start..end {
-            let rest = &self.runs[next..end];
-            let objection =
-                |at: &usize| rest.iter().filter_map(|other| other.evidence_to_precede(&rest[*at])).max();
-            let free = (0..rest.len()).find(|at| objection(at).is_none());
-            if let Some(chosen @ 1..) = free.or_else(|| (0..rest.len()).min_by_key(objection)) {
+            let unsorted = &self.runs[next..end];
+            // The strongest evidence that another unsorted run precedes the one at this index.
+            let objection = |at: &usize| {
+                unsorted.iter().filter_map(|other| other.evidence_to_precede(&unsorted[*at])).max()
+            };
+            let unopposed = (0..unsorted.len()).find(|at| objection(at).is_none());
+            let chosen = unopposed.or_else(|| (0..unsorted.len()).min_by_key(objection));
+            // The run at index 0 is in its place already.
+            if let Some(chosen @ 1..) = chosen {
                 let run = self.runs.remove(next + chosen);
                 self.runs.insert(next, run);
                 self.has_changed = true;
@@ -242,29 +254,29 @@ impl RunOrder {
     /// Returns the index for a new run: just after the author's last run that seems earlier.
     fn index_for(&self, new: &RunTimes) -> usize {
         let Range { start, end } = self.indices_of(new.author);
-        (start..end).rfind(|at| self.runs[*at].precedes(new)).map_or(start, |at| at + 1)
+        (start..end).rfind(|at| self.runs[*at].seems_earlier(new)).map_or(start, |at| at + 1)
     }
 
     /// Inserts a run. If the author or the room then has too many, an old run is forgotten.
     fn insert(&mut self, at: usize, new: RunTimes) {
         self.runs.insert(at, new);
-        self.note_change(new.author);
-        let known = self.indices_of(new.author);
-        if known.len() > ORDERED_RUNS {
-            self.runs.remove(known.start);
-        } else if self.runs.len() >= limits::RUNS
-            && let Some(oldest) =
-                (0..self.runs.len()).filter(|at| !known.contains(at)).min_by_key(|at| self.runs[*at].latest())
-        {
-            self.note_change(self.runs[oldest].author);
-            self.runs.remove(oldest);
+        self.note_rank_change(new.author);
+        let author_indices = self.indices_of(new.author);
+        if author_indices.len() > ORDERED_RUNS {
+            self.runs.remove(author_indices.start);
+        } else if self.runs.len() >= limits::RUNS {
+            let of_other_authors = (0..self.runs.len()).filter(|at| !author_indices.contains(at));
+            if let Some(oldest) = of_other_authors.min_by_key(|at| self.runs[*at].latest_known_time()) {
+                self.note_rank_change(self.runs[oldest].author);
+                self.runs.remove(oldest);
+            }
         }
         debug_assert!(self.runs.is_sorted_by_key(|known| known.author));
     }
 
     /// Notes that adding or removing a run may change an author's ranks. While the author's IDs are in order,
     /// each rank is just the run's ID, and so cannot change.
-    fn note_change(&mut self, author: Author) {
+    fn note_rank_change(&mut self, author: Author) {
         self.has_changed |= !self.runs[self.indices_of(author)].is_sorted_by_key(|known| known.run);
     }
 }
@@ -310,18 +322,18 @@ impl RunTimes {
         self.active_until = self.active_until.max(other.active_until);
         self.is_exact |= other.is_exact;
         self.was_live |= other.was_live;
-        self.began_by_author_ms = self
-            .began_by_author_ms
-            .map(|shown| other.began_by_author_ms.map_or(shown, |other| other.min(shown)));
+        if let (Some(own_ms), Some(other_ms)) = (self.began_by_author_ms, other.began_by_author_ms) {
+            self.began_by_author_ms = Some(own_ms.min(other_ms));
+        }
     }
 
-    fn latest(&self) -> Steady {
+    fn latest_known_time(&self) -> Steady {
         self.began.max(self.active_until)
     }
 
     /// Whether this run was still active after `other` had begun. It allows a margin, because an exact age
     /// leaves out the time for which a post was in transit.
-    fn was_alive_after(&self, other: &RunTimes) -> bool {
+    fn was_active_after(&self, other: &RunTimes) -> bool {
         let transit_margin = if self.shares_clock(other) { CLOCKS_AGREE } else { GOSSIP_SPREAD_TIME };
         self.active_until > other.began.saturating_add(millis(transit_margin))
     }
@@ -331,29 +343,38 @@ impl RunTimes {
         // `other` may be older than it seems: if it comes from the disk, or if only its age is inexact, since
         // the member that reported it may have been off. The inexact age still counts if this run `was_live`,
         // or if the IDs are days apart, because such IDs are even less reliable.
-        let are_near =
+        let are_ids_near =
             Timestamp::from_bits(self.run).is_near(Timestamp::from_bits(other.run), CLOCK_SET_BACK);
-        let is_doubtful = other.is_stored || (self.is_exact && !other.is_exact && !self.was_live && are_near);
-        self.began.saturating_add(millis(GOSSIP_SPREAD_TIME)) < other.began
-            && !is_doubtful
-            && !self.shares_clock(other)
+        let is_only_other_inexact = self.is_exact && !other.is_exact;
+        let trusts_inexact_age = self.was_live || !are_ids_near;
+        let is_other_age_doubtful = other.is_stored || (is_only_other_inexact && !trusts_inexact_age);
+        let began_clearly_earlier = self.began.saturating_add(millis(GOSSIP_SPREAD_TIME)) < other.began;
+        // If the runs share a clock, that clock decides instead.
+        began_clearly_earlier && !is_other_age_doubtful && !self.shares_clock(other)
     }
 
     /// Whether both runs were dated by a confirmed clock that was not set in between: the author's clock
     /// differs from this node's steady time by about the same offset in both.
     fn shares_clock(&self, other: &RunTimes) -> bool {
-        let offset = |run: &RunTimes| Some(run.began_by_author_ms? - run.began);
-        offset(self).zip(offset(other)).is_some_and(|(one, other)| (one - other).abs() < millis(CLOCKS_AGREE))
+        let clock_offset = |run: &RunTimes| Some(run.began_by_author_ms? - run.began);
+        match (clock_offset(self), clock_offset(other)) {
+            (Some(own_offset), Some(other_offset)) => {
+                (own_offset - other_offset).abs() < millis(CLOCKS_AGREE)
+            }
+            _ => false,
+        }
     }
 
     /// Whether nothing reliable puts this run before `other`. Lines that waited for a connection all get the
     /// age of their arrival, and the IDs mean nothing if the author's clock was set between the runs.
     fn is_order_uncertain(&self, other: &RunTimes) -> bool {
-        let offset = |run: &RunTimes| Timestamp::from_bits(run.run).ms().cast_signed() - run.began;
-        let was_set =
-            (offset(self) - offset(other)).abs() > millis(CLOCKS_AGREE) && !self.shares_clock(other);
-        let came_together = self.active_until.saturating_add(millis(GOSSIP_SPREAD_TIME)) >= other.latest();
-        self.successor == 0 && came_together && was_set && !other.was_live
+        let id_offset = |run: &RunTimes| Timestamp::from_bits(run.run).ms().cast_signed() - run.began;
+        let was_clock_set =
+            (id_offset(self) - id_offset(other)).abs() > millis(CLOCKS_AGREE) && !self.shares_clock(other);
+        let arrived_together =
+            self.active_until.saturating_add(millis(GOSSIP_SPREAD_TIME)) >= other.latest_known_time();
+        let has_known_successor = self.successor != 0;
+        !has_known_successor && arrived_together && was_clock_set && !other.was_live
     }
 
     /// Returns the strongest evidence that this run precedes `other`, if there is any.
@@ -362,9 +383,9 @@ impl RunTimes {
             None
         } else if self.successor == other.run {
             Some(Evidence::Ending)
-        } else if !self.precedes(other) {
+        } else if !self.seems_earlier(other) {
             None
-        } else if other.was_alive_after(self) {
+        } else if other.was_active_after(self) {
             Some(Evidence::ExactAge)
         } else {
             self.seems_older(other).then_some(Evidence::Age)
@@ -372,20 +393,30 @@ impl RunTimes {
     }
 
     /// Whether this run seems to precede `other` by their times, or failing that by their IDs.
-    fn precedes(&self, other: &RunTimes) -> bool {
-        match (other.was_alive_after(self), self.was_alive_after(other)) {
-            (true, false) => true,
-            (false, true) => false,
-            (false, false) if self.seems_older(other) => true,
-            (false, false) if other.seems_older(self) => false,
-            // The author's clock is preferred to the IDs, which run ahead of it for a while after a crash.
-            _ if self.shares_clock(other) => {
-                (self.began_by_author_ms, self.run) < (other.began_by_author_ms, other.run)
+    fn seems_earlier(&self, other: &RunTimes) -> bool {
+        let is_other_active_later = other.was_active_after(self);
+        let is_self_active_later = self.was_active_after(other);
+        // If just one run was active after the other had begun, it is the later one.
+        if is_other_active_later != is_self_active_later {
+            return is_other_active_later;
+        }
+        let seem_to_overlap = is_other_active_later && is_self_active_later;
+        if !seem_to_overlap {
+            if self.seems_older(other) {
+                return true;
             }
-            // The runs seem to overlap, which only a delayed post can cause. A delay distorts the middle of a
-            // run least.
-            (true, true) => self.began.midpoint(self.active_until) < other.began.midpoint(other.active_until),
-            _ => self.run < other.run,
+            if other.seems_older(self) {
+                return false;
+            }
+        }
+        if self.shares_clock(other) {
+            // The author's clock is preferred to the IDs, which run ahead of it for a while after a crash.
+            (self.began_by_author_ms, self.run) < (other.began_by_author_ms, other.run)
+        } else if seem_to_overlap {
+            // Only a delayed post can cause an overlap. A delay distorts the middle of a run least.
+            self.began.midpoint(self.active_until) < other.began.midpoint(other.active_until)
+        } else {
+            self.run < other.run
         }
     }
 }

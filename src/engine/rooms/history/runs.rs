@@ -148,11 +148,15 @@ impl Run {
     /// Updates `unseen` for a post that is appended at `offset`. If the post is itself one of the unseen
     /// lines and has arrived late, only the lines before it remain unseen.
     pub(crate) fn note_unseen_start(&mut self, Appended { post, unseen_until, .. }: &Appended, offset: u64) {
-        let lines = post.place.number;
+        let lines_before_post = post.place.number;
         let unseen = match self.unseen {
-            None => unseen_until.map(|until| UnseenStart { offset, lines, until }),
-            Some(known) if lines >= known.lines => Some(known),
-            Some(known) => Some(UnseenStart { lines, until: known.until.min(post.written.at), ..known }),
+            None => unseen_until.map(|until| UnseenStart { offset, lines: lines_before_post, until }),
+            Some(known) if lines_before_post >= known.lines => Some(known),
+            Some(known) => Some(UnseenStart {
+                lines: lines_before_post,
+                until: known.until.min(post.written.at),
+                ..known
+            }),
         };
         self.unseen = unseen.filter(|unseen| unseen.lines > 0);
     }
@@ -170,11 +174,16 @@ impl Run {
         self.time = self.time.max(other.time);
         self.end = self.end.max(other.end);
         self.unseen = self.unseen.into_iter().chain(other.unseen).min_by_key(|unseen| unseen.lines);
-        self.since_join =
-            self.since_join.into_iter().chain(other.since_join).reduce(|one, other| PartSinceJoin {
-                written_until: one.written_until.max(other.written_until),
-                ..if one.offset <= other.offset { one } else { other }
-            });
+        self.since_join = match (self.since_join, other.since_join) {
+            (Some(own_part), Some(other_part)) => {
+                let earlier = if own_part.offset <= other_part.offset { own_part } else { other_part };
+                Some(PartSinceJoin {
+                    written_until: own_part.written_until.max(other_part.written_until),
+                    ..earlier
+                })
+            }
+            (own_part, other_part) => own_part.or(other_part),
+        };
         self.received_lines.mark_inexact_below(other.received_lines.exact_from());
         for span in other.received_lines.iter() {
             self.received_lines.cover(span, self.next);

@@ -10,7 +10,10 @@
 //! has fewer bytes. A neighbour's *terms* say how much history it can keep, and are known once it has
 //! answered.
 
-use std::time::{Duration, Instant};
+use std::{
+    io,
+    time::{Duration, Instant},
+};
 
 use async_channel::{Receiver, Sender};
 use libp2p::PeerId;
@@ -39,7 +42,7 @@ const FRUITLESS_PAUSE: Duration = Duration::from_millis(500);
 #[derive(Default)]
 pub(crate) struct Schedule {
     /// The planned exchanges, by room and neighbour.
-    due: FlatMap<(Room, PeerId), PlannedExchange>,
+    planned: FlatMap<(Room, PeerId), PlannedExchange>,
     /// The exchanges that this node has begun. Each stays here until its messages are validated.
     running: FlatMap<Room, RunningExchange>,
     /// The rooms of which this node may lack much, each with the start of its first exchange once that has
@@ -74,49 +77,39 @@ impl RunningExchange {
 impl Schedule {
     /// Returns when to call [`Self::next_due`].
     pub(super) fn next_timeout(&self) -> Option<Instant> {
+        // If all slots are taken, an exchange in another room has to wait until one of them may be aborted.
         let is_full = self.running.len() >= limits::HISTORY_OWN;
-        let slowest =
+        let slot_free_at =
             if is_full { self.running.values().map(RunningExchange::preemptible_at).min() } else { None };
-        let free = self.due.iter().filter_map(|((room, peer), due)| match self.running.get(room) {
-            Some(running) if running.peer == *peer => None,
-            Some(running) => Some(due.at.max(running.preemptible_at())),
-            None => Some(slowest.map_or(due.at, |slowest| due.at.max(slowest))),
-        });
-        free.min()
+        let start_times =
+            self.planned.iter().filter_map(|((room, peer), planned)| match self.running.get(room) {
+                // An exchange is not aborted for another one with the same neighbour.
+                Some(running) if running.peer == *peer => None,
+                Some(running) => Some(planned.at.max(running.preemptible_at())),
+                None => Some(slot_free_at.map_or(planned.at, |free_at| planned.at.max(free_at))),
+            });
+        start_times.min()
     }
 
     /// Plans a sweep for the time `at`. If one is planned already, the two are merged, and the earlier time
     /// applies. A running exchange is no substitute, since it does not know of later messages.
     pub(super) fn request(&mut self, room: &Room, peer: PeerId, at: Instant, sweep: Sweep) {
-        let due = self.due.get_or_insert((room.clone(), peer), PlannedExchange { at, sweep });
-        let other = due.sweep;
-        due.at = due.at.min(at);
-        // The merged sweep covers both. Halvings mean a slow link, on which this node sends nothing unasked,
-        // so they set `has_pushed`.
-        due.sweep = Sweep {
-            from: sweep.from.min(other.from),
-            needed: sweep.needed.min(other.needed),
-            terms: sweep.terms.or(other.terms),
-            has_pushed: (sweep.has_pushed && other.has_pushed) || sweep.halvings.max(other.halvings) > 0,
-            halvings: sweep.halvings.max(other.halvings),
-            is_optional: sweep.is_optional && other.is_optional,
-            requested_at: sweep.requested_at.zip(other.requested_at).map(|(one, other)| one.max(other)),
-            is_awaited: sweep.is_awaited || other.is_awaited,
-            is_fetching: sweep.is_fetching || other.is_fetching,
-            failures: sweep.failures.max(other.failures),
-        };
+        let planned = self.planned.get_or_insert((room.clone(), peer), PlannedExchange { at, sweep });
+        let other = planned.sweep;
+        planned.at = planned.at.min(at);
+        planned.sweep = sweep.merged_with(other);
     }
 
     /// Postpones the planned exchange with a neighbour.
     pub(crate) fn postpone(&mut self, room: &Room, peer: PeerId, at: Instant) {
-        if let Some(due) = self.due.get_mut(&(room.clone(), peer)) {
-            due.at = at;
+        if let Some(planned) = self.planned.get_mut(&(room.clone(), peer)) {
+            planned.at = at;
         }
     }
 
     /// Returns the planned sweep with a neighbour, or else a sweep of the whole history.
     pub(crate) fn sweep(&self, room: &Room, peer: PeerId) -> Sweep {
-        self.due.get(&(room.clone(), peer)).map_or(Sweep::ALL, |due| due.sweep)
+        self.planned.get(&(room.clone(), peer)).map_or(Sweep::ALL, |planned| planned.sweep)
     }
 
     pub(crate) fn is_running(&self, room: &Room) -> bool {
@@ -125,17 +118,17 @@ impl Schedule {
 
     /// Whether an exchange is running or planned in a room.
     pub(crate) fn has_work(&self, room: &Room) -> bool {
-        self.is_running(room) || self.due.iter().any(|((other, _), _)| other == room)
+        self.is_running(room) || self.planned.iter().any(|((other, _), _)| other == room)
     }
 
     /// Whether a sweep has just brought new messages, and continues.
     pub(crate) fn is_fetching(&self, room: &Room) -> bool {
         self.running.get(room).is_some_and(|running| running.is_fetching)
-            || self.due.iter().any(|((other, _), due)| other == room && due.sweep.is_fetching)
+            || self.planned.iter().any(|((other, _), planned)| other == room && planned.sweep.is_fetching)
     }
 
     pub(super) fn on_gone(&mut self, room: &Room, peer: &PeerId) {
-        self.due.remove(&(room.clone(), *peer));
+        self.planned.remove(&(room.clone(), *peer));
     }
 
     /// Notes that this node may lack much of a room, so that the room's next exchange runs alone.
@@ -149,7 +142,7 @@ impl Schedule {
     }
 
     pub(super) fn on_left(&mut self, room: &Room) {
-        self.due.retain(|(other, _), _| other != room);
+        self.planned.retain(|(other, _), _| other != room);
         self.running.remove(room);
         self.first_exchanges.remove(room);
     }
@@ -158,38 +151,52 @@ impl Schedule {
     /// is in its way, that one is aborted.
     pub(super) fn next_due(&mut self, now: Instant) -> Option<(Room, PeerId)> {
         let is_slow = |running: &RunningExchange| running.preemptible_at() <= now;
-        let is_due = |((room, peer), due): &(&(Room, PeerId), &PlannedExchange)| {
-            let is_free = |running: &RunningExchange| running.peer != *peer && is_slow(running);
-            due.at <= now && self.running.get(room).is_none_or(is_free)
+        let can_begin = |((room, peer), planned): &(&(Room, PeerId), &PlannedExchange)| {
+            let may_abort = |running: &RunningExchange| running.peer != *peer && is_slow(running);
+            planned.at <= now && self.running.get(room).is_none_or(may_abort)
         };
-        let (key, _) = self.due.iter().filter(is_due).min_by_key(|(_, due)| (due.sweep.failures, due.at))?;
+        let (key, _) = self
+            .planned
+            .iter()
+            .filter(can_begin)
+            .min_by_key(|(_, planned)| (planned.sweep.failures, planned.at))?;
         let key = key.clone();
-        if self.must_wait(&key.0, now) {
-            if let Some(due) = self.due.get_mut(&key) {
-                due.at = now + ORDER_TICK;
+        let (room, _) = &key;
+        if self.must_wait(room, now) {
+            // Check again soon, since the first exchange may end at any time.
+            if let Some(planned) = self.planned.get_mut(&key) {
+                planned.at = now + ORDER_TICK;
             }
             return None;
         }
-        let aborted = self.running.remove(&key.0).is_some();
-        if !aborted && self.running.len() >= limits::HISTORY_OWN {
-            let slow = self.running.iter().find(|(_, running)| is_slow(running))?.0.clone();
-            self.running.remove(&slow);
+        // Removing an exchange from `running` aborts it. If the room has none and all slots are taken, a slow
+        // exchange in another room gives way. Without a slow one, nothing can begin.
+        let has_freed_slot = self.running.remove(room).is_some();
+        if !has_freed_slot && self.running.len() >= limits::HISTORY_OWN {
+            let slow_room = self.running.iter().find(|(_, running)| is_slow(running))?.0.clone();
+            self.running.remove(&slow_room);
         }
         Some(key)
     }
 
     /// Records that this node begins an exchange. The task has to abort when the returned channel closes.
     pub(super) fn begin(&mut self, room: Room, peer: PeerId, now: Instant) -> (Ended, Receiver<()>) {
-        let (slot, end) = async_channel::bounded(1);
-        let mut sweep = self.due.remove(&(room.clone(), peer)).map_or(Sweep::ALL, |due| due.sweep);
+        let (abort_on_drop, aborted) = async_channel::bounded(1);
+        let mut sweep =
+            self.planned.remove(&(room.clone(), peer)).map_or(Sweep::ALL, |planned| planned.sweep);
         sweep.is_optional = false;
         sweep.requested_at = None;
         self.running.insert(
             room.clone(),
-            RunningExchange { peer, began: now, is_fetching: sweep.is_fetching, _abort_on_drop: slot },
+            RunningExchange {
+                peer,
+                began: now,
+                is_fetching: sweep.is_fetching,
+                _abort_on_drop: abort_on_drop,
+            },
         );
         self.note_first_exchange(&room, now);
-        (Ended::new(peer, room, Some(sweep), now), end)
+        (Ended::new(peer, room, Some(sweep), now), aborted)
     }
 
     /// Records that a neighbour begins an exchange. Returns `None` if the neighbour has to try again later.
@@ -203,98 +210,44 @@ impl Schedule {
     }
 
     /// Handles the outcome of an exchange whose messages have been validated, and plans the next window or a
-    /// retry. `latest_old` is `None` if the exchange has brought new messages, and otherwise the latest
-    /// timestamp of those that it has brought.
-    ///
-    /// The next window begins at the same place if the neighbour has more numbered messages
-    /// (`has_more_lines`). Otherwise it begins where this one has ended, unless the neighbour has stopped at
-    /// the most that one exchange carries (`is_cut`).
-    ///
-    /// A sweep without progress (`is_stuck`) ends or pauses. Otherwise a neighbour could keep this node busy
-    /// with one window.
-    ///
-    /// The exchange may have been aborted and replaced by another one, so the room's entry in `running` is
-    /// removed only if it belongs to this exchange.
+    /// retry. `latest_if_none_new` is `None` if the exchange has brought new messages, and otherwise the
+    /// latest timestamp of those that it has brought.
     ///
     /// Returns whether nothing more is to be compared with the neighbour.
-    pub(crate) fn on_ended(&mut self, ended: &Ended, latest_old: Option<Timestamp>, now: Instant) -> bool {
+    pub(crate) fn on_ended(
+        &mut self,
+        ended: &Ended,
+        latest_if_none_new: Option<Timestamp>,
+        now: Instant,
+    ) -> bool {
         let room = &ended.room;
-        let peer = ended.peer;
-        let is_running = |running: &RunningExchange| ended.sweep.is_some() && running.began == ended.began;
-        if self.running.get(room).is_some_and(is_running) {
+        let is_own = ended.sweep.is_some();
+        // The exchange may have been aborted and replaced by another one, whose entry has to stay.
+        if is_own && self.running.get(room).is_some_and(|running| running.began == ended.began) {
             self.running.remove(room);
         }
-        let began = self.first_exchanges.get(room).copied().flatten();
-        let is_refused =
-            began.is_some_and(|began| ended.sweep.is_some() && now < began + limits::HISTORY_RETRY);
-        match &ended.result {
+        let first_began = self.first_exchanges.get(room).copied().flatten();
+        let has_ended_at_once =
+            is_own && first_began.is_some_and(|began| now < began + limits::HISTORY_RETRY);
+        if ended.result.is_err() && has_ended_at_once {
             // A busy neighbour refuses at once. The next exchange then counts as the first.
-            Err(_) if is_refused => self.on_alone(room),
+            self.on_alone(room);
+        } else {
             // In any other case, further exchanges need not wait any longer.
-            _ => self.on_validated(room),
+            self.on_validated(room);
         }
-        let has_new_messages = latest_old.is_none();
+        let has_new_messages = latest_if_none_new.is_none();
         let Some(sweep) = ended.sweep else { return self.on_answered(ended, has_new_messages, now) };
-        let (at, next) = match &ended.result {
-            Ok(()) => {
-                let from = if ended.has_more_lines() {
-                    sweep.from
-                } else if !ended.is_cut() {
-                    ended.until
-                } else {
-                    match latest_old {
-                        None => sweep.from,
-                        // The neighbour sends messages that this node has no space for. They are skipped, or
-                        // it would send them again.
-                        Some(latest) if latest.ms() > sweep.from.ms() => latest.min(ended.until),
-                        Some(_) => ended.until,
-                    }
-                };
-                let is_stuck = from <= sweep.from && !has_new_messages && sweep.terms.is_some();
-                if from == Timestamp::END || (is_stuck && !ended.has_more_lines()) {
-                    return true;
-                }
-                let terms = Some(ended.window.terms);
-                let has_pushed = sweep.has_pushed || ended.has_pushed;
-                let is_quick = now < ended.began + QUICK_EXCHANGE_TIME;
-                let halvings = sweep.halvings.saturating_sub(u8::from(is_quick));
-                (
-                    if is_stuck { now + FRUITLESS_PAUSE } else { now },
-                    Sweep {
-                        from,
-                        terms,
-                        has_pushed,
-                        halvings,
-                        is_fetching: has_new_messages,
-                        failures: 0,
-                        ..sweep
-                    },
-                )
-            }
+        let next = match &ended.result {
+            Ok(()) => plan_next_window(ended, sweep, latest_if_none_new, now),
             Err(error) => {
+                let peer = ended.peer;
                 logs::debug!("compared no history of '{room}' with {peer}: {error}");
-                let failures = if has_new_messages { 1 } else { sweep.failures + 1 };
-                if failures >= limits::HISTORY_TRIES || error.kind() == std::io::ErrorKind::Unsupported {
-                    return true;
-                }
-                // The neighbour may have been busy with another exchange.
-                let mut pause = (limits::HISTORY_RETRY * failures.min(2)).mul_f64(0.5 + fastrand::f64());
-                // When a room forms, each node is briefly busy with its first exchange. Readers are waiting,
-                // so the retry comes sooner.
-                if sweep.is_awaited && failures <= HISTORY_QUICK_TRIES {
-                    pause /= 8;
-                }
-                // The exchange was slow if the neighbour has answered (some time was compared, or the
-                // messages' numbers were), but its messages took too long. They may still come, so other
-                // messages should wait for them.
-                let is_slow = now >= ended.began + limits::HISTORY_PATIENCE
-                    && (ended.until > sweep.from || ended.by_numbers.is_some());
-                let is_fetching = has_new_messages || (is_slow && sweep.is_awaited);
-                let halvings = if is_slow { limits::HISTORY_HALVINGS } else { sweep.halvings };
-                (now + pause, Sweep { failures, is_fetching, halvings, ..sweep })
+                plan_retry(ended, sweep, error, has_new_messages, now)
             }
         };
-        self.request(room, peer, at, next);
+        let Some(next) = next else { return true };
+        self.request(room, ended.peer, next.at, next.sweep);
         false
     }
 
@@ -302,6 +255,7 @@ impl Schedule {
     fn on_answered(&mut self, ended: &Ended, has_new_messages: bool, now: Instant) -> bool {
         let key = (ended.room.clone(), ended.peer);
         let from = ended.window.from;
+        // The neighbour has more than it could send, so this node fetches the rest in a sweep of its own.
         if (ended.is_cut() && has_new_messages) || ended.has_more_lines() {
             self.request(
                 &ended.room,
@@ -312,22 +266,19 @@ impl Schedule {
         }
         let has_compared_all = ended.result.is_ok() && ended.covers_everything && !ended.is_cut();
         // A sweep that was requested after this exchange began may be about newer messages.
-        let is_done = |due: &PlannedExchange| {
-            !due.sweep.is_awaited && due.sweep.requested_at.unwrap_or(due.at) <= ended.began
+        let is_superseded = |planned: &PlannedExchange| {
+            !planned.sweep.is_awaited && planned.sweep.requested_at.unwrap_or(planned.at) <= ended.began
         };
-        if has_compared_all && self.due.get(&key).is_some_and(is_done) {
-            self.due.remove(&key);
+        if has_compared_all && self.planned.get(&key).is_some_and(is_superseded) {
+            self.planned.remove(&key);
         }
         has_compared_all
     }
 
     /// Whether an exchange in the room has to wait for the first one.
     fn must_wait(&self, room: &Room, now: Instant) -> bool {
-        self.first_exchanges
-            .get(room)
-            .copied()
-            .flatten()
-            .is_some_and(|first| now < first + limits::HISTORY_FIRST)
+        let first_began = self.first_exchanges.get(room).copied().flatten();
+        first_began.is_some_and(|began| now < began + limits::HISTORY_FIRST)
     }
 
     /// Records the start of a room's first exchange. A later exchange does not restart the time for which
@@ -337,6 +288,81 @@ impl Schedule {
             first.get_or_insert(now);
         }
     }
+}
+
+/// Plans the exchange that follows a completed one, or returns `None` if the sweep is over.
+/// `latest_if_none_new` is as in [`Schedule::on_ended`].
+fn plan_next_window(
+    ended: &Ended,
+    sweep: Sweep,
+    latest_if_none_new: Option<Timestamp>,
+    now: Instant,
+) -> Option<PlannedExchange> {
+    let has_new_messages = latest_if_none_new.is_none();
+    let from = if ended.has_more_lines() {
+        // The comparison by numbers continues, so the window stays.
+        sweep.from
+    } else if !ended.is_cut() {
+        // The whole window was compared.
+        ended.until
+    } else {
+        // The neighbour has stopped at the most that one exchange carries.
+        match latest_if_none_new {
+            // Its messages were new, so the window is repeated for the rest.
+            None => sweep.from,
+            // The neighbour sends messages that this node has no space for. They are skipped, or it would
+            // send them again.
+            Some(latest) if latest.ms() > sweep.from.ms() => latest.min(ended.until),
+            Some(_) => ended.until,
+        }
+    };
+    // A sweep without progress ends or pauses. Otherwise a neighbour could keep this node busy with one
+    // window. The first exchange is exempt, since it may only have served to learn the neighbour's terms.
+    let is_stuck = from <= sweep.from && !has_new_messages && !sweep.is_first_exchange();
+    if from == Timestamp::END || (is_stuck && !ended.has_more_lines()) {
+        return None;
+    }
+    let was_quick = now < ended.began + QUICK_EXCHANGE_TIME;
+    let next_sweep = Sweep {
+        from,
+        terms: Some(ended.window.terms),
+        has_pushed: sweep.has_pushed || ended.has_pushed,
+        halvings: sweep.halvings.saturating_sub(u8::from(was_quick)),
+        is_fetching: has_new_messages,
+        failures: 0,
+        ..sweep
+    };
+    let at = if is_stuck { now + FRUITLESS_PAUSE } else { now };
+    Some(PlannedExchange { at, sweep: next_sweep })
+}
+
+/// Plans the repetition of a failed exchange, or returns `None` if the sweep is given up.
+fn plan_retry(
+    ended: &Ended,
+    sweep: Sweep,
+    error: &io::Error,
+    has_new_messages: bool,
+    now: Instant,
+) -> Option<PlannedExchange> {
+    let failures = if has_new_messages { 1 } else { sweep.failures + 1 };
+    if failures >= limits::HISTORY_TRIES || error.kind() == io::ErrorKind::Unsupported {
+        return None;
+    }
+    // The neighbour may have been busy with another exchange. The pause is random, from half to one and a
+    // half times its nominal length.
+    let mut pause = (limits::HISTORY_RETRY * failures.min(2)).mul_f64(0.5 + fastrand::f64());
+    // When a room forms, each node is briefly busy with its first exchange. Readers are waiting, so the retry
+    // comes sooner.
+    if sweep.is_awaited && failures <= HISTORY_QUICK_TRIES {
+        pause /= 8;
+    }
+    // The exchange was slow if the neighbour has answered, but its messages took too long. They may still
+    // come, so other messages should wait for them.
+    let has_answered = ended.until > sweep.from || ended.by_numbers.is_some();
+    let was_slow = now >= ended.began + limits::HISTORY_PATIENCE && has_answered;
+    let is_fetching = has_new_messages || (was_slow && sweep.is_awaited);
+    let halvings = if was_slow { limits::HISTORY_HALVINGS } else { sweep.halvings };
+    Some(PlannedExchange { at: now + pause, sweep: Sweep { failures, is_fetching, halvings, ..sweep } })
 }
 
 /// Returns a random delay, so that a newcomer's neighbours do not all begin an exchange at once.

@@ -134,18 +134,18 @@ impl Exchanges {
         (offer, link): (Offer, Option<Link>),
         now: Instant,
     ) {
-        let (mut ended, end) = self.schedule.begin(room, peer, now);
+        let (mut ended, aborted) = self.schedule.begin(room, peer, now);
         let stream = self.protocol.open(peer);
         self.protocol.spawn(async move {
             let exchange = async {
                 ask(io_timeout(limits::HISTORY_PATIENCE, stream).await?, offer, link, &mut ended).await
             };
-            let end = async {
+            let abort = async {
                 // Nothing is ever sent. The schedule aborts the exchange by closing the channel.
-                let _ = end.recv().await;
+                let _ = aborted.recv().await;
                 Err(io::ErrorKind::ConnectionAborted.into())
             };
-            ended.result = io_timeout(limits::HISTORY_TIMEOUT, future::or(exchange, end)).await;
+            ended.result = io_timeout(limits::HISTORY_TIMEOUT, future::or(exchange, abort)).await;
             ExchangeResult::Ended(ended)
         });
     }

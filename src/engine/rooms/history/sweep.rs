@@ -66,6 +66,30 @@ impl Sweep {
         Sweep { needed, is_awaited: true, ..Sweep::since(from) }
     }
 
+    /// Whether the neighbour has not answered any exchange of this sweep yet.
+    pub(super) fn is_first_exchange(&self) -> bool {
+        self.terms.is_none()
+    }
+
+    /// Returns a sweep that covers both this one and `other`.
+    pub(super) fn merged_with(self, other: Sweep) -> Sweep {
+        let halvings = self.halvings.max(other.halvings);
+        // On a slow link this node sends nothing unasked.
+        let is_link_slow = halvings > 0;
+        Sweep {
+            from: self.from.min(other.from),
+            needed: self.needed.min(other.needed),
+            terms: self.terms.or(other.terms),
+            has_pushed: (self.has_pushed && other.has_pushed) || is_link_slow,
+            halvings,
+            is_optional: self.is_optional && other.is_optional,
+            requested_at: self.requested_at.zip(other.requested_at).map(|(one, other)| one.max(other)),
+            is_awaited: self.is_awaited || other.is_awaited,
+            is_fetching: self.is_fetching || other.is_fetching,
+            failures: self.failures.max(other.failures),
+        }
+    }
+
     /// A sweep of the whole history.
     pub(crate) const ALL: Sweep = Sweep::since(Timestamp::from_bits(0));
 }

@@ -22,6 +22,11 @@
 //! either. `since` is in milliseconds since 1970. If both want retained values, they also compare those in
 //! the window, unless one side has evicted them.
 //!
+//! In outline, the initiator splits its sorted messages into *ranges*, and sends a fingerprint of each. A
+//! range whose fingerprint differs at the other side is split again, until it is small enough to list its
+//! IDs. The initiator then knows which messages each side lacks. It asks for its own, and *pushes* the
+//! responder's: it sends them unasked.
+//!
 //! Each message ID is hashed with both nonces before it is compared. The fingerprint of a range is a sum, so
 //! a peer that could choose IDs could cancel a part of it. An envelope proves its author, whichever peer
 //! sends it.
@@ -54,8 +59,10 @@ pub struct Hello {
     room: String,
     #[prost(bytes = "vec", tag = "2")]
     nonce: Vec<u8>,
+    /// The earliest time of the messages that the side compares, in milliseconds since 1970.
     #[prost(fixed64, tag = "3")]
     since: u64,
+    /// In the responder's greeting: the hash of the IDs of all messages that it compares.
     #[prost(bytes = "vec", tag = "4")]
     digest: Vec<u8>,
     /// Whether the side wants retained values.
@@ -88,7 +95,9 @@ pub struct Step {
     /// times their size.
     #[prost(bytes = "vec", tag = "3")]
     pub(super) envelopes: Vec<u8>,
-    /// How many of the wanted IDs this response covers. The wanted messages may not all fit into one step.
+    /// How many of the wanted IDs this response answers, from the first on. The wanted messages may not all
+    /// fit into one step, and the initiator asks for the others again. `numbers.rs` gives the field another
+    /// meaning.
     #[prost(uint32, tag = "4")]
     pub(super) handled: u32,
 }
@@ -119,7 +128,7 @@ impl Hello {
 
     /// Adds the window and the list of evicted values. It also raises `since` to the start of the window,
     /// because a peer with 0.2 reads only that field.
-    pub(super) fn with(self, Remembered { window, evicted, .. }: &Remembered) -> Self {
+    pub(super) fn with_selection(self, Remembered { window, evicted, .. }: &Remembered) -> Self {
         let since = self.since.max(window.from.ms());
         Hello { since, window: window.encode(), evicted: evicted.clone(), ..self }
     }
@@ -157,7 +166,7 @@ impl Step {
     }
 }
 
-/// The [`prefix`] of a salted ID, and the message's envelope. The envelope is `None` if this node has only
+/// The [`id_prefix`] of a salted ID, and the message's envelope. The envelope is `None` if this node has only
 /// the ID.
 type SaltedEntry = (u64, Option<Arc<[u8]>>);
 
@@ -170,7 +179,7 @@ pub struct Side {
     /// The hash of all salted IDs. Sides with equal digests have nothing to exchange.
     digest: [u8; 32],
     /// The number of envelopes, bytes and steps that the peer has sent so far.
-    received: usize,
+    received_envelopes: usize,
     received_bytes: usize,
     steps: usize,
 }
@@ -208,17 +217,17 @@ impl Side {
             digest.update(id);
             set.insert(entry.time.ms(), Id::from_byte_array(id))
                 .map_err(|_| Violation("too many messages"))?;
-            salted.push((prefix(&id), entry.data));
+            salted.push((id_prefix(&id), entry.data));
         }
         set.seal().map_err(|_| Violation("one ID twice"))?;
         salted.sort_unstable_by_key(|(id, _)| *id);
         let digest = digest.finalize().into();
-        Ok(Side { set, entries: salted, digest, received: 0, received_bytes: 0, steps: 0 })
+        Ok(Side { set, entries: salted, digest, received_envelopes: 0, received_bytes: 0, steps: 0 })
     }
 
     /// Returns the envelope for a salted ID, if this side has it.
-    fn data(&self, id: &[u8; 32]) -> Option<&Arc<[u8]>> {
-        let at = self.entries.binary_search_by_key(&prefix(id), |(other, _)| *other).ok()?;
+    fn envelope(&self, id: &[u8; 32]) -> Option<&Arc<[u8]>> {
+        let at = self.entries.binary_search_by_key(&id_prefix(id), |(other, _)| *other).ok()?;
         self.entries[at].1.as_ref()
     }
 
@@ -232,31 +241,33 @@ impl Side {
     fn receive(&mut self, step: &Step, max_bytes: usize) -> Result<Vec<Vec<u8>>, Violation> {
         self.steps += 1;
         self.received_bytes += step.envelopes.len();
+        let tolerated_bytes = max_bytes + limits::HISTORY_STEP_BYTES + 2 * limits::HISTORY_ENTRIES;
         if self.steps > limits::HISTORY_STEPS
-            || self.received_bytes > max_bytes + limits::HISTORY_STEP_BYTES + 2 * limits::HISTORY_ENTRIES
+            || self.received_bytes > tolerated_bytes
             || step.ranges.len() > limits::HISTORY_RANGE_BYTES as usize
         {
             return Err(Violation("it sends too much"));
         }
-        let envelopes = step.messages(limits::HISTORY_ENTRIES - self.received)?;
-        self.received += envelopes.len();
+        let envelopes = step.split_envelopes(limits::HISTORY_ENTRIES - self.received_envelopes)?;
+        self.received_envelopes += envelopes.len();
         Ok(envelopes)
     }
 }
 
 impl Step {
     /// Splits the step's envelopes. Fails if there are more than `max_count`, or if one is malformed.
-    pub(super) fn messages(&self, max_count: usize) -> Result<Vec<Vec<u8>>, Violation> {
+    pub(super) fn split_envelopes(&self, max_count: usize) -> Result<Vec<Vec<u8>>, Violation> {
         let mut envelopes = Vec::new();
         let mut rest = &self.envelopes[..];
-        while let Some((length, behind)) = rest.split_first_chunk() {
+        while let Some((length, after_length)) = rest.split_first_chunk() {
             let length = usize::from(u16::from_be_bytes(*length));
             if length == 0 || envelopes.len() >= max_count {
                 return Err(Violation("it sends too many messages"));
             }
-            let (envelope, behind) = behind.split_at_checked(length).ok_or(Violation("half a message"))?;
+            let (envelope, after_envelope) =
+                after_length.split_at_checked(length).ok_or(Violation("half a message"))?;
             envelopes.push(envelope.to_vec());
-            rest = behind;
+            rest = after_envelope;
         }
         if !rest.is_empty() {
             return Err(Violation("half a message"));
@@ -282,7 +293,7 @@ impl Initiator {
     }
 
     /// Whether this side has sent as much as the responder accepts unasked.
-    pub(super) fn has_pushed(&self) -> bool {
+    pub(super) fn has_reached_push_limit(&self) -> bool {
         self.sent_bytes >= limits::HISTORY_PUSH_BYTES
     }
 
@@ -296,7 +307,7 @@ impl Initiator {
         if self.side.is_full() {
             self.wanted.clear();
         }
-        if self.has_pushed() {
+        if self.has_reached_push_limit() {
             self.to_send.clear();
         }
         let envelopes = take_step_envelopes(&mut self.to_send);
@@ -310,26 +321,26 @@ impl Initiator {
     /// Handles the response to the last step, and returns its envelopes.
     pub fn receive(&mut self, step: Step) -> Result<Vec<Vec<u8>>, Violation> {
         let envelopes = self.side.receive(&step, HISTORY_SYNC_BYTES)?;
-        let handled = step.handled as usize;
-        if handled > self.wanted.len() || (handled == 0 && !self.wanted.is_empty() && step.ranges.is_empty())
-        {
+        let answered_ids = step.handled as usize;
+        let makes_no_progress = answered_ids == 0 && !self.wanted.is_empty() && step.ranges.is_empty();
+        if answered_ids > self.wanted.len() || makes_no_progress {
             return Err(Violation("it does not send what it has"));
         }
-        self.wanted.drain(..handled);
+        self.wanted.drain(..answered_ids);
         if step.ranges.is_empty() {
             self.state = None;
             return Ok(envelopes);
         }
         let Some(state) = &mut self.state else { return Err(Violation("ranges after the end")) };
-        let mut have = Vec::new();
-        let mut need = Vec::new();
-        let next = state.reconcile_with_ids(&step.ranges, &mut have, &mut need);
+        let mut only_here = Vec::new();
+        let mut only_at_peer = Vec::new();
+        let next = state.reconcile_with_ids(&step.ranges, &mut only_here, &mut only_at_peer);
         self.ranges = next.map_err(|_| Violation("malformed ranges"))?.unwrap_or_default();
-        if self.wanted.len() + need.len() > limits::HISTORY_ENTRIES {
+        if self.wanted.len() + only_at_peer.len() > limits::HISTORY_ENTRIES {
             return Err(Violation("it has too many messages"));
         }
-        self.wanted.extend(need.into_iter().map(Id::to_bytes));
-        let missing = have.into_iter().filter_map(|id| self.side.data(id.as_bytes()));
+        self.wanted.extend(only_at_peer.into_iter().map(Id::to_bytes));
+        let missing = only_here.into_iter().filter_map(|id| self.side.envelope(id.as_bytes()));
         self.to_send.extend(missing.cloned());
         Ok(envelopes)
     }
@@ -345,23 +356,23 @@ impl Responder {
 
     /// Handles a step. Returns the response, and the envelopes that came with the step.
     pub fn respond(&mut self, step: Step) -> Result<(Step, Vec<Vec<u8>>), Violation> {
-        let received = self.side.receive(&step, limits::HISTORY_PUSH_BYTES)?;
+        let received_envelopes = self.side.receive(&step, limits::HISTORY_PUSH_BYTES)?;
         let (ids, rest) = step.wanted.as_chunks::<32>();
         if !rest.is_empty() || ids.len() > limits::HISTORY_WANTED {
             return Err(Violation("malformed IDs"));
         }
         let mut envelopes = Vec::new();
         let mut bytes = 0;
-        let mut handled = 0;
+        let mut answered_ids = 0;
         for id in ids {
-            if let Some(data) = self.side.data(id) {
+            if let Some(data) = self.side.envelope(id) {
                 bytes += data.len();
                 if bytes > limits::HISTORY_STEP_BYTES {
                     break;
                 }
                 append(&mut envelopes, data);
             }
-            handled += 1;
+            answered_ids += 1;
         }
         self.sent_bytes += bytes;
         if self.sent_bytes > HISTORY_SYNC_BYTES + 2 * limits::HISTORY_STEP_BYTES {
@@ -375,13 +386,13 @@ impl Responder {
                 response.map_err(|_| Violation("malformed ranges"))?
             }
         };
-        Ok((Step { ranges, wanted: Vec::new(), envelopes, handled }, received))
+        Ok((Step { ranges, wanted: Vec::new(), envelopes, handled: answered_ids }, received_envelopes))
     }
 }
 
 /// Returns enough of a salted ID to find its message. Two prefixes collide in fewer than one of 10^12
 /// exchanges.
-fn prefix(id: &[u8; 32]) -> u64 {
+fn id_prefix(id: &[u8; 32]) -> u64 {
     id.first_chunk().copied().map_or(0, u64::from_le_bytes)
 }
 

@@ -18,6 +18,16 @@ use crate::{
     engine::rooms::limits::HISTORY_SYNC_BYTES,
 };
 
+/// The bits of `flags` in an encoded window.
+#[derive(Clone, Copy)]
+enum Flag {
+    IsKeeper = 1,
+    IsFetching = 2,
+    OnlyFetches = 4,
+    AwaitsNeighbour = 8,
+    HasDiskFailed = 16,
+}
+
 /// A span of timestamps, and the state of the side that sends it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Window {
@@ -77,11 +87,12 @@ impl Window {
     pub(super) fn encode(&self) -> Vec<u8> {
         let Some(Terms { budget, is_keeper, .. }) = self.terms else { return Vec::new() };
         let Progress { next, gap_end } = self.progress;
-        let flags = u64::from(is_keeper)
-            | u64::from(self.is_fetching) << 1
-            | u64::from(self.only_fetches) << 2
-            | u64::from(self.awaits_neighbour) << 3
-            | u64::from(self.has_disk_failed) << 4
+        let bit = |flag: Flag, is_set: bool| if is_set { flag as u64 } else { 0 };
+        let flags = bit(Flag::IsKeeper, is_keeper)
+            | bit(Flag::IsFetching, self.is_fetching)
+            | bit(Flag::OnlyFetches, self.only_fetches)
+            | bit(Flag::AwaitsNeighbour, self.awaits_neighbour)
+            | bit(Flag::HasDiskFailed, self.has_disk_failed)
             | u64::from(self.halvings) << 8;
         let from = self.from.bits();
         let until = self.until.bits();
@@ -98,19 +109,20 @@ impl Window {
             return Window { until: Timestamp::END, needed: Timestamp::END, ..Window::default() };
         };
         let [from, until, needed, budget, bytes, flags, run, numbers] = words.map(u64::from_be_bytes);
+        let has = |flag: Flag| flags & flag as u64 != 0;
         // Sizes are capped at 1 GiB, so that their sums cannot overflow.
         let size = |bytes: u64| bytes.min(1 << 30) as usize;
         Window {
             from: Timestamp::from_bits(from),
             until: Timestamp::from_bits(until),
             needed: Timestamp::from_bits(needed),
-            terms: Some(Terms { budget: size(budget), is_keeper: flags & 1 != 0, since }),
+            terms: Some(Terms { budget: size(budget), is_keeper: has(Flag::IsKeeper), since }),
             bytes: size(bytes),
             halvings: ((flags >> 8) as u8).min(limits::HISTORY_HALVINGS),
-            only_fetches: flags & 4 != 0,
-            is_fetching: flags & 2 != 0,
-            awaits_neighbour: flags & 8 != 0,
-            has_disk_failed: flags & 16 != 0,
+            only_fetches: has(Flag::OnlyFetches),
+            is_fetching: has(Flag::IsFetching),
+            awaits_neighbour: has(Flag::AwaitsNeighbour),
+            has_disk_failed: has(Flag::HasDiskFailed),
             progress: Progress {
                 next: SequenceNumber { run, number: (numbers >> 32) as u32 },
                 gap_end: numbers as u32,

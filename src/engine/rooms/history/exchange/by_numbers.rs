@@ -36,10 +36,14 @@ const LINES_STEP_BYTES: usize = 32 * 1024;
 
 const _: () = assert!(HISTORY_SYNC_BYTES / LINES_STEP_BYTES < limits::HISTORY_STEPS);
 
-/// The value of `handled` in a step with lines if another such step follows.
+/// In a step with lines, the field `handled` is no count, but says what follows. This value means that
+/// another such step follows.
 const ANOTHER_STEP: u32 = 1;
 /// The value of `handled` in the last step with lines if more lines are left for the next exchange.
 const ANOTHER_EXCHANGE: u32 = 2;
+
+/// The value of `handled` in the last step with lines if all wanted lines were sent.
+const NO_MORE_LINES: u32 = 0;
 
 /// The outcome of a comparison by numbers.
 #[derive(Default)]
@@ -71,29 +75,34 @@ pub(super) async fn compare(
     let outcome = ended.by_numbers.insert(ByNumbers::default());
     let offers_runs = !(is_initiator && window.only_fetches);
     // `link.get` asks the node's loop, which owns the history, for the data of each step.
-    let runs =
+    let own_runs =
         if offers_runs { link.get(room, peer, Need::Runs(request)).await? } else { DataResponse::default() };
-    let offered = trade_ranges(stream, runs.bytes).await?;
-    let end = numbers::decode_runs_header(&mut &offered[..]);
-    let wanted = trade_ranges(stream, link.get(room, peer, Need::Wants(offered)).await?.bytes).await?;
-    // The initiator's lines are called *pushed*, and have a fixed limit. The window limits the responder's.
-    let max_bytes = |is_pushed| if is_pushed { limits::HISTORY_PUSH_BYTES } else { window.step() };
-    let lines = link.get(room, peer, Need::Lines(wanted, max_bytes(is_initiator))).await?;
-    // The responder sends first.
-    for sends in [!is_initiator, is_initiator] {
-        if sends {
+    let peer_runs = trade_ranges(stream, own_runs.bytes).await?;
+    // The checkpoint after the peer's runs, and whether more runs follow. `None` if the peer has offered
+    // none.
+    let peer_header = numbers::decode_runs_header(&mut &peer_runs[..]);
+    let peer_wants = trade_ranges(stream, link.get(room, peer, Need::Wants(peer_runs)).await?.bytes).await?;
+    // The initiator's lines have a fixed limit. The window limits the responder's.
+    let max_bytes =
+        |is_from_initiator| if is_from_initiator { limits::HISTORY_PUSH_BYTES } else { window.step() };
+    let lines = link.get(room, peer, Need::Lines(peer_wants, max_bytes(is_initiator))).await?;
+    // The responder sends and then receives. The initiator does it the other way round.
+    for is_sending in [!is_initiator, is_initiator] {
+        if is_sending {
             send(stream, &lines).await?;
             continue;
         }
-        let is_cut =
+        let has_more_lines =
             receive(stream, max_bytes(!is_initiator), &mut ended.envelopes, &mut outcome.datings).await?;
-        outcome.has_more = is_cut || end.is_some_and(|(_, has_more)| has_more);
-        outcome.checkpoint = if is_cut { None } else { end.map(|(checkpoint, _)| checkpoint) };
+        let has_more_runs = peer_header.is_some_and(|(_, has_more_runs)| has_more_runs);
+        outcome.has_more = has_more_lines || has_more_runs;
+        outcome.checkpoint =
+            if has_more_lines { None } else { peer_header.map(|(checkpoint, _)| checkpoint) };
     }
-    // Despite its name, `has_pushed` says that this node's runs or lines were cut short, so the peer may
-    // still lack some.
-    ended.has_pushed = runs.found.next.or(lines.found.next).is_some();
-    outcome.has_served = offers_runs && !ended.has_pushed;
+    // If this node's runs or lines were cut short, the peer may still lack some.
+    let was_cut_short = own_runs.found.next.is_some() || lines.found.next.is_some();
+    ended.has_pushed = was_cut_short;
+    outcome.has_served = offers_runs && !was_cut_short;
     // Only a retained value, the current message of its subject, has a `subject` other than 0.
     Ok(lines.found.entries.iter().filter(|entry| entry.subject != 0).map(|entry| entry.id).collect())
 }
@@ -123,7 +132,7 @@ async fn send(stream: &mut (impl AsyncWrite + Unpin), lines: &DataResponse) -> i
         } else if lines.found.next.is_some() {
             ANOTHER_EXCHANGE
         } else {
-            0
+            NO_MORE_LINES
         };
         write(stream, step).await?;
         if entries.len() == 0 {
@@ -132,18 +141,18 @@ async fn send(stream: &mut (impl AsyncWrite + Unpin), lines: &DataResponse) -> i
     }
 }
 
-/// Receives up to `max_bytes` bytes of lines. Returns whether the peer has left some for the next exchange.
+/// Receives up to `bytes_left` bytes of lines. Returns whether the peer has left some for the next exchange.
 async fn receive(
     stream: &mut (impl AsyncRead + Unpin),
-    mut max_bytes: usize,
+    mut bytes_left: usize,
     envelopes: &mut Vec<Vec<u8>>,
     datings: &mut Vec<u64>,
 ) -> io::Result<bool> {
     for _ in 0..limits::HISTORY_STEPS {
         let step: Step = read_with_timeout(stream).await?;
         let mut ages = &step.ranges[..];
-        for envelope in step.messages(limits::HISTORY_ENTRIES - envelopes.len())? {
-            max_bytes = max_bytes.checked_sub(envelope.len()).ok_or(Violation("it sends too much"))?;
+        for envelope in step.split_envelopes(limits::HISTORY_ENTRIES - envelopes.len())? {
+            bytes_left = bytes_left.checked_sub(envelope.len()).ok_or(Violation("it sends too much"))?;
             datings.extend(varints::<1>(&mut ages).ok_or(Violation("half a message"))?);
             envelopes.push(envelope);
         }

@@ -2,6 +2,10 @@
 //! through its *hub*. Each of the two copies *lines* (single messages) from the other's *log*, which has the
 //! room's lines in the order of their delivery. An *offset* is a position in a log.
 //!
+//! Each end remembers how far it has stored the other's log, and how far the other has acknowledged its own,
+//! so that a new link continues where the previous one has stopped. If lines may have been lost in between,
+//! as after a crash, the new link begins with a *gap*, which reports that loss.
+//!
 //! `engine/leaves` updates this state. It is a part of the room's *ledger*, the record of which messages have
 //! arrived, so that one commit stores it together with the lines.
 
@@ -150,11 +154,10 @@ impl Crossings {
     /// Records a command at an offset, for the leaves with this scope or else for all leaves. `is_counted` is
     /// false for the commands that [`LinkProgress::commands`] leaves out.
     pub(crate) fn on_command(&mut self, offset: u64, scope: Option<u32>, is_counted: bool) {
-        for crossing in
-            self.all.iter_mut().filter(|crossing| scope.is_none_or(|scope| scope == crossing.scope))
-        {
-            crossing.due.get_or_insert(offset);
-            crossing.commands = crossing.commands.saturating_add(is_counted.into());
+        let is_addressed = |link: &LinkProgress| scope.is_none_or(|scope| scope == link.scope);
+        for link in self.all.iter_mut().filter(|link| is_addressed(link)) {
+            link.due.get_or_insert(offset);
+            link.commands = link.commands.saturating_add(is_counted.into());
         }
     }
 
@@ -173,23 +176,22 @@ impl Crossings {
 
     /// Whether the mark of some linked peer can name the start of this node that has the ID `log`.
     pub(crate) fn needs_start(&self, log: u64) -> bool {
-        self.all
-            .iter()
-            .any(|crossing| [crossing.greeted_start, crossing.linked_start].contains(&(log as u32)))
+        self.all.iter().any(|link| [link.greeted_start, link.linked_start].contains(&(log as u32)))
     }
 
     pub(crate) fn has_leaves(&self) -> bool {
-        self.all.iter().any(|one| one.peer != LinkProgress::HUB)
+        self.all.iter().any(|link| link.peer != LinkProgress::HUB)
     }
 
     /// Whether this node is a hub, and a message with this subject goes down to one of its leaves.
     pub(crate) fn has_leaf_for(&self, subject: &str) -> bool {
         let scope = (leaf::scope(subject) != leaf::ALL).then(|| scope_hash(subject));
-        leaf::is_downward(subject) && self.all.iter().any(|one| scope.is_none_or(|scope| scope == one.scope))
+        leaf::is_downward(subject)
+            && self.all.iter().any(|link| scope.is_none_or(|scope| scope == link.scope))
     }
 
     fn find(&self, peer: Author) -> Result<usize, usize> {
-        self.all.binary_search_by_key(&peer, |crossing| crossing.peer)
+        self.all.binary_search_by_key(&peer, |link| link.peer)
     }
 }
 
@@ -215,7 +217,8 @@ impl LinkProgress {
             self.on_gap_stored();
         }
         // A leaf that has forgotten its mark may already have executed these commands.
-        if mark.log == 0 && self.due.is_some_and(|due| due < self.maybe_delivered_offset) {
+        let has_forgotten_mark = mark.log == 0;
+        if has_forgotten_mark && self.due.is_some_and(|due| due < self.maybe_delivered_offset) {
             self.due = Some(self.maybe_delivered_offset);
             self.drop_commands();
         }

@@ -67,11 +67,11 @@ impl Ledger {
         let state = State::decode(state).unwrap_or_default();
         let mut ledger = Ledger::new();
         let (starts, _) = state.starts.as_chunks::<3>();
-        let old = starts.len().saturating_sub(REMEMBERED_STARTS);
+        let (older_starts, recent_starts) = starts.split_at(starts.len().saturating_sub(REMEMBERED_STARTS));
         // An older start is kept only while the progress of a link between a hub and a leaf refers to it.
-        let needed = starts[..old].iter().filter(|[id, ..]| state.crossings.needs_start(*id));
-        for [id, length, changes] in needed.chain(&starts[old..]) {
-            ledger.starts.push((*id, Counts { length: *length, changes: *changes }));
+        let needed = older_starts.iter().filter(|[id, ..]| state.crossings.needs_start(*id));
+        for [id, length, changes] in needed.chain(recent_starts) {
+            ledger.earlier_starts.push((*id, Counts { length: *length, changes: *changes }));
             // All starts share the upper 32 bits of their IDs. The lower half of the new ID stays random.
             ledger.id = *id >> 32 << 32 | u64::from(ledger.id as u32);
         }
@@ -82,6 +82,7 @@ impl Ledger {
         }
         // If the table of runs is full, the disk may have older runs that were not loaded.
         if runs.len() >= limits::RUNS {
+            // 0 would mean that no run is missing from memory, so the value is at least 1.
             ledger.forgotten_end = runs.iter().map(|run| run.end_offset).min().unwrap_or_default().max(1);
         }
         for run in runs {
@@ -89,10 +90,13 @@ impl Ledger {
         }
         // An imported history has no state. The node has been in the room at least since the latest imported
         // message.
-        let latest =
+        let is_imported = starts.is_empty();
+        let latest_message =
             ledger.runs().map(|run| (run.last_written_at, run.time.ms())).max().unwrap_or((0, u64::MAX));
-        let joined =
-            state.joined.map(|steady| (steady, state.joined_ms)).or(starts.is_empty().then_some(latest));
+        let stored_joined = state.joined.map(|steady| (steady, state.joined_ms));
+        let joined = stored_joined.or(is_imported.then_some(latest_message));
+        // Lines that an import has added since the state was written may all be late.
+        let late_offset = if state.length < counts.length { counts.length - 1 } else { state.late_offset };
 
         Ledger {
             run_order: RunOrder::restore(&state.run_order, &ledger.beginnings()),
@@ -102,7 +106,7 @@ impl Ledger {
             queued: state.queued,
             crossings: state.crossings,
             queued_since: state.queued_since,
-            late_offset: if state.length < counts.length { counts.length - 1 } else { state.late_offset },
+            late_offset,
             is_public: state.is_public,
             ..ledger
         }
@@ -131,8 +135,8 @@ impl Ledger {
         for mut run in later.runs().cloned() {
             run.last_change += changes;
             run.end_offset += length;
-            if let Some(heard) = &mut run.since_join {
-                heard.offset += length;
+            if let Some(part) = &mut run.since_join {
+                part.offset += length;
             }
             if let Some(unseen) = &mut run.unseen {
                 unseen.offset += length;
@@ -151,8 +155,10 @@ impl Ledger {
         self.queued += later.queued;
         // `crossings` tracks the links to leaves, the devices that reach the room through this node. No such
         // link runs without the disk, so the later lines were never searched for commands, the messages that
-        // go to leaves. Assume an uncounted command (`false`) for all leaves (`None`) at the first such line.
-        self.crossings.on_command(length, None, false);
+        // go to leaves. Assume a command for all leaves at the first such line.
+        let all_leaves = None;
+        let is_counted = false;
+        self.crossings.on_command(length, all_leaves, is_counted);
         if let Some(late) = &mut self.crossings.late {
             late.on_timely();
         }
@@ -183,7 +189,7 @@ impl Ledger {
 
     /// Returns the writes that store what has changed since the ledger had the counts `since`.
     pub(crate) fn writes(&self, since: Counts) -> impl Iterator<Item = Write> {
-        let starts = self.starts.iter().copied().chain([(self.id, self.counts)]);
+        let starts = self.earlier_starts.iter().copied().chain([(self.id, self.counts)]);
         let state = State {
             starts: starts.flat_map(|(id, counts)| [id, counts.length, counts.changes]).collect(),
             checkpoints: self.checkpoints.iter().flat_map(|(peer, at)| [*peer, at.id, at.changes]).collect(),

@@ -22,7 +22,10 @@ impl History {
     pub(crate) fn retained_page(&self, room: &Room, before: (u64, Timestamp, MessageId)) -> Found {
         self.retained
             .get(room)
-            .map(|log| collect_page(&mut log.before(before, false), Steady::MIN, PAGE_LIMITS))
+            .map(|log| {
+                let only_chat = false;
+                collect_page(&mut log.page_before(before, only_chat), Steady::MIN, PAGE_LIMITS)
+            })
             .unwrap_or_default()
     }
 
@@ -34,6 +37,7 @@ impl History {
 
         match query {
             Query::FromOffset(from) => {
+                // Begin at the last entry at or before `from`, whose later lines may reach that offset.
                 let first = log.offsets.partition_point(|(offset, _)| offset <= from).saturating_sub(1);
                 let mut entries = log.offsets.range(first..).filter_map(|(offset, time)| {
                     log.at_offset(*offset, *time).filter(|entry| offset + u64::from(entry.lines) > *from)
@@ -41,9 +45,11 @@ impl History {
                 collect_page(&mut entries, since, PAGE_LIMITS)
             }
             Query::Page { before, is_chat } => {
-                collect_page(&mut log.before(*before, *is_chat), since, PAGE_LIMITS)
+                collect_page(&mut log.page_before(*before, *is_chat), since, PAGE_LIMITS)
             }
             Query::Lines { wants, after, max_bytes } => {
+                // A run's ID is the timestamp of its beginning, so no wanted line is earlier than the lowest
+                // ID.
                 let earliest = wants.iter().map(|want| Timestamp::from_bits(want.run.1)).min();
                 let mut entries = log
                     .since(earliest.unwrap_or(Timestamp::END))
@@ -70,18 +76,23 @@ impl Log {
 
     /// Returns the entries whose [`Entry::page_key`] is below `before`, the latest first. They are limited to
     /// a page and one more entry, which shows that the page is not the last.
-    fn before(&self, before: (u64, Timestamp, MessageId), is_chat: bool) -> impl Iterator<Item = &Entry> {
+    fn page_before(
+        &self,
+        before: (u64, Timestamp, MessageId),
+        only_chat: bool,
+    ) -> impl Iterator<Item = &Entry> {
         // Entries are sorted by timestamp, but a page by *shown time*, the time that readers see. A timestamp
         // is ahead of its shown time by at most `self.lead`.
-        let is_before = |entry: &Entry| entry.time.shown_ms(self.lead) <= before.0;
+        let (before_shown_ms, _, _) = before;
+        let may_be_before = |entry: &Entry| entry.time.shown_ms(self.lead) <= before_shown_ms;
         let mut latest: Vec<&Entry> = Vec::new();
-        for entry in self.entries.range(..self.entries.partition_point(is_before)).rev() {
+        for entry in self.entries.range(..self.entries.partition_point(may_be_before)).rev() {
             // An entry's shown time is never later than its timestamp, so no earlier entry can belong to the
             // page.
             if latest.get(limits::QUERY_ENTRIES).is_some_and(|last| entry.time.ms() < last.shown_ms()) {
                 break;
             }
-            if entry.page_key() < before && (entry.is_chat() || !is_chat) {
+            if entry.page_key() < before && (entry.is_chat() || !only_chat) {
                 latest.insert(latest.partition_point(|other| other.page_key() > entry.page_key()), entry);
                 latest.truncate(limits::QUERY_ENTRIES + 1);
             }
@@ -94,8 +105,10 @@ impl Log {
 fn is_wanted(wants: &[Want], entry: &Entry) -> bool {
     let run = entry.run();
     let numbers = entry.span().numbers();
-    let later = &wants[wants.partition_point(|want| (want.run, want.numbers.end) <= (run, numbers.start))..];
-    let mut overlapping = later.iter().take_while(|want| want.run == run && want.numbers.start < numbers.end);
+    let first_candidate = wants.partition_point(|want| (want.run, want.numbers.end) <= (run, numbers.start));
+    let mut overlapping = wants[first_candidate..]
+        .iter()
+        .take_while(|want| want.run == run && want.numbers.start < numbers.end);
     overlapping.any(|want| entry.said.at >= want.since && (entry.is_chat() || !want.is_chat))
 }
 
@@ -109,7 +122,9 @@ fn collect_page(
     let mut bytes = 0;
     for entry in entries.filter(|entry| entry.arrived >= since) {
         bytes += entry.size();
-        if found.entries.len() >= max_entries || bytes > max_bytes && !found.entries.is_empty() {
+        // The first entry is returned even if it alone exceeds the limit.
+        let is_too_large = bytes > max_bytes && !found.entries.is_empty();
+        if found.entries.len() >= max_entries || is_too_large {
             found.next = Some(entry.time);
             break;
         }

@@ -6,13 +6,19 @@
 //! An *exchange* is one stream on which the two compare their histories. A *budget* is the number of bytes of
 //! messages that a member can keep. Each side states it in its *terms*, which warren 0.2 does not send.
 
-use super::{Entry, History, Log, shares::Measure, size};
+use super::{
+    Entry, History, Log,
+    shares::{Cutoffs, Measure},
+};
 use crate::{
     base::model::{MessageId, Room, Timestamp, dating::Steady},
     engine::rooms::history::{limits, query::Found, window::Window},
 };
 
-/// The messages and retained values that one side of an exchange compares.
+/// Bytes of one record in [`Remembered::evicted`]: an author and a timestamp.
+const EVICTED_RECORD_BYTES: usize = 16;
+
+/// The selection of messages and retained values that one side of an exchange compares.
 #[derive(Clone, Debug, Default)]
 pub struct Remembered {
     /// The messages in the window, the oldest first.
@@ -34,9 +40,44 @@ pub struct Remembered {
     pub(crate) matches_v0_2: bool,
 }
 
+/// Which messages and retained values a window may have, by its terms.
+struct SelectionRules {
+    /// The earliest timestamp of a message, and that of a retained value.
+    messages_from: Timestamp,
+    retained_from: Timestamp,
+    /// For each author, the messages that do not fit into the budget, and the same for retained values.
+    message_cutoffs: Cutoffs,
+    retained_cutoffs: Cutoffs,
+}
+
+impl SelectionRules {
+    fn new(log: &Log, retained_log: &Log, window: &Window) -> Self {
+        match window.terms {
+            // warren 0.2 limits numbers and not bytes, and compares retained values of any age.
+            None => SelectionRules {
+                messages_from: window.from,
+                retained_from: Timestamp::default(),
+                message_cutoffs: log.cutoffs(Measure::Count, limits::HISTORY_ENTRIES),
+                retained_cutoffs: retained_log.cutoffs(Measure::Count, limits::RETAINED_SUBJECTS),
+            },
+            Some(terms) => {
+                // A keeper stores a private room that it cannot read, so it cannot tell the authors apart.
+                let measure = if terms.is_keeper { Measure::AllBytes } else { Measure::Bytes };
+                SelectionRules {
+                    messages_from: window.from.max(terms.since),
+                    retained_from: window.from,
+                    message_cutoffs: log.cutoffs(measure, terms.budget),
+                    retained_cutoffs: retained_log.cutoffs(Measure::Count, usize::MAX),
+                }
+            }
+        }
+    }
+}
+
 impl History {
     /// Returns the messages to compare with a member that runs 0.2.
     pub fn remembered(&self, room: &Room, since: Timestamp, with_retained: bool) -> Remembered {
+        // Decoding no bytes gives the unlimited window of 0.2.
         self.window(room, Window { from: since, ..Window::decode(&[], since) }, usize::MAX, with_retained)
     }
 
@@ -52,7 +93,8 @@ impl History {
         self.select_window(
             room,
             self.logs.get(room).unwrap_or(&Log::default()),
-            (window, max_bytes),
+            window,
+            max_bytes,
             with_retained,
         )
     }
@@ -76,7 +118,7 @@ impl History {
         // The query has applied the budget already. This temporary log does not count the bytes of each
         // author, so `select_window` does not apply the budget again.
         let log = Log { entries: found.entries.into(), ..Log::default() };
-        let selection = self.select_window(room, &log, (window, max_bytes), with_retained);
+        let selection = self.select_window(room, &log, window, max_bytes, with_retained);
         Remembered {
             matches_v0_2: selection.matches_v0_2 && found.next.is_none() && !found.has_omissions,
             ..selection
@@ -92,25 +134,15 @@ impl History {
         &self,
         room: &Room,
         log: &Log,
-        (mut window, max_bytes): (Window, usize),
+        mut window: Window,
+        max_bytes: usize,
         with_retained: bool,
     ) -> Remembered {
         let empty = Log::default();
         let retained_log = if with_retained { self.retained.get(room).unwrap_or(&empty) } else { &empty };
-        let (cutoffs, max_retained, retained_from, since) = match window.terms {
-            None => {
-                let cutoffs = log.cutoffs(Measure::Count, limits::HISTORY_ENTRIES);
-                (cutoffs, limits::RETAINED_SUBJECTS, Timestamp::default(), window.from)
-            }
-            Some(terms) => {
-                // A keeper stores a private room that it cannot read, so it cannot tell the authors apart.
-                let measure = if terms.is_keeper { Measure::AllBytes } else { Measure::Bytes };
-                (log.cutoffs(measure, terms.budget), usize::MAX, window.from, window.from.max(terms.since))
-            }
-        };
-        let retained_cutoffs = retained_log.cutoffs(Measure::Count, max_retained);
-        let mut messages_left = log.since(since);
-        let mut retained_left = retained_log.since(retained_from);
+        let rules = SelectionRules::new(log, retained_log, &window);
+        let mut messages_left = log.since(rules.messages_from);
+        let mut retained_left = retained_log.since(rules.retained_from);
         let mut matches_v0_2 = retained_left.len() == retained_log.entries.len()
             && retained_left.len() <= limits::RETAINED_SUBJECTS;
         // The vector gets its full capacity at once. If it grew by doubling, each freed buffer would leave a
@@ -125,15 +157,19 @@ impl History {
         let mut count = 0;
         window.bytes = 0;
         loop {
-            let [message, value] =
-                [&messages_left, &retained_left].map(|rest| rest.clone().next().map(Entry::sort_key));
-            let is_retained = message.is_none() || (value.is_some() && value < message);
+            let next_message = messages_left.clone().next().map(Entry::sort_key);
+            let next_retained = retained_left.clone().next().map(Entry::sort_key);
+            let is_retained = match (next_message, next_retained) {
+                (None, _) => true,
+                (Some(_), None) => false,
+                (Some(message_key), Some(retained_key)) => retained_key < message_key,
+            };
             let next = if is_retained { retained_left.next() } else { messages_left.next() };
             let Some(entry) = next.filter(|entry| entry.time < window.until) else { break };
             let cutoff = if is_retained {
-                retained_cutoffs.of(entry.author)
+                rules.retained_cutoffs.of(entry.author)
             } else {
-                cutoffs.of(entry.author).min(window.needed)
+                rules.message_cutoffs.of(entry.author).min(window.needed)
             };
             if entry.time <= cutoff {
                 matches_v0_2 = false;
@@ -141,7 +177,7 @@ impl History {
             }
             // A retained value that was just added as a message counts only once.
             if messages.last().is_none_or(|message| message.id != entry.id) {
-                let is_full = count >= limits::HISTORY_WINDOW || window.bytes + size(entry) > max_bytes;
+                let is_full = count >= limits::HISTORY_WINDOW || window.bytes + entry.size() > max_bytes;
                 if is_full && window.terms.is_some() {
                     // The window ends before this timestamp, so that messages with equal timestamps stay
                     // together. It covers at least one timestamp, though.
@@ -150,7 +186,7 @@ impl History {
                     break;
                 }
                 count += 1;
-                window.bytes += size(entry);
+                window.bytes += entry.size();
             }
             let list = if is_retained { &mut retained } else { &mut messages };
             list.push(entry.clone());
@@ -172,11 +208,13 @@ impl History {
     /// Returns how many bytes of a room's messages this node would keep. A room that has evicted messages
     /// reports less, by twice what one eviction frees, to leave out what it is about to evict.
     pub(crate) fn budget(&self, room: &Room) -> usize {
-        let others = self.logs.iter().filter(|(other, _)| *other != room).map(|(_, log)| log.cost());
-        let all = self.message_bytes();
-        let free = all.saturating_sub(others.sum()).max(all / (self.logs.len() + 1));
-        let is_full = self.logs.get(room).is_some_and(|log| log.evicted != Timestamp::default());
-        if is_full { free - 2 * (free / limits::EVICTION_DIVISOR) } else { free }
+        let other_rooms = self.logs.iter().filter(|(other, _)| *other != room).map(|(_, log)| log.cost());
+        let total = self.message_budget();
+        // The room gets what the other rooms leave, but at least an equal part, since those would evict for
+        // it.
+        let available = total.saturating_sub(other_rooms.sum()).max(total / (self.logs.len() + 1));
+        let has_evicted = self.logs.get(room).is_some_and(|log| log.evicted != Timestamp::default());
+        if has_evicted { available - 2 * (available / limits::EVICTION_DIVISOR) } else { available }
     }
 }
 
@@ -185,7 +223,9 @@ impl Log {
     fn encode_evicted(&self) -> Vec<u8> {
         let mut evicted = Vec::new();
         for (author, share) in &self.authors {
-            if share.evicted_until.bits() > 0 && evicted.len() < 16 * limits::HISTORY_FORMER_AUTHORS {
+            if share.evicted_until.bits() > 0
+                && evicted.len() < EVICTED_RECORD_BYTES * limits::HISTORY_FORMER_AUTHORS
+            {
                 evicted.extend_from_slice(&author.to_be_bytes());
                 evicted.extend_from_slice(&share.evicted_until.bits().to_be_bytes());
             }
@@ -222,21 +262,24 @@ impl Remembered {
     pub(crate) fn leave_out_evicted(&mut self, evicted: &[u8]) {
         // The records sort by author and time. So if the first record at or after a value has the value's
         // author, the other side has evicted that author's values at least up to this one.
-        let (evicted, _) = evicted.as_chunks::<16>();
+        let (records, _) = evicted.as_chunks::<EVICTED_RECORD_BYTES>();
         self.retained.retain(|entry| {
-            let own = (u128::from(entry.author) << 64 | u128::from(entry.time.bits())).to_be_bytes();
-            evicted
-                .get(evicted.partition_point(|other| *other < own))
-                .is_none_or(|next| next[..8] != own[..8])
+            let value_key = (u128::from(entry.author) << 64 | u128::from(entry.time.bits())).to_be_bytes();
+            let next_record = records.get(records.partition_point(|record| *record < value_key));
+            // The first 8 bytes are the author.
+            let is_evicted = next_record.is_some_and(|record| record[..8] == value_key[..8]);
+            !is_evicted
         });
     }
 
     /// Leaves out the retained values that the peer gets as numbered lines, in their order: the values that
     /// it has just been sent, and the numbered values that have arrived since the exchange `began`.
     pub(crate) fn leave_out_sent(&mut self, sent_ids: &[MessageId], began: Steady) {
-        // A run of 0 means an unnumbered value.
-        self.retained
-            .retain(|entry| !sent_ids.contains(&entry.id) && (entry.arrived < began || entry.place.run == 0));
+        self.retained.retain(|entry| {
+            let is_numbered = entry.place.run != 0;
+            let is_new_numbered = is_numbered && entry.arrived >= began;
+            !sent_ids.contains(&entry.id) && !is_new_numbered
+        });
     }
 
     /// Leaves out the entries from `time` on, without shortening the window.

@@ -48,7 +48,8 @@ impl History {
     /// Returns the retained value of a subject, or its deletion.
     pub(crate) fn retained_value(&self, room: &Room, subject: u64) -> Option<&Entry> {
         let log = self.retained.get(room)?;
-        log.entries.get(log.find_subject(subject, *log.subjects.get(&subject)?)?)
+        let time = *log.subjects.get(&subject)?;
+        log.entries.get(log.find_subject(subject, time)?)
     }
 
     /// Returns the version that the next value of a subject has to exceed.
@@ -90,16 +91,17 @@ impl History {
             // The old value is removed even if the new one is refused below.
             log.remove(at);
         }
-        // An author's floor is the timestamp up to which its values were evicted. A value at or below it
-        // counts as evicted and is refused, unless it is known to be new: it has just beaten a stored value,
-        // or the author's timestamps have gone back. The sign of that is a timestamp more than
-        // `CLOCK_FOLLOWED` below the floor, on a value that has an exact age or is dated about now.
-        let floor = log.floor(entry.author);
-        let has_gone_back = time.ahead(CLOCK_FOLLOWED) < floor
-            && (entry.said.is_exact || time.is_near(self.now, CLOCK_FOLLOWED));
-        // Messages of warren 0.2 and 0.3 state no version, so for them only the floor decides.
+        // A value that is no later than its author's evicted values counts as evicted and is refused, unless
+        // it is known to be new: it has just beaten a stored value, or the author's timestamps have gone
+        // back. The sign of that is a much earlier timestamp on a value that has an exact age or is dated
+        // about now.
+        let evicted_until = log.evicted_until(entry.author);
+        let is_far_before_evicted = time.ahead(CLOCK_FOLLOWED) < evicted_until;
+        let is_time_credible = entry.said.is_exact || time.is_near(self.now, CLOCK_FOLLOWED);
+        let has_gone_back = is_far_before_evicted && is_time_credible;
+        // Messages of warren 0.2 and 0.3 state no version, so for them only the timestamp decides.
         let is_new = entry.version.is_stated() && (current_index.is_some() || has_gone_back);
-        let is_kept = if is_new || time > floor { log.insert(entry) } else { false };
+        let is_kept = if is_new || time > evicted_until { log.insert(entry) } else { false };
         if !is_kept {
             if log.subjects.remove(&subject).is_some() {
                 self.released.push((room.clone(), subject));

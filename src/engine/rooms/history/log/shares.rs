@@ -7,7 +7,7 @@
 //! The *log* has the stored messages of one room. An *exchange* is one stream on which two neighbours compare
 //! their histories of a room.
 
-use super::{Class, Log, Share, size};
+use super::{Class, Log, Share};
 use crate::{
     base::{
         flat::FlatMap,
@@ -40,11 +40,11 @@ pub(super) struct Cutoffs {
 #[derive(Default)]
 struct Cutoff {
     /// How much of the share is kept, in the unit of the [`Measure`].
-    kept: usize,
+    kept_cost: usize,
     /// The share's messages up to this timestamp do not fit.
     time: Timestamp,
     /// When the share's message with the highest timestamp arrived. Only [`Log::evict`] sets this.
-    highest_arrived: Steady,
+    last_entry_arrived: Steady,
 }
 
 impl Measure {
@@ -80,16 +80,17 @@ impl Log {
             return Cutoffs { authors, measure };
         }
         for (author, share) in &self.authors {
-            authors.get_or_insert(measure.share_of(*author), Cutoff::default()).kept +=
+            authors.get_or_insert(measure.share_of(*author), Cutoff::default()).kept_cost +=
                 measure.cost_of(share.entries, share.bytes);
         }
-        // A binary search for the largest size to which the shares can be capped so that all fit.
+        // A binary search for the largest size to which the shares can be capped so that all fit. It decides
+        // one bit in each round. With shares of 10, 50 and 90 and a budget of 90, the cap is 40.
         let mut share_cap = 0;
         if measure != Measure::Deletions {
             for bit in (0..=budget.max(1).ilog2()).rev() {
-                let tried = share_cap | 1 << bit;
-                if authors.values().map(|cutoff| tried.min(cutoff.kept)).sum::<usize>() <= budget {
-                    share_cap = tried;
+                let candidate = share_cap | 1 << bit;
+                if authors.values().map(|cutoff| candidate.min(cutoff.kept_cost)).sum::<usize>() <= budget {
+                    share_cap = candidate;
                 }
             }
         }
@@ -99,12 +100,14 @@ impl Log {
             if total <= budget {
                 break;
             }
+            let is_deletion = entry.author & 0b11 == Class::Deletion as Author;
+            let may_be_left_out = measure != Measure::Deletions || is_deletion;
             if let Some(cutoff) = authors.get_mut(&measure.share_of(entry.author))
-                && cutoff.kept > share_cap
-                && (measure != Measure::Deletions || entry.author & 0b11 == Class::Deletion as Author)
+                && cutoff.kept_cost > share_cap
+                && may_be_left_out
             {
-                let cost = measure.cost_of(1, size(entry));
-                cutoff.kept -= cost;
+                let cost = measure.cost_of(1, entry.size());
+                cutoff.kept_cost -= cost;
                 cutoff.time = entry.time;
                 total -= cost;
             }
@@ -120,21 +123,23 @@ impl Log {
     pub(super) fn evict(&mut self, measure: Measure, budget: usize) {
         let mut cutoffs = self.cutoffs(measure, budget).authors;
         let mut evicted = self.evicted;
+        // The entries are sorted by timestamp, so the value that remains is that of each share's last entry.
         for entry in &self.entries {
             if let Some(cutoff) = cutoffs.get_mut(&entry.author) {
-                cutoff.highest_arrived = entry.arrived.max(entry.said.at);
+                cutoff.last_entry_arrived = entry.arrived.max(entry.said.at);
             }
         }
         // Only a log of retained values has `subjects`, and it spares nothing. Run 0 means that a line has no
         // number, and `said.at` is when it was written, by this node's steady clock.
-        let has_lines = self.subjects.is_empty();
+        let is_message_log = self.subjects.is_empty();
         self.remove_if(&mut |entry, share| {
-            let Some(&Cutoff { kept, time: cutoff, highest_arrived }) = cutoffs.get(&entry.author) else {
+            let Some(&Cutoff { kept_cost, time: cutoff, last_entry_arrived }) = cutoffs.get(&entry.author)
+            else {
                 return false;
             };
-            let is_spared = has_lines && entry.place.run != 0 && entry.said.at > highest_arrived;
-            let is_removed =
-                !is_spared && (entry.time <= cutoff || measure.cost_of(share.entries, share.bytes) > kept);
+            let is_spared = is_message_log && entry.place.run != 0 && entry.said.at > last_entry_arrived;
+            let is_share_too_large = measure.cost_of(share.entries, share.bytes) > kept_cost;
+            let is_removed = !is_spared && (entry.time <= cutoff || is_share_too_large);
             if is_removed {
                 share.evicted_until = share.evicted_until.max(cutoff);
                 evicted = evicted.max(cutoff);

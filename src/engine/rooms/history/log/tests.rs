@@ -203,7 +203,7 @@ fn deletions_do_not_push_out_a_retained_value() {
         let key = Key { subject: n as u64, class: Class::Deletion, ..key(&ada, n) };
         history.insert(&room(), key, &[0; 100], at(100_000));
     }
-    assert_eq!(size(history.retained(&room()).next().expect("an entry")), 2000);
+    assert_eq!(history.retained(&room()).next().expect("an entry").size(), 2000);
 }
 
 #[test]

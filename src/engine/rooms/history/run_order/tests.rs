@@ -22,21 +22,21 @@ fn sorted<const N: usize>(order: &RunOrder, author: PeerId, mut runs: [u64; N]) 
 fn endings_beat_ages_and_ages_beat_ids() {
     let (mut order, ada) = (RunOrder::default(), PeerId::random());
     for (run, second) in [(5, 100), (4, 101), (9, 10), (2, 200)] {
-        order.note(&post(ada, run, second, true));
+        order.note_post(&post(ada, run, second, true));
     }
     assert_eq!(sorted(&order, ada, [2, 4, 5, 9]), [9, 4, 5, 2]);
     order.note_endings(&post(ada, 5, 100, true), &[post(ada, 2, 99, false)]);
-    order.note(&post(ada, 2, 300, true));
+    order.note_post(&post(ada, 2, 300, true));
     assert_eq!(sorted(&order, ada, [2, 5]), [2, 5]);
 }
 
 #[test]
 fn a_run_that_goes_on_passes_one_whose_only_post_was_long_under_way() {
     let (mut order, ada) = (RunOrder::default(), PeerId::random());
-    order.note(&post(ada, 2, 100, true));
-    order.note(&post(ada, 1, 120, true));
+    order.note_post(&post(ada, 2, 100, true));
+    order.note_post(&post(ada, 1, 120, true));
     assert!(order.take_has_changed());
-    order.note(&Post { run_age: 50_000, ..post(ada, 2, 150, true) });
+    order.note_post(&Post { run_age: 50_000, ..post(ada, 2, 150, true) });
     assert_eq!((sorted(&order, ada, [1, 2]), order.take_has_changed()), ([1, 2], true));
 }
 
@@ -44,12 +44,12 @@ fn a_run_that_goes_on_passes_one_whose_only_post_was_long_under_way() {
 fn the_order_outlasts_a_restart_and_the_time_off_makes_no_new_run_older() {
     let (mut order, ada) = (RunOrder::default(), PeerId::random());
     let stored = [(3, 20), (7, 10)].map(|(run, second)| {
-        order.note(&post(ada, run, second, true));
+        order.note_post(&post(ada, run, second, true));
         ((author_of(&ada), run), 1000 * second)
     });
     assert_eq!(RunOrder::restore(&[], &stored).precedes(author_of(&ada), 3, 7), None, "0.4 stores no order");
     let mut order = RunOrder::restore(&order.encode(&stored), &stored);
-    order.note(&post(ada, 5, -5000, true));
+    order.note_post(&post(ada, 5, -5000, true));
     assert_eq!(sorted(&order, ada, [3, 5, 7]), [7, 3, 5]);
 }
 
@@ -57,7 +57,7 @@ fn the_order_outlasts_a_restart_and_the_time_off_makes_no_new_run_older() {
 fn right_clocks_cost_no_sorting_and_no_storage_and_the_list_stays_bounded() {
     let mut order = RunOrder::default();
     for author in (0..40).map(|_| PeerId::random()) {
-        (1..50).for_each(|run| order.note(&post(author, run, 10 * run.cast_signed(), true)));
+        (1..50).for_each(|run| order.note_post(&post(author, run, 10 * run.cast_signed(), true)));
         assert!(order.indices_of(author_of(&author)).len() <= ORDERED_RUNS);
     }
     assert!(order.runs.len() < limits::RUNS && !order.take_has_changed());
@@ -75,7 +75,7 @@ fn with_a_right_clock_a_post_that_was_long_under_way_keeps_its_place() {
     for (run, second) in [(runs[1], 100), (runs[0], 120)] {
         let mut post = post(ada, run, second, true);
         post.written.is_dated = true;
-        order.note(&post);
+        order.note_post(&post);
     }
     assert_eq!(sorted(&order, ada, runs), runs);
 }

@@ -84,11 +84,11 @@ impl SyncRates {
         if !PEER_RATE.admit_key(&mut self.peers, CONNECTIONS as usize, caller.peer, now) {
             return false;
         }
-        let served = self.sweeps.iter_mut().find(|served| served.peer == caller.peer);
-        if let Some(served) = served
-            && !served.has_used_exemption
+        let sweep = self.sweeps.iter_mut().find(|sweep| sweep.peer == caller.peer);
+        if let Some(sweep) = sweep
+            && !sweep.has_used_exemption
         {
-            served.has_used_exemption = true;
+            sweep.has_used_exemption = true;
             return true;
         }
         // Peers in this machine's own networks are exempt.
@@ -99,11 +99,12 @@ impl SyncRates {
     /// Records that a peer is served this window. A sweep may only move forwards, so its exemption ends with
     /// the history.
     pub(super) fn on_served(&mut self, peer: PeerId, window: &Window) {
-        let before =
-            self.sweeps.iter().position(|served| served.peer == peer).map(|at| self.sweeps.remove(at));
+        let previous =
+            self.sweeps.iter().position(|sweep| sweep.peer == peer).map(|at| self.sweeps.remove(at));
         // A window is *full* if it ends before the history does, and has at least `HISTORY_PUSH_BYTES`.
         let is_full = window.until < Timestamp::END && window.bytes >= limits::HISTORY_PUSH_BYTES;
-        if is_full && before.is_none_or(|before| before.until <= window.from) {
+        let moves_forwards = previous.is_none_or(|previous| previous.until <= window.from);
+        if is_full && moves_forwards {
             if self.sweeps.len() >= MAX_EXEMPT_SWEEPS {
                 self.sweeps.remove(0);
             }
