@@ -52,8 +52,9 @@ pub struct Clock {
     neighbours: Neighbours,
     /// Tracks the persisted upper bound of the timestamps.
     upper_bound: UpperBound,
-    /// The system clock and the monotonic clock when the node started.
-    start: (Timestamp, Instant),
+    /// The system clock when the node started.
+    wall_at_start: Timestamp,
+    started_at: Instant,
     /// Whether the system clock contradicts the persisted upper bound: it lost its time while the machine was
     /// off, or it is far ahead.
     is_wall_doubtful: bool,
@@ -66,7 +67,7 @@ pub struct Clock {
 }
 
 /// An estimate of the current time.
-struct Reading {
+struct Estimate {
     time: Timestamp,
     /// Whether the estimate is certain enough to set the timestamps back.
     is_certain: bool,
@@ -78,7 +79,9 @@ impl Clock {
         let persisted = bound.map(|bound| bound.until);
         let wall = Timestamp::from_wall(wall);
         let is_wall_doubtful = persisted.is_some_and(|until| {
-            wall.ahead(limits::CLOCK_AHEAD) < until || wall > until.ahead(limits::CLOCK_PAUSE)
+            let has_lost_time = wall.ahead(limits::CLOCK_AHEAD) < until;
+            let is_far_ahead = wall > until.ahead(limits::CLOCK_PAUSE);
+            has_lost_time || is_far_ahead
         });
         Clock {
             // A doubtful system clock is ignored, so that a machine that boots years ahead does not start
@@ -86,7 +89,8 @@ impl Clock {
             latest: persisted.filter(|until| is_wall_doubtful || *until > wall).unwrap_or(wall),
             neighbours: Neighbours::default(),
             upper_bound: UpperBound::new(persisted, wall, now),
-            start: (wall, now),
+            wall_at_start: wall,
+            started_at: now,
             is_wall_doubtful,
             persisted_lead: bound.filter(|bound| bound.until > wall).and_then(|bound| bound.lead),
             is_wall_disputed: false,
@@ -109,7 +113,7 @@ impl Clock {
         if self.is_unsure() && self.has_been_set(wall, now) {
             // If the clock was set back, use the time that it would show otherwise: a clock that was fast was
             // probably fast before the restart, too.
-            self.resume_at(wall.max(self.expected(now)));
+            self.resume_at(wall.max(self.expected_wall(now)));
         }
     }
 
@@ -123,7 +127,7 @@ impl Clock {
 
     /// Returns the best estimate of the current time. The age of forwarded messages is judged by it.
     pub fn time(&self, wall: SystemTime, now: Instant) -> Timestamp {
-        self.read(wall, &self.neighbours.clocks(now), now).time
+        self.estimate(wall, &self.neighbours.clocks(now), now).time
     }
 
     /// Returns the estimated time, or the latest timestamp if that is later. Issues no timestamp.
@@ -136,11 +140,11 @@ impl Clock {
     pub fn tick(&mut self, wall: SystemTime, now: Instant) -> Timestamp {
         self.check_step(wall, now);
         self.persisted_lead = None;
-        let reading = self.read(wall, &self.neighbours.clocks(now), now);
-        if reading.is_certain && self.latest > reading.time.ahead(2 * limits::CLOCK_AHEAD) {
-            self.latest = reading.time.previous();
+        let estimate = self.estimate(wall, &self.neighbours.clocks(now), now);
+        if estimate.is_certain && self.latest > estimate.time.ahead(2 * limits::CLOCK_AHEAD) {
+            self.latest = estimate.time.previous();
         }
-        self.latest = reading.time.max(Timestamp::from_bits(self.latest.bits().saturating_add(1)));
+        self.latest = estimate.time.max(Timestamp::from_bits(self.latest.bits().saturating_add(1)));
         self.latest
     }
 
@@ -189,12 +193,14 @@ impl Clock {
     /// after it. A timestamp that is far ahead of the current time is ignored.
     pub fn follow(&mut self, other: Timestamp, wall: SystemTime, now: Instant) {
         let clocks = self.neighbours.clocks(now);
-        let time = self.read(wall, &clocks, now).time;
+        let time = self.estimate(wall, &clocks, now).time;
         // `clocks` has one clock for each IP network, in ascending order. Pick a time that more than half of
         // all networks have reached, even if this node's own network is counted and has not.
-        let majority = (clocks.len() / 2).checked_sub(1).and_then(|at| clocks.get(at)).copied();
-        let limit = majority.unwrap_or_default().min(time.ahead(limits::CLOCK_AHEAD));
-        if other <= limit.max(time.ahead(limits::CLOCK_FOLLOWED)) {
+        let majority_index = (clocks.len() / 2).checked_sub(1);
+        let majority_time = majority_index.and_then(|at| clocks.get(at)).copied().unwrap_or_default();
+        let limit_by_majority = majority_time.min(time.ahead(limits::CLOCK_AHEAD));
+        let limit_by_own_time = time.ahead(limits::CLOCK_FOLLOWED);
+        if other <= limit_by_majority.max(limit_by_own_time) {
             self.latest = self.latest.max(other);
         }
     }
@@ -231,34 +237,39 @@ impl Clock {
 
     /// Estimates the current time from the system clock and the neighbours' `clocks`, which are sorted. The
     /// module's documentation has the rules.
-    fn read(&self, wall: SystemTime, clocks: &[Timestamp], now: Instant) -> Reading {
+    fn estimate(&self, wall: SystemTime, clocks: &[Timestamp], now: Instant) -> Estimate {
         let wall = Timestamp::from_wall(wall);
         // Honest clocks run ahead after power cuts, but never behind.
         let agrees = |time: &Timestamp| {
             *time > wall.back(limits::STALE_AFTER) && *time <= wall.ahead(limits::CLOCK_AHEAD)
         };
-        let is_certain = self.has_been_set(wall, now) || !clocks.is_empty() && clocks.iter().all(agrees);
-        let is_plausible = wall.is_plausible() && (is_certain || !self.is_wall_doubtful);
-        // Whether there are enough networks to overrule the system clock.
-        let is_majority = clocks.len() >= limits::CLOCK_NETWORKS;
-        let is_refuted = is_majority && !clocks.iter().any(agrees);
-        match clocks.get(clocks.len().saturating_sub(1) / 2) {
-            Some(median) if is_refuted || !is_plausible => Reading { time: *median, is_certain: is_majority },
-            _ if self.is_wall_doubtful && !is_plausible => {
-                Reading { time: wall.min(self.latest), is_certain: false }
-            }
-            _ => Reading { time: wall, is_certain: is_certain && is_plausible },
+        let do_all_agree = !clocks.is_empty() && clocks.iter().all(agrees);
+        let is_wall_confirmed = self.has_been_set(wall, now) || do_all_agree;
+        let is_wall_usable = wall.is_plausible() && (is_wall_confirmed || !self.is_wall_doubtful);
+        let has_enough_networks = clocks.len() >= limits::CLOCK_NETWORKS;
+        let is_wall_overruled = has_enough_networks && !clocks.iter().any(agrees);
+        let median = clocks.get(clocks.len().saturating_sub(1) / 2);
+        if let Some(median) = median
+            && (is_wall_overruled || !is_wall_usable)
+        {
+            // Rules 2 and 3.
+            Estimate { time: *median, is_certain: has_enough_networks }
+        } else if self.is_wall_doubtful && !is_wall_usable {
+            // Without neighbours, a doubtful system clock must not move the timestamps forward.
+            Estimate { time: wall.min(self.latest), is_certain: false }
+        } else {
+            // Rule 1, or there is nothing better than the system clock.
+            Estimate { time: wall, is_certain: is_wall_confirmed && is_wall_usable }
         }
     }
 
     /// Whether the system clock was set since the start, forwards or backwards.
     fn has_been_set(&self, wall: Timestamp, now: Instant) -> bool {
-        !wall.is_near(self.expected(now), limits::CLOCK_STEP)
+        !wall.is_near(self.expected_wall(now), limits::CLOCK_STEP)
     }
 
     /// Returns what the system clock should show if it was not set since the start.
-    fn expected(&self, now: Instant) -> Timestamp {
-        let (then, start) = self.start;
-        then.ahead(now.saturating_duration_since(start))
+    fn expected_wall(&self, now: Instant) -> Timestamp {
+        self.wall_at_start.ahead(now.saturating_duration_since(self.started_at))
     }
 }

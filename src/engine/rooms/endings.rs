@@ -121,9 +121,10 @@ impl Endings {
 
     /// Returns the ID of the empty run that represents this node's restore in a room, or 0 if there is none.
     pub(super) fn restore_run(&self, room: &Room) -> u64 {
-        let first = self.runs.iter().find(|ending| ending.room == room_hash(room));
-        match (self.runs.first(), first) {
-            (Some(Ending { room: RESTORED, .. }), Some(Ending { run, lines: 0, flags: CUT, .. })) => *run,
+        let was_restored = self.runs.first().is_some_and(|ending| ending.room == RESTORED);
+        let first_in_room = self.runs.iter().find(|ending| ending.room == room_hash(room));
+        match first_in_room {
+            Some(Ending { run, lines: 0, flags: CUT, .. }) if was_restored => *run,
             _ => 0,
         }
     }
@@ -132,21 +133,25 @@ impl Endings {
     /// `stored` looks up what the history on disk has of a run.
     pub(super) fn on_joined<'a>(&mut self, room: &Room, stored: &dyn Fn(u64) -> Option<&'a Run>) {
         // The disk shows the length of a crashed run that was `STORED`, unless the disk has been replaced.
-        // `has_previous` rules that out: the disk has the previous run that had lines or was cut. If such a
-        // disk lacks the crashed run, that run had no acknowledged line.
-        let mut has_previous = false;
+        // `disk_has_previous_run` rules that out: the disk has the previous run that had lines or was cut. If
+        // such a disk lacks the crashed run, that run had no acknowledged line.
+        let mut disk_has_previous_run = false;
         for ending in self.runs.iter_mut().filter(|ending| ending.room == room_hash(room)) {
             let stored = if features::HISTORY.is_built { stored(ending.run) } else { None };
             ending.began = stored.map_or(ending.began, |run| run.began.min(ending.began));
             if ending.flags & OPEN != 0 {
-                let is_line_count_known = ending.flags & STORED != 0 && (stored.is_some() || has_previous);
-                ending.flags = ending.flags & DATED | if is_line_count_known { 0 } else { CUT };
-                ending.lines = stored
-                    .and_then(|run| run.received_lines.iter().last())
-                    .map_or(0, |span| span.numbers().end.into());
+                let is_line_count_known =
+                    ending.flags & STORED != 0 && (stored.is_some() || disk_has_previous_run);
+                // Closing the run clears `OPEN` and `STORED`.
+                ending.flags &= DATED;
+                if !is_line_count_known {
+                    ending.flags |= CUT;
+                }
+                let last_span = stored.and_then(|run| run.received_lines.iter().last());
+                ending.lines = last_span.map_or(0, |span| span.numbers().end.into());
             }
             if ending.lines > 0 || ending.flags & CUT != 0 {
-                has_previous = stored.is_some();
+                disk_has_previous_run = stored.is_some();
             }
         }
     }
@@ -169,7 +174,13 @@ impl Endings {
     /// Records the beginning of a run. `post` is its first line, as a validated message on its way to the
     /// readers. `is_stored` says that the run's lines are acknowledged only once they are on disk.
     pub(super) fn begin(&mut self, room: &Room, post: &Post, is_stored: bool) {
-        let flags = OPEN + STORED * u64::from(is_stored) + DATED * u64::from(post.written.is_dated);
+        let mut flags = OPEN;
+        if is_stored {
+            flags |= STORED;
+        }
+        if post.written.is_dated {
+            flags |= DATED;
+        }
         let began = post.written.at;
         self.add(Ending { room: room_hash(room), run: post.place.run, lines: 0, flags, began }, began);
     }
@@ -192,6 +203,7 @@ impl Endings {
     pub(super) fn end(&mut self, next_line: SequenceNumber, now: Steady) {
         if let Some(ending) = self.runs.iter_mut().find(|ending| ending.run == next_line.run) {
             ending.lines = next_line.number.into();
+            // The run is no longer `OPEN`, and its length is known.
             ending.flags &= DATED;
             self.save(now);
         }

@@ -312,6 +312,14 @@ struct Content {
     offline_after: u32,
 }
 
+// The values of the field `kind`. `marks.rs` has two more.
+const KIND_TEXT: u32 = 1;
+const KIND_ACTION: u32 = 2;
+const KIND_HERE: u32 = 3;
+const KIND_GONE: u32 = 4;
+const KIND_DATA: u32 = 5;
+const KIND_LETTER: u32 = 6;
+
 /// The version of the format.
 const VERSION: u32 = 1;
 /// The prefix of the signed bytes, which keeps the signature from being valid for anything but an envelope.
@@ -329,7 +337,7 @@ pub fn seal(
     seal_at(key, room, nick, (time, &Header::default()), body)
 }
 
-/// Like [`seal`], with a header.
+/// Like [`seal`], but also encodes a header: line numbers, clock data and links.
 pub(crate) fn seal_at(
     key: &Keypair,
     room: &Room,
@@ -337,20 +345,27 @@ pub(crate) fn seal_at(
     (time, header): (Timestamp, &Header),
     body: &Body,
 ) -> Result<Vec<u8>, SigningError> {
-    // The kinds are listed in the module's documentation, at field 6 of `Content`.
-    let (kind, addrs) = match body {
-        Body::Said(Said::Text(_)) => (1, &[][..]),
-        Body::Said(Said::Action(_)) => (2, &[][..]),
-        Body::Here(addrs, _) => (3, &addrs[..]),
-        Body::Gone => (4, &[][..]),
-        Body::Said(Said::Data(_)) => (5, &[][..]),
-        Body::Letter(_) => (6, &[][..]),
-        Body::Unknown(kind) => (*kind, &[][..]),
+    let kind = match body {
+        Body::Said(Said::Text(_)) => KIND_TEXT,
+        Body::Said(Said::Action(_)) => KIND_ACTION,
+        Body::Here(..) => KIND_HERE,
+        Body::Gone => KIND_GONE,
+        Body::Said(Said::Data(_)) => KIND_DATA,
+        Body::Letter(_) => KIND_LETTER,
+        Body::Unknown(kind) => *kind,
     };
+    let addrs = if let Body::Here(addrs, _) = body { &addrs[..] } else { &[][..] };
     let content = if let Body::Said(content) = body { Some(content) } else { None };
-    // `text().0` is the text of a chat message or of an action.
-    let text =
-        if let Body::Letter(text) = body { text } else { content.map_or("", |content| content.text().0) };
+    let text = match body {
+        Body::Letter(text) => text.as_str(),
+        Body::Said(content) => {
+            let (text, _is_action) = content.text();
+            text
+        }
+        _ => "",
+    };
+    // An announcement uses the field `retain` to say that its author is an MQTT broker.
+    let announces_broker = header.is_broker && kind == KIND_HERE;
     let data = content.and_then(Said::data);
     Content {
         version: VERSION,
@@ -363,7 +378,7 @@ pub(crate) fn seal_at(
         addrs: addrs.iter().take(PRESENCE_ADDRESSES).map(Multiaddr::to_vec).collect(),
         subject: data.map_or("", |data| data.subject.as_str()).into(),
         bytes: data.map_or_else(Vec::new, |data| data.bytes.clone()),
-        retain: data.is_some_and(|data| data.is_retained) || header.is_broker && kind == 3,
+        retain: data.is_some_and(|data| data.is_retained) || announces_broker,
         card: if let Body::Here(_, card) = body { card.clone() } else { Vec::new() },
         place: if header.place.run == 0 { Vec::new() } else { header.place.encode() },
         lead: header.lead,
@@ -471,10 +486,10 @@ impl Unverified {
         Ok(Unverified { room: room.clone(), ..self })
     }
 
-    /// Whether the message is retained data (kind 5): members keep it until a later value of its subject
+    /// Whether the message is retained data: members keep it until a later value of its subject
     /// replaces it.
     pub fn is_retained(&self) -> bool {
-        self.content.kind == 5 && self.content.retain
+        self.content.kind == KIND_DATA && self.content.retain
     }
 
     /// Checks the signature.
@@ -495,11 +510,11 @@ impl Unverified {
         let Unverified { room, nick, content, .. } = self;
         let content = content.unpack_large();
         let body = match content.kind {
-            1 => Body::Said(Said::Text(content.text)),
-            2 => Body::Said(Said::Action(content.text)),
-            3 => Body::Here(addresses(content.addrs), content.card),
-            4 => Body::Gone,
-            5 => match content.subject.parse() {
+            KIND_TEXT => Body::Said(Said::Text(content.text)),
+            KIND_ACTION => Body::Said(Said::Action(content.text)),
+            KIND_HERE => Body::Here(addresses(content.addrs), content.card),
+            KIND_GONE => Body::Gone,
+            KIND_DATA => match content.subject.parse() {
                 Ok(subject) => {
                     let data = Data {
                         subject,
@@ -511,9 +526,9 @@ impl Unverified {
                 }
                 // Data with an invalid subject counts as an unknown kind and not as an error, because version
                 // 0.1 forwards it.
-                Err(_) => Body::Unknown(5),
+                Err(_) => Body::Unknown(KIND_DATA),
             },
-            6 => Body::Letter(content.text),
+            KIND_LETTER => Body::Letter(content.text),
             kind => Body::Unknown(kind),
         };
         Envelope { author, room, nick, time, body }

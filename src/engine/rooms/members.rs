@@ -50,7 +50,7 @@ const TYPING_SHOW_INTERVAL: Duration = Duration::from_secs(2);
 /// The members of one room, without this node.
 #[derive(Default)]
 pub struct Members {
-    all: FlatMap<PeerId, Member>,
+    by_peer: FlatMap<PeerId, Member>,
     /// Number of members that are neighbours.
     neighbours: usize,
     /// Number of nickname changes so far. It orders the uses of a nickname, to tell who had it first.
@@ -130,7 +130,7 @@ pub struct Announcer {
 impl Members {
     /// Whether a member has joined so recently that this node may not have answered it yet.
     pub(crate) fn has_newcomer(&self, now: Instant) -> bool {
-        self.all.values().any(|member| now < member.joined_at + limits::PRESENCE_INTERVAL)
+        self.by_peer.values().any(|member| now < member.joined_at + limits::PRESENCE_INTERVAL)
     }
 
     /// Records that a connected peer has subscribed to the room, which makes it a neighbour.
@@ -141,7 +141,7 @@ impl Members {
     /// Records a message from `peer`, and adds the peer as a member if it is new.
     pub fn heard(&mut self, peer: PeerId, sign: Sign<'_>, now: Instant) -> MemberChange {
         let Sign { nick, is_chat, from } = sign;
-        let mut renamed = false;
+        let mut is_renamed = false;
         let order = self.renamings;
         let change = self.add_or_update(peer, now, |member| {
             member.last_message = now;
@@ -149,22 +149,22 @@ impl Members {
                 member.last_chat = Some(now);
             }
             member.from = member.from.or(Some(from));
-            renamed = member.nick.as_ref() != Some(nick);
-            if renamed {
+            is_renamed = member.nick.as_ref() != Some(nick);
+            if is_renamed {
                 member.nick = Some(nick.clone());
                 if features::MODERATION.is_built {
                     member.names.add(nick, order);
                 }
             }
         });
-        self.renamings = order.wrapping_add(u32::from(renamed));
-        let is_known = change == MemberChange::None && self.all.contains_key(&peer);
-        if is_known && renamed { MemberChange::Renamed } else { change }
+        self.renamings = order.wrapping_add(u32::from(is_renamed));
+        let is_known = change == MemberChange::None && self.by_peer.contains_key(&peer);
+        if is_known && is_renamed { MemberChange::Renamed } else { change }
     }
 
     /// Records whether a member runs version 0.1 or 0.2.
     pub(super) fn set_older_version(&mut self, peer: &PeerId, is_older_version: bool) {
-        if let Some(member) = self.all.get_mut(peer) {
+        if let Some(member) = self.by_peer.get_mut(peer) {
             member.is_older_version = is_older_version;
         }
     }
@@ -172,18 +172,18 @@ impl Members {
     /// Whether any member runs version 0.1 or 0.2, or has joined too recently to know.
     pub(super) fn has_older_version(&self, now: Instant) -> bool {
         let is_new = |member: &Member| member.nick.is_none() && now < member.joined_at + VERSION_UNKNOWN_TIME;
-        self.all.values().any(|member| member.is_older_version || is_new(member))
+        self.by_peer.values().any(|member| member.is_older_version || is_new(member))
     }
 
     /// Whether a member has sent a chat message since it joined.
     pub(super) fn has_spoken(&self, peer: &PeerId) -> bool {
-        self.all.get(peer).is_some_and(|member| member.last_chat.is_some())
+        self.by_peer.get(peer).is_some_and(|member| member.last_chat.is_some())
     }
 
     /// Applies the rate limit to a member's typing mark. Returns whether the mark is accepted, or `None` if
     /// the peer is no member.
     pub(crate) fn on_typing(&mut self, peer: &PeerId, now: Instant) -> Option<bool> {
-        let last_typing = &mut self.all.get_mut(peer)?.last_typing;
+        let last_typing = &mut self.by_peer.get_mut(peer)?.last_typing;
         if last_typing.is_some_and(|last| now < last + TYPING_SHOW_INTERVAL) {
             return Some(false);
         }
@@ -194,11 +194,11 @@ impl Members {
     /// Whether another member used a nickname with this `look` before `peer` did. Nicknames that are easy to
     /// confuse have the same look.
     pub(super) fn is_taken(&self, look: Look, peer: &PeerId) -> bool {
-        let own = self.all.get(peer).and_then(|member| member.names.since(look));
-        let mut others = self.all.iter().filter(|(other, _)| *other != peer);
-        others.any(|(_, member)| {
-            member.names.since(look).is_some_and(|since| own.is_none_or(|own| since < own))
-        })
+        let peer_since = self.by_peer.get(peer).and_then(|member| member.names.since(look));
+        let others = self.by_peer.iter().filter(|(other, _)| *other != peer);
+        let mut others_since = others.filter_map(|(_, member)| member.names.since(look));
+        // If `peer` has never used such a nickname, any other use came first.
+        others_since.any(|since| peer_since.is_none_or(|peer_since| since < peer_since))
     }
 
     /// Returns, once, the member that was evicted for the latest new member, with its nickname.
@@ -214,7 +214,7 @@ impl Members {
     /// Records that a neighbour has disconnected. It may still be in the room through other peers, so it
     /// stays a member until it expires, or fails to answer a question about it.
     pub fn disconnected(&mut self, peer: &PeerId) {
-        if let Some(member) = self.all.get_mut(peer)
+        if let Some(member) = self.by_peer.get_mut(peer)
             && member.is_neighbour
         {
             member.is_neighbour = false;
@@ -229,12 +229,12 @@ impl Members {
 
     /// The members that are neighbours.
     pub fn iter_neighbours(&self) -> impl Iterator<Item = &PeerId> {
-        self.all.iter().filter(|(_, member)| member.is_neighbour).map(|(peer, _)| peer)
+        self.by_peer.iter().filter(|(_, member)| member.is_neighbour).map(|(peer, _)| peer)
     }
 
     /// Whether a peer is a neighbour.
     pub fn is_neighbour(&self, peer: &PeerId) -> bool {
-        self.all.get(peer).is_some_and(|member| member.is_neighbour)
+        self.by_peer.get(peer).is_some_and(|member| member.is_neighbour)
     }
 
     /// The number of neighbours.
@@ -244,9 +244,11 @@ impl Members {
 
     /// Removes the members that are not neighbours and have been silent for [`limits::MEMBER_SILENCE`].
     pub fn expire(&mut self, now: Instant) -> Vec<PeerId> {
-        let gone =
-            |m: &Member| !m.is_neighbour && now.duration_since(m.last_message) >= limits::MEMBER_SILENCE;
-        let peers: Vec<_> = self.all.iter().filter(|(_, m)| gone(m)).map(|(p, _)| *p).collect();
+        let has_expired = |member: &Member| {
+            !member.is_neighbour && now.duration_since(member.last_message) >= limits::MEMBER_SILENCE
+        };
+        let peers: Vec<_> =
+            self.by_peer.iter().filter(|(_, member)| has_expired(member)).map(|(peer, _)| *peer).collect();
         for peer in &peers {
             self.forget(peer);
         }
@@ -255,27 +257,27 @@ impl Members {
 
     /// The members, by peer ID.
     pub fn iter(&self) -> impl Iterator<Item = (&PeerId, &Member)> {
-        self.all.iter()
+        self.by_peer.iter()
     }
 
     /// One member.
     pub fn member(&self, peer: &PeerId) -> Option<&Member> {
-        self.all.get(peer)
+        self.by_peer.get(peer)
     }
 
     /// The number of members.
     pub fn len(&self) -> usize {
-        self.all.len()
+        self.by_peer.len()
     }
 
     /// Whether the table is full. If so, members may have been evicted.
     pub fn is_full(&self) -> bool {
-        self.all.len() >= MEMBERS
+        self.by_peer.len() >= MEMBERS
     }
 
     /// Whether there are no other members.
     pub fn is_empty(&self) -> bool {
-        self.all.is_empty()
+        self.by_peer.is_empty()
     }
 
     /// Applies `update` to a member, which is added first if it is new. In a full table, that evicts a
@@ -286,16 +288,16 @@ impl Members {
         now: Instant,
         update: impl FnOnce(&mut Member),
     ) -> MemberChange {
-        if let Some(member) = self.all.get_mut(&peer) {
+        if let Some(member) = self.by_peer.get_mut(&peer) {
             let was_neighbour = member.is_neighbour;
             update(member);
             self.neighbours += usize::from(member.is_neighbour && !was_neighbour);
             return MemberChange::None;
         }
-        let earlier = self.departed.iter().position(|(other, _)| *other == peer);
+        let departed_index = self.departed.iter().position(|(other, _)| *other == peer);
         let mut member = Member {
             nick: None,
-            names: earlier.map(|at| self.departed.remove(at).1).unwrap_or_default(),
+            names: departed_index.map(|at| self.departed.remove(at).1).unwrap_or_default(),
             joined_at: now,
             last_message: now,
             last_chat: None,
@@ -309,8 +311,8 @@ impl Members {
         };
         update(&mut member);
         self.neighbours += usize::from(member.is_neighbour);
-        self.all.insert(peer, member);
-        if self.all.len() > MEMBERS {
+        self.by_peer.insert(peer, member);
+        if self.by_peer.len() > MEMBERS {
             let evicted = self.evict(now);
             if evicted.as_ref().is_some_and(|(evicted, _)| *evicted == peer) {
                 return MemberChange::None;
@@ -322,7 +324,7 @@ impl Members {
 
     /// Removes a member but remembers its nicknames. Returns whether it was a member.
     fn forget(&mut self, peer: &PeerId) -> bool {
-        let Some(member) = self.all.remove(peer) else { return false };
+        let Some(member) = self.by_peer.remove(peer) else { return false };
         self.neighbours -= usize::from(member.is_neighbour);
         if self.departed.len() >= DEPARTED_NAMES {
             self.departed.remove(0);
@@ -334,19 +336,23 @@ impl Members {
     /// Evicts one member, perhaps the one just added. A neighbour is evicted only if all members are
     /// neighbours.
     fn evict(&mut self, now: Instant) -> Option<(PeerId, Option<Nick>)> {
-        let has_distant = self.neighbours < self.all.len();
-        // Neighbours are spared while any other member can go. The victim comes from the IP network that has
-        // delivered the most members.
-        let may_go = |member: &Member| !(member.is_neighbour && has_distant);
-        let network = shares::greatest(self.all.values().filter(|member| may_go(member)).map(|m| m.from));
+        let are_all_neighbours = self.neighbours >= self.by_peer.len();
+        let may_be_evicted = |member: &Member| !member.is_neighbour || are_all_neighbours;
+        // The victim comes from the IP network that has delivered the most members.
+        let addresses =
+            self.by_peer.values().filter(|member| may_be_evicted(member)).map(|member| member.from);
+        let network = shares::greatest(addresses);
         let is_in_network = |member: &Member| match (network, member.from) {
             (Some(network), Some(ip)) => network.contains(ip),
-            (network, _) => network.is_none(),
+            (Some(_), None) => false,
+            (None, _) => true,
         };
         let has_spoken = |member: &Member| {
             member.last_chat.is_some_and(|last| now.saturating_duration_since(last) < limits::MEMBER_SILENCE)
         };
-        let candidates = self.all.iter().filter(|(_, member)| may_go(member) && is_in_network(member));
+        let candidates =
+            self.by_peer.iter().filter(|(_, member)| may_be_evicted(member) && is_in_network(member));
+        // Silent members go first, and among those the one that has joined last.
         let victim = candidates.min_by_key(|(_, member)| (has_spoken(member), Reverse(member.joined_at)));
         let (peer, nick) = victim.map(|(peer, member)| (*peer, member.nick.clone()))?;
         self.forget(&peer);

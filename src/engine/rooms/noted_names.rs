@@ -43,13 +43,10 @@ impl NotedNames {
     /// `is_known` returns whether that directory knows a name.
     pub(super) fn open(notes: &NameNotes, owns_state: bool, is_known: impl Fn(&Room) -> bool) -> Self {
         let mut lost = Vec::new();
-        for (name, is_private) in notes
-            .in_home
-            .iter()
-            .chain(&notes.inherited)
-            .flat_map(|path| read(path))
-            .flat_map(|(names, _)| names)
-        {
+        let paths = notes.in_home.iter().chain(&notes.inherited);
+        // A note that cannot be read is skipped.
+        let entries = paths.flat_map(|path| read(path)).flat_map(|(names, _is_intact)| names);
+        for (name, is_private) in entries {
             if is_private && !is_known(&name) && !lost.contains(&name) {
                 lost.push(name);
             }
@@ -72,6 +69,7 @@ impl NotedNames {
     /// Writes the notes if the private names have changed. It waits for the write, since changes are rare and
     /// a command may rely on the notes at once. `is_complete` says that no other name can be private.
     pub(super) fn save<'a>(&mut self, private: impl Iterator<Item = &'a Room> + Clone, is_complete: bool) {
+        // The notes list the lost names, followed by the private ones.
         let is_written = |last_written: &Vec<Room>| {
             last_written.strip_prefix(&self.lost[..]).is_some_and(|rest| rest.iter().eq(private.clone()))
         };
@@ -164,9 +162,8 @@ fn link(target: &Path, path: &Path) -> io::Result<()> {
     let dir = path.parent().unwrap_or(path);
     files::make_private_dir(dir)?;
     for other in fs::read_dir(dir)?.flatten().map(|entry| entry.path()) {
-        if other == path
-            || fs::read_link(&other).is_ok_and(|target| !target.parent().is_some_and(store::exists))
-        {
+        let is_state_gone = |target: PathBuf| !target.parent().is_some_and(store::exists);
+        if other == path || fs::read_link(&other).is_ok_and(is_state_gone) {
             // Another node may have removed it first.
             let _ = fs::remove_file(other);
         }

@@ -16,6 +16,13 @@
 //!   listened. Such older lines are awaited only if a resuming reader would miss them.
 //!
 //! [`Trigger::release`] decides both cases.
+//!
+//! For example, an author's lines 0, 1 and 4 arrive. 0 and 1 are appended, and 4 is held. If a neighbour then
+//! sends 2 and 3, all three are appended in order. If nobody has them, 4 is appended after a gap of two
+//! lines.
+//!
+//! The stage is *settled* once this node has compared its history with a neighbour since it was last alone.
+//! Until then, even a post without a visible hole may have predecessors that a neighbour will send.
 
 mod author_clock;
 mod listening;
@@ -74,9 +81,9 @@ pub(crate) struct Order {
     /// The earliest time of the next round.
     next_round: Instant,
     /// When to check the held posts next.
-    due: Option<Instant>,
+    next_check: Option<Instant>,
     /// Bytes of the held posts.
-    bytes: usize,
+    held_bytes: usize,
     /// Released posts that the log has yet to take.
     ready: VecDeque<Appended>,
 }
@@ -100,8 +107,8 @@ impl Order {
             is_settled: false,
             round: None,
             next_round: now,
-            due: None,
-            bytes: 0,
+            next_check: None,
+            held_bytes: 0,
             ready: VecDeque::new(),
         }
     }
@@ -115,9 +122,9 @@ impl Order {
         let key = sequence::key_of(&post);
         self.note_runs(&post, &[]);
         if !self.sequences.contains_key(&key) {
-            let since = self.sequences.values().map(|sequence| sequence.waits_since);
-            let silent = since.filter(|since| now > *since + limits::AUTHOR_SILENCE).count();
-            if self.sequences.len() >= limits::ORDER_AUTHORS || silent > ORDER_SILENT_AUTHORS {
+            let is_silent = |sequence: &Sequence| now > sequence.waits_since + limits::AUTHOR_SILENCE;
+            let silent_count = self.sequences.values().filter(|sequence| is_silent(sequence)).count();
+            if self.sequences.len() >= limits::ORDER_AUTHORS || silent_count > ORDER_SILENT_AUTHORS {
                 self.evict(now);
             }
             self.sequences.insert(key, Box::new(Sequence::new(post.author, now)));
@@ -133,26 +140,26 @@ impl Order {
         if features::MQTT.is_built && post.origin == Origin::Gossip {
             sequence.clock.on_live(post.time, now);
         }
-        let before = sequence.bytes;
+        let bytes_before = sequence.held_bytes;
         if let Some(late) = sequence.hold(post, arrived, &shared)
             && is_new
         {
             shared.append(late);
         }
-        let trigger = if is_own { Trigger::Written } else { Trigger::None };
+        let trigger = if is_own { Trigger::OwnLineWritten } else { Trigger::NoEvent };
         loop {
             if trigger.release(sequence, &mut shared) {
                 continue;
             }
             // A line that this node has just written never waits, so it overtakes the posts that still do.
-            if !is_own || !sequence.let_own_overtake() {
+            if !is_own || !sequence.move_own_post_first() {
                 break;
             }
         }
-        let after = sequence.bytes;
-        self.bytes = self.bytes + after - before;
-        if after > 0 {
-            self.due.get_or_insert(now + limits::ORDER_TICK);
+        let bytes_after = sequence.held_bytes;
+        self.held_bytes = self.held_bytes + bytes_after - bytes_before;
+        if bytes_after > 0 {
+            self.next_check.get_or_insert(now + limits::ORDER_TICK);
         }
     }
 
@@ -197,15 +204,15 @@ impl Order {
     /// Replaces the message of a held post by `version`, if that is a later revision of the same line.
     pub(crate) fn replace(&mut self, version: &Post) {
         if let Some(sequence) = self.sequences.get_mut(&sequence::key_of(version)) {
-            self.bytes -= sequence.bytes;
+            self.held_bytes -= sequence.held_bytes;
             sequence.replace(version);
-            self.bytes += sequence.bytes;
+            self.held_bytes += sequence.held_bytes;
         }
     }
 
     /// Returns the bytes of the held posts.
     pub(crate) fn bytes(&self) -> usize {
-        self.bytes
+        self.held_bytes
     }
 
     /// Frees memory by giving up the first hole of the author with the most held bytes. Holes that would not
@@ -213,18 +220,18 @@ impl Order {
     pub(crate) fn free_memory(&mut self, now: Instant) {
         let (sequences, mut shared) = self.split(now);
         if let Some(largest) =
-            sequences.values_mut().max_by_key(|sequence| (sequence.waits_without_gap(), sequence.bytes))
+            sequences.values_mut().max_by_key(|sequence| (sequence.waits_without_gap(), sequence.held_bytes))
         {
             Trigger::Forced.release(largest, &mut shared);
         }
-        self.release(Trigger::None, now);
+        self.release(Trigger::NoEvent, now);
     }
 
     /// Gives up all holes, because this node leaves the room.
     pub(crate) fn end(&mut self, now: Instant) {
         self.ledger.is_ending = true;
         self.release(Trigger::Forced, now);
-        debug_assert_eq!(self.bytes, 0, "a forced release leaves no post held");
+        debug_assert_eq!(self.held_bytes, 0, "a forced release leaves no post held");
     }
 
     /// Whether this node has compared its history with a neighbour since it was last alone.
@@ -240,12 +247,12 @@ impl Order {
     /// Records that this node has all of a neighbour's messages from before `until`.
     pub(crate) fn on_compared(&mut self, until: Timestamp, now: Instant) {
         self.is_settled |= until == Timestamp::END;
-        self.release(Trigger::Compared(until), now);
+        self.release(Trigger::ComparedUntil(until), now);
     }
 
     /// Records that a neighbour has sent all its lines up to `until`, and has more.
     pub(crate) fn on_fetched(&mut self, until: Timestamp, now: Instant) {
-        self.release(Trigger::Fetched(until), now);
+        self.release(Trigger::FetchedUntil(until), now);
     }
 
     /// Records a successful history exchange. `is_fetching` says that the exchange has brought something, or
@@ -263,7 +270,7 @@ impl Order {
     pub(crate) fn on_answer(&mut self, peer: &PeerId, began: Instant, is_complete: bool, now: Instant) {
         if let Some(round) = self.round.as_mut().filter(|round| round.began <= began) {
             round.on_answer(peer, is_complete);
-            self.due = Some(now);
+            self.next_check = Some(now);
         }
     }
 
@@ -297,31 +304,32 @@ impl Order {
 
     /// Returns when [`Self::poll`] next has something to do.
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
-        self.due
+        self.next_check
     }
 
     /// Releases the posts whose wait is over. If others remain and a new round is due, begins that round and
     /// returns the request to send.
     pub(crate) fn poll(&mut self, neighbours: &Neighbours, now: Instant) -> Option<Question> {
         // The ledger and the readers may have changed.
-        self.release(Trigger::None, now);
+        self.release(Trigger::NoEvent, now);
         if neighbours.peers.is_empty() {
             self.round = None;
             self.release(Trigger::Alone, now);
         } else if let Some(round) = self.round.take() {
             let state = round.state(neighbours, now);
-            self.is_settled |= state.has_ended && !round.has_early_answer || state.may_release_first_posts;
+            let has_final_answers = state.has_ended && !round.has_early_answer;
+            self.is_settled |= has_final_answers || state.may_release_first_posts;
             self.release(Trigger::Asked(&round, state), now);
-            if !state.has_ended && self.bytes > 0 {
+            if !state.has_ended && self.held_bytes > 0 {
                 self.round = Some(round);
             }
         }
         let tick = if neighbours.peers.is_empty() { limits::ORDER_PACE } else { limits::ORDER_TICK };
-        self.due = (self.bytes > 0).then_some(now + tick);
+        self.next_check = (self.held_bytes > 0).then_some(now + tick);
         if self.round.is_some() || neighbours.peers.is_empty() || now < self.next_round {
             return None;
         }
-        let question = self.question(neighbours, now)?;
+        let question = self.next_question(neighbours, now)?;
         self.round = Some(Round::new(question.peers.clone(), now));
         self.next_round = now + limits::ORDER_PACE;
         Some(question)
@@ -331,8 +339,10 @@ impl Order {
     /// sent it claims. For example, if it was supposedly written 10 s before the live post arrived, its
     /// timestamp may be at most 10 s plus `CLOCK_SLACK` before that of the live post.
     pub(crate) fn vouches_for(&self, post: &Post) -> bool {
-        let live = self.sequences.get(&author_of(&post.author)).and_then(|sequence| sequence.last_live_post);
-        live.is_some_and(|(time, at)| post.time >= time.back(post.written.age(at) + limits::CLOCK_SLACK))
+        let Some(sequence) = self.sequences.get(&author_of(&post.author)) else { return false };
+        let Some((live_time, live_arrived_at)) = sequence.last_live_post else { return false };
+        let claimed_age = post.written.age(live_arrived_at);
+        post.time >= live_time.back(claimed_age + limits::CLOCK_SLACK)
     }
 
     /// Returns the lowest line number of a run that this node or a reader would miss, or `u32::MAX` if there
@@ -342,10 +352,12 @@ impl Order {
         let run = first.end.next.run;
         let follows_heard =
             self.sequences.get(&author).is_some_and(|sequence| sequence.has_heard_up_to(run, &self.ledger));
-        let known = self.ledger.get((author, run));
-        let heard = self.listening.first_heard_number(first, known, follows_heard);
-        let heard = heard.or_else(|| self.listening.continuation_number(known?));
-        heard.unwrap_or(u32::MAX).min(self.listening.first_unread_number(first))
+        let record = self.ledger.get((author, run));
+        let first_heard = self.listening.first_heard_number(first, record, follows_heard);
+        let needed_by_node =
+            first_heard.or_else(|| self.listening.continuation_number(record?)).unwrap_or(u32::MAX);
+        let needed_by_readers = self.listening.first_unread_number(first);
+        needed_by_node.min(needed_by_readers)
     }
 
     /// Returns how far this node has come in an author's current run.
@@ -364,7 +376,7 @@ impl Order {
     }
 
     /// Combines the needs of all waiting authors into one request. Returns `None` if no request is due.
-    fn question(&self, neighbours: &Neighbours, now: Instant) -> Option<Question> {
+    fn next_question(&self, neighbours: &Neighbours, now: Instant) -> Option<Question> {
         let mut question = Question { peers: Vec::new(), from: Timestamp::END, needed: Timestamp::END };
         let mut authors = Vec::new();
         for sequence in self.sequences.values() {
@@ -372,7 +384,9 @@ impl Order {
                 continue;
             };
             question.from = question.from.min(from);
-            question.needed = question.needed.min(if is_gap { from } else { Timestamp::END });
+            if is_gap {
+                question.needed = question.needed.min(from);
+            }
             authors.push(sequence.author);
         }
         question.peers = neighbours.choose(&authors);
@@ -396,7 +410,7 @@ impl Order {
                 waiting.swap_remove(at);
             }
         }
-        self.bytes = self.sequences.values().map(|sequence| sequence.bytes).sum();
+        self.held_bytes = self.sequences.values().map(|sequence| sequence.held_bytes).sum();
     }
 
     /// Evicts the author that has been idle longest, and releases its held posts. Authors without held posts
@@ -406,7 +420,8 @@ impl Order {
             self.sequences.iter().min_by_key(|(_, sequence)| (sequence.is_waiting(), sequence.waits_since));
         let key = most_idle.map_or(0, |(key, _)| *key);
         let Some(mut sequence) = self.sequences.remove(&key) else { return };
-        self.bytes -= sequence.bytes;
-        while Trigger::Forced.release(&mut sequence, &mut self.split(now).1) {}
+        self.held_bytes -= sequence.held_bytes;
+        let (_, mut shared) = self.split(now);
+        while Trigger::Forced.release(&mut sequence, &mut shared) {}
     }
 }

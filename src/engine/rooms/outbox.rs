@@ -63,8 +63,10 @@ pub(super) struct Outbox {
     pub(super) file: StateFile,
     /// What the file contains, which decides whether a change can be appended.
     contents: file::Contents,
-    /// Signals that an append has failed, so that the whole file has to be written.
-    failures: (Sender<()>, Receiver<()>),
+    /// The two ends of a channel which signals that an append has failed, so that the whole file has to be
+    /// written.
+    failure_sender: Sender<()>,
+    failure_receiver: Receiver<()>,
     /// The file is encrypted to this identity.
     key: Keypair,
     /// The ID of the line that the publisher is sending.
@@ -149,11 +151,13 @@ impl Outbox {
             files::remove_leftovers(path);
         }
         let (file, bytes) = StateFile::open(path, FILE_BYTES, faults);
+        let (failure_sender, failure_receiver) = async_channel::bounded(1);
         let mut outbox = Outbox {
             trays: Vec::new(),
             file,
             contents: file::Contents::default(),
-            failures: async_channel::bounded(1),
+            failure_sender,
+            failure_receiver,
             key: key.clone(),
             current: None,
             writing: None,
@@ -178,12 +182,12 @@ impl Outbox {
 
     /// Decodes the file, and puts its lines before those in memory.
     fn read(&mut self, bytes: &[u8]) {
-        let recent = std::mem::take(&mut self.trays);
+        let trays_in_memory = std::mem::take(&mut self.trays);
         let (lines, is_intact) = self.contents.decode(bytes, &self.key);
         for (to, line) in lines {
             self.tray(to).lines.push(line);
         }
-        for tray in recent {
+        for tray in trays_in_memory {
             self.tray(tray.to).lines.extend(tray.lines);
         }
         if !is_intact {
@@ -235,7 +239,7 @@ impl Outbox {
         let Some(bytes) = self.contents.encode_changes(&mut self.trays, &self.key) else {
             return self.rewrite();
         };
-        let failures = self.failures.0.clone();
+        let failures = self.failure_sender.clone();
         self.file.append(bytes);
         self.file.when_written(Box::new(move |failure| {
             if failure.is_some() {
@@ -254,7 +258,7 @@ impl Outbox {
 
     /// Rewrites the file if it has outdated records, or if an append has failed.
     pub(super) fn compact(&mut self) {
-        if self.failures.1.try_recv().is_ok() || self.contents.has_outdated {
+        if self.failure_receiver.try_recv().is_ok() || self.contents.has_outdated {
             self.rewrite();
         }
     }
@@ -298,7 +302,8 @@ impl Outbox {
         if self.disk_retry_at.is_none() {
             return false;
         }
-        self.current.and_then(|id| self.find(id)).is_some_and(|(tray, at)| tray.lines[at].is_in_file())
+        let Some(id) = self.current else { return false };
+        self.find(id).is_some_and(|(tray, at)| tray.lines[at].is_in_file())
     }
 
     /// Whether the current line may be sent in this envelope. If the envelope is not stored yet, this starts
@@ -316,6 +321,7 @@ impl Outbox {
 
     /// Waits until the envelope of the current line is stored, or an append has failed.
     pub(super) async fn written(&mut self) {
+        // Both futures return whether an append has failed.
         let written = async {
             match &mut self.writing {
                 // `check_disk_failure` decides what a failure means for the line.
@@ -324,7 +330,7 @@ impl Outbox {
             }
             false
         };
-        let has_failed = future::or(async { self.failures.1.recv().await.is_ok() }, written).await;
+        let has_failed = future::or(async { self.failure_receiver.recv().await.is_ok() }, written).await;
         if has_failed { self.rewrite() } else { self.writing = None }
     }
 
@@ -388,11 +394,11 @@ impl RoomQueue {
     pub(super) fn set_reachable(&mut self, is_reachable: bool, now: Instant) {
         self.paused_until.take_if(|until| *until <= now);
         if is_reachable != self.reachable_since.is_some() {
-            let is_behind = is_reachable && self.lines.iter().any(|line| line.sent.is_some());
+            let awaits_receipts = is_reachable && self.lines.iter().any(|line| line.sent.is_some());
             self.reachable_since = is_reachable.then_some(now);
             self.questions_asked = 0;
-            self.next_question_at = is_behind.then_some(now + limits::FIRST_QUESTION_DELAY);
-            self.paused_until = is_behind.then_some(now + RECEIPT_WAIT);
+            self.next_question_at = awaits_receipts.then_some(now + limits::FIRST_QUESTION_DELAY);
+            self.paused_until = awaits_receipts.then_some(now + RECEIPT_WAIT);
         }
     }
 }
@@ -423,8 +429,8 @@ impl Line {
     /// Whether the line may be signed and sent again as a new line if its envelope reaches nobody. That makes
     /// no sense for an edit, a deletion, or a line that has been deleted meanwhile.
     pub(super) fn can_be_repeated(&self) -> bool {
-        // `text()` returns the text, and whether it is an action.
-        self.corrects.is_none() && self.content.text().0 != DELETED_TEXT
+        let (text, _is_action) = self.content.text();
+        self.corrects.is_none() && text != DELETED_TEXT
     }
 
     /// Replaces the line by another version of itself.

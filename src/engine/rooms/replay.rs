@@ -110,8 +110,17 @@ struct Window {
     last_message_index: u64,
     /// The address of the peer that delivered the author's first message.
     from: IpAddr,
-    /// A timestamp that the author has proven to be new, and this node's time at that moment.
-    proof: Option<(Timestamp, Timestamp)>,
+    /// Set while the author's timestamps seem old, and are accepted only because of this proof.
+    proof: Option<Proof>,
+}
+
+/// The evidence that an author's timestamp is new, although it seems old.
+#[derive(Clone, Copy)]
+struct Proof {
+    /// The author's timestamp.
+    proven: Timestamp,
+    /// This node's time at that moment.
+    proven_at: Timestamp,
 }
 
 impl Default for Replay {
@@ -135,7 +144,9 @@ impl Replay {
     /// another author stale.
     pub fn check(&mut self, author: PeerId, time: Timestamp, arrival: Arrival) -> Freshness {
         if !self.authors.contains_key(&author) {
-            let Some(floor) = self.floor(&author, time, arrival) else { return Freshness::Stale };
+            let Some(floor) = self.floor_for_new_window(&author, time, arrival) else {
+                return Freshness::Stale;
+            };
             self.evict(arrival.now);
             self.authors.insert(author, Window::above(floor, arrival.from));
         }
@@ -150,7 +161,7 @@ impl Replay {
                 window.proof = None;
             } else if arrival.is_live {
                 window.floor = window.floor.max(time.previous());
-                window.proof = Some((time, arrival.now));
+                window.proof = Some(Proof { proven: time, proven_at: arrival.now });
             } else {
                 return Freshness::Stale;
             }
@@ -176,7 +187,7 @@ impl Replay {
         while seen.len() > TIMESTAMPS_KEPT_ON_PROOF {
             seen.pop_front();
         }
-        let proof = Some((time, arrival.now));
+        let proof = Some(Proof { proven: time, proven_at: arrival.now });
         self.authors.insert(author, Window { seen, proof, ..Window::above(time.previous(), arrival.from) });
         self.check(author, time, arrival)
     }
@@ -197,7 +208,12 @@ impl Replay {
 
     /// Returns the floor of a new window for an author that has none, or `None` if the message at `time` is
     /// stale.
-    fn floor(&mut self, author: &PeerId, time: Timestamp, arrival: Arrival) -> Option<Timestamp> {
+    fn floor_for_new_window(
+        &mut self,
+        author: &PeerId,
+        time: Timestamp,
+        arrival: Arrival,
+    ) -> Option<Timestamp> {
         let Arrival { now, is_live, .. } = arrival;
         if let Some(latest) = self.traces.latest(author) {
             return (is_live || time > latest).then_some(latest);
@@ -210,7 +226,7 @@ impl Replay {
         }
     }
 
-    /// Makes room for a new author. If the table is full, it finds the IP network whose peers have delivered
+    /// Makes space for a new author. If the table is full, it finds the IP network whose peers have delivered
     /// most authors, and evicts the longest-silent of those. It also evicts all authors that have been silent
     /// for [`limits::AUTHOR_SILENCE`].
     fn evict(&mut self, now: Timestamp) {
@@ -220,13 +236,13 @@ impl Replay {
         }
         self.next_sweep = now.ahead(AUTHOR_SWEEP_INTERVAL);
         let network = shares::greatest(self.authors.values().map(|window| Some(window.from)));
-        let is_in_network =
+        let is_eviction_candidate =
             |window: &Window| is_full && network.is_none_or(|network| network.contains(window.from));
         let last_indices: Vec<u64> = self
             .authors
             .values()
-            .filter(|window| is_in_network(window))
-            .map(|w| w.last_message_index)
+            .filter(|window| is_eviction_candidate(window))
+            .map(|window| window.last_message_index)
             .collect();
         // Evict about a 64th of the table at once, so that a stream of new authors does not cause a search
         // for each of them.
@@ -237,8 +253,9 @@ impl Replay {
         self.authors.retain(|author, window| {
             // An author with a proof has timestamps that seem old, so they do not show that it is silent.
             let is_silent = window.latest() < silence_cutoff && window.proof.is_none();
-            let stays =
-                (window.last_message_index > eviction_threshold || !is_in_network(window)) && !is_silent;
+            let is_displaced =
+                is_eviction_candidate(window) && window.last_message_index <= eviction_threshold;
+            let stays = !is_displaced && !is_silent;
             if !stays {
                 traces.keep(author, window.latest(), now);
             }
@@ -267,10 +284,10 @@ impl Window {
 
     /// Whether `time` is further beyond the proven timestamp than the author's clock can have run by `now`.
     fn outruns_proof(&self, time: Timestamp, now: Timestamp) -> bool {
-        self.proof.is_some_and(|(proven, proven_at)| {
-            time.back(PROOF_TOLERANCE).bits().saturating_sub(proven.bits())
-                > now.bits().saturating_sub(proven_at.bits())
-        })
+        let Some(Proof { proven, proven_at }) = self.proof else { return false };
+        let author_advance = time.back(PROOF_TOLERANCE).bits().saturating_sub(proven.bits());
+        let own_advance = now.bits().saturating_sub(proven_at.bits());
+        author_advance > own_advance
     }
 
     /// Whether the author's clock has jumped: `time` is far behind the known timestamps, and would be stale,
@@ -284,6 +301,7 @@ impl Window {
         if time <= self.floor || time > self.ceiling {
             return Freshness::Stale;
         }
+        // Most timestamps are later than all known ones, and need no search.
         let at = match self.seen.back() {
             Some(latest) if *latest >= time => match self.seen.binary_search(&time) {
                 Ok(_) => return Freshness::Duplicate,

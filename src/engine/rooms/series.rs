@@ -30,6 +30,9 @@ pub const HEADER_BYTES: usize = 9;
 /// bytes as a position and drop repeated ones, so the lower 31 bits are chosen at random.
 const UNNUMBERED: u64 = u64::MAX << 31;
 
+/// Bytes of a record before its subject: 1 of `qos`, and 2 of each of the three lengths.
+const RECORD_HEADER_BYTES: usize = 7;
+
 /// The position of an envelope in its series.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Position {
@@ -60,9 +63,9 @@ pub struct Values<'a> {
 }
 
 impl<'a> Value<'a> {
-    /// Returns the length of the value's record in bytes. The QoS and the three lengths take 7.
+    /// Returns the length of the value's record in bytes.
     pub fn size(&self) -> usize {
-        7 + self.subject.len() + self.properties.len() + self.bytes.len()
+        RECORD_HEADER_BYTES + self.subject.len() + self.properties.len() + self.bytes.len()
     }
 
     /// Returns a [`Data::series`] with the value's quality of service and properties, but no position.
@@ -73,6 +76,7 @@ impl<'a> Value<'a> {
     /// Appends the value's record to `records`. The value must fit into an envelope.
     pub fn write(&self, records: &mut Vec<u8>) {
         let parts = [self.subject.as_bytes(), self.properties, self.bytes];
+        // The letters are the two bytes of each of the three lengths.
         let [[a, b], [c, d], [e, f]] = parts.map(|part| (part.len() as u16).to_be_bytes());
         records.extend_from_slice(&[self.qos, a, b, c, d, e, f]);
         for part in parts {
@@ -112,14 +116,14 @@ impl Content {
         let mut size = 0;
         let mut has_texts = None;
         for line in lines {
-            let (subject, value) = match line {
+            let (subject, payload) = match line {
                 Content::Text(text) => ("", text.as_bytes()),
                 Content::Data(data) if !data.is_retained && data.series.is_empty() && !data.is_large() => {
                     (data.subject.as_str(), &data.bytes[..])
                 }
                 _ => break,
             };
-            let value = Value { subject, qos: 1, properties: &[], bytes: value };
+            let value = Value { subject, qos: 1, properties: &[], bytes: payload };
             let is_text = subject.is_empty();
             let fits = BATCH.len() + size + value.size() < limits::TEXT_BYTES;
             // A batch has only texts or only values, and its first line decides which.

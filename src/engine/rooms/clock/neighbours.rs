@@ -51,8 +51,9 @@ impl Neighbours {
         }
         self.by_peer
             .insert(peer, Neighbour { network: Prefix::of_owner(ip), time, is_borrowed, arrived: now });
-        let ends = self.by_peer.values().map(|neighbour| neighbour.arrived + limits::MEMBER_SILENCE);
-        self.cache = ends.filter(|end| *end > now).min().map(|end| (now..end, self.compute(now)));
+        let expiries = self.by_peer.values().map(|neighbour| neighbour.arrived + limits::MEMBER_SILENCE);
+        let next_expiry = expiries.filter(|expiry| *expiry > now).min();
+        self.cache = next_expiry.map(|expiry| (now..expiry, self.compute(now)));
     }
 
     pub(super) fn on_disconnected(&mut self, peer: &PeerId) {
@@ -98,8 +99,9 @@ impl Neighbours {
         let mut all: Vec<(Prefix, Timestamp)> = self.by_peer.values().filter_map(network_and_clock).collect();
         all.sort_unstable();
         let networks = all.chunk_by(|(network, _), (next, _)| network == next);
-        let mut clocks: Vec<Timestamp> =
-            networks.filter_map(|clocks| Some(clocks.get((clocks.len() - 1) / 2)?.1)).collect();
+        let median =
+            |network: &[(Prefix, Timestamp)]| network.get((network.len() - 1) / 2).map(|(_, clock)| *clock);
+        let mut clocks: Vec<Timestamp> = networks.filter_map(median).collect();
         clocks.sort_unstable();
         clocks
     }

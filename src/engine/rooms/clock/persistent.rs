@@ -47,7 +47,7 @@ pub struct PersistentClock {
     waits_until: Option<Instant>,
     /// The system clock and the monotonic clock for this turn of the node's loop. If `None`, both are read at
     /// each use.
-    clocks: Option<(SystemTime, Instant)>,
+    fixed_clocks: Option<(SystemTime, Instant)>,
 }
 
 impl PersistentClock {
@@ -62,6 +62,8 @@ impl PersistentClock {
         let random = RandomState::new().hash_one(0_u64);
         let mut this = Self::start(file, persisted.map(|(bound, _)| bound), random, wall, now);
         this.poll_ntp(wall, now);
+        // The system clock is trusted if it has kept running since the file was written, or if NTP has set
+        // it.
         if persisted.is_some_and(|(_, is_same_boot)| is_same_boot || this.is_confirmed()) {
             this.clock.trust(wall);
         }
@@ -75,7 +77,7 @@ impl PersistentClock {
     pub(super) fn after(former: Option<&Self>, wall: SystemTime, now: Instant) -> Self {
         let written = former.and_then(|former| former.written);
         let this = Self::start(StateFile::default(), written, fastrand::u64(..), wall, now);
-        PersistentClock { is_persistent: true, clocks: Some((wall, now)), ..this }
+        PersistentClock { is_persistent: true, fixed_clocks: Some((wall, now)), ..this }
     }
 
     /// Creates the clock. If it cannot start from the system clock, `random` offsets its first timestamp, see
@@ -96,13 +98,13 @@ impl PersistentClock {
             ntp: Ntp::default(),
             last_known_time: bound.unwrap_or_default().last_known_time,
             waits_until: None,
-            clocks: None,
+            fixed_clocks: None,
         }
     }
 
     /// Sets the readings of the system's clocks that all methods use until the next call.
     pub(crate) fn set_clocks(&mut self, wall: SystemTime, now: Instant) {
-        self.clocks = Some((wall, now));
+        self.fixed_clocks = Some((wall, now));
         self.poll_ntp(wall, now);
     }
 
@@ -114,7 +116,7 @@ impl PersistentClock {
     }
 
     fn clocks(&self) -> (SystemTime, Instant) {
-        self.clocks.unwrap_or_else(|| (SystemTime::now(), Instant::now()))
+        self.fixed_clocks.unwrap_or_else(|| (SystemTime::now(), Instant::now()))
     }
 
     /// Returns until when a message that is not urgent should wait, because a neighbour or NTP may yet
@@ -195,8 +197,9 @@ impl PersistentClock {
     pub(crate) fn is_confirmed(&self) -> bool {
         let (wall, now) = self.clocks();
         let wall = Timestamp::from_wall(wall);
-        let is_shared = || self.clock.neighbours.agree(wall, limits::CLOCK_FOLLOWED, now) == Some(true);
-        wall.is_plausible() && (self.ntp.confirms(wall, now) || is_shared())
+        let has_agreeing_neighbour =
+            || self.clock.neighbours.agree(wall, limits::CLOCK_FOLLOWED, now) == Some(true);
+        wall.is_plausible() && (self.ntp.confirms(wall, now) || has_agreeing_neighbour())
     }
 
     /// Describes what is wrong with the system clock, if anything. The text completes a sentence for the

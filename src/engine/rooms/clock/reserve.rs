@@ -86,8 +86,10 @@ pub(super) struct UpperBound {
     /// it adds one for each timestamp instead of following the time. A millisecond has 65,536 timestamps, so
     /// a small reserve lasts long.
     counting_from: Option<Timestamp>,
-    /// The number of writes that are allowed now, and when that number was last updated.
-    write_budget: (u32, Instant),
+    /// The number of writes that the rate limit allows now.
+    writes_left: u32,
+    /// The time from which the next write is earned.
+    writes_refilled_at: Instant,
 }
 
 impl UpperBound {
@@ -96,7 +98,8 @@ impl UpperBound {
         UpperBound {
             persisted: Bound::default(),
             counting_from: persisted.filter(|until| *until > wall),
-            write_budget: (limits::CLOCK_SAVES, now),
+            writes_left: limits::CLOCK_SAVES,
+            writes_refilled_at: now,
         }
     }
 
@@ -120,14 +123,15 @@ impl UpperBound {
         let margin = if self.is_counting(latest) { Duration::ZERO } else { limits::CLOCK_LEFT };
         // The clock may have been set back by days.
         let is_far_ahead = old.until > until.ahead(limits::CLOCK_AHEAD);
-        let is_due =
-            latest.ahead(margin) >= old.until || is_far_ahead || old.lead.is_none() && lead.is_some();
+        let is_nearly_used_up = latest.ahead(margin) >= old.until;
+        let has_gained_lead = old.lead.is_none() && lead.is_some();
+        let is_due = is_nearly_used_up || is_far_ahead || has_gained_lead;
         // If the timestamps are further ahead than the file promises, the write ignores the rate limit. Such
         // writes are few: between two ordinary writes, each of `CLOCK_LEADS` can be exceeded only once.
         let is_lead_exceeded =
             old.lead.is_some_and(|old| lead.is_none_or(|new| new.max_ahead > old.max_ahead));
         let is_urgent = is_lead_exceeded || latest >= old.until;
-        if is_lead_exceeded || is_due && self.try_spend_write(now) {
+        if is_lead_exceeded || (is_due && self.try_spend_write(now)) {
             Some(Renewal { bound: self.begin(latest, time, lead), is_urgent })
         } else {
             None
@@ -163,14 +167,15 @@ impl UpperBound {
     /// Spends one write of the rate limit, and returns whether one was left. Peers can advance the clock, but
     /// must not be able to wear out the flash.
     fn try_spend_write(&mut self, now: Instant) -> bool {
-        let (writes_left, then) = self.write_budget;
-        let elapsed_periods =
-            now.saturating_duration_since(then).as_secs() / limits::CLOCK_SAVE_EVERY.as_secs();
+        let elapsed = now.saturating_duration_since(self.writes_refilled_at);
+        let elapsed_periods = elapsed.as_secs() / limits::CLOCK_SAVE_EVERY.as_secs();
         let earned = u32::try_from(elapsed_periods).unwrap_or(u32::MAX);
-        let writes_left = writes_left.saturating_add(earned).min(limits::CLOCK_SAVES);
-        let refilled_at = then + limits::CLOCK_SAVE_EVERY * earned.min(limits::CLOCK_SAVES);
-        let refilled_at = if writes_left == limits::CLOCK_SAVES { now } else { refilled_at };
-        self.write_budget = (writes_left.saturating_sub(1), refilled_at);
+        let writes_left = self.writes_left.saturating_add(earned).min(limits::CLOCK_SAVES);
+        // The rest of a period counts towards the next write, unless the budget is full.
+        let last_period_end =
+            self.writes_refilled_at + limits::CLOCK_SAVE_EVERY * earned.min(limits::CLOCK_SAVES);
+        self.writes_refilled_at = if writes_left == limits::CLOCK_SAVES { now } else { last_period_end };
+        self.writes_left = writes_left.saturating_sub(1);
         writes_left > 0
     }
 }
@@ -216,19 +221,23 @@ pub(in crate::engine::rooms) fn from_text(text: &str, boot_id: &str) -> Option<(
         return None;
     }
     // A larger number of milliseconds is implausible, and is treated like a missing one.
-    let latest = LAST_PLAUSIBLE_MS + 2 * limits::CLOCK_AHEAD.as_millis() as u64;
-    let ms = |word: Option<&str>| word?.trim().parse().ok().filter(|ms| *ms <= latest);
-    let until = Timestamp::from_ms(ms(lines.find(|line| !line.starts_with('#')))?);
-    let mut words = lines.next().unwrap_or_default().split_ascii_whitespace();
-    let lead = ms(words.next()).zip(ms(words.next()));
-    let lead = lead.map(|(since, max_ahead)| Lead {
-        since: Timestamp::from_ms(since),
-        max_ahead: Duration::from_millis(max_ahead),
-    });
-    let last_known_time = ms(text.lines().find_map(|line| line.strip_prefix("passed ")));
-    let last_known_time =
-        last_known_time.map(Timestamp::from_ms).or(lead.map(|lead| lead.since)).unwrap_or(until);
-    Some((Bound { until, lead, last_known_time }, words.next() == Some(boot_id)))
+    let max_ms = LAST_PLAUSIBLE_MS + 2 * limits::CLOCK_AHEAD.as_millis() as u64;
+    let parse_ms = |word: Option<&str>| word?.trim().parse().ok().filter(|ms| *ms <= max_ms);
+    let until = Timestamp::from_ms(parse_ms(lines.find(|line| !line.starts_with('#')))?);
+
+    let mut lead_words = lines.next().unwrap_or_default().split_ascii_whitespace();
+    let lead = match (parse_ms(lead_words.next()), parse_ms(lead_words.next())) {
+        (Some(since_ms), Some(max_ahead_ms)) => {
+            Some(Lead { since: Timestamp::from_ms(since_ms), max_ahead: Duration::from_millis(max_ahead_ms) })
+        }
+        _ => None,
+    };
+    let is_same_boot = lead_words.next() == Some(boot_id);
+
+    // Without the line `passed`, the start of the lead or else the bound is the best substitute.
+    let passed_ms = parse_ms(text.lines().find_map(|line| line.strip_prefix("passed ")));
+    let last_known_time = passed_ms.map(Timestamp::from_ms).or(lead.map(|lead| lead.since)).unwrap_or(until);
+    Some((Bound { until, lead, last_known_time }, is_same_boot))
 }
 
 #[cfg(test)]

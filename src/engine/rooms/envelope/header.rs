@@ -2,12 +2,11 @@
 //! data, and links to other lines.
 //!
 //! An *envelope* is a signed message as it travels. It carries one or more *lines*, or else an *announcement*
-//! that its author is online. The numbers in `kind` are listed in `envelope.rs`: 1 is a text, 2 an action, 3
-//! an announcement, and 5 data with a subject.
+//! that its author is online. `envelope.rs` describes its encoding.
 
 use std::{sync::Arc, time::Duration};
 
-use super::Unverified;
+use super::{KIND_ACTION, KIND_DATA, KIND_HERE, KIND_TEXT, Unverified};
 use crate::{
     base::{
         features,
@@ -86,13 +85,15 @@ impl From<SequenceNumber> for Header {
 impl Unverified {
     /// Returns the run and number of the first line, or `None` if the envelope has no numbered lines.
     pub(crate) fn first_line_number(&self) -> Option<SequenceNumber> {
-        Some(SequenceNumber::decode(&self.content.place))
-            .filter(|place| place.run != 0 && matches!(self.content.kind, 1 | 2 | 5))
+        let place = SequenceNumber::decode(&self.content.place);
+        let has_lines = matches!(self.content.kind, KIND_TEXT | KIND_ACTION | KIND_DATA);
+        // A run of 0 means that the author does not number its lines.
+        (has_lines && place.run != 0).then_some(place)
     }
 
     pub(crate) fn header(&self) -> Header {
         let content = &self.content;
-        // In an announcement (kind 3), the `retain` flag means that the author is an MQTT broker.
+        // In an announcement, the `retain` flag means that the author is an MQTT broker.
         Header {
             place: SequenceNumber::decode(&content.place),
             run_age: content.run_age,
@@ -105,9 +106,13 @@ impl Unverified {
             is_borrowed: content.borrowed,
             echoes: content.echoes.clone(),
             endings: content.endings.clone(),
-            is_broker: content.kind == 3 && content.retain,
+            is_broker: content.kind == KIND_HERE && content.retain,
             version: Version(content.value_version),
-            links: if matches!(content.kind, 1 | 2) { content.links.clone() } else { Vec::new() },
+            links: if matches!(content.kind, KIND_TEXT | KIND_ACTION) {
+                content.links.clone()
+            } else {
+                Vec::new()
+            },
         }
     }
 }

@@ -12,7 +12,7 @@
 //!   and counts it in its *series*, the messages that an MQTT server numbers, but does not mistake it for an
 //!   empty value of the subject.
 
-use super::Content;
+use super::{Content, KIND_DATA};
 use crate::base::features;
 
 impl Content {
@@ -31,8 +31,7 @@ impl Content {
     /// Reverses [`Self::pack_large`]. A malformed reference is ignored, as warren 0.2 ignores all references.
     pub(super) fn unpack_large(mut self) -> Self {
         if features::HAS_LARGE
-            // Kind 5 is data with a subject.
-            && self.kind == 5
+            && self.kind == KIND_DATA
             && let Some(large) = crate::base::model::large::Large::decode(&self.large)
         {
             self.bytes = large.to_bytes();

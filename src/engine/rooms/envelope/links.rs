@@ -21,7 +21,7 @@
 //! A line's *place* is its number, with the ID of the series (the *run*) in which its author has numbered
 //! it. Its *lead* is the time by which its timestamp is ahead of the time that readers are shown.
 
-use super::{Body, Envelope, Header, Unverified};
+use super::{Body, Envelope, Header, KIND_DATA, Unverified};
 use crate::{
     base::{
         model::{
@@ -109,10 +109,11 @@ impl Header {
 
 impl Unverified {
     /// Whether the message can be edited or deleted: it is a numbered text, action (`/me`) or attachment.
-    /// Kind 5 is data with a subject, of which only attachments qualify.
+    /// Of the data with a subject, only attachments qualify. On the wire, their subject is in `text` (see
+    /// `large.rs`).
     pub(crate) fn may_have_versions(&self) -> bool {
         self.first_line_number().is_some()
-            && (self.content.kind != 5 || self.content.text == crate::base::model::large::ATTACHMENT)
+            && (self.content.kind != KIND_DATA || self.content.text == crate::base::model::large::ATTACHMENT)
     }
 }
 
@@ -169,7 +170,8 @@ impl Change {
             CORRECTIONS,
             &[old_links.bytes(CORRECTIONS), &correction_item(time, header)].concat(),
         );
-        if let reply @ [_, ..] = old_links.bytes(REPLY) {
+        let reply = old_links.bytes(REPLY);
+        if !reply.is_empty() {
             write_bytes(&mut links, REPLY, reply);
         }
         let body = match self.envelope.body {

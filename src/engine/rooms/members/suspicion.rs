@@ -37,7 +37,7 @@ const FAILURES_REMEMBERED: usize = 32;
 /// The state of failure detection in one room.
 #[derive(Default)]
 pub(super) struct Suspicions {
-    all: Vec<Suspicion>,
+    open: Vec<Suspicion>,
     /// When a suspected member was last removed.
     last_removal: Option<Instant>,
     /// Whether members may have been removed only because this node itself was cut off.
@@ -86,8 +86,10 @@ impl Member {
     /// Returns how long the member has to answer a question. `patience` is the room's current minimum
     /// `--offline-after`.
     fn answer_timeout(&self, patience: Option<OfflineAfter>) -> Duration {
-        self.pulse
-            .map_or(limits::MISSING_ANSWER_TIMEOUT, |pulse| patience.unwrap_or(pulse).max(pulse).answer())
+        match self.pulse {
+            Some(pulse) => patience.unwrap_or(pulse).max(pulse).answer(),
+            None => limits::MISSING_ANSWER_TIMEOUT,
+        }
     }
 }
 
@@ -95,71 +97,73 @@ impl Suspicion {
     /// Whether the member has shown no sign of life since the suspicion began. This is checked lazily, so
     /// that it adds no cost to each message.
     fn still_applies(&self, member: &Member) -> bool {
+        let has_announced = member.last_announcement != self.last_announcement;
         // For a member that does not answer questions, any message counts as a sign of life. The suspicion
-        // began `MISSING_ANSWER_TIMEOUT` before its deadline, so this tests that none has arrived since.
-        let is_silent = member.answers_questions()
-            || member.last_message + limits::MISSING_ANSWER_TIMEOUT <= self.deadline;
-        member.may_be_suspected() && member.last_announcement == self.last_announcement && is_silent
+        // began `MISSING_ANSWER_TIMEOUT` before its deadline, so this tests whether one has arrived since.
+        let has_other_sign_of_life = !member.answers_questions()
+            && member.last_message + limits::MISSING_ANSWER_TIMEOUT > self.deadline;
+        member.may_be_suspected() && !has_announced && !has_other_sign_of_life
     }
 }
 
 impl Members {
-    /// Records the skew between a member's announced `time` and this node's time `own`. A small difference is
-    /// ignored, since it may be transit time.
-    pub(crate) fn compare_clock(&mut self, peer: &PeerId, time: Timestamp, own: Timestamp) {
-        let skew = if time.is_near(own, limits::MISSING_QUESTION_MAX_AGE) {
+    /// Records the skew between a member's announced `time` and this node's time `own_time`. A small
+    /// difference is ignored, since it may be transit time.
+    pub(crate) fn compare_clock(&mut self, peer: &PeerId, time: Timestamp, own_time: Timestamp) {
+        let skew = if time.is_near(own_time, limits::MISSING_QUESTION_MAX_AGE) {
             0
         } else {
-            time.bits().wrapping_sub(own.bits())
+            time.bits().wrapping_sub(own_time.bits())
         };
-        if let Some(member) = self.all.get_mut(peer) {
+        if let Some(member) = self.by_peer.get_mut(peer) {
             member.skew = skew;
         }
     }
 
     /// Converts a time by a member's clock to this node's clock.
     pub(crate) fn to_own_clock(&self, peer: &PeerId, time: Timestamp) -> Timestamp {
-        Timestamp::from_bits(time.bits().wrapping_sub(self.all.get(peer).map_or(0, |member| member.skew)))
+        Timestamp::from_bits(time.bits().wrapping_sub(self.by_peer.get(peer).map_or(0, |member| member.skew)))
     }
 
     /// Handles a member's announcement, which clears any suspicion of it. `time` is `None` for a member whose
     /// version does not answer questions.
     pub(crate) fn announced(&mut self, peer: &PeerId, time: Option<Timestamp>, pulse: Option<OfflineAfter>) {
-        if let Some(member) = self.all.get_mut(peer) {
-            self.suspicions.failed.retain(|(failed, _)| failed != peer);
-            let answered = self.suspicions.all.iter().find(|suspicion| {
-                suspicion.peer == *peer && suspicion.is_asked && suspicion.still_applies(member)
-            });
-            let is_asked = answered.is_some();
-            // A member that receives nothing asks about all others. That is no sign of an overloaded room, so
-            // its questions count only once.
-            let asker = answered.and_then(|suspicion| suspicion.asker);
-            let is_repeated = asker.is_some() && asker == self.suspicions.last_false_accuser;
-            if is_asked {
-                self.suspicions.last_false_accuser = asker;
-            }
-            // This is the first announcement of a member that joined just after a removal. It is most likely
-            // the removed member, so that suspicion was false too.
-            let is_back = !member.answers_questions()
-                && self.suspicions.last_removal.is_some_and(|time| member.joined_at < time + DEAD_LINK);
-            if is_asked && !is_repeated || is_back {
-                self.suspicions.false_suspicions = self.suspicions.false_suspicions.saturating_add(1);
-            }
-            // The room is overloaded if its patience exceeds the member's pulse. If one answer arrives then,
-            // others may still be on their way, so all suspicions get more time.
-            if is_asked && member.pulse.is_some() && self.suspicions.patience > member.pulse {
-                let deadline = member.last_message + member.answer_timeout(self.suspicions.patience);
-                for suspicion in &mut self.suspicions.all {
-                    suspicion.deadline = suspicion.deadline.max(deadline);
-                }
-            }
-            member.last_announcement = time.unwrap_or_default();
-            member.pulse = pulse;
+        let Some(member) = self.by_peer.get_mut(peer) else { return };
+        let suspicions = &mut self.suspicions;
+        suspicions.failed.retain(|(failed, _)| failed != peer);
+        let answered_suspicion = suspicions.open.iter().find(|suspicion| {
+            suspicion.peer == *peer && suspicion.is_asked && suspicion.still_applies(member)
+        });
+        let answers_question = answered_suspicion.is_some();
+        // A member that receives nothing asks about all others. That is no sign of an overloaded room, so its
+        // questions count only once.
+        let asker = answered_suspicion.and_then(|suspicion| suspicion.asker);
+        let is_same_accuser = asker.is_some() && asker == suspicions.last_false_accuser;
+        if answers_question {
+            suspicions.last_false_accuser = asker;
         }
+        // If this is the first announcement of a member that joined just after a removal, it is most likely
+        // the removed member, so that suspicion was false too.
+        let is_back_after_removal = !member.answers_questions()
+            && suspicions.last_removal.is_some_and(|removed_at| member.joined_at < removed_at + DEAD_LINK);
+        if (answers_question && !is_same_accuser) || is_back_after_removal {
+            suspicions.false_suspicions = suspicions.false_suspicions.saturating_add(1);
+        }
+        // If one answer arrives in an overloaded room, others may still be on their way, so all suspicions
+        // get more time.
+        let is_room_overloaded = member.pulse.is_some() && suspicions.patience > member.pulse;
+        if answers_question && is_room_overloaded {
+            let deadline = member.last_message + member.answer_timeout(suspicions.patience);
+            for suspicion in &mut suspicions.open {
+                suspicion.deadline = suspicion.deadline.max(deadline);
+            }
+        }
+        member.last_announcement = time.unwrap_or_default();
+        member.pulse = pulse;
     }
 
     pub(crate) fn has_pulse(&self, peer: &PeerId) -> bool {
-        self.all.get(peer).is_some_and(|member| member.pulse.is_some())
+        self.by_peer.get(peer).is_some_and(|member| member.pulse.is_some())
     }
 
     /// Suspects a member whose heartbeat, or whose answer to a ping, has not arrived. If all neighbours are
@@ -169,17 +173,17 @@ impl Members {
             return;
         }
         let is_cut_off = self.iter_neighbours().all(|peer| {
-            peer == silent || self.suspicions.all.iter().any(|suspicion| suspicion.peer == *peer)
+            peer == silent || self.suspicions.open.iter().any(|suspicion| suspicion.peer == *peer)
         });
-        for (peer, member) in self.all.iter().filter(|(peer, _)| is_cut_off || *peer == silent) {
-            // `true`: ask the room about the member.
-            self.suspicions.add(peer, member, now, true);
+        for (peer, member) in self.by_peer.iter().filter(|(peer, _)| is_cut_off || *peer == silent) {
+            let asks_room = true;
+            self.suspicions.add(peer, member, now, asks_room);
         }
     }
 
     /// Clears the suspicion of a neighbour that has answered this node directly.
     pub(crate) fn on_alive(&mut self, peer: &PeerId) {
-        self.suspicions.all.retain(|suspicion| suspicion.peer != *peer);
+        self.suspicions.open.retain(|suspicion| suspicion.peer != *peer);
     }
 
     /// Handles a member's question about this node. The asker may be unable to receive, so it is pinged if it
@@ -204,9 +208,9 @@ impl Members {
 
     /// Returns the minimum time between two answers of this node to questions about it.
     pub(crate) fn answer_pause(&self) -> Duration {
-        self.suspicions
-            .patience
-            .map_or(limits::MISSING_ANSWER_INTERVAL, |own| own.ping().min(limits::MISSING_ANSWER_INTERVAL))
+        self.suspicions.patience.map_or(limits::MISSING_ANSWER_INTERVAL, |patience| {
+            patience.ping().min(limits::MISSING_ANSWER_INTERVAL)
+        })
     }
 
     /// Sets the minimum `--offline-after` for members with a pulse. An increase also extends running
@@ -214,7 +218,7 @@ impl Members {
     pub(crate) fn set_patience(&mut self, patience: OfflineAfter) {
         let before = self.suspicions.patience.replace(patience).unwrap_or(patience);
         let extension = patience.answer().saturating_sub(before.answer());
-        for suspicion in &mut self.suspicions.all {
+        for suspicion in &mut self.suspicions.open {
             suspicion.deadline += extension;
         }
     }
@@ -233,30 +237,28 @@ impl Members {
     /// small room. If its member is dead, the peers in that member's mesh ask about it. In a room with more
     /// than `WATCHED_MEMBERS` members, no loss counts.
     pub(crate) fn on_lost(&mut self, lost: &PeerId, was_in_mesh: bool, now: Instant) {
-        let count = self.all.len();
+        let member_count = self.by_peer.len();
         let suspicions = &mut self.suspicions;
-        suspicions.was_cut_off |=
-            self.neighbours == 0 && suspicions.last_removal.is_some_and(|time| now < time + DEAD_LINK);
-        suspicions.all.retain(|suspicion| suspicion.peer != *lost);
+        let has_just_removed = suspicions.last_removal.is_some_and(|removed_at| now < removed_at + DEAD_LINK);
+        suspicions.was_cut_off |= self.neighbours == 0 && has_just_removed;
+        suspicions.open.retain(|suspicion| suspicion.peer != *lost);
         // Scales the delay of the question by a random factor from 1 to 3. The first member to ask then makes
         // the first question of the others unnecessary.
         let fiftieths = fastrand::u32(50..150);
         let max_members = if was_in_mesh { limits::WATCHED_MEMBERS } else { limits::FEW_MEMBERS };
-        for (peer, member) in
-            self.all.iter().filter(|(_, member)| count <= max_members && !member.is_neighbour)
-        {
-            let ask_at = now + member.pulse.map_or(MISSING_DELAY, OfflineAfter::ping) / 50 * fiftieths;
+        if member_count > max_members {
+            return;
+        }
+        let is_small_room = member_count <= limits::FEW_MEMBERS;
+        for (peer, member) in self.by_peer.iter().filter(|(_, member)| !member.is_neighbour) {
             let is_lost = peer == lost;
-            let is_small_room = count <= limits::FEW_MEMBERS;
-            // A member that answers questions is suspected if it is the lost one, or if the room is small.
-            // Any other member has to meet both conditions, and the room is not asked about it.
-            if is_lost && is_small_room || member.answers_questions() && (is_lost || is_small_room) {
-                suspicions.add(
-                    peer,
-                    member,
-                    if member.answers_questions() { ask_at } else { now },
-                    member.answers_questions(),
-                );
+            let asks_room = member.answers_questions();
+            if asks_room && (is_lost || is_small_room) {
+                let delay = member.pulse.map_or(MISSING_DELAY, OfflineAfter::ping) / 50 * fiftieths;
+                suspicions.add(peer, member, now + delay, asks_room);
+            } else if is_lost && is_small_room {
+                // The member would not answer a question, so only another message of its own can save it.
+                suspicions.add(peer, member, now, asks_room);
             }
         }
     }
@@ -265,30 +267,32 @@ impl Members {
     /// question, or is `None` for this node's own. A question older than the peer's last announcement is
     /// ignored.
     pub(crate) fn on_asked(&mut self, peer: &PeerId, question: Option<(PeerId, Timestamp)>, now: Instant) {
-        let (asker, time) = question.unzip();
+        let (asker, asked_at) = question.unzip();
         // A neighbour's announcement may never have reached this node, although the asker has received it.
         // So a member of a newer version that has not announced itself is assumed to have the room's pulse.
-        if let Some(member) =
-            self.all.get_mut(peer).filter(|member| !member.answers_questions() && !member.is_older_version)
-        {
+        let Some(member) = self.by_peer.get_mut(peer) else { return };
+        if !member.answers_questions() && !member.is_older_version {
             member.pulse = self.suspicions.patience;
         }
-        let is_open = |member: &&Member| {
-            member.answers_questions() && time.is_none_or(|time| member.last_announcement < time)
-        };
-        let Some(member) = self.all.get(peer).filter(is_open) else { return };
+        let has_announced_since = asked_at.is_some_and(|asked_at| member.last_announcement >= asked_at);
+        if !member.answers_questions() || has_announced_since {
+            return;
+        }
+        let is_own_question = question.is_none();
         let answer_timeout = member.answer_timeout(self.suspicions.patience);
-        let Some(suspicion) = self.suspicions.add(peer, member, now, false) else { return };
+        // The room has just been asked, so a new suspicion needs no question of its own.
+        let asks_room = false;
+        let Some(suspicion) = self.suspicions.add(peer, member, now, asks_room) else { return };
         if !suspicion.is_asked {
             suspicion.is_asked = true;
             suspicion.asker = asker;
             suspicion.deadline = now + answer_timeout;
-            // `time` is `None` for this node's own question, which it repeats once, halfway to the deadline.
-            suspicion.ask_at = time.is_none().then_some(now + answer_timeout / 2);
+            // This node repeats its own question once, halfway to the deadline.
+            suspicion.ask_at = is_own_question.then_some(now + answer_timeout / 2);
             if member.is_neighbour {
                 self.suspicions.to_ping.push(*peer);
             }
-        } else if time.is_none() {
+        } else if is_own_question {
             suspicion.ask_at = None;
         }
     }
@@ -307,15 +311,15 @@ impl Members {
     /// Returns the members to ask the room about now. They are returned again after a delay, until they are
     /// passed to [`Self::on_asked`].
     pub(crate) fn take_due_questions(&mut self, now: Instant) -> Vec<PeerId> {
-        let all = &self.all;
-        let suspicions = &mut self.suspicions.all;
+        let members = &self.by_peer;
+        let suspicions = &mut self.suspicions.open;
         let mut peers = Vec::new();
         suspicions.retain(|suspicion| {
-            all.get(&suspicion.peer).is_some_and(|member| suspicion.still_applies(member))
+            members.get(&suspicion.peer).is_some_and(|member| suspicion.still_applies(member))
         });
         for suspicion in suspicions {
             // If this node was stalled past the deadline, it must first read the answers that have queued up.
-            if let Some(pulse) = all.get(&suspicion.peer).and_then(|member| member.pulse)
+            if let Some(pulse) = members.get(&suspicion.peer).and_then(|member| member.pulse)
                 && now > suspicion.deadline + pulse.slack()
             {
                 suspicion.deadline = now + pulse.answer();
@@ -332,10 +336,10 @@ impl Members {
     /// Returns a member whose time to answer is over. Call it after [`Self::take_due_questions`].
     pub(crate) fn next_gone(&mut self, now: Instant) -> Option<PeerId> {
         let suspicions = &mut self.suspicions;
-        let at = suspicions.all.iter().position(|suspicion| suspicion.deadline <= now)?;
+        let at = suspicions.open.iter().position(|suspicion| suspicion.deadline <= now)?;
         suspicions.last_removal = Some(now);
         suspicions.was_cut_off |= self.neighbours == 0;
-        let peer = suspicions.all.swap_remove(at).peer;
+        let peer = suspicions.open.swap_remove(at).peer;
         if self.has_pulse(&peer) {
             if self.suspicions.failed.len() >= FAILURES_REMEMBERED {
                 self.suspicions.failed.remove(0);
@@ -358,13 +362,19 @@ impl Members {
 
 impl Suspicions {
     /// Starts suspecting a member at `since`, unless it is suspected already, and returns the suspicion. If
-    /// `asks`, this node asks the room at `since`. Returns `None` if the member cannot be suspected.
-    fn add(&mut self, peer: &PeerId, member: &Member, since: Instant, asks: bool) -> Option<&mut Suspicion> {
-        self.all.retain(|suspicion| suspicion.peer != *peer || suspicion.still_applies(member));
-        if member.may_be_suspected() && self.all.iter().all(|suspicion| suspicion.peer != *peer) {
+    /// `asks_room`, this node asks the room at `since`. Returns `None` if the member cannot be suspected.
+    fn add(
+        &mut self,
+        peer: &PeerId,
+        member: &Member,
+        since: Instant,
+        asks_room: bool,
+    ) -> Option<&mut Suspicion> {
+        self.open.retain(|suspicion| suspicion.peer != *peer || suspicion.still_applies(member));
+        if member.may_be_suspected() && self.open.iter().all(|suspicion| suspicion.peer != *peer) {
             let deadline = since + member.answer_timeout(self.patience);
-            let ask_at = asks.then_some(since);
-            self.all.push(Suspicion {
+            let ask_at = asks_room.then_some(since);
+            self.open.push(Suspicion {
                 peer: *peer,
                 last_announcement: member.last_announcement,
                 deadline,
@@ -373,6 +383,6 @@ impl Suspicions {
                 asker: None,
             });
         }
-        self.all.iter_mut().find(|suspicion| suspicion.peer == *peer)
+        self.open.iter_mut().find(|suspicion| suspicion.peer == *peer)
     }
 }

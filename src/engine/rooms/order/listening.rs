@@ -94,11 +94,14 @@ impl Listening {
         follows_heard: bool,
     ) -> Option<u32> {
         // `run.next` is the first line that was neither appended to the room's log nor given up as lost.
-        let partly_appended = run.filter(|run| run.next > 0);
-        let is_new =
-            follows_heard || first.written.at >= self.start && first.written.at > self.forgotten_until;
-        (is_new || partly_appended.is_some_and(|run| run.last_written_at >= self.start))
-            .then_some(run.map_or(0, |run| run.next))
+        let began_while_listening = first.written.at >= self.start && first.written.at > self.forgotten_until;
+        let continued_while_listening =
+            run.is_some_and(|run| run.next > 0 && run.last_written_at >= self.start);
+        if follows_heard || began_while_listening || continued_while_listening {
+            Some(run.map_or(0, |run| run.next))
+        } else {
+            None
+        }
     }
 
     /// Returns the number at which a run continues, if this node has caught up and has appended a part of the

@@ -103,9 +103,9 @@ impl Round {
 
     pub(super) fn state(&self, neighbours: &Neighbours, now: Instant) -> RoundState {
         let is_silent_for = |time| !neighbours.is_exchanging && now >= self.last_success + time;
-        let has_ended = !self.pending.iter().any(|peer| neighbours.peers.contains(peer))
-            || is_silent_for(ANSWER_TIMEOUT)
-            || now >= self.began + limits::ORDER_MAX_WAIT;
+        let awaits_neighbour = self.pending.iter().any(|peer| neighbours.peers.contains(peer));
+        let has_timed_out = is_silent_for(ANSWER_TIMEOUT) || now >= self.began + limits::ORDER_MAX_WAIT;
+        let has_ended = !awaits_neighbour || has_timed_out;
         let has_one_answer = !self.answered.is_empty() && now >= self.began + limits::ORDER_SETTLE;
         let has_all_answers = neighbours
             .holders
@@ -126,7 +126,8 @@ impl Round {
     /// if this node has not asked the author itself. Otherwise two nodes that have both asked the author
     /// would keep each other waiting.
     pub(super) fn may_bring_lines_of(&self, author: &PeerId) -> bool {
-        self.is_spreading && !self.has_answer_of(author)
-            || self.neighbour_awaits_author && !self.asked.contains(author)
+        let may_still_spread = self.is_spreading && !self.has_answer_of(author);
+        let may_come_through_neighbour = self.neighbour_awaits_author && !self.asked.contains(author);
+        may_still_spread || may_come_through_neighbour
     }
 }

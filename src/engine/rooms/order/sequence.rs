@@ -61,7 +61,7 @@ pub(super) struct Sequence {
     /// The place of the next line to append. `None` if no post has been appended.
     next: Option<SequenceNumber>,
     /// The timestamp of the latest appended post.
-    pub(super) latest: Timestamp,
+    latest_time: Timestamp,
     /// The number of the line after the current run's latest gap, or 0.
     gap_end: u32,
     /// Whether the current run is *heard*: one of its posts was written while this node listened, so that any
@@ -75,7 +75,7 @@ pub(super) struct Sequence {
     /// The posts that wait, sorted by [`Held::rank`].
     held: VecDeque<Held>,
     /// Bytes of the held posts.
-    pub(super) bytes: usize,
+    pub(super) held_bytes: usize,
     /// When a post last arrived that sorts before all held posts.
     pub(super) waits_since: Instant,
 }
@@ -157,9 +157,12 @@ impl Held {
     /// crashed, and does not know whether the run had more lines.
     fn rank(&self, ledger: &Ledger) -> ((u64, isize), u32, bool) {
         let Held { post, place, count, .. } = self;
+        // A run's ID is a timestamp, so a post without a number sorts among the runs by its own timestamp.
         let run = if place.run == 0 { post.time.bits() } else { place.run };
+        let run_rank = ledger.run_order.rank((author_of(&post.author), run));
         let number = if post.is_cut { u32::MAX } else { place.number };
-        (ledger.run_order.rank((author_of(&post.author), run)), number, *count > 0)
+        let has_lines = *count > 0;
+        (run_rank, number, has_lines)
     }
 
     /// Returns the number of lines missing directly before the post.
@@ -181,13 +184,13 @@ impl Sequence {
             arrived: Spans::default(),
             is_series: false,
             next: None,
-            latest: Timestamp::default(),
+            latest_time: Timestamp::default(),
             gap_end: 0,
             is_heard: false,
             was_live: false,
             has_ended: false,
             held: VecDeque::new(),
-            bytes: 0,
+            held_bytes: 0,
             waits_since: now,
         }
     }
@@ -221,12 +224,10 @@ impl Sequence {
         if self.is_late(&post, place, expected) {
             // A late post is marked as old in two cases: readers were already notified that it would not
             // come, or they would mistake it for the latest value of its subject.
-            let is_retained = post
-                .message
-                .as_ref()
-                .and_then(|message| message.content.data())
-                .is_some_and(|data| data.is_retained);
-            if expected.is_some() || is_retained && post.is_of_series() {
+            let data = post.message.as_ref().and_then(|message| message.content.data());
+            let was_given_up = expected.is_some();
+            let would_seem_latest = data.is_some_and(|data| data.is_retained) && post.is_of_series();
+            if was_given_up || would_seem_latest {
                 post.origin = Origin::Earlier;
             }
             return (count > 0).then(|| Appended { is_late: true, ..post.into() });
@@ -245,15 +246,15 @@ impl Sequence {
         };
         let rank = held.rank(shared.ledger);
         let at = self.held.partition_point(|other| other.rank(shared.ledger) < rank);
-        let is_same = self.held.get(at).is_some_and(|other| other.rank(shared.ledger) == rank);
+        let is_duplicate = self.held.get(at).is_some_and(|other| other.rank(shared.ledger) == rank);
         // A hole is being filled, so the wait starts again.
-        if at == 0 && !is_same {
+        if at == 0 && !is_duplicate {
             self.waits_since = shared.now;
         }
-        if is_same && let Some(same) = self.held.get_mut(at) {
+        if is_duplicate && let Some(same) = self.held.get_mut(at) {
             same.post.is_goodbye |= held.post.is_goodbye;
         } else {
-            self.bytes += held.bytes();
+            self.held_bytes += held.bytes();
             self.held.insert(at, held);
         }
         None
@@ -261,15 +262,17 @@ impl Sequence {
 
     /// Replaces the message of a held post by `version`, if that is a later revision of the same line.
     pub(super) fn replace(&mut self, version: &Post) {
-        let line = |post: &Post| (post.time, post.place, post.lead, post.lines);
-        let rank = |post: &Post| post.message.as_ref().map(|message| (message.revision(), message.id));
+        let line_key = |post: &Post| (post.time, post.place, post.lead, post.lines);
+        // IDs break a tie between equal revisions.
+        let revision_key =
+            |post: &Post| post.message.as_ref().map(|message| (message.revision(), message.id));
         for held in &mut self.held {
-            if line(&held.post) == line(version)
-                && rank(&held.post).is_some_and(|own| Some(own) < rank(version))
+            let is_same_line = line_key(&held.post) == line_key(version);
+            if is_same_line && held.post.message.is_some() && revision_key(&held.post) < revision_key(version)
             {
-                self.bytes -= held.bytes();
+                self.held_bytes -= held.bytes();
                 held.post.message.clone_from(&version.message);
-                self.bytes += held.bytes();
+                self.held_bytes += held.bytes();
             }
         }
     }
@@ -281,16 +284,16 @@ impl Sequence {
         ends_wait: &dyn Fn(&Sequence, &Held) -> bool,
         shared: &mut SharedState<'_>,
     ) -> bool {
-        self.update_first(shared);
+        self.update_first_held(shared);
         let is_released =
             self.held.front().is_some_and(|held| self.is_ready(held, shared) || ends_wait(self, held));
         if !is_released {
             return false;
         }
         let Some(held) = self.held.pop_front() else { return false };
-        self.bytes -= held.bytes();
+        self.held_bytes -= held.bytes();
         if self.held.is_empty() {
-            debug_assert_eq!(self.bytes, 0, "only held posts are counted");
+            debug_assert_eq!(self.held_bytes, 0, "only held posts are counted");
             self.waits_since = shared.now;
             self.held.shrink_to(1);
         }
@@ -302,7 +305,7 @@ impl Sequence {
 
     /// Moves a line that this node has just written before the held posts of its earlier runs. Returns
     /// whether there is such a line.
-    pub(super) fn let_own_overtake(&mut self) -> bool {
+    pub(super) fn move_own_post_first(&mut self) -> bool {
         let Some(at) = self.held.iter().rposition(|held| held.post.is_own()) else { return false };
         let Some(own) = self.held.remove(at) else { return false };
         self.held.push_front(own);
@@ -324,7 +327,7 @@ impl Sequence {
     }
 
     /// Whether no post has been appended, and the first held post is of [`Origin::Earlier`].
-    pub(super) fn is_unknown(&self) -> bool {
+    pub(super) fn is_unknown_with_earlier_post(&self) -> bool {
         self.next.is_none() && self.held.front().is_some_and(|held| held.post.is_earlier())
     }
 
@@ -343,9 +346,10 @@ impl Sequence {
     /// Whether lines are missing before the first held post. The end of a crashed run can be a hole too,
     /// since any neighbour may have its last lines.
     pub(super) fn is_hole(&self, first: &Held) -> bool {
-        first.missing() > 0 && (self.next.is_some() || first.would_be_missed)
-            || first.post.is_cut && first.would_be_missed
-            || first.awaits_unseen
+        // Before an author's first post, missing lines count only if somebody would miss them.
+        let lacks_lines = first.missing() > 0 && (self.next.is_some() || first.would_be_missed);
+        let may_lack_end_of_run = first.post.is_cut && first.would_be_missed;
+        lacks_lines || may_lack_end_of_run || first.awaits_unseen
     }
 
     /// Decides whether to ask the neighbours. If so, returns the time from which on lines are wanted, and
@@ -363,7 +367,7 @@ impl Sequence {
             || now >= self.waits_since + limits::ORDER_PATIENCE;
         let from = match self.next {
             // A message that waited for a slow peer is older than an announcement that overtook it.
-            Some(_) => self.latest.min(first.post.time).back(PUBLISH_PATIENCE),
+            Some(_) => self.latest_time.min(first.post.time).back(PUBLISH_PATIENCE),
             None if is_settled => Timestamp::before_run(first.place.run),
             None => Timestamp::default(),
         };
@@ -401,12 +405,13 @@ impl Sequence {
 
     /// Returns the next number to append in the run of `place`, or `None` if none of that run was appended.
     fn expected(&self, place: SequenceNumber, ledger: &Ledger) -> Option<u32> {
-        let stored = ledger.get((self.key(), place.run)).map(|run| run.next).filter(|next| *next > 0);
-        self.next.filter(|next| next.shares_run(place)).map(|next| next.number).max(stored)
+        let by_ledger = ledger.get((self.key(), place.run)).map(|run| run.next).filter(|next| *next > 0);
+        let by_sequence = self.next.filter(|next| next.shares_run(place)).map(|next| next.number);
+        by_sequence.max(by_ledger)
     }
 
     /// Recomputes the fields of [`Held`] that are valid only for the first held post.
-    fn update_first(&mut self, SharedState { ledger, listening, .. }: &SharedState<'_>) {
+    fn update_first_held(&mut self, SharedState { ledger, listening, .. }: &SharedState<'_>) {
         let Some(Held { post, place, arrived, .. }) = self.held.front() else { return };
         let first = LineInfo::first_of(post);
         let expected = self.expected(*place, ledger);
@@ -417,15 +422,24 @@ impl Sequence {
         // was cut off.
         let may_have_continued = post.lines == 0
             && self.unseen_until(post, ledger).is_some_and(|until| listening.overlaps(&post.author, until));
-        let is_heard =
-            listening.first_heard_number(&first, run, self.has_heard_up_to(place.run, ledger)).is_some()
-                || expected.is_some() && (may_have_continued || listening.had_caught_up(*arrived));
-        let end = if post.is_cut { u32::MAX } else { post.place.number };
-        let would_be_missed = is_heard || listening.first_unread_number(&first) < end;
-        let is_unseen =
-            expected.is_none() && !is_heard && end > 0 && first.written.at > listening.forgotten_until;
-        let unseen_until = if is_unseen { self.unseen_until(post, ledger) } else { None };
-        let awaits_unseen = post.lines == 0 && unseen_until >= Some(listening.start);
+        let follows_heard = self.has_heard_up_to(place.run, ledger);
+        let is_run_heard = listening.first_heard_number(&first, run, follows_heard).is_some();
+        // The rest of a partly appended run is heard, too, if it may have been written while this node
+        // listened.
+        let is_continuation_heard =
+            expected.is_some() && (may_have_continued || listening.had_caught_up(*arrived));
+        let is_heard = is_run_heard || is_continuation_heard;
+
+        // The lines before the post have numbers below this one. For a cut run, their number is unknown.
+        let end_number = if post.is_cut { u32::MAX } else { post.place.number };
+        let would_be_missed = is_heard || listening.first_unread_number(&first) < end_number;
+
+        // The run has an *unseen start* if it began before this node listened, and none of its lines was
+        // appended, not even at a time that the ledger has forgotten.
+        let lacks_start = expected.is_none() && end_number > 0;
+        let has_unseen_start = lacks_start && !is_heard && first.written.at > listening.forgotten_until;
+        let unseen_until = if has_unseen_start { self.unseen_until(post, ledger) } else { None };
+        let awaits_unseen = post.lines == 0 && unseen_until.is_some_and(|until| until >= listening.start);
         let unseen_until = unseen_until.map(|until| listening.latest_end(&post.author, until));
         if let Some(held) = self.held.front_mut() {
             held.unseen_until = unseen_until;
@@ -464,7 +478,7 @@ impl Sequence {
         match (expected, self.next) {
             (Some(expected), _) => place.number < expected && !post.is_cut,
             (None, Some(next)) if place.run == 0 || next.run == 0 || self.is_series => {
-                post.time < self.latest
+                post.time < self.latest_time
             }
             (None, _) => false,
         }
@@ -474,33 +488,47 @@ impl Sequence {
     /// live line counts as belonging to the later run.
     fn is_from_earlier_run(&self, Held { post, place, .. }: &Held, ledger: &Ledger) -> bool {
         let Some(next) = self.next else { return false };
-        let is_forgotten = || ledger.run_order.precedes(self.key(), place.run, next.run).is_none();
-        self.precedes(place.run, next.run, ledger) && !(post.is_live() && post.lines > 0 && is_forgotten())
+        let is_order_forgotten = || ledger.run_order.precedes(self.key(), place.run, next.run).is_none();
+        let is_live_line = post.is_live() && post.lines > 0;
+        self.precedes(place.run, next.run, ledger) && !(is_live_line && is_order_forgotten())
     }
 
     /// Whether the first held post can be appended without waiting for anything.
     fn is_ready(&self, first: &Held, shared: &SharedState<'_>) -> bool {
         let &SharedState { is_settled, is_crowded, .. } = shared;
         let is_next = first.missing() == 0;
-        // An *ending* is a goodbye from an author's list of ended runs, or from a history.
+        // An *ending* is a goodbye from an author's list of ended runs, or from a history. It need not wait
+        // if nobody would miss the lines before it.
         let is_ending = first.post.is_goodbye && first.post.is_earlier();
         // A reader that has read a part of the run would get a gap for the rest, so neighbours are asked
         // first.
         let lacks_tail = first.expected.is_some() && !is_next;
+        let are_lines_awaited = first.would_be_missed || first.awaits_unseen || lacks_tail;
+        if is_ending && is_settled && !are_lines_awaited {
+            return true;
+        }
+        // After a crash, neighbours may have lines that the author has forgotten.
+        if first.post.is_cut {
+            return false;
+        }
+        // Within a run that has begun or is over, the number alone decides.
+        if first.expected.is_some() || self.is_from_earlier_run(first, shared.ledger) {
+            return is_next;
+        }
+        // Any other post may have predecessors that no number shows, so it waits for the comparison with a
+        // neighbour. An unnumbered post waits for nothing else.
+        if !is_settled {
+            return false;
+        }
+        if first.place.run == 0 {
+            return true;
+        }
         match self.next {
-            _ if is_ending && is_settled && !first.would_be_missed && !first.awaits_unseen && !lacks_tail => {
-                true
-            }
-            // After a crash, neighbours may have lines that the author has forgotten.
-            _ if first.post.is_cut => false,
-            _ if first.expected.is_some() || self.is_from_earlier_run(first, shared.ledger) => is_next,
-            // An unnumbered post cannot show a hole, so it waits for the comparison with a neighbour.
-            _ if first.place.run == 0 => is_settled,
             // The post is the first of a new run. The previous run must have ended, or have had no lines.
-            Some(next) => is_settled && (self.has_ended || next.number == 0) && is_next,
+            Some(next) => is_next && (self.has_ended || next.number == 0),
             // The post is the author's first. In a full table the author may only have been evicted, so a
             // hole that is no gap does not hold it back.
-            None => is_settled && (is_next || is_crowded && !first.is_gap()),
+            None => is_next || (is_crowded && !first.is_gap()),
         }
     }
 
@@ -516,6 +544,7 @@ impl Sequence {
             if !post.is_cut {
                 return None;
             }
+            // The author has crashed, and knows of fewer lines than this node has appended.
             place.number = expected;
         }
         if !is_late {
@@ -533,14 +562,14 @@ impl Sequence {
             self.next = Some(if place.run == 0 { place } else { place.after(count) });
             self.was_live |= !post.is_earlier();
             self.is_heard = is_heard || post.written.at >= shared.listening.start;
-            self.latest = post.time;
+            self.latest_time = post.time;
             self.has_ended = post.is_goodbye;
         }
-        let said_by = self.latest_write_time(&post, shared.ledger);
+        let written_by = self.latest_write_time(&post, shared.ledger);
         Some(Appended {
             post,
             gap,
-            written_by: said_by,
+            written_by,
             is_continued: expected.is_some(),
             was_listening: is_heard,
             unseen_until,

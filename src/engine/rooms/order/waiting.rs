@@ -19,19 +19,19 @@ use crate::{base::model::Timestamp, engine::rooms::limits};
 #[derive(Clone, Copy)]
 pub(super) enum Trigger<'a> {
     /// Nothing has happened, so only posts that follow their predecessors are released.
-    None,
+    NoEvent,
     /// This node has fetched all of one neighbour's lines from before this timestamp.
-    Compared(Timestamp),
+    ComparedUntil(Timestamp),
     /// A neighbour has sent all its lines up to this time, and has more. Posts that were fetched up to that
     /// time are released, unless a hole precedes them, which another neighbour may fill.
-    Fetched(Timestamp),
+    FetchedUntil(Timestamp),
     /// This node has nobody to ask.
     Alone,
     /// Neighbours were asked in this round, which has reached this state.
     Asked(&'a Round, RoundState),
     /// This node has written a line, which never waits. The node's own earlier lines are released first,
     /// unless they wait behind a gap.
-    Written,
+    OwnLineWritten,
     /// The post cannot be held: the memory is full, or this node leaves the room.
     Forced,
 }
@@ -48,13 +48,15 @@ impl Trigger<'_> {
         let is_hole = sequence.is_hole(first);
         let waited = now.saturating_duration_since(sequence.waits_since);
         match self {
-            Trigger::None => false,
+            Trigger::NoEvent => false,
             Trigger::Forced => true,
-            Trigger::Written => first.post.is_own() || !first.is_gap(),
-            _ if first.is_gap() => self.gives_up(sequence, now),
-            // `is_unknown`: no post of this author has been released yet, and the first is an earlier one.
-            Trigger::Compared(until) => sequence.is_unknown() && !is_hole && first.post.time < until,
-            Trigger::Fetched(until) => !is_hole && sequence.has_fetched(until),
+            Trigger::OwnLineWritten => first.post.is_own() || !first.is_gap(),
+            _ if first.is_gap() => self.gives_up_gap(sequence, now),
+            // From here on, nobody would miss what may come before the post.
+            Trigger::ComparedUntil(until) => {
+                sequence.is_unknown_with_earlier_post() && !is_hole && first.post.time < until
+            }
+            Trigger::FetchedUntil(until) => !is_hole && sequence.has_fetched(until),
             Trigger::Alone => !is_hole || waited >= limits::ORDER_SETTLE,
             Trigger::Asked(round, state) => {
                 // An *early* answer comes from a neighbour that was still fetching messages itself, and may
@@ -62,15 +64,17 @@ impl Trigger<'_> {
                 let is_answered = !round.has_early_answer
                     || round.has_answer_of(&sequence.author)
                     || waited >= limits::ORDER_PATIENCE;
-                sequence.was_waiting_at(round.began)
-                    && (state.has_ended && is_answered || state.may_release_first_posts && !is_hole)
+                let is_round_conclusive = state.has_ended && is_answered;
+                let is_beginning_confirmed = state.may_release_first_posts && !is_hole;
+                // A round says nothing about a post that began to wait after the neighbours were asked.
+                sequence.was_waiting_at(round.began) && (is_round_conclusive || is_beginning_confirmed)
             }
         }
     }
 
     /// Whether to give up lines that a reader would miss. Their author's answer alone is not enough, since
     /// another member may keep more history than the author does.
-    fn gives_up(self, sequence: &Sequence, now: Instant) -> bool {
+    fn gives_up_gap(self, sequence: &Sequence, now: Instant) -> bool {
         let has_waited_longest = now >= sequence.waits_since + limits::ORDER_MAX_WAIT;
         match self {
             Trigger::Alone => has_waited_longest,

@@ -40,7 +40,7 @@ pub(super) struct Contents {
     /// The IDs of the lines in the file.
     ids: FlatSet<u64>,
     /// The file's length, or 0 if it is unknown. Nothing can be appended then.
-    bytes: usize,
+    file_bytes: usize,
     /// Whether the file has earlier versions of lines, or lines that were removed.
     pub(super) has_outdated: bool,
 }
@@ -52,10 +52,10 @@ impl Contents {
         let mut bytes = FIRST_LINE.to_vec();
         let mut ids = FlatSet::default();
         for line in trays.iter().flat_map(|tray| &tray.lines) {
-            push(&mut bytes, &line.record);
+            push_record(&mut bytes, &line.record);
             ids.insert(line.id);
         }
-        *self = Contents { ids, bytes: bytes.len(), has_outdated: false };
+        *self = Contents { ids, file_bytes: bytes.len(), has_outdated: false };
         bytes
     }
 
@@ -65,17 +65,18 @@ impl Contents {
         let (mut bytes, changed_count) = seal_changed(trays, key);
         // The loop takes out the IDs of the lines that still exist, which leaves those of the removed ones.
         let mut removed_ids = std::mem::take(&mut self.ids);
-        let mut new = 0;
+        let mut new_count = 0;
         let mut live_bytes = 0;
         for line in trays.iter().flat_map(|tray| &tray.lines) {
             let was_in_file = removed_ids.remove(&line.id);
             if !was_in_file {
-                new += 1;
+                new_count += 1;
             }
             live_bytes += line.record.len();
             self.ids.insert(line.id);
         }
-        self.has_outdated |= changed_count > new || !removed_ids.is_empty();
+        // A changed line that is not new makes its earlier record outdated.
+        self.has_outdated |= changed_count > new_count || !removed_ids.is_empty();
         if !removed_ids.is_empty() {
             let mut ids = Vec::new();
             let mut record = Vec::new();
@@ -83,11 +84,11 @@ impl Contents {
                 write_varint(&mut ids, *id);
             }
             write_bytes(&mut record, REMOVED_IDS_TAG, &ids);
-            push(&mut bytes, &seal(record, key)?);
+            push_record(&mut bytes, &seal(record, key)?);
         }
-        let is_known = self.bytes > 0;
-        self.bytes += bytes.len();
-        (is_known && self.bytes <= 2 * live_bytes).then_some(bytes)
+        let is_length_known = self.file_bytes > 0;
+        self.file_bytes += bytes.len();
+        (is_length_known && self.file_bytes <= 2 * live_bytes).then_some(bytes)
     }
 
     /// Decodes the file. Returns the readable lines, and whether the file was intact.
@@ -120,7 +121,7 @@ fn seal_changed(trays: &mut [RoomQueue], key: &Keypair) -> (Vec<u8>, usize) {
         for line in lines.iter_mut().filter(|line| line.record.is_empty()) {
             // Encryption fails only for a key that cannot be exported, and this key is stored in a file.
             line.record = encode_line(to, line, key).unwrap_or_default();
-            push(&mut bytes, &line.record);
+            push_record(&mut bytes, &line.record);
             count += 1;
         }
     }
@@ -128,7 +129,7 @@ fn seal_changed(trays: &mut [RoomQueue], key: &Keypair) -> (Vec<u8>, usize) {
 }
 
 /// Appends a record to `bytes`, preceded by its length.
-fn push(bytes: &mut Vec<u8>, record: &[u8]) {
+fn push_record(bytes: &mut Vec<u8>, record: &[u8]) {
     write_varint(bytes, record.len() as u64);
     bytes.extend_from_slice(record);
 }
@@ -139,10 +140,10 @@ fn apply(record: &[u8], key: &Keypair, lines: &mut Vec<(Destination, Line)>) -> 
     let plaintext = if features::PRIVATE.is_built { sealed::open(key, record)? } else { record.into() };
     let mut removed_ids = Fields(&plaintext).bytes(REMOVED_IDS_TAG);
     if removed_ids.is_empty() {
-        let new = decode_line(record, &plaintext)?;
-        match lines.iter_mut().find(|(_, line)| line.id == new.1.id) {
-            Some(earlier) => *earlier = new,
-            None => lines.push(new),
+        let (to, new_line) = decode_line(record, &plaintext)?;
+        match lines.iter_mut().find(|(_, line)| line.id == new_line.id) {
+            Some(earlier) => *earlier = (to, new_line),
+            None => lines.push((to, new_line)),
         }
     }
     while let Some(id) = varint(&mut removed_ids) {

@@ -47,7 +47,8 @@ struct Echo {
 impl Echoes {
     /// Challenges an author, because one of its messages was stale.
     pub(crate) fn challenge(&mut self, room: &Room, author: &PeerId, now: Instant) {
-        self.add(room, token(&author.to_bytes()), true, now);
+        let is_challenge = true;
+        self.add(room, token(&author.to_bytes()), is_challenge, now);
     }
 
     /// Cancels the challenges to an author, because one of its messages was fresh. Otherwise a delayed answer
@@ -56,7 +57,10 @@ impl Echoes {
         if !self.entries.is_empty() {
             let author = token(&author.to_bytes());
             // Only a challenge in another room that was not sent yet is kept.
-            self.entries.retain(|echo| echo.token != author || echo.expires.is_none() && echo.room != *room);
+            self.entries.retain(|echo| {
+                let is_unsent_in_other_room = echo.expires.is_none() && echo.room != *room;
+                echo.token != author || is_unsent_in_other_room
+            });
         }
     }
 
@@ -72,7 +76,8 @@ impl Echoes {
     ) -> bool {
         let is_challenged = !tokens.is_empty() && contains_token(tokens, &token(&local.to_bytes()));
         if is_challenged {
-            self.add(room, token(id), false, now);
+            let is_challenge = false;
+            self.add(room, token(id), is_challenge, now);
         }
         is_challenged
     }
