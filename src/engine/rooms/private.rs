@@ -55,5 +55,5 @@ pub(crate) use self::{
 #[doc(hidden)]
 pub fn stored_rooms(file: &std::path::Path, own: &Identity) -> Vec<Access> {
     let bytes = crate::base::store::read(file, stored::FILE_BYTES).unwrap_or_default();
-    stored::decode(&bytes, own).0.into_readable()
+    stored::decode(&bytes, own).rooms.into_readable()
 }

@@ -3,7 +3,10 @@
 //!
 //! The state comes from a *notice*, which an owner has signed. A notice lists the members and invitations,
 //! and has the secret of the current *epoch* (the period until the room's key changes), encrypted to each of
-//! them. This module does no I/O, except for drawing random keys.
+//! them. The *owners' key* is the signing key that all owners share. A *newcomer* has opened the room with an
+//! invitation, and no notice lists it yet.
+//!
+//! This module does no I/O, except for drawing random keys.
 
 mod amendment;
 mod forks;
@@ -52,7 +55,7 @@ use crate::{
 pub struct Access {
     id: RoomId,
     /// The owners' public key, which has signed the notice.
-    owner: Vec<u8>,
+    owners_key: Vec<u8>,
     /// The chain of keys that the owners have had.
     pub(super) lineage: Lineage,
     /// The version of the notice, which decides whether another notice is newer.
@@ -67,32 +70,32 @@ pub struct Access {
     /// Which *ephemeral* invitations have expired. The holder of such an invitation is never listed, and is a
     /// member only until it expires.
     pub(super) expiries: Expiries,
-    keys: Keys,
+    view: View,
 }
 
-/// The keys that this node has, depending on its role.
-enum Keys {
-    Member(Box<MemberKeys>),
-    Keeper(Box<KeeperKeys>),
+/// What this node can see of the room, which depends on its role.
+enum View {
+    Member(Box<MemberView>),
+    Keeper(Box<KeeperView>),
 }
 
 /// The keys of a node that stores the room's messages without reading them.
-struct KeeperKeys {
+struct KeeperView {
     topic: Room,
     /// The topics of earlier epochs, latest first.
-    past: Vec<Room>,
+    past_topics: Vec<Room>,
     /// The signing key of the keeper's invitation.
     signer: Keypair,
 }
 
 /// The keys and the decrypted state of a member.
-struct MemberKeys {
+struct MemberView {
     /// The keys of the current and of earlier epochs.
     ring: KeyRing,
     /// The decrypted content of the current notice.
     state: State,
     /// The secret of the owners' key, if this node is an owner.
-    owner: Option<Zeroizing<keys::KeyBytes>>,
+    owners_secret: Option<Zeroizing<keys::KeyBytes>>,
     /// The proof that this node was invited, until the state lists it.
     admission: Option<Admission>,
     /// Peers that have proved their invitation with an `Admission`, but that no notice lists yet.
@@ -188,15 +191,16 @@ impl Access {
         let room = random()?;
         let member = Member {
             peer: own.peer.to_bytes(),
-            seal: PartyKeys::of_member(own, &room)?.seal_key().to_vec(),
+            seal_key: PartyKeys::of_member(own, &room)?.seal_key().to_vec(),
             is_owner: true,
-            changed: time.bits(),
+            changed_at: time.bits(),
             ..Member::default()
         };
-        let owner = Zeroizing::new(random()?);
-        let lineage = Lineage::new(&public(&signer(*owner)?)?).encode_to_vec();
+        let owners_secret = Zeroizing::new(random()?);
+        let lineage = Lineage::new(&public(&signer(*owners_secret)?)?).encode_to_vec();
         let state = State { name: name.as_str().into(), members: vec![member], lineage, ..State::default() };
-        let draft = Draft { room: &room, epoch: 1, time, secret: &random()?, owner: &owner, state };
+        let draft =
+            Draft { room: &room, epoch: 1, time, secret: &random()?, owners_secret: &owners_secret, state };
         Access::open(&draft.issue()?, own, None)
     }
 
@@ -217,42 +221,54 @@ impl Access {
         ticket: Option<Ticket>,
     ) -> Result<Self, Denied> {
         let id = notice.room().ok_or(Denied::Forged)?;
-        let invited = ticket.as_ref().map(|ticket| PartyKeys::new(&ticket.seed)).transpose()?;
-        if let Some(keeper) = &invited
+        let invitation_keys = ticket.as_ref().map(|ticket| PartyKeys::new(&ticket.seed)).transpose()?;
+        // The notice has one *box*, an encrypted secret, for each recipient. A keeper's box has only the
+        // topic.
+        if let Some(keeper) = &invitation_keys
             && ticket.is_some_and(|ticket| ticket.is_keeper())
         {
-            let topic = notice.open(BoxContent::Topic, &keeper.seal).ok_or(Denied::NotInvited)?;
+            let topic = notice.open(BoxContent::Topic, &keeper.seal_secret).ok_or(Denied::NotInvited)?;
             let topic = topic_of(&topic)?;
             let signer = keeper.signer.clone();
-            let keys = Keys::Keeper(Box::new(KeeperKeys { topic, past: Vec::new(), signer }));
-            return Ok(Access::new(id, notice, data, ticket, keys));
+            let view = View::Keeper(Box::new(KeeperView { topic, past_topics: Vec::new(), signer }));
+            return Ok(Access::new(id, notice, data, ticket, view));
         }
-        let member = PartyKeys::of_member(own, &id)?;
-        let by_invitation = || notice.open(BoxContent::Epoch, &invited.as_ref()?.seal);
-        let secret = notice.open(BoxContent::Epoch, &member.seal).or_else(by_invitation);
+
+        // A listed member has a box of its own. A newcomer opens the box of its invitation.
+        let own_keys = PartyKeys::of_member(own, &id)?;
+        let by_invitation = || notice.open(BoxContent::Epoch, &invitation_keys.as_ref()?.seal_secret);
+        let secret = notice.open(BoxContent::Epoch, &own_keys.seal_secret).or_else(by_invitation);
         let epoch = Epoch::new(&secret.ok_or(Denied::NotInvited)?)?;
         let state = notice.state(&epoch).ok_or(Denied::Forged)?;
-        let parties = [Some(&member), invited.as_ref()];
-        let owner = parties.into_iter().flatten().find_map(|party| state.owner_secret(&party.seal));
-        let owner = owner.filter(|owner| is_secret_of(owner, &notice.owner)).map(Zeroizing::new);
+
+        // This node is an owner if either of its keys opens a box with the secret of the owners' key.
+        let parties = [Some(&own_keys), invitation_keys.as_ref()];
+        let boxed_secret =
+            parties.into_iter().flatten().find_map(|party| state.owner_secret(&party.seal_secret));
+        let owners_secret =
+            boxed_secret.filter(|secret| is_secret_of(secret, &notice.owners_key)).map(Zeroizing::new);
+        let is_owner = owners_secret.is_some();
+
+        let is_newcomer = match state.current_member(&own.peer) {
+            // The invitation makes this member an owner, and the list does not say so yet.
+            Some(entry) => is_owner && !entry.is_owner,
+            None => true,
+        };
         let mut newcomers = FlatMap::default();
         let mut admission = None;
-        let listed = state.present(&own.peer);
-        // This node is new if it is not listed, or if its invitation makes it an owner and the list does not
-        // say so yet.
-        let is_new = listed.is_none_or(|listed| owner.is_some() && !listed.is_owner);
-        if is_new && let Some(invited) = invited {
-            let proof = Admission::new(&id, &invited, &member, &own.peer)?;
-            if owner.is_some() {
-                newcomers.insert(own.peer, proof.member(&own.peer, true, notice.revision().time));
+        if is_newcomer && let Some(invitation_keys) = invitation_keys {
+            let proof = Admission::new(&id, &invitation_keys, &own_keys, &own.peer)?;
+            // A new owner can list itself, so it records itself as a newcomer.
+            if is_owner {
+                newcomers.insert(own.peer, proof.to_member(&own.peer, is_owner, notice.revision().time));
             }
             admission = Some(proof);
         }
         let ticket = if admission.is_some() { ticket } else { None };
-        let keys = MemberKeys {
-            ring: KeyRing::new(epoch, state.past()),
+        let view = MemberView {
+            ring: KeyRing::new(epoch, state.past_epochs()),
             state,
-            owner,
+            owners_secret,
             admission,
             newcomers,
             forks: Vec::new(),
@@ -261,28 +277,28 @@ impl Access {
             names: FlatMap::default(),
             verified_code_key: Vec::new(),
         };
-        Ok(Access::new(id, notice, data, ticket, Keys::Member(Box::new(keys))))
+        Ok(Access::new(id, notice, data, ticket, View::Member(Box::new(view))))
     }
 
-    fn new(id: RoomId, notice: &Notice, data: Arc<[u8]>, ticket: Option<Ticket>, keys: Keys) -> Self {
+    fn new(id: RoomId, notice: &Notice, data: Arc<[u8]>, ticket: Option<Ticket>, view: View) -> Self {
         Access {
             id,
-            lineage: Lineage::new(&notice.owner),
-            owner: notice.owner.clone(),
+            lineage: Lineage::new(&notice.owners_key),
+            owners_key: notice.owners_key.clone(),
             revision: notice.revision(),
             notice: data,
             ticket,
             spare_ticket: None,
             expiries: Expiries::default(),
-            keys,
+            view,
         }
     }
 
     /// Returns the room's current gossip topic.
     pub fn topic(&self) -> &Room {
-        match &self.keys {
-            Keys::Member(keys) => keys.ring.present().topic(),
-            Keys::Keeper(keys) => &keys.topic,
+        match &self.view {
+            View::Member(view) => view.ring.current().topic(),
+            View::Keeper(view) => &view.topic,
         }
     }
 
@@ -292,7 +308,7 @@ impl Access {
 
     /// Returns the owners' public key.
     pub fn owner(&self) -> &[u8] {
-        &self.owner
+        &self.owners_key
     }
 
     pub fn revision(&self) -> &Revision {
@@ -309,11 +325,11 @@ impl Access {
 
     /// Whether this node keeps the room without reading it.
     pub fn is_keeper(&self) -> bool {
-        matches!(self.keys, Keys::Keeper(_))
+        matches!(self.view, View::Keeper(_))
     }
 
     pub fn is_owner(&self) -> bool {
-        self.member().is_some_and(|keys| keys.owner.is_some())
+        self.member_view().is_some_and(|view| view.owners_secret.is_some())
     }
 
     /// Whether the room has a keeper, as far as this member knows.
@@ -322,15 +338,15 @@ impl Access {
     }
 
     fn keepers(&self) -> impl Iterator<Item = &InvitationEntry> {
-        let invitations = self.member().into_iter().flat_map(|keys| keys.state.open_invitations());
-        invitations.filter(|invited| invited.is(Role::Keeper))
+        let invitations = self.member_view().into_iter().flat_map(|view| view.state.open_invitations());
+        invitations.filter(|invitation| invitation.is(Role::Keeper))
     }
 
     /// Returns the member's keys, or `None` if this node is a keeper.
-    fn member(&self) -> Option<&MemberKeys> {
-        match &self.keys {
-            Keys::Member(keys) => Some(keys),
-            Keys::Keeper(_) => None,
+    fn member_view(&self) -> Option<&MemberView> {
+        match &self.view {
+            View::Member(view) => Some(view),
+            View::Keeper(_) => None,
         }
     }
 
@@ -351,20 +367,13 @@ impl Access {
     /// Opens a notice of this room with the best invitation that this node has.
     fn open_next(&self, notice: &Notice, data: &Arc<[u8]>, own: &Identity) -> Result<Access, Denied> {
         let open_verified = |ticket| Access::open_verified(notice, data.clone(), own, ticket);
-        let usual = open_verified(self.ticket);
-        let Some(spare_ticket) = self.spare_ticket else { return usual };
-        match (usual, open_verified(Some(spare_ticket))) {
-            // The spare invitation makes this node an owner, or turns a keeper into a member.
-            (Ok(usual), Ok(better)) if better.is_owner() && !usual.is_owner() || usual.is_keeper() => {
-                Ok(better)
-            }
-            // An ephemeral member moves to an invitation that lasts longer, since no owner may be online when
-            // its own expires.
-            (Ok(usual), Ok(better)) if usual.is_ephemeral() && better.own_expiry() > usual.own_expiry() => {
-                Ok(better)
-            }
-            (Ok(usual), _) => Ok(Access { spare_ticket: Some(spare_ticket), ..usual }),
-            (Err(_), better) => better,
+        let by_own = open_verified(self.ticket);
+        let Some(spare_ticket) = self.spare_ticket else { return by_own };
+        match (by_own, open_verified(Some(spare_ticket))) {
+            (Ok(by_own), Ok(by_spare)) if is_upgrade(&by_own, &by_spare) => Ok(by_spare),
+            // The spare invitation brings nothing now, so it is kept for a later notice.
+            (Ok(by_own), _) => Ok(Access { spare_ticket: Some(spare_ticket), ..by_own }),
+            (Err(_), by_spare) => by_spare,
         }
     }
 
@@ -377,15 +386,16 @@ impl Access {
         let notice = Notice::read(data).ok_or(Denied::Forged)?;
         // The heads are the owners' keys that have not been replaced.
         let heads = self.lineage.heads();
-        let is_successor = notice.owner != self.owner;
+        let has_other_signer = notice.owners_key != self.owners_key;
+        let is_signer_head = heads.contains(&&*notice.owners_key);
         // Several heads mean that owners are in dispute. This node then stays with the key that it has, as
         // long as that key is a head.
-        let is_signer_accepted =
-            heads.contains(&&*notice.owner) && !(is_successor && heads.contains(&&*self.owner));
-        if notice.room() != Some(self.id) || !is_signer_accepted {
+        let is_rival = has_other_signer && heads.contains(&&*self.owners_key);
+        if notice.room() != Some(self.id) || !is_signer_head || is_rival {
             return Err(Denied::Forged);
         }
-        if !is_successor && notice.revision() <= self.revision {
+        // Revisions can be compared only under the same owners' key.
+        if !has_other_signer && notice.revision() <= self.revision {
             return Ok(Update::Nothing);
         }
         let new = self.open_next(&notice, &data.into(), own)?;
@@ -397,9 +407,9 @@ impl Access {
     /// Replaces this state by that of a newer notice, but keeps the newcomers, keys and forks that it may
     /// lack.
     fn replace(&mut self, mut new: Access) {
-        let has_same_owner = new.owner == self.owner;
-        match (&mut new.keys, &mut self.keys) {
-            (Keys::Member(new), Keys::Member(old)) => {
+        let has_same_owner = new.owners_key == self.owners_key;
+        match (&mut new.view, &mut self.view) {
+            (View::Member(new), View::Member(old)) => {
                 if has_same_owner {
                     new.verified_code_key = std::mem::take(&mut old.verified_code_key);
                 }
@@ -407,29 +417,31 @@ impl Access {
                 // it that is at least as recent.
                 for (peer, newcomer) in std::mem::take(&mut old.newcomers).iter() {
                     let mut invitations = new.state.open_invitations();
-                    let is_invited = invitations.any(|invited| invited.number() == newcomer.via);
-                    let listed = new.state.member(peer);
-                    if is_invited && listed.is_none_or(|listed| listed.changed < newcomer.changed) {
+                    let is_invited =
+                        invitations.any(|invitation| invitation.number() == newcomer.invitation_number);
+                    let listed = new.state.entry_of(peer);
+                    if is_invited && listed.is_none_or(|listed| listed.changed_at < newcomer.changed_at) {
                         new.newcomers.insert(*peer, newcomer.clone());
                     }
                 }
                 // A notice has only the latest epochs, and perhaps only one of two that owners began
                 // concurrently.
                 new.ring.inherit(&mut old.ring);
+                // The replaced notice becomes a fork. `review` drops it again if it adds nothing.
                 new.forks.push(Fork {
                     notice: self.notice.clone(),
-                    signer: self.owner.clone(),
-                    owner: old.owner.take(),
-                    secret: Zeroizing::new(*old.ring.present().secret()),
+                    signer: self.owners_key.clone(),
+                    owners_secret: old.owners_secret.take(),
+                    secret: Zeroizing::new(*old.ring.current().secret()),
                     state: std::mem::take(&mut old.state),
                 });
                 new.forks.append(&mut old.forks);
             }
-            (Keys::Keeper(new), Keys::Keeper(old)) => {
-                new.past = std::mem::take(&mut old.past);
+            (View::Keeper(new), View::Keeper(old)) => {
+                new.past_topics = std::mem::take(&mut old.past_topics);
                 if old.topic != new.topic {
-                    new.past.insert(0, old.topic.clone());
-                    new.past.truncate(limits::PRIVATE_EPOCHS);
+                    new.past_topics.insert(0, old.topic.clone());
+                    new.past_topics.truncate(limits::PRIVATE_EPOCHS);
                 }
             }
             _ => {}
@@ -437,51 +449,57 @@ impl Access {
         new.expiries = std::mem::take(&mut self.expiries);
         *self = Access { lineage: std::mem::take(&mut self.lineage), ..new };
         self.review();
-        if let Keys::Member(keys) = &mut self.keys {
-            keys.forks.truncate(limits::FORKS);
+        if let View::Member(view) = &mut self.view {
+            view.forks.truncate(limits::FORKS);
         }
     }
 
     /// Returns the secrets of the earlier epochs that the notice lacks, for the file of private rooms.
     pub(super) fn old_secrets(&self) -> Vec<u8> {
-        self.member().map(|keys| keys.ring.encode_unlisted(&keys.state.past)).unwrap_or_default()
+        self.member_view().map(|view| view.ring.encode_unlisted(&view.state.past_secrets)).unwrap_or_default()
     }
 
     /// Restores the secrets that [`Self::old_secrets`] has returned.
     pub(super) fn restore_secrets(&mut self, secrets: &[u8]) {
-        if let Keys::Member(keys) = &mut self.keys {
-            keys.ring.restore(secrets);
+        if let View::Member(view) = &mut self.view {
+            view.ring.restore(secrets);
         }
     }
 
     /// Returns the *abridger*, with which a gossip connection leaves out the parts of a frame that the other
     /// end already knows. It applies to the current topic. A keeper has none.
     pub(crate) fn abridger(&self) -> Option<Arc<dyn Abridger>> {
-        Some(Arc::new(Epoch::new(self.member()?.ring.present().secret()).ok()?))
+        Some(Arc::new(Epoch::new(self.member_view()?.ring.current().secret()).ok()?))
     }
 
     /// Encrypts an envelope for the current topic. `keep` says whether keepers should store it.
     pub fn seal(&self, time: Timestamp, keep: bool, envelope: Vec<u8>) -> Result<Vec<u8>, FrameError> {
-        let keys = self.member().ok_or(FrameError::Keeper)?;
-        let plaintext = FramePlaintext { envelope, admission: keys.admission.clone() };
-        keys.ring.present().seal(time, keep, &plaintext.encode_to_vec())
+        let view = self.member_view().ok_or(FrameError::Keeper)?;
+        let plaintext = FramePlaintext { envelope, admission: view.admission.clone() };
+        view.ring.current().seal(time, keep, &plaintext.encode_to_vec())
     }
 
     /// Like [`Self::seal`], without the proof that this node was invited. For tests.
     #[doc(hidden)]
     pub fn seal_plainly(&self, time: Timestamp, envelope: Vec<u8>) -> Result<Vec<u8>, FrameError> {
-        let keys = self.member().ok_or(FrameError::Keeper)?;
-        keys.ring.present().seal(time, true, &FramePlaintext { envelope, admission: None }.encode_to_vec())
+        let view = self.member_view().ok_or(FrameError::Keeper)?;
+        view.ring.current().seal(time, true, &FramePlaintext { envelope, admission: None }.encode_to_vec())
     }
 
     /// Verifies and decrypts a frame of the current or an earlier epoch.
     pub fn read(&self, frame: Frame, source: Source) -> Result<Opened, FrameError> {
-        let keys = self.member().ok_or(FrameError::Keeper)?;
-        let is_current_epoch = keys.ring.present().is_claimed_by(&frame);
-        if is_current_epoch && source == Source::FormerTopic || !is_current_epoch && source == Source::Topic {
+        let view = self.member_view().ok_or(FrameError::Keeper)?;
+        let is_current_epoch = view.ring.current().is_claimed_by(&frame);
+        // A live frame must come on the topic of its own epoch. A history has frames of any epoch.
+        let is_on_wrong_topic = match source {
+            Source::Topic => !is_current_epoch,
+            Source::FormerTopic => is_current_epoch,
+            Source::Neighbour | Source::Memory => false,
+        };
+        if is_on_wrong_topic {
             return Err(FrameError::Unknown);
         }
-        let epoch = keys.ring.iter().find(|epoch| epoch.is_claimed_by(&frame)).ok_or(FrameError::Unknown)?;
+        let epoch = view.ring.iter().find(|epoch| epoch.is_claimed_by(&frame)).ok_or(FrameError::Unknown)?;
         let frame = if source == Source::Memory { frame } else { epoch.verify(frame)? };
         let time = frame.time();
         let plaintext = epoch.open(frame)?;
@@ -493,8 +511,8 @@ impl Access {
     /// Verifies that a member made a frame, which needs no secret.
     pub fn check(&self, frame: Frame, source: Source) -> Result<Frame, FrameError> {
         // Former members still have the keys of earlier topics, so those do not count for live messages.
-        let past = match &self.keys {
-            Keys::Keeper(keys) if source != Source::Topic => &keys.past[..],
+        let past = match &self.view {
+            View::Keeper(view) if source != Source::Topic => &view.past_topics[..],
             _ => &[],
         };
         let mut topics = [self.topic()].into_iter().chain(past);
@@ -504,25 +522,25 @@ impl Access {
 
     /// Whether a peer is an owner: it has the owners' key.
     pub fn is_other_owner(&self, peer: &PeerId) -> bool {
-        let Some(keys) = self.member() else { return false };
-        let known = keys.roster().member(peer).into_iter().chain(keys.newcomers.get(peer));
-        known.into_iter().any(|member| member.is_owner && !member.is_removed)
+        let Some(view) = self.member_view() else { return false };
+        let entries = view.roster().entry_of(peer).into_iter().chain(view.newcomers.get(peer));
+        entries.into_iter().any(|member| member.is_owner && !member.is_removed)
     }
 
     /// Returns `time`, but at least the first timestamp after that of the current notice. That matters if
     /// this node's clock is slow.
     fn after_revision(&self, time: Timestamp) -> Timestamp {
-        time.max(next(Timestamp::from_bits(self.revision.time)))
+        time.max(just_after(Timestamp::from_bits(self.revision.time)))
     }
 
     /// Creates the secret of a new invitation, for [`Change::Invite`].
     pub fn invitation(&self, role: Role, time: Timestamp) -> Result<Secret, Denied> {
-        Ok(Secret::new(role, seconds(time), self.id, random()?, &self.owner))
+        Ok(Secret::new(role, seconds(time), self.id, random()?, &self.owners_key))
     }
 
-    /// Whether there is room for one more invitation.
+    /// Whether the limit on open invitations allows one more.
     pub fn may_invite(&self) -> bool {
-        self.member().is_some_and(|keys| keys.state.open_invitations().count() < PRIVATE_INVITATIONS)
+        self.member_view().is_some_and(|view| view.state.open_invitations().count() < PRIVATE_INVITATIONS)
     }
 
     /// Returns a *pass*: the proofs with which this node and a peer show each other that they may have the
@@ -537,7 +555,7 @@ impl Access {
     /// new peer ID. Until then the key alone proves nothing, and the peer also has to be a known member or a
     /// keeper.
     pub(crate) fn pass_for_content(&self, own: &PeerId, peer: &PeerId) -> Pass {
-        let is_known = self.includes(peer) || self.is_lasting_member(peer);
+        let is_known = self.is_listed_or_ephemeral(peer) || self.is_lasting_member(peer);
         if is_known || !self.expiries.has_any_expired() {
             self.pass(own, peer)
         } else {
@@ -550,13 +568,13 @@ impl Access {
     fn pass_accepting(&self, room_key: Option<PublicKey>, own: &PeerId, peer: &PeerId) -> Pass {
         let to_peer = self.pass_message(own, peer);
         let from_peer = self.pass_message(peer, own);
-        let proof = match &self.keys {
-            Keys::Member(keys) => keys.ring.present().sign(&to_peer),
-            Keys::Keeper(keys) => keys.signer.sign(&to_peer).map_err(FrameError::from),
+        let proof = match &self.view {
+            View::Member(view) => view.ring.current().sign(&to_peer),
+            View::Keeper(view) => view.signer.sign(&to_peer).map_err(FrameError::from),
         };
-        let keepers = self.keepers().filter_map(|keeper| verifier(&keeper.sign));
-        let keys: Vec<_> = room_key.into_iter().chain(keepers).collect();
-        let accepts = move |proof: &[u8]| keys.iter().any(|key| key.verify(&from_peer, proof));
+        let keepers = self.keepers().filter_map(|keeper| verifier(&keeper.signing_key));
+        let accepted_keys: Vec<_> = room_key.into_iter().chain(keepers).collect();
+        let accepts = move |proof: &[u8]| accepted_keys.iter().any(|key| key.verify(&from_peer, proof));
         Pass::new(proof.unwrap_or_default(), accepts)
     }
 
@@ -566,8 +584,20 @@ impl Access {
     }
 }
 
+/// Whether the access that a spare invitation gives is better than the `current` one.
+fn is_upgrade(current: &Access, by_spare: &Access) -> bool {
+    let becomes_owner = by_spare.is_owner() && !current.is_owner();
+    // A keeper always takes the spare invitation, which may turn it into a member.
+    if becomes_owner || current.is_keeper() {
+        return true;
+    }
+    // An ephemeral member moves to an invitation that lasts longer, since no owner may be online when its own
+    // expires.
+    current.is_ephemeral() && by_spare.own_expiry() > current.own_expiry()
+}
+
 /// Returns the smallest timestamp after `time`.
-fn next(time: Timestamp) -> Timestamp {
+fn just_after(time: Timestamp) -> Timestamp {
     Timestamp::from_bits(time.bits().saturating_add(1))
 }
 

@@ -30,42 +30,43 @@ pub struct Admission {
 }
 
 impl Admission {
+    /// Signs the proof for `peer`, whose own keys are `member_keys`, with the keys of its invitation.
     pub(super) fn new(
         room: &RoomId,
-        invited: &PartyKeys,
-        member: &PartyKeys,
+        invitation_keys: &PartyKeys,
+        member_keys: &PartyKeys,
         peer: &PeerId,
     ) -> Result<Self, FrameError> {
-        let seal = member.seal_key().to_vec();
-        let signature = invited.signer.sign(&Self::signed(room, &seal, peer))?;
-        Ok(Admission { invitation: number(&public(&invited.signer)?), seal, signature })
+        let seal = member_keys.seal_key().to_vec();
+        let signature = invitation_keys.signer.sign(&Self::signed(room, &seal, peer))?;
+        Ok(Admission { invitation: number(&public(&invitation_keys.signer)?), seal, signature })
     }
 
-    /// Builds the entry for the admitted `peer` in the room's list of members. `changed` is the entry's
+    /// Builds the entry for the admitted `peer` in the room's list of members. `changed_at` is the entry's
     /// timestamp.
-    pub(super) fn member(&self, peer: &PeerId, is_owner: bool, changed: u64) -> Member {
+    pub(super) fn to_member(&self, peer: &PeerId, is_owner: bool, changed_at: u64) -> Member {
         let peer = peer.to_bytes();
-        let seal = self.seal.clone();
-        let via = self.invitation;
-        Member { peer, seal, via, is_owner, changed, ..Member::default() }
+        let seal_key = self.seal.clone();
+        let invitation_number = self.invitation;
+        Member { peer, seal_key, invitation_number, is_owner, changed_at, ..Member::default() }
     }
 
     /// Verifies the proof, and returns the invitation that it was made with. The invitation of a *keeper*,
     /// which only stores the room's messages, admits nobody.
-    pub(super) fn invitation<'a>(
+    pub(super) fn verify<'a>(
         &self,
         room: &RoomId,
         peer: &PeerId,
         state: &'a State,
     ) -> Option<&'a InvitationEntry> {
         let signed = Self::signed(room, &self.seal, peer);
-        let is_proven_invitation = |invited: &&InvitationEntry| {
-            invited.number() == self.invitation
-                && !invited.is(Role::Keeper)
-                && is_signed(&invited.sign, &signed, &self.signature)
+        let is_proven_invitation = |invitation: &&InvitationEntry| {
+            invitation.number() == self.invitation
+                && !invitation.is(Role::Keeper)
+                && is_signed(&invitation.signing_key, &signed, &self.signature)
         };
-        let invited = state.invitations.iter().find(is_proven_invitation)?;
-        is_sealable(&self.seal).then_some(invited)
+        let invitation = state.invitations.iter().find(is_proven_invitation)?;
+        is_sealable(&self.seal).then_some(invitation)
     }
 
     /// Returns the bytes that the signature covers.

@@ -71,9 +71,9 @@ impl Epoch {
     pub(super) fn seal(&self, time: Timestamp, keep: bool, message: &[u8]) -> Result<Vec<u8>, FrameError> {
         let salt: [u8; SALT_BYTES] = random()?;
         let sealed = self.encrypt(time, &salt, message)?;
-        let seal = UnsignedFrame { time, salt: &salt, sealed: &sealed, keep };
-        let signature = self.sign(&seal.signed(&self.topic))?;
-        Ok(seal.encode(&self.topic, signature))
+        let frame = UnsignedFrame { time, salt: &salt, sealed: &sealed, keep };
+        let signature = self.sign(&frame.signed(&self.topic))?;
+        Ok(frame.encode(&self.topic, signature))
     }
 
     /// Pads and encrypts a message. If the salt is not fresh, the result must not leave this node until the

@@ -41,7 +41,7 @@ pub(super) struct Review {
     /// A suspended invitation is valid again.
     pub(super) has_resumed: bool,
     /// The time until the next invitation expires.
-    pub(super) next: Option<Duration>,
+    pub(super) next_expiry_in: Option<Duration>,
 }
 
 /// An expired invitation in the file of private rooms.
@@ -119,18 +119,19 @@ impl Expiries {
     pub(super) fn review(&mut self, state: &State, clock: ClockReading) -> Review {
         let mut review = Review::default();
         self.0.retain(|tracked| state.is_ephemeral(tracked.invitation));
-        for invited in state.open_invitations().filter(|invited| invited.is_ephemeral) {
-            let known = self.0.iter().position(|tracked| tracked.invitation == invited.number());
-            let index = known.unwrap_or(self.0.len());
-            if known.is_none() {
-                self.0.push(TrackedInvitation::new(invited.number(), invited.expires, Status::Valid));
+        for invitation in state.open_invitations().filter(|invitation| invitation.is_ephemeral) {
+            let known_index = self.0.iter().position(|tracked| tracked.invitation == invitation.number());
+            let index = known_index.unwrap_or(self.0.len());
+            if known_index.is_none() {
+                self.0.push(TrackedInvitation::new(invitation.number(), invitation.expires, Status::Valid));
             }
             let tracked = &mut self.0[index];
             let before = tracked.status;
-            tracked.update(invited, clock);
+            tracked.update(invitation, clock);
             review.has_changed |= tracked.status != before;
             review.has_resumed |= tracked.status == Status::Valid && before != Status::Valid;
-            review.next = review.next.into_iter().chain(tracked.time_left(clock.steady)).min();
+            review.next_expiry_in =
+                review.next_expiry_in.into_iter().chain(tracked.time_left(clock.steady)).min();
         }
         review
     }
@@ -149,16 +150,16 @@ impl TrackedInvitation {
     }
 
     /// Updates the status from a reading of the clocks.
-    fn update(&mut self, invited: &InvitationEntry, clock: ClockReading) {
-        if invited.expires > self.expires {
+    fn update(&mut self, invitation: &InvitationEntry, clock: ClockReading) {
+        if invitation.expires > self.expires {
             // An owner has signed a later end.
-            *self = TrackedInvitation::new(self.invitation, invited.expires, Status::Valid);
+            *self = TrackedInvitation::new(self.invitation, invitation.expires, Status::Valid);
         }
-        self.expires = invited.expires;
+        self.expires = invitation.expires;
         if self.status == Status::Ended || self.expires == 0 {
             return;
         }
-        let lifetime = Lifetime::new(invited.lifetime.into()).unwrap_or_default().seconds();
+        let lifetime = Lifetime::new(invitation.lifetime.into()).unwrap_or_default().seconds();
         let lifetime = Duration::from_secs(lifetime.into());
         let end = Timestamp::from_ms(u64::from(self.expires) * 1000);
         // This is `end` in elapsed time: now, plus the time that is left according to the clock.
@@ -171,9 +172,12 @@ impl TrackedInvitation {
         // The clock has reached the end by running, and not by a jump, if the time that was left at the
         // previous reading has also elapsed.
         let has_run_out = clock.time >= end && has_passed(self.expected_end);
-        self.status = if has_run_out || has_passed(self.lifetime_end) || has_passed(self.confirmed_end) {
+        let has_ended = has_run_out || has_passed(self.lifetime_end) || has_passed(self.confirmed_end);
+        let made_at = end.back(lifetime);
+        let is_clock_within_lifetime = (made_at..end).contains(&clock.latest);
+        self.status = if has_ended {
             Status::Ended
-        } else if clock.is_confirmed || (end.back(lifetime)..end).contains(&clock.latest) {
+        } else if clock.is_confirmed || is_clock_within_lifetime {
             Status::Valid
         } else if clock.latest >= end {
             Status::Suspended
@@ -208,14 +212,14 @@ mod tests {
     type Step = (i64, u64, bool, bool);
 
     fn state(expires: u64) -> State {
-        let invited = InvitationEntry {
-            sign: vec![0; 32],
+        let invitation = InvitationEntry {
+            signing_key: vec![0; 32],
             expires: expires as u32,
             lifetime: LIFETIME as u32,
             is_ephemeral: true,
             ..InvitationEntry::default()
         };
-        State { invitations: vec![invited], ..State::default() }
+        State { invitations: vec![invitation], ..State::default() }
     }
 
     fn reading(uptime: i64, seconds: u64, is_confirmed: bool) -> ClockReading {
@@ -281,6 +285,6 @@ mod tests {
         let mut expiries = play(&[&[(0, END, true, true)]]);
         let review = expiries.review(&state(END + 60), reading(1, END + 1, true));
         assert!(review.has_resumed && !expiries.has_any_expired());
-        assert_eq!(review.next, Some(Duration::from_secs(59)));
+        assert_eq!(review.next_expiry_in, Some(Duration::from_secs(59)));
     }
 }

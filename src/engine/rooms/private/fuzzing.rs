@@ -67,14 +67,16 @@ fn inputs() -> Option<Vec<Vec<u8>>> {
     let lineage = lineage()?.encode_to_vec();
     let mut hidden = first_state()?;
     let thief = member(&identity(4)?)?;
-    hidden.code.clone_from(&thief.seal);
+    hidden.code_key.clone_from(&thief.seal_key);
     hidden.invitations.push(InvitationEntry {
-        sign: vec![5; 32],
-        seal: thief.seal.clone(),
+        signing_key: vec![5; 32],
+        seal_key: thief.seal_key.clone(),
         name: "ada".into(),
         ..InvitationEntry::default()
     });
-    hidden.members.extend([Member { peer: vec![9], ..thief.clone() }, Member { changed: u64::MAX, ..thief }]);
+    hidden
+        .members
+        .extend([Member { peer: vec![9], ..thief.clone() }, Member { changed_at: u64::MAX, ..thief }]);
     let input = |(state, epoch, time)| Input { state, lineage: lineage.clone(), epoch, time }.encode_to_vec();
     Some([(first_state()?, 2, TIME.bits()), (hidden, u32::MAX, u64::MAX)].map(input).into())
 }
@@ -101,12 +103,12 @@ fn identity(secret: u8) -> Option<Identity> {
 }
 
 fn member(own: &Identity) -> Option<Member> {
-    let seal = PartyKeys::of_member(own, &ROOM).ok()?.seal_key().into();
+    let seal_key = PartyKeys::of_member(own, &ROOM).ok()?.seal_key().into();
     Some(Member {
         peer: own.peer.to_bytes(),
-        seal,
+        seal_key,
         is_owner: true,
-        changed: TIME.bits(),
+        changed_at: TIME.bits(),
         ..Member::default()
     })
 }
@@ -123,5 +125,7 @@ fn lineage() -> Option<Lineage> {
 }
 
 fn notice(state: State, epoch: u32, time: Timestamp) -> Option<Vec<u8>> {
-    Draft { room: &ROOM, epoch, time, secret: &[epoch as u8; 32], owner: &OWNERS_KEY, state }.issue().ok()
+    Draft { room: &ROOM, epoch, time, secret: &[epoch as u8; 32], owners_secret: &OWNERS_KEY, state }
+        .issue()
+        .ok()
 }

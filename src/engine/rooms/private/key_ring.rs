@@ -7,24 +7,24 @@ use super::{epoch::Epoch, limits};
 
 /// The keys of the current epoch and of earlier ones.
 pub(super) struct KeyRing {
-    present: Epoch,
+    current: Epoch,
     /// The earlier epochs, latest first.
     past: Vec<Epoch>,
 }
 
 impl KeyRing {
-    pub(super) fn new(present: Epoch, past: Vec<Epoch>) -> Self {
-        KeyRing { present, past }
+    pub(super) fn new(current: Epoch, past: Vec<Epoch>) -> Self {
+        KeyRing { current, past }
     }
 
     /// Returns the epoch in which members write now.
-    pub(super) fn present(&self) -> &Epoch {
-        &self.present
+    pub(super) fn current(&self) -> &Epoch {
+        &self.current
     }
 
     /// Returns all epochs, the current one first.
     pub(super) fn iter(&self) -> impl Iterator<Item = &Epoch> {
-        [&self.present].into_iter().chain(&self.past)
+        [&self.current].into_iter().chain(&self.past)
     }
 
     pub(super) fn has(&self, secret: &[u8]) -> bool {
@@ -46,7 +46,7 @@ impl KeyRing {
 
     /// Adds the epochs of the ring that this one replaces.
     pub(super) fn inherit(&mut self, old: &mut KeyRing) {
-        self.keep(Epoch::new(old.present.secret()).into_iter().collect());
+        self.keep(Epoch::new(old.current.secret()).into_iter().collect());
         self.keep(std::mem::take(&mut old.past));
     }
 
@@ -66,9 +66,9 @@ impl KeyRing {
 mod tests {
     use super::*;
 
-    fn ring(present: u8, past: &[u8]) -> KeyRing {
+    fn ring(current: u8, past: &[u8]) -> KeyRing {
         let epoch = |byte: &u8| Epoch::new(&[*byte; 32]).expect("a key");
-        KeyRing::new(epoch(&present), past.iter().map(epoch).collect())
+        KeyRing::new(epoch(&current), past.iter().map(epoch).collect())
     }
 
     #[test]

@@ -120,13 +120,13 @@ pub(super) fn shared(secret: &KeyBytes, public: &[u8; 32]) -> Option<Zeroizing<K
 pub(super) struct PartyKeys {
     pub(super) signer: Keypair,
     /// The X25519 secret key.
-    pub(super) seal: Zeroizing<KeyBytes>,
+    pub(super) seal_secret: Zeroizing<KeyBytes>,
 }
 
 impl PartyKeys {
     pub(super) fn new(seed: &[u8]) -> Result<Self, FrameError> {
         let keys = Derivation::new(b"warren-party", seed);
-        Ok(PartyKeys { signer: keys.signer()?, seal: keys.secret(b"seal", &[])? })
+        Ok(PartyKeys { signer: keys.signer()?, seal_secret: keys.secret(b"seal", &[])? })
     }
 
     /// Derives a member's keys for one room from its identity, so they need not be stored.
@@ -137,7 +137,7 @@ impl PartyKeys {
 
     /// Returns the X25519 public key to which others encrypt.
     pub(super) fn seal_key(&self) -> [u8; 32] {
-        public_x25519(&self.seal)
+        public_x25519(&self.seal_secret)
     }
 }
 
@@ -148,9 +148,9 @@ pub(super) struct CodeKeys {
     pub(super) key: [u8; 32],
     /// The seed that opens notices, as the seed of an invitation does. `signer` cannot be derived from it, so
     /// a node may store it.
-    pub(super) reader: Seed,
-    /// The X25519 public key of `reader`, to which notices are encrypted.
-    pub(super) seal: [u8; 32],
+    pub(super) reader_seed: Seed,
+    /// The X25519 public key of `reader_seed`, to which notices are encrypted.
+    pub(super) seal_key: [u8; 32],
 }
 
 impl CodeKeys {
@@ -159,28 +159,33 @@ impl CodeKeys {
     pub(super) fn new(code: &RecoveryCode) -> Result<Self, FrameError> {
         let keys = Derivation::new(b"warren-recovery", &Zeroizing::new([code.room, *code.seed].concat()));
         let signer = keys.signer()?;
-        let reader: Seed = *keys.bytes(&[b"read"])?;
-        Ok(CodeKeys { key: public(&signer)?, signer, reader, seal: PartyKeys::new(&reader)?.seal_key() })
+        let reader_seed: Seed = *keys.bytes(&[b"read"])?;
+        Ok(CodeKeys {
+            key: public(&signer)?,
+            signer,
+            reader_seed,
+            seal_key: PartyKeys::new(&reader_seed)?.seal_key(),
+        })
     }
 
-    /// Makes `reader` and `seal` depend on `root`, the room's *first key*: the first key that its owners had.
-    /// The signing key stays the same.
+    /// Makes `reader_seed` and `seal_key` depend on `root`, the room's *first key*: the first key that its
+    /// owners had. The signing key stays the same.
     pub(super) fn bind(self, root: &[u8]) -> Result<Self, FrameError> {
-        let reader = bound_reader(&self.reader, root)?;
-        Ok(CodeKeys { reader, seal: PartyKeys::new(&reader)?.seal_key(), ..self })
+        let reader_seed = bound_reader_seed(&self.reader_seed, root)?;
+        Ok(CodeKeys { reader_seed, seal_key: PartyKeys::new(&reader_seed)?.seal_key(), ..self })
     }
 }
 
 /// Derives the seed with which a code opens the notices of a room whose first key is `root`. A peer that
 /// claims another first key does not know the resulting public key, and so cannot make a notice that the code
 /// opens.
-pub(super) fn bound_reader(reader: &Seed, root: &[u8]) -> Result<Seed, FrameError> {
-    Ok(*Derivation::new(b"warren-root", reader).bytes(&[root])?)
+pub(super) fn bound_reader_seed(reader_seed: &Seed, root: &[u8]) -> Result<Seed, FrameError> {
+    Ok(*Derivation::new(b"warren-root", reader_seed).bytes(&[root])?)
 }
 
-/// Whether `seal` is the X25519 public key of a seed.
-pub(super) fn is_seal_of(seed: &Seed, seal: &[u8]) -> bool {
-    PartyKeys::new(seed).is_ok_and(|party| party.seal_key() == seal)
+/// Whether `seal_key` is the X25519 public key of a seed.
+pub(super) fn is_seal_key_of(seed: &Seed, seal_key: &[u8]) -> bool {
+    PartyKeys::new(seed).is_ok_and(|party| party.seal_key() == seal_key)
 }
 
 /// This node's key pair and peer ID.

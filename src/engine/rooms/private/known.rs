@@ -21,9 +21,13 @@ use crate::{
     engine::api::roster::{Device, Roster},
 };
 
-/// The `issued` date that marks a `Secret` as that of a recovery code. An invitation has its real date there,
-/// and the secret of a removed member has 0.
+/// The `issued` date that marks the `Secret` of a closed room as that of a recovery code. An invitation has
+/// its real date there.
 const RECOVERY_CODE_MARKER: u32 = 1;
+
+/// The `issued` date that marks the `Secret` of a closed room as no pending invitation, as after this node's
+/// removal.
+pub(super) const NO_INVITATION_MARKER: u32 = 0;
 
 /// A private room that this node knows.
 pub(super) struct KnownRoom {
@@ -65,10 +69,11 @@ pub(super) enum RoomStatus {
 
 /// The state of a room that this node cannot read.
 pub(super) struct ClosedRoom {
-    /// The invitation or recovery code that may open the room. Its issue date is 0 after a removal.
+    /// The invitation or recovery code that may open the room. After a removal, its issue date is
+    /// [`NO_INVITATION_MARKER`].
     pub(super) secret: Secret,
     /// The revision of the latest notice that does not open the room.
-    pub(super) refused: Revision,
+    pub(super) refused_revision: Revision,
     /// The file's record of a room that this identity cannot open. Another identity may be able to, so the
     /// record is written back unchanged until the user leaves the room or accepts a new invitation under its
     /// name.
@@ -81,14 +86,14 @@ pub(super) struct ClosedRoom {
 }
 
 impl ClosedRoom {
-    pub(super) fn new(secret: Secret, refused: Revision) -> Self {
-        ClosedRoom { secret, refused, unreadable_record: None, former: None, notice: None }
+    pub(super) fn new(secret: Secret, refused_revision: Revision) -> Self {
+        ClosedRoom { secret, refused_revision, unreadable_record: None, former: None, notice: None }
     }
 
     /// Creates the state of a room that a recovery code is to open.
     pub(super) fn from_recovery_code(room: RoomId, code: &CodeKeys) -> Self {
         ClosedRoom::new(
-            Secret::new(Role::Member, RECOVERY_CODE_MARKER, room, code.reader, &code.key),
+            Secret::new(Role::Member, RECOVERY_CODE_MARKER, room, code.reader_seed, &code.key),
             Revision::default(),
         )
     }
@@ -101,10 +106,10 @@ impl ClosedRoom {
     /// Creates the state of a stored room of which this node can use nothing but the name. The room ID of all
     /// zeros makes `is_lost` true, and the revision with the time 1 makes `is_refused` true.
     pub(super) fn lost(stored: StoredRoom) -> Self {
-        let secret = Secret::new(Role::Member, 0, [0; 16], [0; 16], &[]);
+        let secret = Secret::new(Role::Member, NO_INVITATION_MARKER, [0; 16], [0; 16], &[]);
         ClosedRoom {
             secret,
-            refused: Revision { time: 1, ..Revision::default() },
+            refused_revision: Revision { time: 1, ..Revision::default() },
             unreadable_record: Some(Box::new(stored)),
             former: None,
             notice: None,
@@ -118,7 +123,7 @@ impl ClosedRoom {
 
     /// Whether a notice has refused this node, as opposed to none having arrived yet.
     pub(super) fn is_refused(&self) -> bool {
-        self.refused != Revision::default()
+        self.refused_revision != Revision::default()
     }
 
     /// Explains to the user why the room is closed.
@@ -128,9 +133,10 @@ impl ClosedRoom {
                 "'{name}' is a private room of another identity than this node has; use the node that has that identity.key, or restore the file"
             );
         }
-        // A listed member does not keep its invitation, so a removed member has no issue date.
         let why = match self.secret.issued {
-            0 => format!("this node is not a member of the private room '{name}' any more"),
+            NO_INVITATION_MARKER => {
+                format!("this node is not a member of the private room '{name}' any more")
+            }
             RECOVERY_CODE_MARKER => {
                 return format!(
                     "the recovery code does not open '{name}'; give the latest code, or use it on the machine of a member"
@@ -192,7 +198,7 @@ impl KnownRoom {
     /// from one side: its key is not in the part of the *lineage* (the chain of the owners' keys) that the
     /// sides share. An invitation from before the dispute may still be in the configuration, and must not
     /// decide anything at the next start.
-    pub(super) fn choose(&mut self, secret: &Secret) {
+    pub(super) fn choose_dispute_side(&mut self, secret: &Secret) {
         if let Some(Access { lineage, .. }) = self.last_access()
             && lineage.is_code_disputed()
             && !lineage.common_keys().any(|key| secret.is_of(key))
@@ -219,12 +225,12 @@ impl KnownRoom {
 
     /// Marks the room as given up if this node, as an owner, leaves it twice or to another owner.
     pub(super) fn give_up(&mut self, own: &PeerId, was_joined: bool) {
-        let gives_up = self.access().is_some_and(|access| {
-            access.is_owner()
-                && (!was_joined
-                    || access.listed().iter().any(|peer| peer != own && access.is_other_owner(peer)))
-        });
-        self.is_given_up |= gives_up;
+        let Some(access) = self.access().filter(|access| access.is_owner()) else { return };
+        let has_other_owner =
+            || access.listed().iter().any(|peer| peer != own && access.is_other_owner(peer));
+        if !was_joined || has_other_owner() {
+            self.is_given_up = true;
+        }
     }
 
     /// Whether this node can use nothing but the room's name.
@@ -279,7 +285,7 @@ impl KnownRoom {
     pub(super) fn revision(&self) -> &Revision {
         match &self.status {
             RoomStatus::Open(access) => access.revision(),
-            RoomStatus::Closed(closed) => &closed.refused,
+            RoomStatus::Closed(closed) => &closed.refused_revision,
         }
     }
 }
@@ -320,9 +326,9 @@ pub(super) struct StoredRoom {
     pub(super) forks: Vec<Vec<u8>>,
     #[prost(message, repeated, tag = "13")]
     pub(super) sightings: Vec<Sighting>,
-    /// See [`ClosedRoom::notice`].
+    /// The notice that has shut this node out. See [`ClosedRoom::notice`].
     #[prost(bytes = "vec", tag = "14")]
-    pub(super) refused: Vec<u8>,
+    pub(super) refusing_notice: Vec<u8>,
     /// The ephemeral invitations that have expired, and that no owner has closed yet.
     #[prost(message, repeated, tag = "15")]
     pub(super) expired: Vec<StoredExpiry>,

@@ -93,18 +93,18 @@ impl KnownRooms {
                 RoomStatus::Open(access) => access.ticket().map(|ticket| ticket.seed),
                 RoomStatus::Closed(closed) => Some(closed.secret.seed),
             };
-            (known.id(), known.revision().time, known.access().map(|access| access.hold().is_some()), seed)
-                .hash(&mut hasher);
+            let is_on_hold = known.access().map(|access| access.hold().is_some());
+            (known.id(), known.revision().time, is_on_hold, seed).hash(&mut hasher);
         }
         hasher.finish()
     }
 
     /// Returns the *relations*, which are the secrets by which this node finds the members of its joined
-    /// rooms in the DHT. A *board* is the DHT slot that all members of a room write (`With::Members`).
+    /// rooms in the DHT. A *shared slot* is the DHT slot that all members of a room write (`With::Members`).
     ///
-    /// The list is cut at twice [`limits::RELATIONS`], plus one for each of up to that many boards. It has
-    /// the first relation of each room, then the second of each, and so on, so that a large room cannot use
-    /// up the limit.
+    /// The list is cut at twice [`limits::RELATIONS`], plus one for each of up to that many shared slots. It
+    /// has the first relation of each room, then the second of each, and so on, so that a large room cannot
+    /// use up the limit.
     pub(super) fn relations(&self, own: &Identity) -> Vec<(Room, Relation)> {
         let mut all = Vec::new();
         for (name, known) in self.joined() {
@@ -117,13 +117,16 @@ impl KnownRooms {
                     relations.extend(of_invitation(&closed.secret.seed, With::Host))
                 }
             }
-            all.extend(relations.into_iter().enumerate().map(|(turn, relation)| (turn, name, relation)));
+            all.extend(
+                relations
+                    .into_iter()
+                    .enumerate()
+                    .map(|(index_in_room, relation)| (index_in_room, name, relation)),
+            );
         }
-        all.sort_by_key(|(turn, ..)| *turn);
-        let boards = all.iter().filter(|(.., relation)| relation.with == With::Members).count();
-        all.into_iter()
-            .take(2 * limits::RELATIONS + boards.min(limits::RELATIONS))
-            .map(|(_, name, relation)| (name.clone(), relation))
-            .collect()
+        all.sort_by_key(|(index_in_room, ..)| *index_in_room);
+        let shared_slots = all.iter().filter(|(.., relation)| relation.with == With::Members).count();
+        let max_relations = 2 * limits::RELATIONS + shared_slots.min(limits::RELATIONS);
+        all.into_iter().take(max_relations).map(|(_, name, relation)| (name.clone(), relation)).collect()
     }
 }

@@ -6,9 +6,17 @@
 //! signed by that code, and names an owners' key that overrules all earlier ones. A *head* is an owners' key
 //! that was neither succeeded nor overruled.
 //!
-//! A *recovery code* is a secret that makes any node an owner. Its *seal* is the public X25519 key to which
-//! notices are encrypted, so that the code can open them. A *thief* is whoever has stolen that code or an
-//! owners' key. Numbers such as 0.4 are versions of warren.
+//! For example, with the owners' keys K0 to K3 and the code C:
+//!
+//! ```text
+//! K0 ──code──▶ C, K0 ──succession──▶ K1   the head is K1
+//! then K0 ──succession──▶ K2              the heads are K1 and K2, which is a *dispute*
+//! then C ──recovery──▶ K3                 the head is K3
+//! ```
+//!
+//! A *recovery code* is a secret that makes any node an owner. Its *seal key* is the public X25519 key to
+//! which notices are encrypted, so that the code can open them. A *thief* is whoever has stolen that code or
+//! an owners' key. Numbers such as 0.4 are versions of warren.
 //!
 //! ```proto
 //! message Lineage {
@@ -24,7 +32,7 @@
 //!   bytes  from      = 2;  // Ed25519 public keys
 //!   bytes  to        = 3;
 //!   uint32 number    = 4;  // of a recovery
-//!   bytes  seal      = 5;  // of a code or a recovery: the code's X25519 key, for which notices have a box
+//!   bytes  seal_key  = 5;  // of a code or a recovery: the code's X25519 key, for which notices have a box
 //!   bytes  signature = 6;  // by `from`, over "warren-link:", the room and the encoding without it
 //! }
 //! ```
@@ -35,14 +43,18 @@ use prost::Message as _;
 use super::{
     FrameError,
     frame::verifier,
-    keys::{CodeKeys, bound_reader, is_seal_of, public},
+    keys::{CodeKeys, bound_reader_seed, is_seal_key_of, public},
     limits,
 };
 use crate::base::model::invitation::secret::{RoomId, Seed};
 
-// The values of `Link::kind`.
+/// The `Link::kind` by which an owners' key names its successor.
 const SUCCESSION: u32 = 1;
+
+/// The `Link::kind` that names a recovery code.
 const CODE: u32 = 2;
+
+/// The `Link::kind` by which a recovery code names a new owners' key.
 const RECOVERY: u32 = 3;
 
 /// The chain of signed links between a room's owners' keys and recovery codes.
@@ -55,8 +67,11 @@ pub(super) struct Lineage {
     pub(super) root: Vec<u8>,
     #[prost(message, repeated, tag = "2")]
     links: Vec<Link>,
+    /// The head's signature over the root and the current code. See [`Self::endorse`].
     #[prost(bytes = "vec", tag = "3")]
     endorsement: Vec<u8>,
+    /// A second replacement of a code that `links` replace with another code. One of the two may be a
+    /// thief's.
     #[prost(message, optional, tag = "4")]
     rival: Option<Link>,
     /// How many of the first codes can no longer start a dispute at this node. The node knows at first hand
@@ -64,6 +79,15 @@ pub(super) struct Lineage {
     /// it.
     #[prost(uint32, tag = "5")]
     pub(super) settled: u32,
+}
+
+/// Who may have signed the link of a room's first recovery code.
+#[derive(Clone, Copy, PartialEq)]
+enum FirstCodeSigner {
+    /// Only the single head.
+    Head,
+    /// Any key, since the caller has another reason to trust the code.
+    Any,
 }
 
 /// A succession, code or recovery. The module's documentation describes the fields.
@@ -78,7 +102,7 @@ pub(super) struct Link {
     #[prost(uint32, tag = "4")]
     number: u32,
     #[prost(bytes = "vec", tag = "5")]
-    seal: Vec<u8>,
+    seal_key: Vec<u8>,
     #[prost(bytes = "vec", tag = "6")]
     signature: Vec<u8>,
 }
@@ -124,36 +148,42 @@ impl Lineage {
     }
 
     /// Returns the X25519 key that the links claim for the current code. Notices are encrypted only to a
-    /// [`Self::verified_seal`].
-    pub(super) fn claimed_seal(&self) -> Option<&[u8]> {
-        Some(&self.self_signed_seal_link().or(self.code())?.seal)
+    /// [`Self::verified_seal_key`].
+    pub(super) fn claimed_seal_key(&self) -> Option<&[u8]> {
+        Some(&self.self_signed_seal_link().or(self.code())?.seal_key)
     }
 
     /// Returns the X25519 key of the current code, if the code or the owners' key `head` has signed it. A
     /// former owners' key is not enough, since a removed owner can sign a link anew. `in_notices` are the
     /// keys that notices of `head` give for the code.
-    pub(super) fn verified_seal(&self, head: &[u8], in_notices: &[&[u8]]) -> Option<&[u8]> {
+    pub(super) fn verified_seal_key(&self, head: &[u8], in_notices: &[&[u8]]) -> Option<&[u8]> {
         let code = self.code()?;
-        let seal = self.claimed_seal()?;
-        let is_signed =
-            self.self_signed_seal_link().is_some() || code.from == head || in_notices.contains(&seal);
-        (is_signed && !self.has_foreign_code()).then_some(seal)
+        let seal_key = self.claimed_seal_key()?;
+        let is_signed_by_code = self.self_signed_seal_link().is_some();
+        let is_signed_by_head = code.from == head || in_notices.contains(&seal_key);
+        if (is_signed_by_code || is_signed_by_head) && !self.has_foreign_code() {
+            Some(seal_key)
+        } else {
+            None
+        }
     }
 
     /// Whether the code's X25519 key rests on a link by a key that never was the owners'. Nodes with 0.4
     /// store such links.
     pub(super) fn has_foreign_code(&self) -> bool {
-        let is_foreign = |first: &Link| self.recovery_before(&first.from).is_none();
+        let is_foreign = |first: &Link| !self.has_owners_key(&first.from);
         self.self_signed_seal_link().is_none() && self.of_kind(CODE).next().is_some_and(is_foreign)
     }
 
     /// Returns the key of this lineage to which the current code is bound. A code's X25519 key is derived
-    /// from `reader`, a seed that the code yields, and from the room's first key as the code's maker knew it.
-    /// The result is later than the root if the maker did not know the room's past. Returns `None` if 0.4 has
-    /// made the code, or if the links give a wrong X25519 key for it.
-    pub(super) fn bound_root(&self, reader: &Seed) -> Option<&Vec<u8>> {
-        let seal = self.claimed_seal()?;
-        self.keys().find(|key| bound_reader(reader, key).is_ok_and(|bound| is_seal_of(&bound, seal)))
+    /// from `reader_seed`, a seed that the code yields, and from the room's first key as the code's maker
+    /// knew it. The result is later than the root if the maker did not know the room's past. Returns `None`
+    /// if 0.4 has made the code, or if the links give a wrong X25519 key for it.
+    pub(super) fn bound_root(&self, reader_seed: &Seed) -> Option<&Vec<u8>> {
+        let seal_key = self.claimed_seal_key()?;
+        self.keys().find(|key| {
+            bound_reader_seed(reader_seed, key).is_ok_and(|bound| is_seal_key_of(&bound, seal_key))
+        })
     }
 
     /// Whether a code was replaced by two different codes.
@@ -170,9 +200,11 @@ impl Lineage {
     /// Returns the keys that the room had before its code was replaced twice. An invitation that names one of
     /// them belongs to neither side of the dispute.
     pub(super) fn common_keys(&self) -> impl Iterator<Item = &Vec<u8>> {
-        let replaced = self.rival.as_ref().map(|rival| &rival.from);
-        let is_common = |link: &&Link| link.kind != CODE || Some(&link.from) != replaced;
-        self.keys().take(1 + self.links.iter().take_while(is_common).count())
+        let disputed_code = self.rival.as_ref().map(|rival| &rival.from);
+        let replaces_disputed_code = |link: &Link| link.kind == CODE && Some(&link.from) == disputed_code;
+        let common_links = self.links.iter().take_while(|link| !replaces_disputed_code(link)).count();
+        // The first key is the root, and each link adds one.
+        self.keys().take(1 + common_links)
     }
 
     /// Keeps the codes before the current one from starting a dispute at this node.
@@ -182,7 +214,7 @@ impl Lineage {
 
     /// Returns the lineage as it is sent to peers. A rival link that is known to be a thief's is left out,
     /// since it would only stop the peers from writing.
-    pub(super) fn shared(&self) -> Lineage {
+    pub(super) fn for_peers(&self) -> Lineage {
         let rival = if self.is_code_disputed() { self.rival.clone() } else { None };
         Lineage { rival, settled: 0, ..self.clone() }
     }
@@ -190,6 +222,11 @@ impl Lineage {
     /// Returns the number of the recovery that is in force, or 0 if there is none.
     pub(super) fn recovery_number(&self) -> u32 {
         self.recoveries().map(|link| link.number).max().unwrap_or(0)
+    }
+
+    /// Whether a key is or ever was the owners' key.
+    pub(super) fn has_owners_key(&self, key: &[u8]) -> bool {
+        self.recovery_before(key).is_some()
     }
 
     /// Returns the number of the last recovery before a key, or 0 if there is none. Returns `None` if the key
@@ -221,7 +258,7 @@ impl Lineage {
     /// Verifies and adds the links of a peer's lineage that follow from the keys in this lineage.
     pub(super) fn absorb(&mut self, room: &RoomId, offered: &Lineage) {
         for link in offered.links.iter().chain(&offered.rival) {
-            self.add(room, link, false);
+            self.add(room, link, FirstCodeSigner::Head);
         }
         let [head] = self.heads()[..] else { return };
         if offered.endorsement != self.endorsement
@@ -237,21 +274,29 @@ impl Lineage {
     pub(super) fn adopt(&mut self, room: &RoomId, head: &[u8], offered: &Lineage) {
         let is_endorsed =
             |lineage: &Lineage| is_signed(head, &lineage.endorsed_bytes(room), &offered.endorsement);
-        let has_first_code = self.code().is_none() && offered.code().is_some();
-        if !has_first_code && offered.root == self.root || self.heads() != [head] || !is_endorsed(offered) {
+        let brings_first_code = self.code().is_none() && offered.code().is_some();
+        let brings_other_root = offered.root != self.root;
+        if !brings_first_code && !brings_other_root {
             return;
         }
+        if self.heads() != [head] || !is_endorsed(offered) {
+            return;
+        }
+        // Rebuild the chain from the offered root, with the links of both lineages.
         let root = offered.root.clone();
         let endorsement = offered.endorsement.clone();
         let mut combined = Lineage { root, links: Vec::new(), endorsement, ..self.clone() };
         for link in offered.links.iter().chain(&self.links) {
-            combined.add(room, link, true);
+            combined.add(room, link, FirstCodeSigner::Any);
         }
-        let keeps_all = combined.recovery_before(&self.root).is_some()
-            && (has_first_code || combined.of_kind(CODE).eq(self.of_kind(CODE)));
-        if keeps_all && is_endorsed(&combined) && combined.heads().contains(&head) {
+        let keeps_own_root = combined.has_owners_key(&self.root);
+        let keeps_own_codes = brings_first_code || combined.of_kind(CODE).eq(self.of_kind(CODE));
+        if !keeps_own_root || !keeps_own_codes {
+            return;
+        }
+        if is_endorsed(&combined) && combined.heads().contains(&head) {
             *self = combined;
-            if has_first_code {
+            if brings_first_code {
                 self.settle();
             }
         }
@@ -262,7 +307,7 @@ impl Lineage {
     pub(super) fn add_typed_code(&mut self, room: &RoomId, code: &[u8], offered: &Lineage) {
         let mut combined = self.clone();
         for link in &offered.links {
-            combined.add(room, link, true);
+            combined.add(room, link, FirstCodeSigner::Any);
         }
         if combined.recoveries().any(|link| link.from == code) {
             combined.absorb(room, offered);
@@ -272,7 +317,7 @@ impl Lineage {
 
     /// Hands the room from one owners' key to another.
     pub(super) fn succeed(&mut self, room: &RoomId, from: &Keypair, to: &[u8]) -> Result<(), FrameError> {
-        self.sign(room, from, Link { kind: SUCCESSION, to: to.into(), ..Link::default() })
+        self.sign_and_add(room, from, Link { kind: SUCCESSION, to: to.into(), ..Link::default() })
     }
 
     /// Names a new recovery code. `from` signs the link: the head for the first code, and the present code
@@ -283,19 +328,20 @@ impl Lineage {
         from: &Keypair,
         code: &CodeKeys,
     ) -> Result<(), FrameError> {
-        self.sign(
+        self.sign_and_add(
             room,
             from,
-            Link { kind: CODE, to: code.key.into(), seal: code.seal.into(), ..Link::default() },
+            Link { kind: CODE, to: code.key.into(), seal_key: code.seal_key.into(), ..Link::default() },
         )
     }
 
     /// Adds a recovery, in which `code` makes `to` the owners' key.
     pub(super) fn recover(&mut self, room: &RoomId, code: &CodeKeys, to: &[u8]) -> Result<(), FrameError> {
         let number = self.recovery_number().saturating_add(1);
-        let link = Link { kind: RECOVERY, to: to.into(), number, seal: code.seal.into(), ..Link::default() };
+        let link =
+            Link { kind: RECOVERY, to: to.into(), number, seal_key: code.seal_key.into(), ..Link::default() };
         self.settle();
-        self.sign(room, &code.signer, link)
+        self.sign_and_add(room, &code.signer, link)
     }
 
     /// Signs the lineage with its head. A peer that knows only the head can then trust the earlier keys, too.
@@ -306,30 +352,33 @@ impl Lineage {
     }
 
     /// Signs a link with `from`, and adds it. Fails if the lineage does not accept the link.
-    fn sign(&mut self, room: &RoomId, from: &Keypair, mut link: Link) -> Result<(), FrameError> {
+    fn sign_and_add(&mut self, room: &RoomId, from: &Keypair, mut link: Link) -> Result<(), FrameError> {
         link.from = public(from)?.into();
         link.signature = from.sign(&link.signed(room))?;
-        self.add(room, &link, false);
+        self.add(room, &link, FirstCodeSigner::Head);
         if self.links.contains(&link) { Ok(()) } else { Err(FrameError::Key) }
     }
 
-    /// Adds a link if its signer may make it. `is_endorsed` says that the caller vouches for the first code,
-    /// whose link then need not be signed by the head.
-    fn add(&mut self, room: &RoomId, link: &Link, is_endorsed: bool) {
-        if self.links.contains(link) || link.to.len() != 32 || link.seal.len() > 32 {
+    /// Adds a link if it is new, and its signer may make it.
+    fn add(&mut self, room: &RoomId, link: &Link, first_code_signer: FirstCodeSigner) {
+        // Public keys have 32 bytes. A link may lack the seal key.
+        let is_well_formed = link.to.len() == 32 && link.seal_key.len() <= 32;
+        if self.links.contains(link) || !is_well_formed {
             return;
         }
         if self.is_rival(link) {
+            // Only one rival is kept. One that starts a dispute replaces one that does not.
             let replaces_rival =
-                self.rival.is_none() || !self.is_code_disputed() && self.may_dispute(&link.from);
+                self.rival.is_none() || (!self.is_code_disputed() && self.may_dispute(&link.from));
             if replaces_rival && link.is_signed(room) {
                 self.rival = Some(link.clone());
             }
             return;
         }
         let may_sign = match (link.kind, self.code()) {
-            (SUCCESSION, _) => self.recovery_before(&link.from).is_some(),
-            (CODE, None) => is_endorsed || self.heads() == [&*link.from],
+            (SUCCESSION, _) => self.has_owners_key(&link.from),
+            (CODE, None) => first_code_signer == FirstCodeSigner::Any || self.heads() == [&*link.from],
+            // Only the current code can replace itself, or make a recovery.
             (CODE | RECOVERY, Some(code)) => code.to == link.from,
             _ => false,
         };
@@ -365,7 +414,7 @@ impl Lineage {
     /// lack that key.
     fn self_signed_seal_link(&self) -> Option<&Link> {
         let code = &self.code()?.to;
-        let signed = self.of_kind(RECOVERY).filter(|link| link.from == *code && !link.seal.is_empty());
+        let signed = self.of_kind(RECOVERY).filter(|link| link.from == *code && !link.seal_key.is_empty());
         signed.max_by_key(|link| link.number)
     }
 

@@ -8,22 +8,22 @@
 //!   bytes   room      = 1;  // 16 random bytes
 //!   uint32  epoch     = 2;  // of two notices, the one with the higher epoch wins, then the later time, then
 //!   fixed64 time      = 3;  // the greater `sender`
-//!   bytes   owner     = 4;  // the owners' Ed25519 public key
+//!   bytes   owners_key = 4; // the owners' Ed25519 public key
 //!   bytes   sender    = 5;  // an X25519 public key for this notice only
 //!   bytes   boxes     = 6;  // 56 bytes each: the epoch's secret for a reader, or its topic for a keeper
 //!   bytes   sealed    = 7;  // a State, ChaCha20-Poly1305
 //!   bytes   signature = 8;  // by the owners' key, over "warren-notice:" and the encoding without it
 //! }
 //! message State {
-//!   string  name        = 1;
-//!   repeated Member     members     = 2;  // also removed ones
-//!   repeated Invitation invitations = 3;  // also closed ones
-//!   repeated bytes      past        = 4;  // the secrets of earlier epochs, the latest first
-//!   bytes   sender      = 5;  // as above, for the boxes of owners, which have the secret of the owners' key
-//!   bytes   boxes       = 6;
-//!   fixed64 forgotten   = 7;  // the latest change among removed and closed entries that are no longer listed
-//!   bytes   code        = 8;  // the X25519 key of the recovery code, which may read
-//!   bytes   lineage     = 9;  // the Lineage that leads to `owner`; owners before 0.5 leave it out
+//!   string name                     = 1;
+//!   repeated Member members         = 2;
+//!   repeated Invitation invitations = 3;
+//!   repeated bytes past_secrets     = 4;
+//!   bytes sender                    = 5;
+//!   bytes boxes                     = 6;
+//!   fixed64 forgotten_until         = 7;
+//!   bytes code_key                  = 8;
+//!   bytes lineage                   = 9;
 //! }
 //! ```
 
@@ -64,7 +64,7 @@ pub(super) struct Notice {
     #[prost(fixed64, tag = "3")]
     time: u64,
     #[prost(bytes = "vec", tag = "4")]
-    pub(super) owner: Vec<u8>,
+    pub(super) owners_key: Vec<u8>,
     #[prost(bytes = "vec", tag = "5")]
     sender: Vec<u8>,
     #[prost(bytes = "vec", tag = "6")]
@@ -75,26 +75,36 @@ pub(super) struct Notice {
     signature: Vec<u8>,
 }
 
-/// The decrypted part of a notice: who may read the room, and its earlier keys. The module's documentation
-/// describes the fields.
+/// The decrypted part of a notice: who may read the room, and its earlier keys.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct State {
+    /// The name under which the room was created.
     #[prost(string, tag = "1")]
     pub(super) name: String,
+    /// The members, including removed ones, sorted by peer ID.
     #[prost(message, repeated, tag = "2")]
     pub(super) members: Vec<Member>,
+    /// The invitations, including closed ones, sorted by signing key.
     #[prost(message, repeated, tag = "3")]
     pub(super) invitations: Vec<InvitationEntry>,
+    /// The secrets of earlier epochs, the latest first.
     #[prost(bytes = "vec", repeated, tag = "4")]
-    pub(super) past: Vec<Vec<u8>>,
+    pub(super) past_secrets: Vec<Vec<u8>>,
+    /// The one-time X25519 public key for `boxes`.
     #[prost(bytes = "vec", tag = "5")]
     pub(super) sender: Vec<u8>,
+    /// One box for each owner, with the secret of the owners' key.
     #[prost(bytes = "vec", tag = "6")]
     pub(super) boxes: Vec<u8>,
+    /// The latest `changed_at` among the removed members and closed invitations that are no longer listed.
     #[prost(fixed64, tag = "7")]
-    pub(super) forgotten: u64,
+    pub(super) forgotten_until: u64,
+    /// The X25519 public key of the *recovery code*, a secret that makes any node an owner, or empty. The
+    /// code may read the notice.
     #[prost(bytes = "vec", tag = "8")]
-    pub(super) code: Vec<u8>,
+    pub(super) code_key: Vec<u8>,
+    /// The encoded chain of the owners' keys, up to the one that has signed the notice. Owners with a version
+    /// before 0.5 leave it out.
     #[prost(bytes = "vec", tag = "9")]
     pub(super) lineage: Vec<u8>,
 }
@@ -106,15 +116,15 @@ pub(super) struct Member {
     pub(super) peer: Vec<u8>,
     /// The X25519 public key to which others encrypt.
     #[prost(bytes = "vec", tag = "2")]
-    pub(super) seal: Vec<u8>,
+    pub(super) seal_key: Vec<u8>,
     /// The [number](InvitationEntry::number) of the invitation that admitted the member.
     #[prost(fixed32, tag = "3")]
-    pub(super) via: u32,
+    pub(super) invitation_number: u32,
     #[prost(bool, tag = "4")]
     pub(super) is_owner: bool,
     /// The timestamp at which an owner added or removed the member.
     #[prost(fixed64, tag = "5")]
-    pub(super) changed: u64,
+    pub(super) changed_at: u64,
     #[prost(bool, tag = "6")]
     pub(super) is_removed: bool,
     /// `person/device`, or empty.
@@ -125,7 +135,7 @@ pub(super) struct Member {
     pub(super) named_at: u64,
     /// The number of the latest recovery that has pardoned the member, which means undone its removal.
     #[prost(uint32, tag = "9")]
-    pub(super) pardoned: u32,
+    pub(super) pardoned_in_recovery: u32,
 }
 
 /// The entry of one invitation in a notice. A keeper is listed only by its invitation.
@@ -133,10 +143,10 @@ pub(super) struct Member {
 pub(super) struct InvitationEntry {
     /// The invitation's Ed25519 public key.
     #[prost(bytes = "vec", tag = "1")]
-    pub(super) sign: Vec<u8>,
+    pub(super) signing_key: Vec<u8>,
     /// The invitation's X25519 public key.
     #[prost(bytes = "vec", tag = "2")]
-    pub(super) seal: Vec<u8>,
+    pub(super) seal_key: Vec<u8>,
     /// When it expires, in seconds since 1970, or 0 for never.
     #[prost(fixed32, tag = "3")]
     pub(super) expires: u32,
@@ -145,7 +155,7 @@ pub(super) struct InvitationEntry {
     pub(super) role: u32,
     /// The timestamp at which an owner opened or closed it.
     #[prost(fixed64, tag = "5")]
-    pub(super) changed: u64,
+    pub(super) changed_at: u64,
     /// Whether it admits no more peers.
     #[prost(bool, tag = "6")]
     pub(super) is_closed: bool,
@@ -181,7 +191,7 @@ pub(super) struct Draft<'a> {
     /// The secret of the epoch.
     pub(super) secret: &'a KeyBytes,
     /// The secret of the owners' key.
-    pub(super) owner: &'a KeyBytes,
+    pub(super) owners_secret: &'a KeyBytes,
     pub(super) state: State,
 }
 
@@ -197,7 +207,7 @@ impl Notice {
         let is_valid = notice.encode_to_vec() == data && notice.boxes.len().is_multiple_of(BOX_BYTES);
         let unsigned = Notice { signature: Vec::new(), ..notice.clone() };
         let signed = [DOMAIN, &unsigned.encode_to_vec()].concat();
-        (is_valid && verifier(&notice.owner)?.verify(&signed, &notice.signature)).then_some(notice)
+        (is_valid && verifier(&notice.owners_key)?.verify(&signed, &notice.signature)).then_some(notice)
     }
 
     pub(super) fn room(&self) -> Option<RoomId> {
@@ -217,17 +227,18 @@ impl Notice {
     /// them, so somebody who has stolen the owners' key could hide a reader in them.
     pub(super) fn state(&self, epoch: &Epoch) -> Option<State> {
         let mut state = State::decode(&*epoch.open_state(&self.sender, &self.sealed).ok()?).ok()?;
-        let is_valid = |seal: &[u8], name: &str| seal.len() == 32 && name.len() <= NICK_BYTES;
+        // All keys and secrets have 32 bytes.
+        let is_valid = |seal_key: &[u8], name: &str| seal_key.len() == 32 && name.len() <= NICK_BYTES;
         for member in std::mem::take(&mut state.members) {
             let is_peer = PeerId::from_bytes(&member.peer).is_ok_and(|peer| peer.to_bytes() == member.peer);
-            if is_peer && is_valid(&member.seal, &member.name) {
+            if is_peer && is_valid(&member.seal_key, &member.name) {
                 state.set_member(member);
             }
         }
-        state
-            .invitations
-            .retain(|invited| invited.sign.len() == 32 && is_valid(&invited.seal, &invited.name));
-        state.past.retain(|secret| secret.len() == 32);
+        state.invitations.retain(|invitation| {
+            invitation.signing_key.len() == 32 && is_valid(&invitation.seal_key, &invitation.name)
+        });
+        state.past_secrets.retain(|secret| secret.len() == 32);
         Some(state)
     }
 }
@@ -235,41 +246,43 @@ impl Notice {
 impl Draft<'_> {
     /// Encrypts, signs and encodes the notice.
     pub(super) fn issue(self) -> Result<Vec<u8>, FrameError> {
-        let Draft { room, epoch: number, time, secret, owner, mut state } = self;
+        let Draft { room, epoch: epoch_number, time, secret, owners_secret, mut state } = self;
         let epoch = Epoch::new(secret)?;
-        let owner_key = signer(*owner)?;
-        let [sender, owner_sender]: [KeyBytes; 2] = [random()?, random()?];
+        let owners_keypair = signer(*owners_secret)?;
+        // The one-time X25519 secrets for the notice's own boxes, and for the owners' boxes inside the state.
+        let outer_sender: KeyBytes = random()?;
+        let inner_sender: KeyBytes = random()?;
+
+        // Readers get the epoch's secret, and keepers only its topic.
         let topic = base64::decode_url(epoch.topic().as_str()).and_then(|bytes| bytes.try_into().ok());
-        let mut all = [
-            boxes::seal(BoxContent::Epoch, secret, &sender, &recipients(state.readers())),
-            boxes::seal(
-                BoxContent::Topic,
-                &topic.ok_or(FrameError::Key)?,
-                &sender,
-                &recipients(state.keepers()),
-            ),
-        ]
-        .concat();
-        while !all.len().is_multiple_of(BOX_COUNT_MULTIPLE) {
-            all.push(random()?);
+        let topic: KeyBytes = topic.ok_or(FrameError::Key)?;
+        let reader_boxes =
+            boxes::seal(BoxContent::Epoch, secret, &outer_sender, &recipients(state.readers()));
+        let keeper_boxes =
+            boxes::seal(BoxContent::Topic, &topic, &outer_sender, &recipients(state.keepers()));
+        let mut outer_boxes = [reader_boxes, keeper_boxes].concat();
+        while !outer_boxes.len().is_multiple_of(BOX_COUNT_MULTIPLE) {
+            outer_boxes.push(random()?);
         }
         // The boxes begin with pseudorandom tags, so sorting puts them in a random order.
-        all.sort_unstable();
+        outer_boxes.sort_unstable();
+
         let owners = recipients(state.owners());
-        state.boxes = boxes::seal(BoxContent::Owner, owner, &owner_sender, &owners).concat();
-        state.sender = public_x25519(&owner_sender).to_vec();
-        let sender = public_x25519(&sender);
+        state.boxes = boxes::seal(BoxContent::Owner, owners_secret, &inner_sender, &owners).concat();
+        state.sender = public_x25519(&inner_sender).to_vec();
+
+        let sender = public_x25519(&outer_sender);
         let mut notice = Notice {
             room: room.to_vec(),
-            epoch: number,
+            epoch: epoch_number,
             time: time.bits(),
-            owner: public(&owner_key)?.to_vec(),
+            owners_key: public(&owners_keypair)?.to_vec(),
             sender: sender.to_vec(),
-            boxes: all.concat(),
+            boxes: outer_boxes.concat(),
             sealed: epoch.seal_state(&sender, state.encode_to_vec())?,
             signature: Vec::new(),
         };
-        notice.signature = owner_key.sign(&[DOMAIN, &notice.encode_to_vec()].concat())?;
+        notice.signature = owners_keypair.sign(&[DOMAIN, &notice.encode_to_vec()].concat())?;
         Ok(notice.encode_to_vec())
     }
 }
@@ -281,11 +294,11 @@ impl State {
     }
 
     /// Returns the entry of a peer, even if the peer was removed.
-    pub(super) fn member(&self, peer: &PeerId) -> Option<&Member> {
+    pub(super) fn entry_of(&self, peer: &PeerId) -> Option<&Member> {
         self.entry(&peer.to_bytes())
     }
 
-    /// Like [`Self::member`], for the bytes of a peer ID.
+    /// Like [`Self::entry_of`], for the bytes of a peer ID.
     pub(super) fn entry(&self, peer: &[u8]) -> Option<&Member> {
         self.members.iter().find(|member| member.peer == peer)
     }
@@ -300,48 +313,51 @@ impl State {
     }
 
     /// Returns the entry of a peer, unless the peer was removed.
-    pub(super) fn present(&self, peer: &PeerId) -> Option<&Member> {
-        self.member(peer).filter(|member| !member.is_removed)
+    pub(super) fn current_member(&self, peer: &PeerId) -> Option<&Member> {
+        self.entry_of(peer).filter(|member| !member.is_removed)
     }
 
     /// Returns the members that lack the name that their invitation gives, each with that name. That happens
     /// when an owner who runs warren 0.2 or 0.3 has listed them.
     pub(super) fn members_lacking_names(&self) -> impl Iterator<Item = (&Member, &String)> {
         self.current_members().filter(|member| member.name.is_empty()).filter_map(|member| {
-            let invited = self.invitations.iter().find(|invited| invited.number() == member.via)?;
-            (!invited.name.is_empty()).then_some((member, &invited.name))
+            let invitation =
+                self.invitations.iter().find(|invitation| invitation.number() == member.invitation_number)?;
+            (!invitation.name.is_empty()).then_some((member, &invitation.name))
         })
     }
 
     pub(super) fn open_invitations(&self) -> impl Iterator<Item = &InvitationEntry> {
-        self.invitations.iter().filter(|invited| !invited.is_closed)
+        self.invitations.iter().filter(|invitation| !invitation.is_closed)
     }
 
     /// Whether the invitation with this number is open and ephemeral.
     pub(super) fn is_ephemeral(&self, number: u32) -> bool {
-        self.open_invitations().any(|invited| invited.is_ephemeral && invited.number() == number)
+        self.open_invitations().any(|invitation| invitation.is_ephemeral && invitation.number() == number)
     }
 
     /// Returns the X25519 keys of all readers: members, open invitations except keepers', and the recovery
     /// code.
     pub(super) fn readers(&self) -> impl Iterator<Item = &Vec<u8>> {
-        let members = self.current_members().map(|member| &member.seal);
-        let invited = self.open_invitations().filter(|invited| !invited.is(Role::Keeper));
+        let members = self.current_members().map(|member| &member.seal_key);
+        let invitations = self.open_invitations().filter(|invitation| !invitation.is(Role::Keeper));
         members
-            .chain(invited.map(|invited| &invited.seal))
-            .chain(Some(&self.code).filter(|code| !code.is_empty()))
+            .chain(invitations.map(|invitation| &invitation.seal_key))
+            .chain(Some(&self.code_key).filter(|code| !code.is_empty()))
     }
 
     /// Returns the X25519 keys of the keepers' open invitations.
     fn keepers(&self) -> impl Iterator<Item = &Vec<u8>> {
-        self.open_invitations().filter(|invited| invited.is(Role::Keeper)).map(|invited| &invited.seal)
+        self.open_invitations()
+            .filter(|invitation| invitation.is(Role::Keeper))
+            .map(|invitation| &invitation.seal_key)
     }
 
     /// Returns the X25519 keys of the owners, and of the open invitations for owners.
     fn owners(&self) -> impl Iterator<Item = &Vec<u8>> {
         let members = self.current_members().filter(|member| member.is_owner);
-        let invited = self.open_invitations().filter(|invited| invited.is(Role::Owner));
-        members.map(|member| &member.seal).chain(invited.map(|invited| &invited.seal))
+        let invitations = self.open_invitations().filter(|invitation| invitation.is(Role::Owner));
+        members.map(|member| &member.seal_key).chain(invitations.map(|invitation| &invitation.seal_key))
     }
 
     /// Whether all readers and keepers of this state are still readers or keepers in `later`.
@@ -352,29 +368,37 @@ impl State {
 
     /// Whether both states have the same entries and keys, ignoring timestamps.
     pub(super) fn is_equivalent(&self, other: &State) -> bool {
-        fn member(entry: &Member) -> impl PartialEq {
-            (&entry.peer, &entry.seal, &entry.name, entry.is_owner, entry.is_removed)
+        fn member_fields(entry: &Member) -> impl PartialEq {
+            (&entry.peer, &entry.seal_key, &entry.name, entry.is_owner, entry.is_removed)
         }
-        fn invited(entry: &InvitationEntry) -> impl PartialEq {
+        fn invitation_fields(entry: &InvitationEntry) -> impl PartialEq {
+            // The terms of a closed invitation no longer matter.
+            let is_open = !entry.is_closed;
             (
-                &entry.sign,
+                &entry.signing_key,
                 &entry.name,
                 entry.is_closed,
-                entry.is_once && !entry.is_closed,
-                entry.is_ephemeral && !entry.is_closed,
+                entry.is_once && is_open,
+                entry.is_ephemeral && is_open,
             )
         }
-        self.members.iter().map(member).eq(other.members.iter().map(member))
-            && self.invitations.iter().map(invited).eq(other.invitations.iter().map(invited))
-            && (&self.past, &self.code) == (&other.past, &other.code)
+        self.members.iter().map(member_fields).eq(other.members.iter().map(member_fields))
+            && self
+                .invitations
+                .iter()
+                .map(invitation_fields)
+                .eq(other.invitations.iter().map(invitation_fields))
+            && self.past_secrets == other.past_secrets
+            && self.code_key == other.code_key
     }
 
-    /// Closes the expired invitations. `now` is in seconds since 1970, and `changed` is the timestamp of the
-    /// change.
-    pub(super) fn expire(&mut self, now: u32, changed: u64) {
-        let has_expired = |invited: &&mut InvitationEntry| !invited.is_closed && invited.has_expired(now);
-        for invited in self.invitations.iter_mut().filter(has_expired) {
-            invited.close(changed);
+    /// Closes the expired invitations. `now` is in seconds since 1970, and `changed_at` is the timestamp of
+    /// the change.
+    pub(super) fn expire(&mut self, now: u32, changed_at: u64) {
+        let has_expired =
+            |invitation: &&mut InvitationEntry| !invitation.is_closed && invitation.has_expired(now);
+        for invitation in self.invitations.iter_mut().filter(has_expired) {
+            invitation.close(changed_at);
         }
     }
 
@@ -388,8 +412,8 @@ impl State {
 
     /// Adds an invitation, or replaces an earlier entry for it.
     pub(super) fn set_invitation(&mut self, new: InvitationEntry) {
-        match self.invitations.binary_search_by(|invited| invited.sign.cmp(&new.sign)) {
-            Ok(at) if self.invitations[at].changed < new.changed => self.invitations[at] = new,
+        match self.invitations.binary_search_by(|invitation| invitation.signing_key.cmp(&new.signing_key)) {
+            Ok(at) if self.invitations[at].changed_at < new.changed_at => self.invitations[at] = new,
             Ok(_) => {}
             Err(at) => self.invitations.insert(at, new),
         }
@@ -397,30 +421,36 @@ impl State {
 
     /// Drops entries, the oldest first: removed members beyond `limits::PRIVATE_REMOVED`, and closed
     /// invitations that were closed no later than the timestamp `before`, or while there are more than
-    /// `PRIVATE_INVITATIONS` invitations in all. `forgotten` advances to the latest change that is dropped.
-    pub(super) fn forget(&mut self, before: u64) {
+    /// `PRIVATE_INVITATIONS` invitations in all. `forgotten_until` advances to the latest change that is
+    /// dropped.
+    pub(super) fn drop_old_entries(&mut self, before: u64) {
         loop {
-            let removed = self.members.iter().filter(|member| member.is_removed).map(|member| member.changed);
-            let closed =
-                self.invitations.iter().filter(|invited| invited.is_closed).map(|invited| invited.changed);
-            let has_many_members = removed.clone().count() > limits::PRIVATE_REMOVED;
-            let oldest = if has_many_members {
-                removed.min()
+            let removal_times =
+                self.members.iter().filter(|member| member.is_removed).map(|member| member.changed_at);
+            let closing_times = self
+                .invitations
+                .iter()
+                .filter(|invitation| invitation.is_closed)
+                .map(|invitation| invitation.changed_at);
+            let has_too_many_removed = removal_times.clone().count() > limits::PRIVATE_REMOVED;
+            let has_too_many_invitations = self.invitations.len() > PRIVATE_INVITATIONS;
+            let oldest = if has_too_many_removed {
+                removal_times.min()
             } else {
-                closed
-                    .min()
-                    .filter(|oldest| *oldest <= before || self.invitations.len() > PRIVATE_INVITATIONS)
+                closing_times.min().filter(|oldest| *oldest <= before || has_too_many_invitations)
             };
             let Some(oldest) = oldest else { return };
-            self.forgotten = self.forgotten.max(oldest);
-            self.members.retain(|member| !has_many_members || !member.is_removed || member.changed > oldest);
-            self.invitations.retain(|invited| !invited.is_closed || invited.changed > oldest);
+            self.forgotten_until = self.forgotten_until.max(oldest);
+            if has_too_many_removed {
+                self.members.retain(|member| !member.is_removed || member.changed_at > oldest);
+            }
+            self.invitations.retain(|invitation| !invitation.is_closed || invitation.changed_at > oldest);
         }
     }
 
     /// Returns the earlier epochs, latest first.
-    pub(super) fn past(&self) -> Vec<Epoch> {
-        let secrets = self.past.iter().take(limits::PRIVATE_EPOCHS);
+    pub(super) fn past_epochs(&self) -> Vec<Epoch> {
+        let secrets = self.past_secrets.iter().take(limits::PRIVATE_EPOCHS);
         secrets.filter_map(|secret| Epoch::new(&secret.as_slice().try_into().ok()?).ok()).collect()
     }
 }
@@ -433,9 +463,11 @@ impl Member {
 }
 
 impl InvitationEntry {
+    /// Closes the invitation. The change is dated at `time`, but in any case after the entry's previous
+    /// change.
     pub(super) fn close(&mut self, time: u64) {
         self.is_closed = true;
-        self.changed = time.max(self.changed.saturating_add(1));
+        self.changed_at = time.max(self.changed_at.saturating_add(1));
     }
 
     pub(super) fn is(&self, role: Role) -> bool {
@@ -449,7 +481,7 @@ impl InvitationEntry {
 
     /// Returns the number that identifies the invitation: the first four bytes of its signing key.
     pub(super) fn number(&self) -> u32 {
-        number(&self.sign)
+        number(&self.signing_key)
     }
 }
 

@@ -46,7 +46,7 @@ impl Ownership {
         Ownership {
             owners: owners.filter_map(|owner| owner.peer_id()).collect(),
             recovery: lineage.last_recovery(signer).map(|link| link.to.clone()),
-            knows_code: lineage.code().is_some() || state.code.is_empty(),
+            knows_code: lineage.code().is_some() || state.code_key.is_empty(),
             has_refused_rival: lineage.has_rival() && !lineage.is_code_disputed(),
             is_code_disputed: lineage.is_code_disputed(),
         }

@@ -69,21 +69,21 @@ pub struct PrivateRooms {
     questions: Questions,
     exchanges: Exchanges,
     /// When to repeat the questions that have failed, and those about rooms whose key no peer has confirmed.
-    retry: Option<Instant>,
+    retry_at: Option<Instant>,
     /// The latest interval between two retries.
-    pause: Duration,
-    /// Whether a room has become *untidy*: this node, as its owner, has changes to issue in a new notice,
-    /// such as newcomers to list. [`Self::poll`] then sets `tidy`.
-    is_untidy: bool,
-    /// When this node issues its pending notices.
-    tidy: Option<Instant>,
+    retry_interval: Duration,
+    /// Whether this node, as the owner of a room, has found changes to issue in a new notice, such as
+    /// newcomers to list. Such a room is called *untidy*. [`Self::poll`] then sets `amend_at`.
+    needs_amendment: bool,
+    /// When this node issues the new notices of its untidy rooms.
+    amend_at: Option<Instant>,
     /// When the next *ephemeral* invitation expires: one whose holders are members only until then.
     next_expiry: Option<Instant>,
     events: VecDeque<(Room, PrivateEvent)>,
     /// Changes of owners that have not been reported to the user yet.
     ownership_changes: VecDeque<(Room, OwnershipChange)>,
     /// The time of the latest [`Self::poll`], in seconds since 1970.
-    seconds: u32,
+    polled_at_seconds: u32,
 }
 
 /// A change in the state of a private room.
@@ -111,14 +111,14 @@ impl PrivateRooms {
             file,
             questions: Questions::default(),
             exchanges: Exchanges::new(streams, features::PRIVATE.is_built && !settings.plain),
-            retry: None,
-            pause: Duration::ZERO,
-            is_untidy: false,
-            tidy: None,
+            retry_at: None,
+            retry_interval: Duration::ZERO,
+            needs_amendment: false,
+            amend_at: None,
             next_expiry: None,
             events: VecDeque::new(),
             ownership_changes: VecDeque::new(),
-            seconds: 0,
+            polled_at_seconds: 0,
         }
     }
 
@@ -219,8 +219,8 @@ impl PrivateRooms {
             return false;
         };
         let is_admitted = access.admits(peer, admission, time);
-        if is_admitted && !access.includes(peer) && access.is_owner() {
-            self.is_untidy = true;
+        if is_admitted && !access.is_listed_or_ephemeral(peer) && access.is_owner() {
+            self.needs_amendment = true;
         }
         is_admitted
     }
@@ -244,16 +244,17 @@ impl PrivateRooms {
     fn with_presence(&self, mut roster: Roster) -> Roster {
         for device in &mut roster.devices {
             device.is_local = device.peer == self.own.peer;
-            device.is_online =
-                device.is_local || device.role == Role::Keeper && self.questions.has(&device.peer);
+            let is_connected_keeper = device.role == Role::Keeper && self.questions.has(&device.peer);
+            device.is_online = device.is_local || is_connected_keeper;
         }
         roster
     }
 
     /// Records that an admitted device has sent a message.
-    pub(crate) fn on_heard(&mut self, name: &Room, peer: &PeerId, nick: &Nick) {
+    pub(crate) fn record_message(&mut self, name: &Room, peer: &PeerId, nick: &Nick) {
         let Some(known) = self.rooms.get_mut(name) else { return };
-        let is_urgent = known.sightings.on_heard(peer, nick, self.seconds);
+        let is_urgent = known.sightings.record_message(peer, nick, self.polled_at_seconds);
+        // This node's own nickname is not worth a write to the disk.
         if *peer == self.own.peer {
             return;
         }
@@ -301,7 +302,7 @@ impl PrivateRooms {
         if let Some((name, known)) = same_room {
             let name = name.clone();
             // The invitation may decide a dispute over the room's recovery code.
-            known.choose(secret);
+            known.choose_dispute_side(secret);
             // `would_gain` is whether the invitation gives this node more access than it has. Only then is an
             // expired or revoked invitation to an open room an error.
             match &mut known.status {
@@ -317,9 +318,10 @@ impl PrivateRooms {
                     )));
                 }
                 RoomStatus::Open(access) => {
-                    let before = access.own_invitation();
+                    let invitation_before = access.own_invitation();
                     access.add_ticket(secret.ticket(), &self.own);
-                    if before.is_some() && access.own_invitation() != before {
+                    // An unlisted node that has moved to the new invitation has to show it to the members.
+                    if invitation_before.is_some() && access.own_invitation() != invitation_before {
                         self.events.push_back((name.clone(), PrivateEvent::Changed));
                     }
                 }
@@ -331,7 +333,7 @@ impl PrivateRooms {
                 RoomStatus::Closed(_) if is_expired => return Err(Refusal::Expired(name)),
                 RoomStatus::Closed(closed) => {
                     closed.secret = secret.clone();
-                    closed.refused = Revision::default();
+                    closed.refused_revision = Revision::default();
                 }
             }
             self.file.on_change();
@@ -405,7 +407,7 @@ impl PrivateRooms {
             self.events.push_back((name.clone(), PrivateEvent::Closed(why)));
         }
         self.ask_all(name, None);
-        self.retry.get_or_insert(now + limits::NOTICE_RETRY);
+        self.retry_at.get_or_insert(now + limits::NOTICE_RETRY);
     }
 
     /// Records that this node has left a room. It can return without an invitation.
@@ -442,7 +444,7 @@ impl PrivateRooms {
         known.is_confirmed = false;
         known.proven = None;
         self.ask_all(name, None);
-        self.retry.get_or_insert(now + limits::NOTICE_RETRY);
+        self.retry_at.get_or_insert(now + limits::NOTICE_RETRY);
     }
 
     /// Has all keys confirmed again, after the machine has slept or the process was suspended.
@@ -461,7 +463,7 @@ impl PrivateRooms {
             return;
         }
         if self.questions.on_peer(peer) {
-            self.pause = Duration::ZERO;
+            self.retry_interval = Duration::ZERO;
             for (name, _) in self.rooms.joined() {
                 self.questions.ask(&peer, name);
             }
@@ -516,13 +518,13 @@ impl PrivateRooms {
         if !features::PRIVATE.is_built {
             return None;
         }
-        if self.file.is_unsaved() || self.is_untidy || self.has_event() {
+        if self.file.is_unsaved() || self.needs_amendment || self.has_event() {
             return Some(now);
         }
         let question = if self.exchanges.has_capacity() { self.questions.next_timeout(now) } else { None };
-        let settled =
+        let confirmation =
             self.rooms.iter().filter_map(|(name, known)| self.questions.confirmation_time(name, known)).min();
-        [question, settled, self.retry, self.tidy, self.next_expiry].into_iter().flatten().min()
+        [question, confirmation, self.retry_at, self.amend_at, self.next_expiry].into_iter().flatten().min()
     }
 
     /// Runs the timers that are due, starts queued questions, confirms keys, and stores changes.
@@ -530,17 +532,19 @@ impl PrivateRooms {
         if !features::PRIVATE.is_built {
             return;
         }
-        self.end_lifetimes(time);
-        self.seconds = seconds(time);
+        self.close_ended_invitations(time);
+        self.polled_at_seconds = seconds(time);
         self.file.poll(now);
-        if self.retry.take_if(|retry| *retry <= now).is_some() {
+        if self.retry_at.take_if(|retry| *retry <= now).is_some() {
             self.ask_again(now);
         }
-        if self.tidy.take_if(|tidy| *tidy <= now).is_some() {
+        if self.amend_at.take_if(|tidy| *tidy <= now).is_some() {
             self.amend_untidy(time);
         }
-        if std::mem::take(&mut self.is_untidy) {
-            self.tidy.get_or_insert(now + limits::ADMISSION_DELAY.mul_f64(0.5 + fastrand::f64()));
+        if std::mem::take(&mut self.needs_amendment) {
+            // The delay is random, so that several owners seldom issue concurrent notices.
+            let delay = limits::ADMISSION_DELAY.mul_f64(0.5 + fastrand::f64());
+            self.amend_at.get_or_insert(now + delay);
         }
         while self.exchanges.has_capacity()
             && let Some((peer, name)) = self.questions.next(now)
@@ -551,18 +555,18 @@ impl PrivateRooms {
                 None => self.questions.on_end(&peer, &name, Outcome::Abandoned),
             }
         }
-        self.confirm_settled(now);
+        self.confirm_proven_keys(now);
         self.store();
     }
 
     /// Classifies how a question has ended, which decides whether it is repeated.
     fn end_question(&mut self, peer: &PeerId, name: &Room, answer: &io::Result<Message>, now: Instant) {
-        let matters = |known: &KnownRoom| !known.is_confirmed || known.lists(peer);
+        let is_worth_repeating = |known: &KnownRoom| !known.is_confirmed || known.lists(peer);
         let outcome = match answer {
             Ok(_) => Outcome::Answered,
             // The peer does not know the room, or is busy.
             Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => {
-                if self.rooms.get(name).is_some_and(matters) {
+                if self.rooms.get(name).is_some_and(is_worth_repeating) {
                     Outcome::ClosedByPeer
                 } else {
                     Outcome::Abandoned
@@ -570,7 +574,7 @@ impl PrivateRooms {
             }
             Err(e) => {
                 logs::debug!("{peer} does not say whether '{name}' has a new key: {e}");
-                self.retry.get_or_insert(now + limits::NOTICE_RETRY);
+                self.retry_at.get_or_insert(now + limits::NOTICE_RETRY);
                 Outcome::Failed
             }
         };
@@ -582,8 +586,8 @@ impl PrivateRooms {
         let unconfirmed = self.rooms.names_of(&|known| known.is_joined && !known.is_confirmed);
         self.questions.repeat_failed();
         if !unconfirmed.is_empty() {
-            self.pause = RETRY.after(self.pause);
-            self.retry = Some(now + self.pause);
+            self.retry_interval = RETRY.after(self.retry_interval);
+            self.retry_at = Some(now + self.retry_interval);
         }
         for name in &unconfirmed {
             self.ask_all(name, None);
@@ -604,18 +608,19 @@ impl PrivateRooms {
 
     /// Issues a new notice in each room that this node owns and that has pending changes.
     fn amend_untidy(&mut self, time: Timestamp) {
-        let is_untidy = |access: &Access| access.is_untidy(seconds(time)) && access.may_amend(&self.own.peer);
-        // Wait for a confirmed key, since another owner may have updated the notice already. Merging
-        // concurrent notices (forks) and listing newcomers (guests) do not wait, because this node may be the
-        // only one that knows of them.
-        let is_due = |known: &KnownRoom| {
-            known.is_joined
-                && known.access().is_some_and(|access| {
-                    (known.is_confirmed || access.has_forks() || access.has_other_newcomers(&self.own.peer))
-                        && is_untidy(access)
-                })
+        let should_amend = |known: &KnownRoom| {
+            let Some(access) = known.access() else { return false };
+            if !known.is_joined {
+                return false;
+            }
+            // Wait for a confirmed key, since another owner may have updated the notice already. Merging
+            // concurrent notices (forks) and listing newcomers do not wait, because this node may be the only
+            // one that knows of them.
+            let is_ready =
+                known.is_confirmed || access.has_forks() || access.has_other_newcomers(&self.own.peer);
+            is_ready && access.is_untidy(seconds(time)) && access.may_amend(&self.own.peer)
         };
-        for name in self.rooms.names_of(&is_due) {
+        for name in self.rooms.names_of(&should_amend) {
             if let Err(refusal) = self.amend(&name, &Change::Tidy, time) {
                 logs::warn!("the members of '{name}' cannot be listed: {refusal}");
             }
@@ -624,7 +629,7 @@ impl PrivateRooms {
 
     /// Explains to the user why there may be private rooms that this node does not know, and what to do about
     /// it.
-    pub(crate) fn doubt(&self) -> Option<&str> {
+    pub(crate) fn lost_rooms_warning(&self) -> Option<&str> {
         if features::PRIVATE.is_built { self.file.lost_rooms_warning() } else { None }
     }
 

@@ -26,14 +26,14 @@ pub(super) struct Sighting {
     nick: String,
     /// When the device was last seen, in seconds since 1970, or 0.
     #[prost(fixed32, tag = "3")]
-    seen: u32,
+    last_seen: u32,
     /// Whether the device runs warren 0.2 or 0.3. See [`Device::is_old`].
     #[prost(bool, tag = "4")]
     is_old: bool,
     /// The number of the device's invitation if the device is a *keeper*, which stores the room's messages
     /// without reading them, or else 0.
     #[prost(fixed32, tag = "5")]
-    keeper: u32,
+    keeper_invitation: u32,
     /// Whether the device ran 0.5 or later when it was last connected, and so honours the *terms* of
     /// invitations, which are the conditions that an owner has put on their use.
     #[prost(bool, tag = "6")]
@@ -78,7 +78,7 @@ impl Sightings {
     fn entry_mut(&mut self, peer: &PeerId) -> &mut Sighting {
         if self.0.len() >= limits::SIGHTINGS
             && !self.0.contains_key(peer)
-            && let Some((&oldest, _)) = self.0.iter().min_by_key(|(_, sighting)| sighting.seen)
+            && let Some((&oldest, _)) = self.0.iter().min_by_key(|(_, sighting)| sighting.last_seen)
         {
             self.0.remove(&oldest);
         }
@@ -87,9 +87,9 @@ impl Sightings {
 
     /// Records a message of a device, at a time in seconds since 1970. Returns whether the change should be
     /// stored soon, because the device had no nickname before, or has taken that of another device.
-    pub(super) fn on_heard(&mut self, peer: &PeerId, nick: &Nick, seconds: u32) -> bool {
+    pub(super) fn record_message(&mut self, peer: &PeerId, nick: &Nick, seconds: u32) -> bool {
         let entry = self.entry_mut(peer);
-        entry.seen = seconds;
+        entry.last_seen = seconds;
         if entry.nick == nick.as_str() {
             return false;
         }
@@ -116,14 +116,14 @@ impl Sightings {
     ) -> bool {
         // The stored order contradicts the answer if it says the opposite about this device, and gives that
         // answer to another member with a similar nickname: the two have swapped places.
-        let is_contradicted = self
-            .0
-            .get(peer)
-            .is_some_and(|own| own.is_namesake != is_namesake_by_presence && own.nick == nick.as_str())
-            && self
-                .with_nick_like(nick)
-                .any(|(other, sighting)| sighting.is_namesake == is_namesake_by_presence && is_member(other));
-        is_namesake_by_presence != is_contradicted
+        let Some(own) = self.0.get(peer) else { return is_namesake_by_presence };
+        if own.is_namesake == is_namesake_by_presence || own.nick != nick.as_str() {
+            return is_namesake_by_presence;
+        }
+        let have_swapped = self
+            .with_nick_like(nick)
+            .any(|(other, sighting)| sighting.is_namesake == is_namesake_by_presence && is_member(other));
+        if have_swapped { own.is_namesake } else { is_namesake_by_presence }
     }
 
     /// Returns the devices whose nicknames look like `nick`.
@@ -148,8 +148,8 @@ impl Sightings {
         seconds: u32,
     ) {
         let entry = self.entry_mut(peer);
-        entry.keeper = keeper_invitation;
-        entry.seen = seconds;
+        entry.keeper_invitation = keeper_invitation;
+        entry.last_seen = seconds;
         entry.is_old = release.is_old;
         entry.knows_terms = release.knows_terms;
     }
@@ -172,7 +172,10 @@ impl Sightings {
 
     /// Returns the keepers that use the invitation with this number.
     pub(super) fn keepers(&self, invitation: u32) -> impl Iterator<Item = PeerId> {
-        self.0.iter().filter(move |(_, sighting)| sighting.keeper == invitation).map(|(peer, _)| *peer)
+        self.0
+            .iter()
+            .filter(move |(_, sighting)| sighting.keeper_invitation == invitation)
+            .map(|(peer, _)| *peer)
     }
 
     /// Builds a peer's entry for the roster. The caller adds the name and the status.
@@ -190,7 +193,7 @@ impl Sightings {
             is_ephemeral: false,
             is_local: false,
             is_online: false,
-            last_seen: sighting.map(|sighting| sighting.seen).filter(|seen| *seen != 0),
+            last_seen: sighting.map(|sighting| sighting.last_seen).filter(|seen| *seen != 0),
             is_old: sighting.is_some_and(|sighting| sighting.is_old),
         }
     }

@@ -44,14 +44,29 @@ struct StoredRooms {
     rooms: Vec<StoredRoom>,
 }
 
-/// Decodes the file. Returns its rooms, whether it was intact, and the name of a room whose record is
-/// damaged, if that name is still readable. Of a damaged file, the rooms before the damage are returned.
-pub(super) fn decode(bytes: &[u8], own: &Identity) -> (KnownRooms, bool, Option<Room>) {
+/// The content of the file.
+pub(super) struct DecodedFile {
+    /// The rooms. Of a damaged file, these are the rooms before the damage.
+    pub(super) rooms: KnownRooms,
+    pub(super) is_intact: bool,
+    /// The name of the room whose record is damaged, if that name is still readable.
+    pub(super) truncated_room: Option<Room>,
+}
+
+impl DecodedFile {
+    /// Returns the content that stands for a file which is missing or cannot be read.
+    pub(super) fn empty() -> Self {
+        DecodedFile { rooms: KnownRooms::default(), is_intact: true, truncated_room: None }
+    }
+}
+
+/// Decodes the file, and opens its rooms with the identity `own`.
+pub(super) fn decode(bytes: &[u8], own: &Identity) -> DecodedFile {
     let mut stored = StoredRooms::default();
     let mut rooms = KnownRooms::default();
     let mut is_intact = bytes.strip_prefix(MAGIC).is_some_and(|mut bytes| stored.merge(&mut bytes).is_ok());
     // The damaged record follows the decoded ones, after one byte with its tag.
-    let damaged_room = if is_intact {
+    let truncated_room = if is_intact {
         None
     } else {
         bytes.get(MAGIC.len() + stored.encoded_len() + 1..).and_then(truncated_record_name)
@@ -70,7 +85,7 @@ pub(super) fn decode(bytes: &[u8], own: &Identity) -> (KnownRooms, bool, Option<
         });
         rooms.insert(name, KnownRoom { is_given_up, is_left, sightings, ..KnownRoom::new(status) });
     }
-    (rooms, is_intact, damaged_room)
+    DecodedFile { rooms, is_intact, truncated_room }
 }
 
 /// Whether the structure of a file is broken. The check needs no key.
@@ -105,7 +120,7 @@ fn restore_status(room: &StoredRoom, own: &Identity) -> Option<RoomStatus> {
     let revision = Revision { epoch: room.epoch, time: room.time, sender: room.sender.clone() };
     Some(RoomStatus::Closed(ClosedRoom {
         former: restore_access(room, own),
-        notice: (!room.refused.is_empty()).then(|| room.refused[..].into()),
+        notice: (!room.refusing_notice.is_empty()).then(|| room.refusing_notice[..].into()),
         ..ClosedRoom::new(room.secret.parse().ok()?, revision)
     }))
 }
@@ -144,10 +159,10 @@ pub(super) fn encode(rooms: &KnownRooms) -> Vec<u8> {
                 room = StoredRoom::clone(unread)
             }
             RoomStatus::Closed(closed) => {
-                room.epoch = closed.refused.epoch;
-                room.time = closed.refused.time;
-                room.sender = closed.refused.sender.clone();
-                room.refused = closed.notice.as_deref().unwrap_or_default().into();
+                room.epoch = closed.refused_revision.epoch;
+                room.time = closed.refused_revision.time;
+                room.sender = closed.refused_revision.sender.clone();
+                room.refusing_notice = closed.notice.as_deref().unwrap_or_default().into();
                 room.secret = closed.secret.to_string();
             }
             RoomStatus::Open(_) => room.is_given_up = known.is_given_up,

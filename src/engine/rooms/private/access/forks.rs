@@ -2,6 +2,10 @@
 //! *notices*, the signed states of the room. One notice wins, and the others are kept as *forks* until an
 //! owner merges them. Meanwhile a member may have to *hold* the room, which means that it does not write.
 //!
+//! For example, owner A removes a laptop while owner B, offline, invites a phone and revokes another
+//! invitation. If B's notice wins, a member that has seen both keeps A's notice as a fork. The laptop can
+//! still read B's notice, so the member holds the room until an owner signs a notice with all these changes.
+//!
 //! The *lineage* is the chain of the owners' keys, and a *head* is a key that has not been replaced. A
 //! *rival* is a notice by another head. `docs/design/succession.md` has the rules.
 
@@ -10,7 +14,7 @@ use std::{sync::Arc, time::Duration};
 use libp2p::PeerId;
 use zeroize::Zeroizing;
 
-use super::{Access, Denied, Keys, MemberKeys, Update, is_secret_of};
+use super::{Access, Denied, MemberView, Update, View, is_secret_of};
 use crate::{
     base::{flat::FlatMap, hash::sha256, model::Timestamp},
     engine::rooms::private::{
@@ -34,7 +38,7 @@ pub(super) struct Fork {
     /// The owners' key that has signed it.
     pub(super) signer: Vec<u8>,
     /// The secret of that key, if this node is an owner in the fork.
-    pub(super) owner: Option<Zeroizing<KeyBytes>>,
+    pub(super) owners_secret: Option<Zeroizing<KeyBytes>>,
     /// The secret of its *epoch*, the period in which one room key is in use.
     pub(super) secret: Zeroizing<KeyBytes>,
     /// Its decrypted members and invitations.
@@ -70,7 +74,7 @@ pub(crate) enum Hold {
 
 impl Access {
     pub(crate) fn hold(&self) -> Option<Hold> {
-        self.member()?.hold
+        self.member_view()?.hold
     }
 
     pub(crate) fn has_forks(&self) -> bool {
@@ -80,21 +84,23 @@ impl Access {
     /// Whether the frame (encrypted message) in `data` has an unknown key that a merge may yet bring. If this
     /// node may lack old keys, which notices no longer list, only a frame younger than [`FORK_AGE`] counts.
     pub(crate) fn may_be_of_fork(&self, data: &[u8], now: Timestamp) -> bool {
-        let (Some(keys), Ok(frame)) = (self.member(), Frame::read(data)) else { return false };
-        keys.ring.iter().all(|epoch| !frame.is_for(epoch.topic()))
-            && (!keys.ring.may_lack_old_epochs() || frame.time() > now.back(FORK_AGE))
+        let (Some(view), Ok(frame)) = (self.member_view(), Frame::read(data)) else { return false };
+        if view.ring.iter().any(|epoch| frame.is_for(epoch.topic())) {
+            return false;
+        }
+        !view.ring.may_lack_old_epochs() || frame.time() > now.back(FORK_AGE)
     }
 
     /// Returns the notice of a fork that the current owners' key has signed, to pass to an owner for merging.
     /// The name means that the notice has lost against the current one. `None` if this node is an owner.
     pub fn lost(&self) -> Option<&Arc<[u8]>> {
-        let forks = &self.member().filter(|keys| keys.owner.is_none())?.forks;
-        forks.iter().find(|fork| fork.signer == self.owner).map(|fork| &fork.notice)
+        let forks = &self.member_view().filter(|view| view.owners_secret.is_none())?.forks;
+        forks.iter().find(|fork| fork.signer == self.owners_key).map(|fork| &fork.notice)
     }
 
     /// Adds a notice that has lost against the current one as a fork.
     pub fn merge_lost(&mut self, data: &[u8], own: &Identity) {
-        if let Some(fork) = self.open_fork(data, None, own).filter(|fork| fork.signer == self.owner) {
+        if let Some(fork) = self.open_fork(data, None, own).filter(|fork| fork.signer == self.owners_key) {
             self.add_fork(fork);
         }
     }
@@ -108,30 +114,34 @@ impl Access {
         bundle: NoticeBundle<'_>,
         own: &Identity,
     ) -> Result<Update, Denied> {
-        let digest = self.digest();
+        let digest_before = self.digest();
+        // The lineage comes first, since it decides which key may have signed the notice.
         let offered = Lineage::read(bundle.lineage);
         self.lineage.absorb(&self.id, &offered);
         self.lineage.settled = self.lineage.settled.max(bundle.settled);
-        let updated = self.update(bundle.notice, own);
+        let update_result = self.update(bundle.notice, own);
         self.adopt_root_and_code(&offered);
-        if self.digest() != digest {
+        if self.digest() != digest_before {
             self.review();
         }
         // Being shut out is final only if there is a single head. Otherwise the notice may be a rival.
-        if updated == Err(Denied::NotInvited) && self.lineage.heads().len() == 1 {
-            return updated;
+        if update_result == Err(Denied::NotInvited) && self.lineage.heads().len() == 1 {
+            return update_result;
         }
+        // A refused notice that a head has signed is kept as a rival. A rival removes members, so a peer that
+        // is no member may only bring a harmless one.
         let is_from_member = bundle.from.is_none_or(|peer| self.lists(peer));
-        if updated.is_err()
+        if update_result.is_err()
             && let Some(rival) = self.open_fork(bundle.notice, None, own)
             && self.lineage.heads().contains(&&*rival.signer)
             && (is_from_member || self.is_harmless_rival(&rival.state))
         {
             self.add_fork(rival);
         }
-        self.take_forks(bundle.forks, is_from_member, own);
-        Ok(match updated.unwrap_or(Update::Nothing) {
-            Update::Nothing if self.digest() != digest => Update::State,
+        self.add_encoded_forks(bundle.forks, is_from_member, own);
+        // New links or forks are a change of the state, even without a newer notice.
+        Ok(match update_result.unwrap_or(Update::Nothing) {
+            Update::Nothing if self.digest() != digest_before => Update::State,
             update => update,
         })
     }
@@ -143,31 +153,32 @@ impl Access {
     /// lineage that a peer has `offered` only if an older version has written the notice, or this node is a
     /// *keeper*, which stores the room's messages but cannot read them.
     pub(in crate::engine::rooms::private) fn adopt_root_and_code(&mut self, offered: &Lineage) -> bool {
-        let (signed, seal) = match self.member() {
-            Some(keys) => (Lineage::read(&keys.state.lineage), &keys.state.code[..]),
+        let (notice_lineage, notice_code_key) = match self.member_view() {
+            Some(view) => (Lineage::read(&view.state.lineage), &view.state.code_key[..]),
             None => Default::default(),
         };
-        // `seal` is the code's X25519 key according to the notice. An offered lineage that has a code is used
-        // only if the notice has no lineage of its own, and does not contradict that code.
-        let is_offer_sound = match offered.claimed_seal() {
+        let has_notice_lineage = !notice_lineage.root.is_empty();
+        // An offered lineage that has a code is used only if the notice has no lineage of its own, and does
+        // not name another X25519 key for the code.
+        let is_offer_sound = match offered.claimed_seal_key() {
             None => true,
-            Some(_) if !signed.root.is_empty() => false,
-            Some(_) if seal.is_empty() => !offered.has_foreign_code(),
-            Some(claimed) => claimed == seal,
+            Some(_) if has_notice_lineage => false,
+            Some(_) if notice_code_key.is_empty() => !offered.has_foreign_code(),
+            Some(offered_code_key) => offered_code_key == notice_code_key,
         };
         let before = self.lineage.clone();
-        self.lineage.adopt(&self.id, &self.owner, &signed);
-        self.lineage.absorb(&self.id, &signed);
+        self.lineage.adopt(&self.id, &self.owners_key, &notice_lineage);
+        self.lineage.absorb(&self.id, &notice_lineage);
         if is_offer_sound {
-            self.lineage.adopt(&self.id, &self.owner, offered);
+            self.lineage.adopt(&self.id, &self.owners_key, offered);
         }
         // The caller has absorbed the offer. More of its links can only follow from keys that were unknown
         // then.
         if self.lineage != before {
             self.lineage.absorb(&self.id, offered);
         }
-        let root = if signed.root.is_empty() { &offered.root } else { &signed.root };
-        root.is_empty() || self.lineage.recovery_before(root).is_some()
+        let root = if has_notice_lineage { &notice_lineage.root } else { &offered.root };
+        root.is_empty() || self.lineage.has_owners_key(root)
     }
 
     /// Replaces the room's lineage by one that is already verified, and adds its stored forks.
@@ -181,12 +192,14 @@ impl Access {
             self.lineage = lineage;
         }
         self.review();
-        self.take_forks(forks, true, own);
+        // This node's own file is trusted as a member is.
+        let is_from_member = true;
+        self.add_encoded_forks(forks, is_from_member, own);
     }
 
     /// Encodes the lineage for [`NoticeBundle::lineage`].
     pub(in crate::engine::rooms::private) fn encode_lineage(&self) -> Vec<u8> {
-        self.lineage.shared().encode_under(&self.owner)
+        self.lineage.for_peers().encode_under(&self.owners_key)
     }
 
     /// Encodes the forks for [`NoticeBundle::forks`].
@@ -197,10 +210,11 @@ impl Access {
     /// Returns a digest of the lineage and the forks. Two nodes with the same digest have neither to
     /// exchange.
     pub(in crate::engine::rooms::private) fn digest(&self) -> Vec<u8> {
+        // Each notice has a one-time key, `sender`, which therefore identifies a fork.
         let forks = self.forks().iter().map(|fork| &fork.state.sender);
         let mut digest = vec![0; limits::DIGEST_BYTES];
         // The hashes are combined by XOR, since the order of the parts differs between nodes.
-        for part in self.lineage.signatures().chain(forks).chain([&self.owner]) {
+        for part in self.lineage.signatures().chain(forks).chain([&self.owners_key]) {
             for (sum, byte) in digest.iter_mut().zip(sha256(part)) {
                 *sum ^= byte;
             }
@@ -210,20 +224,20 @@ impl Access {
 
     /// Recomputes the merged roster and the hold, and drops the forks that add nothing.
     pub(in crate::engine::rooms::private) fn review(&mut self) {
-        let Keys::Member(keys) = &mut self.keys else { return };
+        let View::Member(view) = &mut self.view else { return };
         let heads = self.lineage.heads();
-        let mut merged = keys.state.clone();
+        let mut merged = view.state.clone();
         let mut unseen_heads = heads.clone();
-        keys.forks.retain(|fork| {
+        view.forks.retain(|fork| {
             // No owner would accept this fork: it belongs to the other side of a dispute over the code.
             let Some(recovery) = self.lineage.recovery_before(&fork.signer) else { return false };
             // A fork under the current owners' key is merged in full. One under another key may be a thief's,
             // so only its removals count. The first fork of each other head is a rival: it also removes the
             // members that it does not list, and is always kept.
             let before = merged.clone();
-            let is_rival = fork.signer != self.owner && unseen_heads.contains(&&*fork.signer);
+            let is_rival = fork.signer != self.owners_key && unseen_heads.contains(&&*fork.signer);
             unseen_heads.retain(|head| *head != fork.signer);
-            if fork.signer == self.owner {
+            if fork.signer == self.owners_key {
                 merged.merge(&fork.state);
             } else {
                 merged.merge_removals(&fork.state, recovery);
@@ -231,53 +245,61 @@ impl Access {
             if is_rival {
                 merged.intersect(&fork.state);
             }
-            merged.merge_keys(keys.ring.present().secret(), &fork.state, &*fork.secret);
+            merged.merge_keys(view.ring.current().secret(), &fork.state, &*fork.secret);
             is_rival || !merged.is_equivalent(&before)
         });
-        let seal = self.lineage.verified_seal(&self.owner, &[&keys.state.code, &keys.verified_code_key]);
-        keys.verified_code_key = seal.unwrap_or_default().into();
-        keys.hold = match heads[..] {
+        let code_key = self
+            .lineage
+            .verified_seal_key(&self.owners_key, &[&view.state.code_key, &view.verified_code_key]);
+        view.verified_code_key = code_key.unwrap_or_default().into();
+        view.hold = match heads[..] {
             _ if self.lineage.is_code_disputed() => Some(Hold::CodeDispute),
-            [head] if head == self.owner => merged
-                .members
-                .iter()
-                .any(|member| can_still_read(member, &keys.state))
-                .then_some(Hold::Removal),
+            [head] if head == self.owners_key => {
+                let has_removed_reader =
+                    merged.members.iter().any(|member| can_still_read(member, &view.state));
+                has_removed_reader.then_some(Hold::Removal)
+            }
+            // The only head is another key than the one that has signed the current notice.
             [_] => Some(Hold::Succession),
+            // There are several heads, or none because the successions are used up.
             _ => Some(Hold::Dispute),
         };
-        keys.newcomers.retain(|_, new| merged.open_invitations().any(|invited| invited.number() == new.via));
-        keys.merged = (!keys.forks.is_empty()).then_some(merged);
-        keys.index_names();
-        if let Some(owner) = &keys.owner
-            && keys.is_undisputed()
-            && let Ok(head) = signer(**owner)
+        // A newcomer whose invitation is closed is no longer admitted.
+        view.newcomers.retain(|_, new| {
+            merged.open_invitations().any(|invitation| invitation.number() == new.invitation_number)
+        });
+        view.merged = (!view.forks.is_empty()).then_some(merged);
+        view.index_names();
+        // An owner signs the lineage, so that peers who know only the head can trust the earlier keys.
+        if let Some(owners_secret) = &view.owners_secret
+            && view.is_undisputed()
+            && let Ok(head) = signer(**owners_secret)
         {
             self.lineage.endorse(&self.id, &head);
         }
     }
 
     fn forks(&self) -> &[Fork] {
-        self.member().map_or(&[], |keys| &keys.forks)
+        self.member_view().map_or(&[], |view| &view.forks)
     }
 
     /// Whether a merge with a rival would leave the roster as it is, and add no earlier key. Such a rival may
     /// come from a removed owner, whose node has merged the removal of another owner before it heard of its
     /// own.
     pub(super) fn is_harmless_rival(&self, rival: &State) -> bool {
-        let Some(keys) = self.member() else { return false };
-        let mut merged = keys.roster().clone();
+        let Some(view) = self.member_view() else { return false };
+        let mut merged = view.roster().clone();
         merged.merge_removals(rival, self.lineage.recovery_number());
         merged.intersect(rival);
-        merged.is_equivalent(keys.roster()) && rival.past.iter().all(|key| keys.ring.has(key))
+        merged.is_equivalent(view.roster()) && rival.past_secrets.iter().all(|key| view.ring.has(key))
     }
 
     /// Adds encoded forks. Any peer may send a fork under the current owners' key, since no removed owner can
     /// have signed it. Other forks are accepted only from members.
-    fn take_forks(&mut self, forks: &[Vec<u8>], is_from_member: bool, own: &Identity) {
+    fn add_encoded_forks(&mut self, forks: &[Vec<u8>], is_from_member: bool, own: &Identity) {
         for (secret, notice) in forks.iter().take(limits::FORKS).filter_map(|fork| fork.split_first_chunk()) {
             if let Some(fork) = self.open_fork(notice, Some(*secret), own)
-                && (is_from_member || fork.signer == self.owner)
+                && (is_from_member || fork.signer == self.owners_key)
             {
                 self.add_fork(fork);
             }
@@ -291,39 +313,44 @@ impl Access {
             return None;
         }
         let notice = Notice::read(data).filter(|notice| notice.room() == Some(self.id))?;
-        self.lineage.recovery_before(&notice.owner)?;
+        if !self.lineage.has_owners_key(&notice.owners_key) {
+            return None;
+        }
         let party = PartyKeys::of_member(own, &self.id).ok()?;
         // Unless the caller has the epoch's secret, it is decrypted from the notice: with this node's key as
         // a member, or else with the key of the invitation (the ticket) with which this node has joined.
-        let by_ticket = || notice.open(BoxContent::Epoch, &PartyKeys::new(&self.ticket?.seed).ok()?.seal);
+        let by_ticket =
+            || notice.open(BoxContent::Epoch, &PartyKeys::new(&self.ticket?.seed).ok()?.seal_secret);
         let secret = Zeroizing::new(
-            secret.or_else(|| notice.open(BoxContent::Epoch, &party.seal)).or_else(by_ticket)?,
+            secret.or_else(|| notice.open(BoxContent::Epoch, &party.seal_secret)).or_else(by_ticket)?,
         );
         let state = notice.state(&Epoch::new(&secret).ok()?)?;
-        let owner = state.owner_secret(&party.seal).filter(|owner| is_secret_of(owner, &notice.owner));
+        let owners_secret =
+            state.owner_secret(&party.seal_secret).filter(|secret| is_secret_of(secret, &notice.owners_key));
         Some(Fork {
             notice: data.into(),
-            signer: notice.owner,
-            owner: owner.map(Zeroizing::new),
+            signer: notice.owners_key,
+            owners_secret: owners_secret.map(Zeroizing::new),
             secret,
             state,
         })
     }
 
+    /// Keeps a fork and the keys of its epochs, unless the limit of forks is reached.
     fn add_fork(&mut self, fork: Fork) {
-        if let Keys::Member(keys) = &mut self.keys
-            && keys.forks.len() < limits::FORKS
+        if let View::Member(view) = &mut self.view
+            && view.forks.len() < limits::FORKS
         {
-            let mut epochs = fork.state.past();
+            let mut epochs = fork.state.past_epochs();
             epochs.extend(Epoch::new(&fork.secret));
-            keys.ring.keep(epochs);
-            keys.forks.push(fork);
+            view.ring.keep(epochs);
+            view.forks.push(fork);
             self.review();
         }
     }
 }
 
-impl MemberKeys {
+impl MemberView {
     /// Returns the current state, merged with the concurrent changes of other owners.
     pub(super) fn roster(&self) -> &State {
         self.merged.as_ref().unwrap_or(&self.state)
@@ -334,16 +361,16 @@ impl MemberKeys {
     pub(super) fn index_names(&mut self) {
         let roster = self.roster();
         let mut names = FlatMap::default();
-        let newcomers = self.newcomers.values().filter_map(|new| {
-            Some((new, &roster.invitations.iter().find(|invited| invited.number() == new.via)?.name))
+        let own_names = roster.members.iter().map(|member| (member, &member.name));
+        let newcomer_names = self.newcomers.values().filter_map(|newcomer| {
+            let invitation = roster
+                .invitations
+                .iter()
+                .find(|invitation| invitation.number() == newcomer.invitation_number)?;
+            Some((newcomer, &invitation.name))
         });
-        for (member, name) in roster
-            .members
-            .iter()
-            .map(|member| (member, &member.name))
-            .chain(roster.members_lacking_names())
-            .chain(newcomers)
-        {
+        // A later name for the same peer replaces an earlier one. An empty name does not parse.
+        for (member, name) in own_names.chain(roster.members_lacking_names()).chain(newcomer_names) {
             if let (Ok(peer), Ok(name)) = (PeerId::from_bytes(&member.peer), name.parse()) {
                 names.insert(peer, name);
             }
@@ -353,10 +380,15 @@ impl MemberKeys {
 
     /// Whether the notice lacks the room's code, since its writer did not know the code or runs 0.3.
     pub(super) fn lacks_code(&self, lineage: &Lineage) -> bool {
-        let is_unsealed = self.state.code.is_empty() && !self.verified_code_key.is_empty();
-        let is_unlisted =
-            || !self.state.lineage.is_empty() && Lineage::read(&self.state.lineage).code().is_none();
-        lineage.code().is_some() && (is_unsealed || is_unlisted())
+        if lineage.code().is_none() {
+            return false;
+        }
+        let lacks_code_key = self.state.code_key.is_empty() && !self.verified_code_key.is_empty();
+        if lacks_code_key {
+            return true;
+        }
+        // The notice has a copy of the lineage, and that copy lacks the code's link.
+        !self.state.lineage.is_empty() && Lineage::read(&self.state.lineage).code().is_none()
     }
 
     /// Whether the current notice is signed by the only head.
@@ -366,9 +398,11 @@ impl MemberKeys {
 }
 
 /// Whether a member is removed, but can still open the notice that has `state`. That is so if `state` lists
-/// it as a member, or if the invitation that admitted it (`via`) is still open there.
+/// it as a member, or if the invitation that admitted it is still open there.
 fn can_still_read(member: &Member, state: &State) -> bool {
-    member.is_removed
-        && (state.entry(&member.peer).is_some_and(|listed| !listed.is_removed)
-            || state.open_invitations().any(|invited| invited.number() == member.via))
+    if !member.is_removed {
+        return false;
+    }
+    let is_listed = state.entry(&member.peer).is_some_and(|entry| !entry.is_removed);
+    is_listed || state.open_invitations().any(|invitation| invitation.number() == member.invitation_number)
 }

@@ -2,8 +2,8 @@
 //! comes from the room's *notice*, which is its state as an owner has signed it. This module also looks up
 //! the names, owners and keepers in that notice.
 //!
-//! A *keeper* stores the room's messages but cannot read them. On a keeper, `Access::member` returns `None`
-//! instead of this node's keys as a member. A *newcomer* has proved an invitation, but is not listed yet.
+//! A *keeper* stores the room's messages but cannot read them. It has no member's view of the room, and so no
+//! roster. A *newcomer* has proved an invitation, but is not listed yet.
 
 use libp2p::PeerId;
 
@@ -28,14 +28,16 @@ use crate::{
 impl Access {
     /// Returns the `person/device` name of a member, if it has one.
     pub(crate) fn name_of(&self, peer: &PeerId) -> Option<&RosterName> {
-        self.member()?.names.get(peer)
+        self.member_view()?.names.get(peer)
     }
 
     /// Whether a device still has the name that `naming` has recorded for it.
     pub(crate) fn validity(&self, naming: &Naming) -> Validity {
-        let Some(keys) = self.member().filter(|keys| keys.is_undisputed()) else { return Validity::Unknown };
+        let Some(view) = self.member_view().filter(|view| view.is_undisputed()) else {
+            return Validity::Unknown;
+        };
         let peer = &naming.peer;
-        let is_removed = self.knows(peer) && !self.lists(peer) && !keys.newcomers.contains_key(peer);
+        let is_removed = self.has_entry_for(peer) && !self.lists(peer) && !view.newcomers.contains_key(peer);
         match self.name_of(peer) {
             _ if is_removed => Validity::Ended,
             Some(name) if naming.fits(name) && self.grants(peer) => Validity::Holds,
@@ -53,8 +55,8 @@ impl Access {
         room: &Room,
         sightings: &Sightings,
     ) -> Option<Roster> {
-        let keys = self.member()?;
-        let mut roster = self.roster_of(room, keys.roster(), &keys.newcomers, sightings);
+        let view = self.member_view()?;
+        let mut roster = self.roster_of(room, view.roster(), &view.newcomers, sightings);
         for device in &mut roster.devices {
             device.name = self.name_of(&device.peer).cloned();
         }
@@ -70,6 +72,7 @@ impl Access {
         sightings: &Sightings,
     ) -> Roster {
         let mut devices = Vec::new();
+        // If a peer has both kinds of entry, the newcomer's is the later one, and is used.
         for member in newcomers.values().chain(&state.members) {
             if let Ok(peer) = PeerId::from_bytes(&member.peer)
                 && devices.iter().all(|device: &Device| device.peer != peer)
@@ -78,24 +81,25 @@ impl Access {
                 devices.push(Device {
                     name: member.name.parse().ok(),
                     is_removed: member.is_removed,
-                    is_ephemeral: newcomers.contains_key(&peer) && state.is_ephemeral(member.via),
+                    is_ephemeral: newcomers.contains_key(&peer)
+                        && state.is_ephemeral(member.invitation_number),
                     ..sightings.device(peer, role)
                 });
             }
         }
-        let keepers = self.keepers().flat_map(|invited| sightings.keepers(invited.number()));
+        let keepers = self.keepers().flat_map(|invitation| sightings.keepers(invitation.number()));
         devices.extend(keepers.map(|peer| sightings.device(peer, Role::Keeper)));
         // An owner lists an expired invitation until it has closed it, so that it can be revoked.
-        let is_shown = |invited: &&InvitationEntry| {
-            self.is_owner() || self.expiries.has_expired(invited.number()) != Some(true)
+        let is_shown = |invitation: &&InvitationEntry| {
+            self.is_owner() || self.expiries.has_expired(invitation.number()) != Some(true)
         };
-        let invitations = state.open_invitations().filter(is_shown).map(|invited| OpenInvitation {
-            id: InvitationId(invited.number()),
-            is_once: invited.is_once,
-            is_ephemeral: invited.is_ephemeral,
-            role: Role::ALL.into_iter().find(|role| invited.is(*role)).unwrap_or(Role::Member),
-            name: invited.name.parse().ok(),
-            expires: Some(invited.expires).filter(|expires| *expires != 0),
+        let invitations = state.open_invitations().filter(is_shown).map(|invitation| OpenInvitation {
+            id: InvitationId(invitation.number()),
+            is_once: invitation.is_once,
+            is_ephemeral: invitation.is_ephemeral,
+            role: Role::ALL.into_iter().find(|role| invitation.is(*role)).unwrap_or(Role::Member),
+            name: invitation.name.parse().ok(),
+            expires: (invitation.expires != 0).then_some(invitation.expires),
         });
         let has_recovery_code = self.lineage.code().is_some();
         Roster {
@@ -110,31 +114,31 @@ impl Access {
 
     /// Returns the recovery code's key, as the current notice states it.
     pub(crate) fn recovery_key(&self) -> Option<RecoveryKey> {
-        let keys = self.member().filter(|keys| !keys.state.code.is_empty())?;
+        let view = self.member_view().filter(|view| !view.state.code_key.is_empty())?;
         Some(RecoveryKey {
-            key: keys.state.code.clone(),
-            is_verified: keys.state.code == keys.verified_code_key,
+            key: view.state.code_key.clone(),
+            is_verified: view.state.code_key == view.verified_code_key,
         })
     }
 
     /// Whether the room has a recovery code whose X25519 key this node cannot verify. Only a recovery with
     /// that code can then establish the key.
     pub(crate) fn doubts_recovery_key(&self) -> bool {
-        let Some(keys) = self.member().filter(|keys| keys.is_undisputed()) else { return false };
+        let Some(view) = self.member_view().filter(|view| view.is_undisputed()) else { return false };
         let is_doubtful =
-            keys.verified_code_key.is_empty() || self.recovery_key().is_some_and(|key| !key.is_verified);
+            view.verified_code_key.is_empty() || self.recovery_key().is_some_and(|key| !key.is_verified);
         self.lineage.code().is_some() && is_doubtful
     }
 
     /// Returns who controls the room according to the current notice, or `None` if this node is a keeper.
     pub(in crate::engine::rooms::private) fn ownership(&self) -> Option<Ownership> {
-        Some(Ownership::new(&self.member()?.state, &self.lineage, &self.owner))
+        Some(Ownership::new(&self.member_view()?.state, &self.lineage, &self.owners_key))
     }
 
     /// Whether the roster has a peer, even as a newcomer or as removed.
-    pub(crate) fn knows(&self, peer: &PeerId) -> bool {
-        self.member()
-            .is_some_and(|keys| keys.newcomers.contains_key(peer) || keys.roster().member(peer).is_some())
+    pub(crate) fn has_entry_for(&self, peer: &PeerId) -> bool {
+        self.member_view()
+            .is_some_and(|view| view.newcomers.contains_key(peer) || view.roster().entry_of(peer).is_some())
     }
 
     /// Finds the keeper invitation whose key has signed a peer's [pass](Self::pass), and returns the
@@ -147,7 +151,7 @@ impl Access {
     ) -> Option<u32> {
         let pass_message = self.pass_message(peer, own);
         self.keepers()
-            .find(|invited| is_signed(&invited.sign, &pass_message, proof))
-            .map(|invited| invited.number())
+            .find(|invitation| is_signed(&invitation.signing_key, &pass_message, proof))
+            .map(|invitation| invitation.number())
     }
 }

@@ -84,9 +84,9 @@ fn who_was_not_invited_neither_opens_the_room_nor_speaks() {
     );
     // A member gave it the key, but cannot admit it.
     assert_eq!(say(&opened, &stranger, &mut access), Ok(false));
-    let admission = match &opened.keys {
-        Keys::Member(keys) => keys.admission.clone(),
-        Keys::Keeper(_) => None,
+    let admission = match &opened.view {
+        View::Member(view) => view.admission.clone(),
+        View::Keeper(_) => None,
     };
     assert!(access.admits(&guest.peer, admission.as_ref(), TIME));
     assert!(!access.admits(&stranger.peer, admission.as_ref(), TIME), "it is the guest's");
@@ -127,12 +127,12 @@ fn a_rival_is_harmless_unless_it_lacks_a_member_or_brings_an_unknown_key() {
     let (guest, opened) = invite(&owner, &mut access, Role::Member);
     say(&opened, &guest, &mut access).expect("reads");
     change(&owner, &mut access, &Change::Tidy);
-    let keys = access.member().expect("a member");
-    let mut rival = keys.roster().clone();
-    rival.past.push(keys.ring.present().secret().to_vec());
+    let view = access.member_view().expect("a member");
+    let mut rival = view.roster().clone();
+    rival.past_secrets.push(view.ring.current().secret().to_vec());
     assert!(access.is_harmless_rival(&rival));
     let mut with_key = rival.clone();
-    with_key.past.push(vec![7; 32]);
+    with_key.past_secrets.push(vec![7; 32]);
     assert!(!access.is_harmless_rival(&with_key));
     rival.members.retain(|member| member.peer != guest.peer.to_bytes());
     assert!(!access.is_harmless_rival(&rival));
@@ -233,9 +233,9 @@ fn a_guest_with_the_key_of_a_keeper_gives_nothing_away() {
     proof.signature = invited.signer.sign(&signed).expect("signs");
     assert!(access.admits(&guest.peer, Some(&proof), TIME));
     let notice = Notice::read(&change(&owner, &mut access, &Change::Tidy)).expect("valid");
-    let topic = notice.open(BoxContent::Topic, &keeper.seal).expect("a keeper's box");
+    let topic = notice.open(BoxContent::Topic, &keeper.seal_secret).expect("a keeper's box");
     assert_eq!(topic_of(&topic).expect("a topic"), *access.topic());
-    assert_ne!(notice.open(BoxContent::Epoch, &keeper.seal), Some(topic));
+    assert_ne!(notice.open(BoxContent::Epoch, &keeper.seal_secret), Some(topic));
 }
 
 /// The proof of a peer that came by the same invitation as `guest`.
@@ -297,11 +297,11 @@ fn a_place_that_is_taken_again_undoes_no_removal_and_the_notice_stays_readable()
     let (owner, mut access) = found();
     let (gone, of_gone) = invite(&owner, &mut access, Role::Member);
     say(&of_gone, &gone, &mut access).expect("reads");
-    let Keys::Member(keys) = &mut access.keys else { panic!("an owner") };
-    let model = keys.state.members[0].clone();
+    let View::Member(view) = &mut access.view else { panic!("an owner") };
+    let model = view.state.members[0].clone();
     for number in 0..limits::PRIVATE_MEMBERS - 2 + limits::PRIVATE_REMOVED - 1 {
         let (peer, is_removed) = (identity().peer.to_bytes(), number >= limits::PRIVATE_MEMBERS - 2);
-        keys.state.set_member(Member { peer, is_removed, ..model.clone() });
+        view.state.set_member(Member { peer, is_removed, ..model.clone() });
     }
     let (guest, mut opened) = invite(&owner, &mut access, Role::Member);
     assert_eq!(say(&opened, &guest, &mut access), Ok(false));
@@ -310,7 +310,7 @@ fn a_place_that_is_taken_again_undoes_no_removal_and_the_notice_stays_readable()
     assert_eq!(say(&opened, &guest, &mut access), Ok(true));
     access.merge_lost(&stale, &owner);
     change(&owner, &mut access, &Change::Tidy);
-    assert_eq!(access.entries(), (limits::PRIVATE_MEMBERS, limits::PRIVATE_REMOVED));
+    assert_eq!(access.entry_counts(), (limits::PRIVATE_MEMBERS, limits::PRIVATE_REMOVED));
     assert!(access.lists(&guest.peer) && !access.lists(&gone.peer));
 }
 
@@ -395,7 +395,7 @@ fn a_member_keeps_more_keys_than_a_notice_has_also_over_a_restart() {
     assert_eq!(access.old_secrets().len(), 3 * 32);
     let mut rooms = KnownRooms::default();
     rooms.insert("den".parse().expect("a name"), KnownRoom::new(RoomStatus::Open(Box::new(access))));
-    let (rooms, ..) = stored::decode(&stored::encode(&rooms), &owner);
+    let rooms = stored::decode(&stored::encode(&rooms), &owner).rooms;
     assert_eq!(rooms.into_readable().first().map(readable), Some(frames.len()));
 }
 
@@ -415,7 +415,7 @@ fn an_invitation_from_a_fast_clock_expires_a_week_after_the_clock_is_set() {
 fn a_newcomer_that_came_under_a_fast_clock_is_listed_once() {
     let (owner, mut access) = found();
     let (guest, opened) = invite(&owner, &mut access, Role::Member);
-    let proof = opened.member().and_then(|keys| keys.admission.as_ref());
+    let proof = opened.member_view().and_then(|view| view.admission.as_ref());
     assert!(access.admits(&guest.peer, proof, TIME.ahead(INVITATION_AGE / 2)));
     change(&owner, &mut access, &Change::Tidy);
     assert!(access.lists(&guest.peer) && !access.is_untidy(0));
@@ -449,8 +449,8 @@ fn a_guest_that_an_older_owner_has_listed_gets_the_name_of_its_invitation() {
     let (guest, opened) = invite(&owner, &mut access, Role::Member);
     say(&opened, &guest, &mut access).expect("reads");
     change(&owner, &mut access, &Change::Tidy);
-    let Keys::Member(keys) = &mut access.keys else { panic!("an owner") };
-    keys.state.invitations[0].name = "ada/phone".into();
+    let View::Member(view) = &mut access.view else { panic!("an owner") };
+    view.state.invitations[0].name = "ada/phone".into();
     assert!(access.is_untidy(0));
     change(&owner, &mut access, &Change::Tidy);
     assert!(

@@ -16,8 +16,9 @@ use crate::{
 /// Each room that is read keeps its name and its key when the file is written again.
 pub(crate) fn read(input: &[u8]) -> bool {
     let Some(own) = identity(3) else { return false };
-    let (rooms, is_whole, _) = stored::decode(input, &own);
-    let (again, is_whole_again, _) = stored::decode(&stored::encode(&rooms), &own);
+    let stored::DecodedFile { rooms, is_intact: is_whole, .. } = stored::decode(input, &own);
+    let stored::DecodedFile { rooms: again, is_intact: is_whole_again, .. } =
+        stored::decode(&stored::encode(&rooms), &own);
     assert!(is_whole_again && again.len() == rooms.len());
     for (name, known) in rooms.iter() {
         assert!(again.get(name).is_some_and(|same| same.notice() == known.notice()), "{name}");

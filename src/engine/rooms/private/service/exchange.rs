@@ -201,11 +201,12 @@ fn hash(direction: &[u8], salt: &[u8], room: &RoomId) -> Vec<u8> {
 /// whatever its size. Later exchanges carry the others. A peer that the notice does not list gets none.
 fn pick_forks_for(access: &Access, peer: &PeerId) -> Vec<Vec<u8>> {
     let mut forks = if access.lists(peer) { access.encode_forks() } else { Vec::new() };
-    let mut bytes = 0;
+    let mut total_bytes = 0;
     fastrand::shuffle(&mut forks);
     forks.retain(|fork| {
-        bytes += fork.len();
-        bytes == fork.len() || bytes <= limits::NOTICE_BYTES
+        let is_first = total_bytes == 0;
+        total_bytes += fork.len();
+        is_first || total_bytes <= limits::NOTICE_BYTES
     });
     forks
 }

@@ -54,11 +54,14 @@ impl PrivateRooms {
         }
         let mut secret = access.invitation(role, time).map_err(|e| Refusal::Private(e.to_string()))?;
         secret.lifetime = terms.lifetime;
-        let nick = self.known(name).and_then(|known| known.sightings.nick(&own));
-        let is_own_person = |guest: &&RosterName| {
-            nick.is_some_and(|nick| guest.is_of(nick.as_str())) && access.name_of(&own).is_none()
-        };
-        let own_name = guest.filter(is_own_person).and_then(|guest| guest.person().as_str().parse().ok());
+        let own_nick = self.known(name).and_then(|known| known.sightings.nick(&own));
+        let mut own_name: Option<RosterName> = None;
+        if let (Some(guest), Some(own_nick)) = (guest, own_nick)
+            && guest.is_of(own_nick.as_str())
+            && access.name_of(&own).is_none()
+        {
+            own_name = guest.person().as_str().parse().ok();
+        }
         self.edit(name, time, &mut |amendment| {
             if features::MAINLINE.is_built {
                 // Replace the seed with one that this node can derive again later, when it looks for the
@@ -79,7 +82,7 @@ impl PrivateRooms {
     pub(crate) fn forget_offline_ephemerals(&mut self, name: &Room, is_online: &dyn Fn(&PeerId) -> bool) {
         if let Some(KnownRoom { status: RoomStatus::Open(access), sightings, .. }) = self.rooms.get_mut(name)
         {
-            for peer in &access.release(is_online) {
+            for peer in &access.forget_offline_ephemerals(is_online) {
                 sightings.forget(peer);
             }
         }
@@ -111,7 +114,8 @@ impl PrivateRooms {
             if review.has_resumed {
                 revived_rooms.push(name.clone());
             }
-            self.next_expiry = self.next_expiry.into_iter().chain(review.next.map(|left| now + left)).min();
+            let expires_at = review.next_expiry_in.map(|time_left| now + time_left);
+            self.next_expiry = self.next_expiry.into_iter().chain(expires_at).min();
         }
         revived_rooms
     }
@@ -160,18 +164,17 @@ impl PrivateRooms {
     ///
     /// This node first waits until a peer has confirmed that its room key is current. A sole owner need not
     /// wait, since nobody else can have issued a later notice.
-    pub(super) fn end_lifetimes(&mut self, time: Timestamp) {
-        let last_poll_seconds = self.seconds;
+    pub(super) fn close_ended_invitations(&mut self, time: Timestamp) {
+        let last_poll_seconds = self.polled_at_seconds;
         let now_seconds = seconds(time);
         if last_poll_seconds == now_seconds {
             return;
         }
         let has_invitation_to_close = |known: &KnownRoom| {
-            let Some(access) =
-                known.access().filter(|access| access.has_lifetime_ended(last_poll_seconds, now_seconds))
-            else {
+            let Some(access) = known.access() else { return false };
+            if !access.has_lifetime_ended(last_poll_seconds, now_seconds) {
                 return false;
-            };
+            }
             let is_other_owner = |peer: &_| *peer != self.own.peer && access.is_other_owner(peer);
             access.may_amend(&self.own.peer)
                 && (known.is_confirmed || !access.listed().iter().any(is_other_owner))

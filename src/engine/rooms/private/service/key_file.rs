@@ -16,7 +16,11 @@ use crate::{
     },
     engine::rooms::{
         Settings,
-        private::{Identity, known_rooms::KnownRooms, stored},
+        private::{
+            Identity,
+            known_rooms::KnownRooms,
+            stored::{self, DecodedFile},
+        },
     },
 };
 
@@ -65,12 +69,13 @@ impl KeyFile {
                 _ => StateFile::default(),
             };
         }
-        let (rooms, is_intact, truncated_room) =
-            bytes.map_or((KnownRooms::default(), true, None), |bytes| stored::decode(&bytes, own));
+        let DecodedFile { rooms, is_intact, truncated_room } =
+            bytes.map_or_else(DecodedFile::empty, |bytes| stored::decode(&bytes, own));
         if !is_intact {
             file.set_damaged();
             file.write_now(stored::encode(&rooms));
         }
+        // The advice also applies while a copy of a damaged file from an earlier start still exists.
         let damaged_path = store::damaged_copy(path).or_else(|| (!is_intact).then(|| path.into()));
         let damage_advice = damaged_path.map(|damaged_path| advice(&damaged_path.display()));
         (KeyFile { file, read_failure, damage_advice, truncated_room, ..KeyFile::default() }, rooms)
@@ -80,8 +85,8 @@ impl KeyFile {
     /// file's rooms replace those in `known_rooms` that have the same names or IDs.
     pub(super) fn take_recovered(&mut self, known_rooms: &mut KnownRooms, own: &Identity) -> bool {
         let Some(bytes) = self.file.take_recovered() else { return false };
-        let (rooms, is_intact, truncated_room) =
-            bytes.map_or((KnownRooms::default(), true, None), |bytes| stored::decode(&bytes, own));
+        let DecodedFile { rooms, is_intact, truncated_room } =
+            bytes.map_or_else(DecodedFile::empty, |bytes| stored::decode(&bytes, own));
         self.read_failure = None;
         self.truncated_room = truncated_room;
         if !is_intact {

@@ -55,7 +55,8 @@ impl PrivateRooms {
         // This node has a notice, but it gives no access. A member with another notice may have admitted this
         // node again, so ask for that notice.
         let is_shut_out = known.access().is_none() && known.notice().is_some();
-        if is_shut_out && !request.proof.is_empty() && request.revision() != *known.revision() {
+        let claims_access = !request.proof.is_empty();
+        if is_shut_out && claims_access && request.revision() != *known.revision() {
             self.questions.ask(peer, name);
         }
         let name = name.clone();
@@ -65,7 +66,7 @@ impl PrivateRooms {
         // member with an old version sends its fork only in an answer, so an owner has to ask for it.
         let asks_back = request.offers_legacy_fork() && access.is_owner();
         self.on_proof(peer, &name, &request.proof, now);
-        self.on_seen(&name, peer, request);
+        self.record_exchange_sighting(&name, peer, request);
         if asks_back {
             self.questions.ask(peer, &name);
         }
@@ -94,15 +95,13 @@ impl PrivateRooms {
             if let Some(bundle) = answer.notice_bundle(peer) {
                 self.on_notice(peer, name, bundle, now);
             }
-            self.on_seen(name, peer, &answer);
+            self.record_exchange_sighting(name, peer, &answer);
             if let Some(KnownRoom { status: RoomStatus::Open(access), .. }) = self.rooms.get_mut(name)
                 && !answer.lost.is_empty()
             {
                 access.merge_lost(&answer.lost, &self.own);
-                // A room is *untidy* if this node, as an owner, should issue a new notice. `is_untidy` takes
-                // the time in order to find expired invitations. Only the fork in `lost` matters here, and
-                // with the time 0 no invitation counts as expired.
-                self.is_untidy |= access.is_untidy(0);
+                // As an owner, this node now has to merge the fork into a new notice.
+                self.needs_amendment |= access.has_changes_to_issue();
             }
             self.on_proof(peer, name, &answer.proof, now);
             if let Some(KnownRoom { proven: Some(proven), .. }) = self.rooms.get_mut(name) {
@@ -126,7 +125,7 @@ impl PrivateRooms {
     }
 
     /// Records that a peer has proved in another protocol that it has the same key.
-    pub(crate) fn on_other_proof(&mut self, name: &Room, now: Instant) {
+    pub(crate) fn on_key_proven_elsewhere(&mut self, name: &Room, now: Instant) {
         if let Some(known) = self.rooms.get_mut(name).filter(|known| known.is_joined && !known.is_confirmed) {
             known.on_proven(now);
         }
@@ -161,15 +160,14 @@ impl PrivateRooms {
     }
 
     /// Confirms each proven key for which no further answer is awaited.
-    pub(super) fn confirm_settled(&mut self, now: Instant) {
+    pub(super) fn confirm_proven_keys(&mut self, now: Instant) {
         for name in self.rooms.names_of(&|known| known.proven.is_some()) {
             if let Some(known) = self.rooms.get_mut(&name)
                 && self.questions.confirmation_time(&name, known).is_some_and(|at| at <= now)
             {
                 known.is_confirmed = true;
                 known.proven = None;
-                // With the time 0, no invitation counts as expired.
-                self.is_untidy |= known.access().is_some_and(|access| access.is_untidy(0));
+                self.needs_amendment |= known.access().is_some_and(Access::has_changes_to_issue);
                 self.events.push_back((name, PrivateEvent::Confirmed));
             }
         }
@@ -183,7 +181,7 @@ impl PrivateRooms {
             // The notice is recent enough for the invitation, but another peer may know a later notice.
             PrivateEvent::Opened => known.on_proven(now),
             PrivateEvent::Closed(_) => {
-                self.retry.get_or_insert(now + limits::NOTICE_RETRY);
+                self.retry_at.get_or_insert(now + limits::NOTICE_RETRY);
             }
             _ => {}
         }
@@ -196,8 +194,7 @@ impl PrivateRooms {
 
     /// Stores and reports a room's new notice, and offers it to all peers except its `source`.
     pub(super) fn on_update(&mut self, name: &Room, event: PrivateEvent, source: Option<&PeerId>) {
-        // With the time 0, no invitation counts as expired.
-        self.is_untidy |= self.get(name).is_some_and(|access| access.is_untidy(0));
+        self.needs_amendment |= self.get(name).is_some_and(Access::has_changes_to_issue);
         self.file.on_change();
         self.events.push_back((name.clone(), event));
         self.ask_all(name, source);
@@ -212,17 +209,17 @@ impl PrivateRooms {
 
     /// Records the sender of a request or an answer as seen, if it is a member or a *keeper*, which stores
     /// the room's messages but cannot read them.
-    pub(super) fn on_seen(&mut self, name: &Room, peer: &PeerId, message: &Message) {
+    pub(super) fn record_exchange_sighting(&mut self, name: &Room, peer: &PeerId, message: &Message) {
         let Some(known) = self.rooms.get_mut(name) else { return };
         let Some(access) = known.access() else { return };
         // The number of the keeper's invitation, 0 for a member, or `None` for a stranger.
-        let keeper_invitation = if access.knows(peer) {
+        let keeper_invitation = if access.has_entry_for(peer) {
             Some(0)
         } else {
             access.keeper_invitation_of(&self.own.peer, peer, &message.proof)
         };
         if let Some(keeper_invitation) = keeper_invitation {
-            known.sightings.on_exchange(peer, keeper_invitation, message.release(), self.seconds);
+            known.sightings.on_exchange(peer, keeper_invitation, message.release(), self.polled_at_seconds);
             self.file.on_activity();
         }
     }

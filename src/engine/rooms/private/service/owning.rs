@@ -68,8 +68,9 @@ impl PrivateRooms {
     /// Checks a recovery code. If this node has never been able to read the code's room, it asks peers for
     /// the room instead, since it has nothing to check the code against.
     pub(crate) fn open_by_code(&mut self, name: &Room, code: &RecoveryCode) -> Result<(), Refusal> {
-        if let Some(other) =
-            self.rooms.names_of(&|known| *known.id() == code.room).pop().filter(|other| other != name)
+        let local_name = self.rooms.names_of(&|known| *known.id() == code.room).pop();
+        if let Some(other) = local_name
+            && other != *name
         {
             return Err(Refusal::Private(format!(
                 "the room of that code is called '{other}' here; give that name, or leave '{other}' twice to forget it"
@@ -115,10 +116,9 @@ impl PrivateRooms {
     /// too, so that a peer who claims another first key cannot make a notice that the code opens. A code that
     /// warren 0.4 has made is not bound.
     pub(crate) fn is_code_bound(&self, name: &Room, code: &RecoveryCode) -> bool {
-        let access = self.known(name).and_then(KnownRoom::last_access);
-        access
-            .zip(CodeKeys::new(code).ok())
-            .is_some_and(|(access, keys)| access.lineage.bound_root(&keys.reader).is_some())
+        let Some(access) = self.known(name).and_then(KnownRoom::last_access) else { return false };
+        let Ok(keys) = CodeKeys::new(code) else { return false };
+        access.lineage.bound_root(&keys.reader_seed).is_some()
     }
 
     /// Returns the roster that [`Self::recover`] would produce.
@@ -170,10 +170,10 @@ impl PrivateRooms {
         })?;
         // If the room records the unbound key, use that. Otherwise bind the code to the owners' key that
         // yields the recorded key, or else to the room's first one. See `is_code_bound`.
-        if access.lineage.claimed_seal() == Some(&keys.seal) {
+        if access.lineage.claimed_seal_key() == Some(&keys.seal_key) {
             return Ok((access, keys));
         }
-        let root = access.lineage.bound_root(&keys.reader).unwrap_or(&access.lineage.root);
+        let root = access.lineage.bound_root(&keys.reader_seed).unwrap_or(&access.lineage.root);
         Ok((access, keys.bind(root).map_err(|e| refusal(e.into()))?))
     }
 

@@ -130,9 +130,12 @@ impl Questions {
     ) {
         for (peer, queue) in self.queues.iter_mut().filter(|(peer, _)| Some(*peer) != except) {
             queue.push(room);
-            let at = queue.waiting.iter().position(|other| other == room);
-            if let Some(at) = at.filter(|at| *at >= queue.urgent_count && is_member(peer)) {
-                queue.waiting.swap(at, queue.urgent_count);
+            // Move a member's question to the end of the urgent ones, unless it is among them already.
+            if let Some(position) = queue.waiting.iter().position(|other| other == room)
+                && position >= queue.urgent_count
+                && is_member(peer)
+            {
+                queue.waiting.swap(position, queue.urgent_count);
                 queue.urgent_count += 1;
             }
         }
@@ -175,12 +178,14 @@ impl Questions {
         self.queues.values().filter_map(|queue| queue.next_question_time(now)).min()
     }
 
-    /// Returns the next question, which counts as running until [`Self::on_end`]. Peers that have failed come
-    /// last, and ties are broken at random.
+    /// Returns the next question, which counts as running until [`Self::on_end`]. Peers with urgent questions
+    /// come first. Among equals, peers that have failed come last, and ties are broken at random.
     pub(super) fn next(&mut self, now: Instant) -> Option<(PeerId, Room)> {
         let due = self.queues.iter_mut().filter(|(_, queue)| queue.next_question_time(now) == Some(now));
         let (peer, queue) = due.min_by_key(|(_, queue)| {
-            (queue.urgent_count == 0, !queue.failed.is_empty(), fastrand::u16(..))
+            let can_wait = queue.urgent_count == 0;
+            let has_failed = !queue.failed.is_empty();
+            (can_wait, has_failed, fastrand::u16(..))
         })?;
         let room = queue.waiting.pop_front()?;
         queue.urgent_count = queue.urgent_count.saturating_sub(1);

@@ -252,7 +252,7 @@ fn a_guest_that_leaves_at_once_is_listed_all_the_same() {
     let mut family = Family::new(&[]);
     let guest = family.invite(LAPTOP, Role::Member, None).expect("an owner");
     let peer = family.peer(guest);
-    while family.access(LAPTOP).is_some_and(|access| !access.knows(&peer)) {
+    while family.access(LAPTOP).is_some_and(|access| !access.has_entry_for(&peer)) {
         family.step();
     }
     family.nodes[LAPTOP].on_alone(&room(), Instant::now());

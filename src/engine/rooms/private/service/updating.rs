@@ -14,8 +14,8 @@ use crate::{
     engine::rooms::private::{
         Access, Denied, Identity, OwnershipChange, Update,
         access::{NoticeBundle, seconds},
-        keys::{bound_reader, is_seal_of},
-        known::{ClosedRoom, KnownRoom, RoomStatus},
+        keys::{bound_reader_seed, is_seal_key_of},
+        known::{ClosedRoom, KnownRoom, NO_INVITATION_MARKER, RoomStatus},
         lineage::Lineage,
         notice::{Notice, Revision},
     },
@@ -67,6 +67,8 @@ impl KnownRoom {
                 Ok(Update::Nothing) => None,
                 Ok(Update::State) => Some(PrivateEvent::Changed),
                 Ok(Update::Key) => Some(PrivateEvent::NewKey),
+                // The notice has removed this node. The room closes, but keeps the former access, with which
+                // a later notice may open it again.
                 Err(_) => {
                     let closed = ClosedRoom::shut_out_by(access, &Notice::read(bundle.notice)?);
                     let why = closed.why(name);
@@ -97,30 +99,37 @@ impl KnownRoom {
 
 impl ClosedRoom {
     /// Creates the state of a room whose new notice shuts this node out. It keeps this node's *ticket*, the
-    /// part of an invitation or code that opens notices. The issue date 0 says that no invitation is pending.
+    /// part of an invitation or code that opens notices.
     fn shut_out_by(access: &Access, notice: &Notice) -> Self {
         let (role, seed) =
             access.ticket().map_or((Role::Member, [0; 16]), |ticket| (ticket.role, ticket.seed));
-        ClosedRoom::new(Secret::new(role, 0, *access.id(), seed, &notice.owner), notice.revision())
+        ClosedRoom::new(
+            Secret::new(role, NO_INVITATION_MARKER, *access.id(), seed, &notice.owners_key),
+            notice.revision(),
+        )
     }
 
     /// Tries to open the room with a notice. A former member first tries the access that it had.
     ///
     /// # Errors
-    /// [`Denied::NotInvited`] if a new notice shuts this node out. Any other error means that the notice
-    /// changes nothing.
+    /// [`Denied::NotInvited`] if a new notice shuts this node out. [`Denied::Forged`] stands for any notice
+    /// that changes nothing, even a genuine one.
     fn open(&mut self, mut bundle: NoticeBundle<'_>, own: &Identity) -> Result<Box<Access>, Denied> {
         // A notice of this room is new if it is later than the refused one, or has another owners' key.
         let is_new = |notice: &Notice| {
+            let has_other_signer = !self.secret.is_of(&notice.owners_key);
             notice.room() == Some(self.secret.room)
-                && (!self.secret.is_of(&notice.owner) || notice.revision() > self.refused)
+                && (has_other_signer || notice.revision() > self.refused_revision)
         };
         let notice = Notice::read(bundle.notice).filter(is_new);
-        // The issue date is 0 after a removal, until the user accepts a new invitation.
-        let is_invited = self.secret.issued != 0;
+        // After a removal there is no invitation, until the user accepts a new one.
+        let is_invited = self.secret.issued != NO_INVITATION_MARKER;
         if let Some(former) = &mut self.former {
             former.spare_ticket = is_invited.then(|| self.secret.ticket());
-            bundle.notice = if notice.is_some() { bundle.notice } else { &[] };
+            // A notice that is not new is left out, but the lineage and the forks are still applied.
+            if notice.is_none() {
+                bundle.notice = &[];
+            }
             match (former.receive(bundle, own), &notice) {
                 // The former access has accepted this notice, so the room is open again.
                 (Ok(Update::State | Update::Key), _) if **former.notice() == *bundle.notice => {
@@ -130,7 +139,7 @@ impl ClosedRoom {
                 (Err(_), Some(notice)) if !is_invited => {
                     let closed = ClosedRoom::shut_out_by(former, notice);
                     self.secret = closed.secret;
-                    self.refused = closed.refused;
+                    self.refused_revision = closed.refused_revision;
                     self.notice = Some(bundle.notice.into());
                     return Err(Denied::NotInvited);
                 }
@@ -140,9 +149,10 @@ impl ClosedRoom {
                     return Err(self.record_refusal(notice));
                 }
                 // An invitation may name a key to which the former lineage does not lead. Try as a newcomer.
-                (_, Some(notice))
-                    if is_invited && former.lineage.recovery_before(&notice.owner).is_none() => {}
+                (_, Some(notice)) if is_invited && !former.lineage.has_owners_key(&notice.owners_key) => {}
+                // After any other refusal, too, the invitation may still open the notice.
                 (Err(_), _) => {}
+                // The notice is outdated, or was kept only as a fork.
                 _ => return Err(Denied::Forged),
             }
         }
@@ -158,9 +168,10 @@ impl ClosedRoom {
         own: &Identity,
     ) -> Result<Box<Access>, Denied> {
         let offered_lineage = Lineage::read(bundle.lineage);
+        // An invitation names one owners' key, and a code its own key. Find that key among the offered ones.
         let trusted_key = offered_lineage
             .keys()
-            .chain([&notice.owner])
+            .chain([&notice.owners_key])
             .find(|key| self.secret.is_of(key))
             .ok_or(Denied::Forged)?;
         let (root, ticket) = if self.has_recovery_secret() {
@@ -174,7 +185,7 @@ impl ClosedRoom {
             lineage.add_typed_code(&self.secret.room, trusted_key, &offered_lineage);
         }
         // The signer must be a head: an owners' key that was neither succeeded nor overruled.
-        if !lineage.heads().contains(&&*notice.owner) {
+        if !lineage.heads().contains(&&*notice.owners_key) {
             return Err(Denied::Forged);
         }
         let mut access =
@@ -194,10 +205,11 @@ impl ClosedRoom {
         let revision = notice.revision();
         let is_before_invitation = seconds(Timestamp::from_bits(revision.time)) < self.secret.issued;
         // The revisions of another key cannot be compared with the one that was refused.
-        if is_before_invitation || !self.secret.is_of(&notice.owner) && self.is_refused() {
+        let is_incomparable = self.is_refused() && !self.secret.is_of(&notice.owners_key);
+        if is_before_invitation || is_incomparable {
             return Denied::Forged;
         }
-        self.refused = revision;
+        self.refused_revision = revision;
         Denied::NotInvited
     }
 
@@ -206,11 +218,12 @@ impl ClosedRoom {
     fn trust_by_code<'a>(&self, offered_lineage: &'a Lineage) -> Result<(&'a Vec<u8>, Ticket), Denied> {
         let ticket = self.secret.ticket();
         if let Some(root) = offered_lineage.bound_root(&ticket.seed) {
-            return Ok((root, Ticket { seed: bound_reader(&ticket.seed, root)?, ..ticket }));
+            return Ok((root, Ticket { seed: bound_reader_seed(&ticket.seed, root)?, ..ticket }));
         }
-        // A code from warren 0.4 is *unbound*: it names no first key, so only its public key (the seal) can
+        // A code from warren 0.4 is *unbound*: it names no first key, so only its public X25519 key can
         // be compared. Its holder sees the list of members before it acts, and writes nothing until then.
-        let is_unbound = offered_lineage.claimed_seal().is_some_and(|seal| is_seal_of(&ticket.seed, seal));
+        let is_unbound =
+            offered_lineage.claimed_seal_key().is_some_and(|seal_key| is_seal_key_of(&ticket.seed, seal_key));
         // A replaced code is let through: it fails to open the notice, and the user then gets the reason.
         let is_replaced = offered_lineage.code().is_some_and(|code| !self.secret.is_of(&code.to));
         if is_unbound || is_replaced { Ok((&offered_lineage.root, ticket)) } else { Err(Denied::Forged) }

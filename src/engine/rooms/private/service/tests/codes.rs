@@ -14,7 +14,7 @@ use crate::engine::rooms::private::{
 /// The founder's notice as 0.4 writes it: without the lineage, and sealed to `code`.
 fn old_notice(family: &Family, code: &[u8]) -> Vec<u8> {
     let (forger, state) = (family.forger(LAPTOP), family.sent(LAPTOP).1);
-    forger.notice(State { lineage: Vec::new(), code: code.into(), ..state }, forger.secrets[0]).encode()
+    forger.notice(State { lineage: Vec::new(), code_key: code.into(), ..state }, forger.secrets[0]).encode()
 }
 
 fn access_mut(family: &mut Family, at: usize) -> &mut Access {
@@ -51,13 +51,13 @@ fn a_new_owner_takes_no_wrong_seal_beside_a_notice_of_0_4() {
     for secret in [INTRUDER, [67; 32]] {
         let guest = family.invite(LAPTOP, Role::Owner, None).expect("an owner");
         let (sent, state) = family.sent(LAPTOP);
-        let notice = old_notice(&family, if secret == INTRUDER { &state.code } else { &[] });
+        let notice = old_notice(&family, if secret == INTRUDER { &state.code_key } else { &[] });
         let lineage = forger.with_wrong_seal(&sent.lineage, secret);
         family.nodes[guest].update(&room(), Sent { notice, lineage, ..sent }.news());
         assert!(family.access(guest).expect("an open room").lineage.code().is_none());
         family.nodes[guest].update(&room(), sent.news());
         family.remove(guest, LAPTOP);
-        assert_eq!(family.sent(guest).1.code, state.code);
+        assert_eq!(family.sent(guest).1.code_key, state.code_key);
     }
 }
 
@@ -80,7 +80,7 @@ fn a_room_that_0_4_has_sealed_to_a_wrong_key_is_doubted_until_a_recovery() {
         );
     }
     family.revoke(PI);
-    assert_eq!(family.sent(PI).1.code, [0u8; 0], "no further notice is sealed to the wrong key");
+    assert_eq!(family.sent(PI).1.code_key, [0u8; 0], "no further notice is sealed to the wrong key");
     family.recover(PI, &[], &[]);
     let (guest, new) =
         (family.invite(PI, Role::Member, None).expect("an owner"), machine_with_code(&mut family));
@@ -96,12 +96,14 @@ fn a_code_opens_no_room_with_another_first_key_unless_it_is_of_0_4() {
     let mut family = family();
     let (forger, (sent, state)) = (family.forger(LAPTOP), family.sent(LAPTOP));
     let old = || CodeKeys::new(&family.code).expect("keys");
-    let (bound, seal) = (old().bind(&key_of(forger.secrets[0])).expect("keys"), old().seal);
-    let wrong = CodeKeys { seal: intruder().seal_key(), ..old() };
-    for (code, keys, opens) in [(bound.seal, bound, false), (seal, wrong, false), (seal, old(), true)] {
+    let (bound, seal_key) = (old().bind(&key_of(forger.secrets[0])).expect("keys"), old().seal_key);
+    let wrong = CodeKeys { seal_key: intruder().seal_key(), ..old() };
+    for (code, keys, opens) in
+        [(bound.seal_key, bound, false), (seal_key, wrong, false), (seal_key, old(), true)]
+    {
         let mut lineage = Lineage::new(&key_of(INTRUDER));
         lineage.set_code(&forger.room, &intruder().signer, &keys).expect("the first code");
-        let state = State { code: code.into(), lineage: Vec::new(), ..state.clone() };
+        let state = State { code_key: code.into(), lineage: Vec::new(), ..state.clone() };
         let (notice, lineage) = (forger.notice(state, INTRUDER).encode(), lineage.encode_to_vec());
         let new = machine_with_code(&mut family);
         family.nodes[new].update(&room(), Sent { notice, lineage, ..sent }.news());
@@ -174,8 +176,8 @@ fn the_end_of_a_dispute_takes_neither_a_thief_nor_its_key_from_the_thiefs_roster
     let mut family = Family::new(&[Role::Owner, Role::Owner, Role::Member]);
     let (forger, (sent, mut state)) = (family.forger(LAPTOP), family.sent(LAPTOP));
     let returned = state.entry_mut(&forger.peer.to_bytes()).expect("a member");
-    (returned.via, returned.changed) = (7, 1 << 62);
-    state.entry_mut(&family.peer(EVE).to_bytes()).expect("a member").seal = intruder().seal_key().into();
+    (returned.invitation_number, returned.changed_at) = (7, 1 << 62);
+    state.entry_mut(&family.peer(EVE).to_bytes()).expect("a member").seal_key = intruder().seal_key().into();
     let mut lineage = Lineage::read(&sent.lineage);
     lineage
         .succeed(&forger.room, &signer(forger.secrets[0]).expect("a key"), &key_of(INTRUDER))

@@ -51,7 +51,7 @@ pub(super) fn unseal(access: &Access, own: &Identity) -> (KeyBytes, State) {
     let party = access
         .ticket()
         .map_or_else(|| PartyKeys::of_member(own, access.id()), |ticket| PartyKeys::new(&ticket.seed));
-    let secret = notice.open(BoxContent::Epoch, &party.expect("keys").seal).expect("a box");
+    let secret = notice.open(BoxContent::Epoch, &party.expect("keys").seal_secret).expect("a box");
     (secret, notice.state(&Epoch::new(&secret).expect("keys")).expect("a state"))
 }
 
@@ -160,7 +160,7 @@ impl Family {
     pub(super) fn forger(&self, at: usize) -> Forger {
         let (room, sent) = (self.code.room, self.sent(0));
         let owner =
-            sent.1.owner_secret(&PartyKeys::of_member(&self.nodes[at].own, &room).expect("keys").seal);
+            sent.1.owner_secret(&PartyKeys::of_member(&self.nodes[at].own, &room).expect("keys").seal_secret);
         Forger { room, peer: self.peer(at), secrets: owner.into_iter().collect(), past: vec![sent] }
     }
 
@@ -171,7 +171,7 @@ impl Family {
     /// The node starts again with this file.
     pub(super) fn restore(&mut self, at: usize, file: &[u8]) {
         let mut new = node(&self.nodes[at].own.key);
-        new.rooms = stored::decode(file, &new.own).0;
+        new.rooms = stored::decode(file, &new.own).rooms;
         self.nodes.iter_mut().for_each(|node| node.on_disconnected(&new.own.peer));
         self.nodes[at] = new;
         self.join(at);
@@ -251,7 +251,7 @@ impl Family {
             if let Ok(opened) = node.read(&room(), &frame, Source::Topic)
                 && node.admits(&room(), &peer, opened.admission.as_ref(), time)
             {
-                node.on_heard(&room(), &peer, &nick);
+                node.record_message(&room(), &peer, &nick);
             }
         }
     }

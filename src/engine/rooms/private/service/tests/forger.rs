@@ -195,7 +195,7 @@ impl Forger {
         let time =
             Notice::read(&self.past.last().expect("not empty").0.notice).expect("a notice").revision().time;
         let (time, secret) = (Timestamp::from_bits(time + 1), random().expect("random bytes"));
-        let draft = Draft { room: &self.room, epoch: 9, time, secret: &secret, owner: &owner, state };
+        let draft = Draft { room: &self.room, epoch: 9, time, secret: &secret, owners_secret: &owner, state };
         Fields::read(&draft.issue().expect("a notice"))
     }
 

@@ -162,10 +162,12 @@ impl<'a> Trial<'a> {
         let is_reader = |key: &Vec<u8>| {
             states()
                 .flat_map(State::readers)
-                .chain(state.entry(&own).map(|own| &own.seal))
+                .chain(state.entry(&own).map(|own| &own.seal_key))
                 .any(|reader| reader == key)
         };
-        if notice.open(BoxContent::Epoch, &intruder().seal).is_some() || !state.readers().all(is_reader) {
+        if notice.open(BoxContent::Epoch, &intruder().seal_secret).is_some()
+            || !state.readers().all(is_reader)
+        {
             return Err("a reader too many");
         }
         for member in state.current_members().filter(|member| member.peer != own) {
@@ -222,7 +224,7 @@ impl<'a> Trial<'a> {
             ));
         }
         // A restart forgets the true guest, whom no true notice lists yet.
-        self.node.rooms = stored::decode(&stored, &self.node.own).0;
+        self.node.rooms = stored::decode(&stored, &self.node.own).rooms;
         Ok(())
     }
 

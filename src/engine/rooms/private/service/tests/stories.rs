@@ -163,7 +163,7 @@ impl Story {
             let memory = self.memories.entry(at).or_default();
             let is_removed = |other: &&usize| {
                 let peer = self.family.peer(**other);
-                **other != at && access.knows(&peer) && access.companions(&peer).is_none()
+                **other != at && access.has_entry_for(&peer) && access.companions(&peer).is_none()
             };
             memory.removed.extend(self.removed.iter().filter(is_removed));
             self.notices.insert(access.notice().clone());

@@ -51,7 +51,7 @@ fn an_owner_counts_as_older_until_it_has_shown_that_it_knows_terms() {
     let mut family = Family::new(&[Role::Owner]);
     let pi = family.peer(PI);
     assert!(family.nodes[LAPTOP].owners_without_terms(&room()).is_empty());
-    family.nodes[LAPTOP].on_seen(&room(), &pi, &Message::default());
+    family.nodes[LAPTOP].record_exchange_sighting(&room(), &pi, &Message::default());
     assert_eq!(family.nodes[LAPTOP].owners_without_terms(&room())[0].peer, pi);
 }
 
