@@ -57,7 +57,7 @@ use self::{
     bridge::{BridgePage, Outbound},
     clocks::Clocks,
     confirmations::Confirmations,
-    intake::{Intake, Received},
+    intake::{Fetched, Intake},
     large::References,
     listing::Listing,
     lookup::Lookup,
@@ -214,7 +214,7 @@ impl Rooms {
             gossip::Event::Subscribed { peer, topic } => {
                 self.shared.membership.on_subscribed(peer, topic, &self.shared.clocks, cx);
                 self.route(cx);
-                self.sending.retry(&mut self.shared, cx);
+                self.sending.send_next_envelope(&mut self.shared, cx);
             }
             gossip::Event::Unsubscribed { peer, topic } => {
                 if let Some(room) = self.shared.membership.joined().room_of(topic) {
@@ -223,7 +223,7 @@ impl Rooms {
                     self.shared.membership.on_left(room, peer, reason, &self.shared.clocks);
                 }
             }
-            gossip::Event::Writable => self.sending.retry(&mut self.shared, cx),
+            gossip::Event::Writable => self.sending.send_next_envelope(&mut self.shared, cx),
             gossip::Event::Stalled { peer, messages } => {
                 cx.stats.dropped = cx.stats.dropped.wrapping_add(messages as u32);
                 logs::info!(
@@ -289,12 +289,12 @@ impl Rooms {
             }
             MemberEvent::MayPublish(room) => {
                 self.sending.publish_configured_texts(&room, &mut self.shared, cx);
-                self.sending.retry(&mut self.shared, cx);
+                self.sending.send_next_envelope(&mut self.shared, cx);
             }
             MemberEvent::NewKey(room) => self.sending.reseal(&room, &mut self.shared),
             MemberEvent::NewNotice(room) => {
                 // The room's new signed state may have keys for messages that were unreadable so far.
-                if self.intake.take_had_unreadable(&room) {
+                if self.intake.take_unreadable_flag(&room) {
                     self.shared.compare_from_start(&room);
                 }
             }
@@ -309,16 +309,19 @@ impl Rooms {
     fn route_answers(&mut self) {
         while let Some((ref room, requester, found)) = self.shared.log.next_answer() {
             match requester {
-                Requester::Exchange(errand, end) => {
-                    recovery::supply(*errand, Some(found), end, &mut self.shared)
+                Requester::Exchange(errand, checkpoint) => {
+                    recovery::supply(*errand, Some(found), checkpoint, &mut self.shared)
                 }
                 Requester::Reader(page) => self.readers.on_page(page, found, &self.shared),
                 Requester::Broker(request) if features::MQTT.is_built => {
                     readers::answer_log_request(&request, &found, &self.shared)
                 }
                 Requester::Input(answer) if features::CONTROL.is_built => {
-                    self.shared.log.answer_input_check(!found.entries.is_empty(), &answer)
+                    let has_first_line = !found.entries.is_empty();
+                    self.shared.log.answer_input_check(has_first_line, &answer)
                 }
+                // A build without a history on disk has no use for the arms below, and the compiler drops
+                // them.
                 _ if !features::HISTORY.is_built => {}
                 Requester::Listing(listing, answer) => {
                     listing::on_listing_page(room, listing, &found, answer, &mut self.shared)
@@ -344,7 +347,8 @@ impl Rooms {
     /// Waits for the next event of the rooms' own protocols. Pass the event to [`Self::on_stream`].
     pub async fn next(&mut self) -> StreamResult {
         let Shared { membership, log, exchanges, .. } = &mut self.shared;
-        let private = async { StreamResult::Private(Box::new(membership.privacy_mut().keys.next().await)) };
+        let private =
+            async { StreamResult::Private(Box::new(membership.privacy_mut().private_rooms.next().await)) };
         let woken = async {
             future::or(
                 future::or(log.wait_for_disk_result(), self.recovery.errand_arrived()),
@@ -375,7 +379,7 @@ impl Rooms {
                 }
             }
             StreamResult::Private(event) => {
-                self.shared.membership.privacy_mut().keys.on_stream(*event, self.shared.clocks.now())
+                self.shared.membership.privacy_mut().private_rooms.on_stream(*event, self.shared.clocks.now())
             }
             StreamResult::Saved(_) | StreamResult::Muted(_) => {}
         }
@@ -384,6 +388,8 @@ impl Rooms {
 
     /// Handles the end of an exchange with a neighbour, and queues the envelopes that it has fetched.
     fn on_exchange_ended(&mut self, ended: Ended, cx: &mut Context<'_>) {
+        // In a private room, a peer that has proved its key in the exchange counts as a neighbour, if the
+        // room admits it.
         if ended.is_proven()
             && self.shared.membership.admits(&ended.room, &ended.peer, None, &self.shared.clocks)
         {
@@ -392,19 +398,19 @@ impl Rooms {
         }
         self.confirmations.on_progress(&ended, &self.sending, &self.shared);
         self.confirmations.acknowledge_by_exchange(&ended, &mut self.shared, cx);
-        let received = Received::new(ended, &self.shared);
-        if received.is_done() {
-            self.on_validated(&received);
+        let fetched = Fetched::new(ended, &self.shared);
+        if fetched.is_done() {
+            self.on_validated(&fetched);
         } else {
-            self.recovery.queue_for_validation(received);
+            self.recovery.queue_for_validation(fetched);
         }
         self.route(cx);
     }
 
     /// Completes an exchange whose envelopes have all been validated.
-    fn on_validated(&mut self, received: &Received) {
-        if let Some(has_served) = self.recovery.on_validated(received, &mut self.shared) {
-            self.sending.apply_exchange_as_receipt(&received.ended, has_served, &self.shared);
+    fn on_validated(&mut self, fetched: &Fetched) {
+        if let Some(has_served) = self.recovery.on_validated(fetched, &mut self.shared) {
+            self.sending.apply_exchange_as_receipt(&fetched.ended, has_served, &self.shared);
         }
     }
 
@@ -431,7 +437,8 @@ impl Rooms {
     /// In a room where the peer was the only neighbour, no other peer could report that it has left, so it
     /// counts as gone. But it has sent no goodbye, and remains a candidate to dial.
     pub fn on_disconnected(&mut self, peer: &PeerId) {
-        self.on_lost(peer, true);
+        let was_in_mesh = true;
+        self.on_lost(peer, was_in_mesh);
     }
 
     /// Like [`Self::on_disconnected`], but the caller knows whether the peer was in a gossip mesh of this
@@ -453,7 +460,7 @@ impl Rooms {
     pub fn on_wake(&mut self, now: Instant) {
         self.shared.clocks.on_wake(now);
         self.shared.compare_all();
-        self.shared.membership.privacy_mut().keys.on_wake(now);
+        self.shared.membership.privacy_mut().private_rooms.on_wake(now);
     }
 
     /// Returns when [`Self::poll`] has something to do.
@@ -476,7 +483,7 @@ impl Rooms {
         self.shared.membership.flush();
         self.retry_invitations(cx);
         self.shared.membership.poll_private(now, cx.mesh, &self.shared.clocks);
-        while self.shared.membership.take_private_event(now, &self.shared.clocks, cx) {
+        while self.shared.membership.handle_private_event(now, &self.shared.clocks, cx) {
             self.route(cx);
         }
         self.confirmations.poll(&self.sending, &mut self.shared, cx);
@@ -489,7 +496,7 @@ impl Rooms {
             recovery::poll_order(room, cx.mesh, &mut self.shared);
             if recovery::has_just_caught_up(room, cx.mesh, &self.shared) {
                 self.shared.log.on_caught_up(room, self.shared.clocks.now());
-                self.sending.post_own_endings(room, &mut self.shared);
+                self.sending.push_own_goodbyes(room, &mut self.shared);
             }
         }
         self.route(cx);
@@ -528,12 +535,13 @@ impl Rooms {
         self.route(cx);
         self.shared.log.report_evictions(self.shared.clocks.now());
         self.recovery.poll_regular(cx.stats, &mut self.shared);
+        // Fetched envelopes are validated a few at a time, and not at all while the disk cannot keep up.
         let steps = if self.shared.log.is_disk_behind() { 0 } else { HISTORY_PER_TURN };
         for _ in 0..steps {
-            if let Some(received) = self.recovery.take_validated(&self.shared) {
-                self.on_validated(&received);
-            } else if let Some(received) = self.recovery.oldest_unvalidated() {
-                self.intake.take_fetched(received, &mut self.shared, cx);
+            if let Some(fetched) = self.recovery.take_validated(&self.shared) {
+                self.on_validated(&fetched);
+            } else if let Some(fetched) = self.recovery.oldest_unvalidated() {
+                self.intake.validate_next_fetched(fetched, &mut self.shared, cx);
             } else {
                 break;
             }
@@ -551,7 +559,7 @@ impl Rooms {
         {
             for room in &merged {
                 readers::rejoin_readers(room, &mut self.shared);
-                self.shared.log.rewind(room, &self.shared.clocks);
+                self.shared.log.reset_checkpoints(room, &self.shared.clocks);
             }
             self.shared.compare_all();
             return merged;
@@ -585,8 +593,8 @@ impl Rooms {
         self.route_answers();
         self.sending.save_endings().await;
         // The changes that two owners have made at the same time may not be merged yet.
-        self.shared.membership.privacy_mut().keys.tidy(self.shared.clocks.time());
-        self.shared.membership.privacy_mut().keys.save().await;
+        self.shared.membership.privacy_mut().private_rooms.tidy(self.shared.clocks.time());
+        self.shared.membership.privacy_mut().private_rooms.save().await;
     }
 
     /// Closes the history on disk, so that another node can open it. Call it after the last [`Self::save`].

@@ -4,6 +4,11 @@
 //!
 //! A *line* is one message, and the *log* has a room's lines in order. An *offset* is a position in this
 //! node's log. A *command* is a line that goes from the hub to a leaf.
+//!
+//! For each far end, the room's ledger stores a *crossing* ([`LinkProgress`]): how far that end has
+//! acknowledged this node's log, and where its first waiting command is (`due`). When a link opens, the far
+//! end sends its *mark*, the ID of this node's log and the offset up to which it has the lines. This node
+//! continues from there, and sends a *gap*, a line that stands for lost lines, if some may be lost.
 
 mod index;
 mod outbound;
@@ -79,6 +84,11 @@ impl FarEnd {
         self.peer == LinkProgress::HUB
     }
 
+    /// Returns the hash of the scope that is for this far end alone, as opposed to `all`.
+    fn own_scope(&self) -> u32 {
+        self.scopes[0]
+    }
+
     /// Whether the hub sends the lines of a subject to the leaf.
     pub(crate) fn is_for_leaf(&self, subject: &str) -> bool {
         leaf::scope(subject) == leaf::ALL || leaf::scope(subject).strip_prefix("to/") == Some(&self.name)
@@ -137,11 +147,11 @@ impl Bridge<'_> {
     /// started.
     pub(crate) fn obstacle(&mut self, room: &Room) -> Option<&'static str> {
         let Shared { membership, log, clocks, .. } = &*self.shared;
-        if membership.subscription(room).is_none()
-            || !membership.knows_private_room(room)
-            || membership.is_keeper_of(room)
-            || membership.exclusion(room, clocks).is_some()
-        {
+        let can_write = membership.subscription(room).is_some()
+            && membership.knows_private_room(room)
+            && !membership.is_keeper_of(room)
+            && membership.exclusion(room, clocks).is_none();
+        if !can_write {
             return Some("the node cannot write in the room");
         }
         // A leaf can still send the lines that it has in memory.
@@ -154,7 +164,10 @@ impl Bridge<'_> {
         if is_unstored && !log.has_failed() {
             self.shared.log.schedule_ledger_commit(room, self.shared.clocks.now());
         }
-        self.shared.check_queue(room).err().or(is_unstored.then_some("the node waits for its history's disk"))
+        if let Err(why) = self.shared.check_queue(room) {
+            return Some(why);
+        }
+        is_unstored.then_some("the node waits for its history's disk")
     }
 
     /// Returns the *ledger* of a joined room: its record of arrived lines, which a *commit* writes to the
@@ -173,23 +186,28 @@ impl Bridge<'_> {
     /// from now on.
     pub(crate) fn open(&mut self, far: &FarEnd) -> Option<&mut LinkProgress> {
         let room = &far.room;
-        if self.ledger(room)?.crossings.all.is_empty() {
-            // Old retained values have taken no offset, so the latest of them may lie at the end of the log.
-            let end = self.shared.log.history().retained(room).map(|entry| entry.offsets().end).max();
+        let is_first_link = self.ledger(room)?.crossings.all.is_empty();
+        if is_first_link {
+            // A retained value that has outlasted the messages around it is placed at the end of the log
+            // without lengthening the log. Lengthen the log now, so that a far end can pass such values.
+            let retained_end =
+                self.shared.log.history().retained(room).map(|entry| entry.offsets().end).max();
             let counts = &mut self.shared.log.ledger_mut(room)?.counts;
-            counts.length = counts.length.max(end.unwrap_or(0));
+            counts.length = counts.length.max(retained_end.unwrap_or(0));
             // Drop the room's index, so that it is built again below.
             self.outbound.on_left(room);
         }
-        let LinkProgress { scope, due, .. } = *self.shared.log.ledger_mut(room)?.crossings.entry(far.peer);
+        let LinkProgress { scope: stored_scope, due, .. } =
+            *self.shared.log.ledger_mut(room)?.crossings.entry(far.peer);
         let index = self.outbound.index(room, self.ledger(room)?.counts.length, self.shared)?;
-        // The crossing is new (its scope is 0), or the leaf has been renamed. Commands that wait for the
-        // former name are dropped.
-        if scope != far.scopes[0] {
-            let has_waiting_commands = due.is_some_and(|due| index.next_command(scope, due).is_some());
+        // The crossing is new, or the leaf has been renamed. Commands that wait for the former name are
+        // dropped.
+        if stored_scope != far.own_scope() {
+            let is_new_crossing = stored_scope == 0;
+            let has_waiting_commands = due.is_some_and(|due| index.next_command(stored_scope, due).is_some());
             let crossing = self.crossing(far)?;
-            crossing.scope = far.scopes[0];
-            if scope != 0 && !far.is_hub() {
+            crossing.scope = far.own_scope();
+            if !is_new_crossing && !far.is_hub() {
                 crossing.is_renamed = true;
                 if has_waiting_commands {
                     crossing.drop_commands();
@@ -208,6 +226,7 @@ impl Bridge<'_> {
         let crossing = self.open(far)?;
         if is_new {
             crossing.is_expected = true;
+            // The new leaf has lost nothing by an earlier restore of this hub, and is owed no gap for it.
             crossing.cut_run = restore_run;
         }
         Some(crossing)
@@ -231,6 +250,7 @@ impl Bridge<'_> {
         let ledger = self.ledger(&far.room)?;
         let LinkProgress { first, acknowledged_offset, .. } = *ledger.crossings.get(far.peer)?;
         let offset = match ledger.counts_of(mark.log) {
+            // The mark is in a log that this node knows. A crash may have shortened that log since.
             Some(counts) => counts.length.min(mark.offset),
             // The leaf needs the retained values, and gets the other lines only from `due` on, which is the
             // offset of its first waiting command.
@@ -242,10 +262,13 @@ impl Bridge<'_> {
         Some(offset.max(first))
     }
 
-    /// Checks whether lines for a far end may have been lost: with another history or hub, with a crashed run
-    /// of a leaf, or by a restore. If so, returns the value that [`LinkProgress::cut_run`] gets when the far end
-    /// has stored the gap. A *run* is the lines that a node has numbered since one start, and `cut_run` names
-    /// the latest run whose loss the far end has been told of.
+    /// Checks whether a far end has to be sent a gap. Lines for it may have been lost if its mark is from
+    /// another history or hub, if this leaf has crashed, or if this node was restored from a backup.
+    ///
+    /// A crash or a restore is identified by a *run*, the lines that a node has numbered since one start. If
+    /// a gap is owed, returns the latest such run, or 0 if there is none. The caller sets
+    /// [`LinkProgress::cut_run`] to that once the far end has stored the gap, so that each loss is reported
+    /// once.
     pub(crate) fn owed_gap(&mut self, far: &FarEnd, mark: Mark) -> Option<u64> {
         let ledger = self.ledger(&far.room)?;
         let is_of_other_history = is_of_other_history(mark, ledger);
@@ -257,7 +280,8 @@ impl Bridge<'_> {
         if mark.log == 0 && !far.is_hub() && !crossing.is_expected {
             crossing.cut_run = gap_run;
         }
-        (is_of_other_history || gap_run != 0 && gap_run != crossing.cut_run).then_some(gap_run)
+        let has_unreported_loss = gap_run != 0 && gap_run != crossing.cut_run;
+        (is_of_other_history || has_unreported_loss).then_some(gap_run)
     }
 
     /// Returns the offset up to which lines may be sent. `is_leaf` is set if this node is the leaf.
@@ -282,7 +306,8 @@ impl Bridge<'_> {
     /// Returns the offset after the next `count` commands for a leaf, or after all commands that may be sent
     /// now.
     pub(crate) fn skip_commands(&self, far: &FarEnd, mut offset: u64, count: usize) -> u64 {
-        let end = self.sendable_end(&far.room, false);
+        let is_leaf = false;
+        let end = self.sendable_end(&far.room, is_leaf);
         for _ in 0..count {
             match self.outbound.next_wanted(far, offset, self.shared) {
                 Some(command) if command < end => offset = command + 1,
@@ -335,6 +360,7 @@ impl Bridge<'_> {
             crossing.commands = 0;
         }
         if far.is_hub() {
+            // A leaf's lines count as queued until its hub has them.
             ledger.queued = ledger.queued.min(length.saturating_sub(offset));
             self.shared.log.reset_queue_if_empty(&far.room);
         } else if crossing.due != due {

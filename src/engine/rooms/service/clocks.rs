@@ -106,6 +106,7 @@ impl Clocks {
     ) -> Post {
         let at = self.steady();
         let post = Post::new(envelope, header, id, origin);
+        // This node's own clock always agrees with its own posts, so those need a confirmed clock.
         let is_dated = self.is_shown_time_near(post.time.shown_ms(post.lead), at)
             && (!post.is_own() || self.hybrid.is_confirmed());
         Post { written: Dating { at, is_exact: true, is_dated }, ..post }
@@ -120,15 +121,17 @@ impl Clocks {
     /// from its history. `dating` is that report, which may have travelled for up to `travel_ms`
     /// milliseconds.
     pub(super) fn date_by_age(&self, mut dating: Dating, shown_ms: u64, travel_ms: Steady) -> Dating {
-        let at = self.steady_at(shown_ms);
+        let at_by_shown_time = self.steady_at(shown_ms);
         if dating.is_exact && self.is_shown_time_near(shown_ms, dating.at) {
             dating.is_dated = true;
         }
         // If the shown time is earlier than the reported one, it replaces that in two cases: the travel time
         // explains the difference, or the report is inexact while the shown time and this node's clock are
         // both trusted.
-        if at >= dating.at - travel_ms || dating.is_dated && !dating.is_exact && self.hybrid.is_confirmed() {
-            dating.at = dating.at.min(at);
+        let is_within_travel_time = at_by_shown_time >= dating.at - travel_ms;
+        let is_shown_time_better = dating.is_dated && !dating.is_exact && self.hybrid.is_confirmed();
+        if is_within_travel_time || is_shown_time_better {
+            dating.at = dating.at.min(at_by_shown_time);
         }
         dating
     }
@@ -170,9 +173,11 @@ impl SteadyClock {
     /// Adds the time for which the machine has slept. The uptime counts that time, but an [`Instant`] does
     /// not.
     fn on_wake(&mut self, now: Instant) {
-        if let Some((before, after)) = self.uptime_at_start.zip(uptime()) {
+        if let Some((uptime_at_start, uptime_now)) = self.uptime_at_start.zip(uptime()) {
             // Both uptimes are whole seconds, so one second is taken off for the rounding.
-            self.slept_ms += (after - before - 1000 - (self.at(now) - self.steady_at_start)).max(0);
+            let elapsed_ms = uptime_now - uptime_at_start - 1000;
+            let counted_ms = self.at(now) - self.steady_at_start;
+            self.slept_ms += (elapsed_ms - counted_ms).max(0);
         }
     }
 }

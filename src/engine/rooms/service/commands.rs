@@ -202,7 +202,7 @@ impl Rooms {
 
     /// Returns the number that this node's next line in a room will get.
     pub(crate) fn next_line_number(&self, room: &Room) -> u32 {
-        self.sending.place(room).number
+        self.sending.next_place(room).number
     }
 
     /// Makes a client a reader of a room from `start` on. With `wants_retained`, the client first gets the
@@ -214,7 +214,7 @@ impl Rooms {
         wants_retained: bool,
         client: u32,
     ) -> Result<Answer, Refusal> {
-        let own_run = |room: &Room| self.sending.place(room).run;
+        let own_run = |room: &Room| self.sending.next_place(room).run;
         self.readers.follow(room, start, wants_retained, client, &own_run, &mut self.shared)
     }
 
@@ -247,6 +247,7 @@ impl Rooms {
         answer: Sender<Result<Answer, Refusal>>,
     ) {
         match self.membership().resolve_room(room.clone()) {
+            // `Earlier::Last` asks for the retained values, all of which are in memory.
             Ok(room) if self.log().has_disk() && !matches!(wanted.0, Earlier::Last(_)) => {
                 listing::list_stored(&room, before, limit, wanted, answer, &mut self.shared);
             }
@@ -296,9 +297,11 @@ impl Rooms {
 
     /// Whether this node has yet to fetch what its neighbours have of a room.
     pub(crate) fn is_catching_up(&self, room: &Room) -> bool {
-        let has_all =
+        let has_fetched_all =
             self.log().logged(room).is_none_or(|state| state.has_caught_up && state.order.is_settled());
-        !has_all && self.log().history().is_on() || !self.membership().private().is_confirmed(room)
+        let is_fetching = !has_fetched_all && self.log().history().is_on();
+        // Until the key of a private room is confirmed, there may be messages under a later key.
+        is_fetching || !self.membership().private().is_confirmed(room)
     }
 
     /// Adapts the size of the history to the memory that the process uses.

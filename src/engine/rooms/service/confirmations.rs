@@ -42,7 +42,7 @@ pub(super) struct Confirmations {
 struct Confirmation {
     room: Room,
     /// The number of the client's first line in this node's run.
-    first: u32,
+    first_line: u32,
     answer: Sender<Result<Answer, Refusal>>,
     /// When the client gets its answer at the latest.
     deadline: Instant,
@@ -56,7 +56,7 @@ struct Lagging {
     dropped_since: Timestamp,
     state: State,
     /// When the neighbour last made progress.
-    last_progress: Instant,
+    last_progress_at: Instant,
     /// How many lines of this node the neighbour is known to have delivered or given up.
     passed_lines: u32,
 }
@@ -85,13 +85,14 @@ impl Confirmations {
     ) {
         match shared.membership.resolve_room(room) {
             Ok(room) => {
-                let next_number = sending.place(&room);
-                let first = next_number.number.saturating_sub(lines);
+                let next_number = sending.next_place(&room);
+                let first_line = next_number.number.saturating_sub(lines);
                 let deadline = shared.clocks.now() + DELIVERY;
-                let confirmation = Confirmation { room, first, answer, deadline };
+                let confirmation = Confirmation { room, first_line, answer, deadline };
                 if shared.membership.visits().sends_only(&confirmation.room) && !shared.membership.is_plain()
                 {
-                    let span = Span { first: next_number.before(lines), lines: next_number.number - first };
+                    let span =
+                        Span { first: next_number.before(lines), lines: next_number.number - first_line };
                     self.handovers.push(Handover::new(confirmation, span, shared.clocks.now()));
                 } else {
                     self.confirmations.push(confirmation);
@@ -108,22 +109,24 @@ impl Confirmations {
             if !state.members().is_neighbour(&peer) || state.is_sender(&peer) {
                 continue;
             }
+            // A neighbour that has not yet caught up from an earlier stall still lacks the lines from then.
             let unfinished =
                 self.take_lagging(room, &peer).filter(|before| !matches!(before.state, State::Passed { .. }));
             let dropped_since =
                 unfinished.map_or(shared.clocks.time().back(HISTORY_YOUNG), |before| before.dropped_since);
+            // If the room has reached its limit of lagging neighbours, forget the oldest.
             let mut indices_in_room = (0..self.lagging.len()).filter(|at| self.lagging[*at].room == *room);
             if let Some(oldest) = indices_in_room.nth_back(limits::LAGGING_NEIGHBOURS - 1) {
                 self.lagging.remove(oldest);
             }
             let room = room.clone();
-            let last_progress = shared.clocks.now();
+            let last_progress_at = shared.clocks.now();
             self.lagging.push(Lagging {
                 room,
                 peer,
                 dropped_since,
                 state: State::Stalled,
-                last_progress,
+                last_progress_at,
                 passed_lines: 0,
             });
         }
@@ -140,17 +143,18 @@ impl Confirmations {
         let is_match = |other: &&mut Lagging| other.room == ended.room && other.peer == ended.peer;
         let Some(lagging) = self.lagging.iter_mut().find(is_match) else { return };
         let progress = ended.window.progress;
-        let State::Behind(until) = lagging.state else { return };
+        let State::Behind(lacking_end) = lagging.state else { return };
         let passed_lines =
-            if progress.next.shares_run(sending.place(&ended.room)) { progress.next.number } else { 0 };
+            if progress.next.shares_run(sending.next_place(&ended.room)) { progress.next.number } else { 0 };
         if passed_lines > lagging.passed_lines || ended.has_pushed {
             lagging.passed_lines = passed_lines;
-            lagging.last_progress = shared.clocks.now();
+            lagging.last_progress_at = shared.clocks.now();
         }
-        // Only a neighbour with 0.2 sends no terms, which say how much history it can keep. `sweep` is set if
-        // this node began the exchange.
-        let is_done = if ended.window.terms.is_some() { passed_lines >= until } else { !ended.has_pushed };
-        if is_done && ended.result.is_ok() && ended.sweep.is_some() {
+        // Only a neighbour with 0.2 sends no terms, which say how much history it can keep.
+        let reports_progress = ended.window.terms.is_some();
+        let is_done = if reports_progress { passed_lines >= lacking_end } else { !ended.has_pushed };
+        let is_own_exchange = ended.sweep.is_some();
+        if is_done && ended.result.is_ok() && is_own_exchange {
             lagging.state = State::Passed { gap_end: progress.gap_end };
         }
     }
@@ -170,8 +174,8 @@ impl Confirmations {
             let sweep = Sweep::since(lagging.dropped_since);
             let peer = lagging.peer;
             if lagging.state == State::Stalled && !cx.mesh.is_peer_stalled(&peer) {
-                lagging.state = State::Behind(sending.place(room).number);
-                lagging.last_progress = now;
+                lagging.state = State::Behind(sending.next_place(room).number);
+                lagging.last_progress_at = now;
                 // If no more lines follow, only an announcement shows the neighbour that the last ones are
                 // missing.
                 if let Some(announcer) = shared.membership.announcer(room) {
@@ -208,14 +212,17 @@ impl Confirmations {
         has_unsent: bool,
         shared: &Shared,
     ) -> Option<Result<Answer, Refusal>> {
-        let Confirmation { room, first, deadline, .. } = confirmation;
-        let is_late = shared.clocks.now() >= *deadline;
+        let Confirmation { room, first_line, deadline, .. } = confirmation;
+        let now = shared.clocks.now();
+        let is_late = now >= *deadline;
+        // Success, unless a lagging neighbour turns it into a failure or postpones it.
         let mut verdict = (is_late || !has_unsent).then_some(Ok(Answer::Done));
         for lagging in self.lagging.iter().filter(|lagging| lagging.room == *room) {
             let why = match lagging.state {
-                State::Behind(end) | State::Passed { gap_end: end } if end <= *first => continue,
+                // Whatever the neighbour lacks comes before this client's lines.
+                State::Behind(end) | State::Passed { gap_end: end } if end <= *first_line => continue,
                 State::Passed { .. } => "the history no longer had them; raise --keep-bytes",
-                _ if is_late || shared.clocks.now() >= lagging.last_progress + limits::CONFIRM_PATIENCE => {
+                _ if is_late || now >= lagging.last_progress_at + limits::CONFIRM_PATIENCE => {
                     // The history may have dropped lines for lack of space. The neighbour waits longer than
                     // this confirmation before it gives those up, so its state does not show the loss yet.
                     let has_dropped =
@@ -226,6 +233,7 @@ impl Confirmations {
                         "it stands still or is far behind, and fetches them later if a member still has them"
                     }
                 }
+                // The neighbour may still catch up.
                 _ => return None,
             };
             let peer = lagging.peer;

@@ -14,7 +14,7 @@ use std::net::IpAddr;
 
 use libp2p::PeerId;
 
-pub(super) use self::fetched::Received;
+pub(super) use self::fetched::Fetched;
 use super::{Context, recovered::accept_replacements, shared::Shared};
 use crate::{
     base::{
@@ -114,73 +114,66 @@ impl Intake {
             self.replay.has(&message.author(), message.time())
                 || shared.log.has_received_before(room, message, &delivery.id)
         };
-        let mut missing = Vec::new();
-        let opened = match shared.membership.privacy().read(room, data, delivery.source) {
-            Ok((message, _)) if is_known(&message) => {
-                cx.stats.duplicate = cx.stats.duplicate.wrapping_add(1);
-                return Err(Validation::Known);
-            }
-            Ok((message, admission)) => {
-                let header = message.header();
-                missing = message.missing();
-                let verified = message
-                    .verify_signature()
-                    .map_err(|error| shared.membership.privacy().signature_error(room, error));
-                verified.map(|envelope| (envelope, header, admission))
-            }
-            Err(error) => Err(error),
-        };
-        let (envelope, header) = match opened {
-            Ok((envelope, header, admission))
-                if shared.membership.admits(room, &envelope.author, admission.as_ref(), &shared.clocks) =>
-            {
-                (envelope, header)
-            }
-            Ok((envelope, ..)) => {
-                logs::debug!("{} was not invited to '{room}', and is not shown", envelope.author);
-                cx.stats.unknown = cx.stats.unknown.wrapping_add(1);
-                return Err(Validation::Unknown);
-            }
+        let (message, admission) = match shared.membership.privacy().read(room, data, delivery.source) {
+            Ok(decoded) => decoded,
             Err(error) => return Err(reject(&error, cx.stats)),
         };
+        if is_known(&message) {
+            cx.stats.duplicate = cx.stats.duplicate.wrapping_add(1);
+            return Err(Validation::Known);
+        }
+        let header = message.header();
+        let missing_members = message.missing();
+        let envelope = match message.verify_signature() {
+            Ok(envelope) => envelope,
+            Err(error) => {
+                return Err(reject(&shared.membership.privacy().signature_error(room, error), cx.stats));
+            }
+        };
+        if !shared.membership.admits(room, &envelope.author, admission.as_ref(), &shared.clocks) {
+            logs::debug!("{} was not invited to '{room}', and is not shown", envelope.author);
+            cx.stats.unknown = cx.stats.unknown.wrapping_add(1);
+            return Err(Validation::Unknown);
+        }
         if shared.membership.moderation().denies(&envelope.author) {
             shared.ignore(shared.clocks.live_post(envelope, &header, delivery.id, Origin::Gossip), room, cx);
             return Err(Validation::Ignored);
         }
-        let sequence_number = header.place;
         let is_live = delivery.from == envelope.author;
         let from = (cx.ip_of)(&delivery.from);
-        let (counter, validation) =
-            match self.check_time(&envelope, (&header, &delivery.id), from, is_live, shared) {
-                Freshness::Fresh => {
-                    let author = envelope.author;
-                    match envelope.body {
-                        // A mark is never stored. It says that its author is typing, or asks for missing
-                        // members.
-                        Body::Unknown(kind @ (marks::TYPING | marks::MISSING)) => {
-                            shared.membership.on_mark(&envelope, &header, kind, &missing, &shared.clocks)?;
-                        }
-                        _ => accept_within_rate(envelope, &header, (delivery.id, data), from, shared, cx)?,
+        match self.check_time(&envelope, (&header, &delivery.id), from, is_live, shared) {
+            Freshness::Fresh => {
+                let author = envelope.author;
+                match envelope.body {
+                    // A mark is never stored. It says that its author is typing, or asks for missing members.
+                    Body::Unknown(kind @ (marks::TYPING | marks::MISSING)) => {
+                        shared.membership.on_mark(
+                            &envelope,
+                            &header,
+                            kind,
+                            &missing_members,
+                            &shared.clocks,
+                        )?;
                     }
-                    return Ok(Some(author));
+                    _ => accept_within_rate(envelope, &header, (delivery.id, data), from, shared, cx)?,
                 }
-                Freshness::Duplicate => (&mut cx.stats.duplicate, Validation::Known),
-                Freshness::Stale => {
-                    // A stale line may be genuine. So request an *exchange*, which compares the neighbour's
-                    // history with this node's. It fetches the line by its number, which is safe against
-                    // replays. `run` is 0 if the line has no number, and `is_said` means that a user sent it.
-                    if sequence_number.run != 0 && envelope.body.is_said() {
-                        shared.exchanges.request(
-                            room,
-                            delivery.from,
-                            shared.clocks.now() + limits::HISTORY_PACE,
-                        );
-                    }
-                    (&mut cx.stats.stale, Validation::Stale)
+                Ok(Some(author))
+            }
+            Freshness::Duplicate => {
+                cx.stats.duplicate = cx.stats.duplicate.wrapping_add(1);
+                Err(Validation::Known)
+            }
+            Freshness::Stale => {
+                // A stale line may be genuine. So request an *exchange*, which compares the neighbour's
+                // history with this node's. It fetches the line by its number, which is safe against replays.
+                let is_numbered_line = header.place.run != 0 && envelope.body.is_said();
+                if is_numbered_line {
+                    shared.exchanges.request(room, delivery.from, shared.clocks.now() + limits::HISTORY_PACE);
                 }
-            };
-        *counter = counter.wrapping_add(1);
-        Err(validation)
+                cx.stats.stale = cx.stats.stale.wrapping_add(1);
+                Err(Validation::Stale)
+            }
+        }
     }
 
     /// Checks that a message with a valid signature is no replay, and advances the hybrid logical clock, from
@@ -200,7 +193,9 @@ impl Intake {
         }
         let clock_before = shared.clocks.hybrid().now();
         if is_live {
-            let time = shared.clocks.time();
+            // A message that comes straight from its author shows that author's clock, which may set this
+            // node's.
+            let time_before = shared.clocks.time();
             let was_unsure = shared.clocks.hybrid().is_unsure();
             shared.clocks.hybrid_mut().on_envelope(envelope.author, from, (envelope.time, header));
             // Announcements were held back while this node did not know the time.
@@ -208,13 +203,14 @@ impl Intake {
                 shared.membership.announce_soon(shared.clocks.now());
             }
             // The message has moved this node's clock far, so all histories are compared again.
-            if !shared.clocks.time().is_near(time, limits::STALE_AFTER) {
+            if !shared.clocks.time().is_near(time_before, limits::STALE_AFTER) {
                 shared.compare_all();
             }
         }
         let arrival = Arrival { now: shared.clocks.time(), from, is_live };
         let Envelope { author, room, time, .. } = envelope;
         let mut freshness = self.replay.check(*author, *time, arrival);
+        // A stale message that answers this node's challenge is no replay.
         if freshness == Freshness::Stale
             && shared.echoes.is_answer(author, &header.echoes, shared.clocks.now())
         {
@@ -334,13 +330,13 @@ fn accept_live(
     cx: &mut Context<'_>,
 ) {
     let room = &envelope.room.clone();
-    let place = header.place;
     // A *run* is the lines that an author has numbered since one start. A new run shows that the member has
     // restarted, perhaps without seeming to leave. The member has to learn the others' names again.
-    let run = shared.log.logged(room).map(|state| state.order.progress(&envelope.author).next.run);
-    // `Body::Here` is an announcement.
-    if matches!(envelope.body, Body::Here(..))
-        && run.is_some_and(|run| run != 0 && run != place.run)
+    let known_run = shared.log.logged(room).map(|state| state.order.progress(&envelope.author).next.run);
+    let has_restarted = known_run.is_some_and(|run| run != 0 && run != header.place.run);
+    let is_announcement = matches!(envelope.body, Body::Here(..));
+    if is_announcement
+        && has_restarted
         && let Some(presence) = shared.membership.presence_mut(room)
     {
         presence.answer_newcomer(shared.clocks.now());
@@ -351,13 +347,13 @@ fn accept_live(
 
     let entry = envelope.body.is_said().then(|| Entry::of(&envelope, header, id, data));
     let post = shared.clocks.live_post(envelope, header, id, Origin::Gossip);
-    shared.log.post_endings(room, &post, &header.endings, &shared.clocks);
+    shared.log.push_goodbyes(room, &post, &header.endings, &shared.clocks);
     if let Some(entry) = entry {
         shared.log.store_post(room, &post, entry, &shared.clocks);
     }
     let author = post.author;
-    // `true`: this node has not had the post before.
-    shared.log.push(room, post, true, &shared.clocks);
+    let is_new = true;
+    shared.log.push(room, post, is_new, &shared.clocks);
     shared.acknowledge(room, &author, cx.mesh);
 }
 
@@ -373,7 +369,7 @@ fn validate_as_keeper(
     let (time, should_store) = shared
         .membership
         .privacy()
-        .keys
+        .private_rooms
         .check_kept(room, data, source)
         .map_err(|error| reject(&error, stats))?;
     if shared.log.history().has(room, time, &id) {
@@ -384,6 +380,7 @@ fn validate_as_keeper(
         return Err(Validation::Stale);
     }
     if should_store {
+        // A keeper cannot see authors, so it stores all messages under its own ID.
         let author = shared.membership.local();
         shared.log.store_unreadable(room, Key::new(&author, time, id), Some(data), &shared.clocks);
     }

@@ -29,7 +29,8 @@ impl Rooms {
         if self.shared.membership.joined().contains_key(&room) {
             self.shared.want_history(&room);
         } else {
-            self.enter(&room, false, cx)?;
+            let is_closed = false;
+            self.enter(&room, is_closed, cx)?;
         }
         let Shared { membership, log, clocks, .. } = &mut self.shared;
         log.listen_since_first_stay(&room, membership.is_private(&room), clocks);
@@ -47,7 +48,8 @@ impl Rooms {
     ) -> Result<(), Refusal> {
         let is_joined = self.shared.membership.joined().contains_key(&room);
         if !is_joined {
-            self.enter(&room, false, cx)?;
+            let is_closed = false;
+            self.enter(&room, is_closed, cx)?;
             self.shared.log.forgo_history(&room);
         }
         if !is_joined || self.shared.membership.is_visited(&room) {
@@ -70,7 +72,8 @@ impl Rooms {
         {
             self.join_room(room.clone(), cx)
         } else {
-            self.enter(room, true, cx)
+            let is_closed = true;
+            self.enter(room, is_closed, cx)
         }
     }
 
@@ -110,14 +113,14 @@ impl Rooms {
         self.sending.take_recovered();
         let membership = &mut self.shared.membership;
         membership.take_recovered();
-        if !membership.privacy_mut().keys.take_recovered() {
+        if !membership.privacy_mut().private_rooms.take_recovered() {
             return Vec::new();
         }
         let mut left_rooms: Vec<Room> =
             membership.room_names().iter().filter(|room| membership.is_private(room)).cloned().collect();
         left_rooms.retain(|room| self.leave_keeping_keys(room, cx).is_ok());
         let privacy = self.shared.membership.privacy_mut();
-        let names: Vec<Room> = privacy.keys.names().cloned().collect();
+        let names: Vec<Room> = privacy.private_rooms.names().cloned().collect();
         for room in &names {
             privacy.note_private(room);
         }
@@ -162,7 +165,7 @@ impl Rooms {
         self.shared.membership.leave(room, &self.shared.clocks, cx);
         self.shared.log.on_left(room, self.shared.clocks.now());
         // This is called only to clear the room's flag.
-        self.intake.take_had_unreadable(room);
+        self.intake.take_unreadable_flag(room);
         self.recovery.on_left(room, &mut self.shared);
         self.readers.on_left(room);
         self.outbound.with(|outbound| outbound.on_left(room));
@@ -174,7 +177,7 @@ impl Rooms {
     /// Says goodbye in all rooms.
     pub fn end(&mut self, cx: &mut Context<'_>) {
         self.shared.clocks.hybrid_mut().end();
-        self.shared.membership.on_ending();
+        self.shared.membership.on_shutdown();
         for room in self.shared.membership.room_names().to_vec() {
             self.say_goodbye(&room, cx);
         }
@@ -205,7 +208,7 @@ impl Rooms {
         self.shared.membership.check_private(name)?;
         let was_keyless = self.shared.membership.is_keyless(name);
         let time = self.shared.membership.admissions_mut().time_as_guest(&secret.room, &self.shared.clocks);
-        let local_name = self.shared.membership.privacy_mut().keys.redeem(name, secret, time)?;
+        let local_name = self.shared.membership.privacy_mut().private_rooms.redeem(name, secret, time)?;
         self.join_private(&local_name, was_keyless && local_name == *name, cx)?;
         Ok(local_name)
     }
@@ -253,7 +256,11 @@ impl Rooms {
         let Shared { membership, clocks, .. } = &mut self.shared;
         membership.introduce_self(name);
         let role = role.unwrap_or(Role::Member);
-        membership.privacy_mut().keys.invite_with_terms(name, role, guest, terms, clocks.tick()).map(Some)
+        membership
+            .privacy_mut()
+            .private_rooms
+            .invite_with_terms(name, role, guest, terms, clocks.tick())
+            .map(Some)
     }
 
     /// Joins a private room, and creates it first if this node has none of that name.
@@ -268,7 +275,7 @@ impl Rooms {
         if was_keyless && self.shared.membership.privacy().is_known(name) {
             return Err(self.shared.membership.privacy().why_closed(name));
         }
-        if self.shared.membership.privacy().keys.is_given_up(name) {
+        if self.shared.membership.privacy().private_rooms.is_given_up(name) {
             return Err(Refusal::NotAdmitted(format!(
                 "'{name}' would not be a new room: this node still owns the one that it left, and all its members could read \
                  on; choose another name, or join '{name}' to return to the old room"
@@ -276,7 +283,11 @@ impl Rooms {
         }
         if !self.shared.membership.knows_private_room(name) {
             self.shared.membership.check_private(name)?;
-            self.shared.membership.privacy_mut().keys.create_room(name, self.shared.clocks.tick())?;
+            self.shared
+                .membership
+                .privacy_mut()
+                .private_rooms
+                .create_room(name, self.shared.clocks.tick())?;
         }
         self.join_private(name, was_keyless, cx)
     }
@@ -295,7 +306,7 @@ impl Rooms {
             refusal => refusal,
         })?;
         let was_keyless = self.shared.membership.is_keyless(name);
-        self.shared.membership.privacy_mut().keys.open_by_code(name, code)?;
+        self.shared.membership.privacy_mut().private_rooms.open_by_code(name, code)?;
         self.shared.membership.introduce_self(name);
         self.join_private(name, was_keyless, cx)
     }

@@ -75,7 +75,7 @@ impl References {
 
     /// Collects a stored message, if it has a large value.
     pub(super) fn note_stored(&mut self, room: &Room, entry: &Entry, shared: &Shared) {
-        let post = decode_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier);
+        let post = decode_post(&shared.membership.privacy().private_rooms, room, entry, Origin::Earlier);
         self.references.extend(post.and_then(|post| reference(room, &post, entry.arrived, shared)));
     }
 

@@ -38,7 +38,8 @@ pub(crate) struct Listing {
     limit: usize,
     /// The hard bound on the lines of the page: `limit` plus the allowed surplus.
     max_lines: usize,
-    /// The key of the entry before which the next query continues.
+    /// The shown time in milliseconds, the timestamp and the ID of the entry before which the next query
+    /// continues.
     before: (u64, Timestamp, MessageId),
     /// The lines collected so far, the latest first.
     lines: Vec<Message>,
@@ -82,7 +83,7 @@ pub(super) fn on_listing_page(
 pub(super) fn payloads(room: &Room, subjects: &[u64], shared: &Shared) -> Vec<Vec<u8>> {
     let payload = |subject: &u64| {
         let entry = shared.log.history().retained_value(room, *subject)?;
-        let post = decode_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier)?;
+        let post = decode_post(&shared.membership.privacy().private_rooms, room, entry, Origin::Earlier)?;
         Some(post.message?.content.data()?.bytes.clone())
     };
     subjects.iter().map(|subject| payload(subject).unwrap_or_default()).collect()
@@ -123,7 +124,7 @@ pub(super) fn latest_in_memory(
 
 /// Adds the answer to a listing's query to the listing. Returns the page, unless that needs another query.
 fn add_entries(room: &Room, listing: &mut Listing, found: &Found, shared: &Shared) -> Option<Vec<Message>> {
-    let mut wants_more = true;
+    let mut is_full = false;
     'entries: for entry in &found.entries {
         listing.before = entry.page_key();
         let lines = lines_of(room, entry, &listing.wanted, listing.has_attachments, shared);
@@ -133,14 +134,15 @@ fn add_entries(room: &Room, listing: &mut Listing, found: &Found, shared: &Share
         }
         for line in lines.into_iter().rev() {
             if !listing.try_add(line) {
-                wants_more = false;
+                is_full = true;
                 break 'entries;
             }
         }
     }
-    if wants_more && found.next.is_some() {
+    if !is_full && found.next.is_some() {
         return None;
     }
+    // Drop the uncounted lines that are older than the end of the page. The next page has them.
     listing.lines.retain(|line| line.time_ms >= listing.oldest_ms);
     listing.lines.reverse();
     if features::HAS_EDITING {
@@ -175,9 +177,8 @@ impl Listing {
     /// Adds the next older line, or returns `false` if the page is full. A page is full when it has `limit`
     /// counted lines and the rest of their oldest millisecond, or `max_lines` lines in all.
     fn try_add(&mut self, line: Message) -> bool {
-        if self.lines.len() >= self.max_lines
-            || self.counted_lines >= self.limit && line.time_ms < self.oldest_ms
-        {
+        let is_past_limit = self.counted_lines >= self.limit && line.time_ms < self.oldest_ms;
+        if is_past_limit || self.lines.len() >= self.max_lines {
             return false;
         }
         // Large values do not count unless the client has asked for attachments. A program written for 0.2

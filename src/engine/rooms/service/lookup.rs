@@ -67,23 +67,23 @@ pub(super) fn on_lookup(room: &Room, mut lookup: Box<Lookup>, found: &Found, sha
 
 /// Searches a page. Returns whether the lookup is answered.
 fn search_page(room: &Room, lookup: &mut Lookup, found: &Found, shared: &Shared) -> bool {
-    let ReviseRequest { name, action, .. } = &lookup.request;
+    let ReviseRequest { name: selector, action, .. } = &lookup.request;
     for entry in &found.entries {
         lookup.before = entry.page_key();
         let Some(data) = &entry.data else { continue };
         if shared.log.is_expired(room, entry, &shared.clocks) {
             continue;
         }
-        if matches!(name, MessageSelector::Id(id) if !may_contain_line(entry, id)) {
+        if matches!(selector, MessageSelector::Id(id) if !may_contain_line(entry, id)) {
             continue;
         }
-        // `true` includes attachments as well as chat messages.
-        let mut lines = lines_of(room, entry, &Earlier::Conversation, true, shared).into_iter();
-        let Some(message) = lines.rfind(|line| name.fits(line)) else { continue };
+        let has_attachments = true;
+        let mut lines = lines_of(room, entry, &Earlier::Conversation, has_attachments, shared).into_iter();
+        let Some(message) = lines.rfind(|line| selector.fits(line)) else { continue };
         let is_own = message.author == Some(shared.membership.local());
         // A reply to the latest line means the latest line of somebody else. Only own lines can be changed.
         let is_match = match action {
-            ReviseAction::Reply(_) => !is_own || *name != MessageSelector::Latest,
+            ReviseAction::Reply(_) => !is_own || *selector != MessageSelector::Latest,
             ReviseAction::Edit(_) | ReviseAction::Delete => is_own,
         };
         if is_match {
@@ -96,11 +96,11 @@ fn search_page(room: &Room, lookup: &mut Lookup, found: &Found, shared: &Shared)
             reply(&lookup.answer, Ok(Answer::Found(Box::new(line))));
             return true;
         }
-        lookup.has_matched_other_author = *name != MessageSelector::Latest;
+        lookup.has_matched_other_author = *selector != MessageSelector::Latest;
     }
     if found.next.is_none() {
         let why = if lookup.has_matched_other_author {
-            Refusal::NotAuthor(name.to_string())
+            Refusal::NotAuthor(selector.to_string())
         } else {
             Refusal::NoSuchMessage(room.clone(), lookup.request.describe())
         };

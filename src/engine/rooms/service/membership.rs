@@ -147,7 +147,7 @@ impl Membership {
             }
             _ => None,
         };
-        self.codecs.register(topic, self.privacy.keys.get(room), cx.mesh);
+        self.codecs.register(topic, self.privacy.private_rooms.get(room), cx.mesh);
         let mut state = JoinedRoom::new(topic, self.joined.offline_after(), now);
         let mut neighbours = Vec::<PeerId>::new();
         // In a private room a neighbour has to prove first that it is a member.
@@ -178,10 +178,10 @@ impl Membership {
     /// Warns the user if a room that was just joined may not be the intended one.
     fn warn_if_unintended(&mut self, room: &Room, is_private: bool) {
         if self.is_keyless(room) {
-            self.outlet.notify(self.privacy.why_closed(room).to_string());
+            self.outlet.warn(self.privacy.why_closed(room).to_string());
         }
         if let Some(warning) = self.privacy.lookalike_warning(room, self.joined.names()) {
-            self.outlet.report(warning);
+            self.outlet.warn_and_log(warning);
         }
         if !is_private && let Some(warning) = spelling::misspelling_warning("room", room.as_str()) {
             logs::warn!("{warning}");
@@ -221,14 +221,14 @@ impl Membership {
 
     /// Sends a warning to the frontends. It is also logged if no person reads a frontend.
     pub(crate) fn report(&mut self, problem: String) {
-        self.outlet.report(problem);
+        self.outlet.warn_and_log(problem);
     }
 
     /// Reports to the user why a room of the configuration cannot be joined.
     pub(super) fn report_refusal(&mut self, why: Refusal) {
         match why {
-            Refusal::NotAdmitted(why) => self.outlet.notify(why),
-            why => self.outlet.report(why.to_string()),
+            Refusal::NotAdmitted(why) => self.outlet.warn(why),
+            why => self.outlet.warn_and_log(why.to_string()),
         }
     }
 
@@ -265,7 +265,7 @@ impl Membership {
         } else {
             self.joined.values().map(|state| state.presence.announcer().due()).min()
         };
-        [announcement, self.privacy.keys.next_timeout(now), Some(self.joined.next_timeout())]
+        [announcement, self.privacy.private_rooms.next_timeout(now), Some(self.joined.next_timeout())]
             .into_iter()
             .flatten()
             .min()
@@ -337,7 +337,7 @@ impl Membership {
 
     /// Returns the private rooms whose keys this node has, but which it has not joined.
     pub(crate) fn unjoined_private_rooms(&self) -> Vec<Room> {
-        self.privacy.keys.names().filter(|room| !self.joined.contains_key(room)).cloned().collect()
+        self.privacy.private_rooms.names().filter(|room| !self.joined.contains_key(room)).cloned().collect()
     }
 
     /// Whether this node has a private room, or may have had one.
@@ -347,7 +347,7 @@ impl Membership {
 
     /// Whether this node already knows a private room of this name.
     pub(crate) fn knows_private_room(&self, room: &Room) -> bool {
-        self.privacy.keys.has(room)
+        self.privacy.private_rooms.has(room)
     }
 
     /// Whether a room counts as private although this node has neither a key nor an invitation for it.
@@ -362,13 +362,13 @@ impl Membership {
 
     /// Whether this node is a member of a room that has a keeper.
     pub(crate) fn has_keeper(&self, room: &Room) -> bool {
-        self.privacy.keys.get(room).is_some_and(|access| access.has_keeper())
+        self.privacy.private_rooms.get(room).is_some_and(|access| access.has_keeper())
     }
 
     /// Returns the name under which members of a room find each other in the DHT. The name does not change
     /// with the key.
     pub(crate) fn meeting_point(&self, room: &Room) -> Room {
-        self.privacy.keys.meeting_point(room).unwrap_or_else(|| room.clone())
+        self.privacy.private_rooms.meeting_point(room).unwrap_or_else(|| room.clone())
     }
 
     /// Returns the name under which a keeper lists a room. It does not reveal what the members call the room.
@@ -381,7 +381,7 @@ impl Membership {
     /// means to check the peer's proof.
     pub(crate) fn pass(&self, room: &Room, peer: &PeerId) -> Pass {
         self.privacy
-            .keys
+            .private_rooms
             .get(room)
             .map_or_else(Pass::default, |access| access.pass_for_content(&self.local, peer))
     }
@@ -402,7 +402,7 @@ impl Membership {
 
     /// Returns the keys and rosters of the private rooms.
     pub(crate) fn private(&self) -> &PrivateRooms {
-        &self.privacy.keys
+        &self.privacy.private_rooms
     }
 
     /// Whether rooms carry bare text instead of envelopes.

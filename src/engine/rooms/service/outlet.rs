@@ -42,16 +42,16 @@ impl Outlet {
     }
 
     /// Queues a warning for the frontends, and also logs it if no person reads their events.
-    pub(super) fn report(&mut self, problem: String) {
+    pub(super) fn warn_and_log(&mut self, problem: String) {
         if self.logs_problems && !self.problems.contains(&problem) {
             logs::warn!("{problem}");
         }
-        self.notify(problem);
+        self.warn(problem);
     }
 
     /// Queues a warning for the frontends without logging it, for a problem that the node's list of faults
     /// reports anyway. The frontends may not have subscribed yet, so the event waits for the next poll.
-    pub(super) fn notify(&mut self, problem: String) {
+    pub(super) fn warn(&mut self, problem: String) {
         if !self.problems.contains(&problem) {
             self.problems.push(problem);
         }

@@ -81,7 +81,9 @@ pub(super) fn lines_of(
     shared: &Shared,
 ) -> Vec<Message> {
     let mut lines = Vec::new();
-    let Some(mut post) = decode_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier) else {
+    let Some(mut post) =
+        decode_post(&shared.membership.privacy().private_rooms, room, entry, Origin::Earlier)
+    else {
         return lines;
     };
     present(room, &mut post, shared);
@@ -107,16 +109,17 @@ fn quote(room: &Room, line: LineRef, reply: Timestamp, shared: &Shared) -> Optio
     if line.time_ms == 0 {
         // The reference has no time, so the iterator starts at the oldest entry. Skip ahead to the last
         // `QUERY_ENTRIES` entries before the reply.
-        let earlier = nearby_entries.len() - history.entries(room, reply).len();
-        if let Some(skipped) = earlier.checked_sub(QUERY_ENTRIES + 1) {
-            nearby_entries.nth(skipped);
+        let entries_before_reply = nearby_entries.len() - history.entries(room, reply).len();
+        if let Some(last_skipped) = entries_before_reply.checked_sub(QUERY_ENTRIES + 1) {
+            nearby_entries.nth(last_skipped);
         }
     }
     let is_candidate = |entry: &&Entry| {
-        entry.is_chat() && may_contain_line(entry, &line.id) && [0, entry.shown_ms()].contains(&line.time_ms)
+        let fits_time = line.time_ms == 0 || line.time_ms == entry.shown_ms();
+        entry.is_chat() && may_contain_line(entry, &line.id) && fits_time
     };
     nearby_entries.take(QUERY_ENTRIES).filter(is_candidate).find_map(|entry| {
-        let mut post = decode_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier)?;
+        let mut post = decode_post(&shared.membership.privacy().private_rooms, room, entry, Origin::Earlier)?;
         // A quote has no quote of its own.
         if let Some(links) = &mut post.message.as_mut()?.links {
             links.reply = None;

@@ -41,7 +41,8 @@ use crate::{
 
 /// The private rooms, and the names that are known to be private or public.
 pub(crate) struct Privacy {
-    pub(super) keys: PrivateRooms,
+    /// The keys and members of the private rooms.
+    pub(super) private_rooms: PrivateRooms,
     /// Whether a private room has had an event since the last [`Self::take_list_change`].
     has_list_change: bool,
     /// Whether the faults of the rooms may have changed since the last [`Self::take_needs_fault_review`].
@@ -63,9 +64,9 @@ pub(crate) struct Privacy {
 
 impl Privacy {
     pub(super) fn new(settings: &Settings<'_>, key: &Keypair, streams: &Streams) -> Self {
-        let keys = PrivateRooms::from_settings(settings, key, streams);
+        let private_rooms = PrivateRooms::from_settings(settings, key, streams);
         let mut names = KnownNames::open(settings.private_file, settings.owns_files, &settings.faults);
-        for name in keys.names() {
+        for name in private_rooms.names() {
             names.note(name, true);
         }
         let never_public = settings.never_public.cloned();
@@ -73,7 +74,7 @@ impl Privacy {
             names.is_private(name).is_some()
         });
         Privacy {
-            keys,
+            private_rooms,
             has_list_change: false,
             needs_fault_review: false,
             names,
@@ -123,13 +124,13 @@ impl Privacy {
         if is_private {
             self.joined_as_private.push(room.clone());
         }
-        self.keys.on_joined(room, now);
+        self.private_rooms.on_joined(room, now);
         self.needs_fault_review = true;
     }
 
     pub(super) fn on_left(&mut self, room: &Room) {
         self.joined_as_private.retain(|other| other != room);
-        self.keys.on_left(room);
+        self.private_rooms.on_left(room);
         self.needs_fault_review = true;
     }
 
@@ -137,7 +138,7 @@ impl Privacy {
     /// changed.
     #[inline]
     pub(super) fn next_event(&mut self) -> Option<(Room, PrivateEvent)> {
-        let event = self.keys.next_event()?;
+        let event = self.private_rooms.next_event()?;
         self.has_list_change = true;
         self.needs_fault_review = true;
         Some(event)
@@ -156,9 +157,9 @@ impl Privacy {
     /// In the rooms that this node owns, adds newcomers to the roster and closes expired invitations. It
     /// shortens invitations only once NTP or a neighbour has confirmed this node's clock.
     pub(super) fn tidy(&mut self, clocks: &Clocks) {
-        self.keys.tidy(clocks.time());
+        self.private_rooms.tidy(clocks.time());
         if features::PRIVATE.is_built && clocks.hybrid().is_confirmed() {
-            self.keys.shorten_invitations(clocks.time());
+            self.private_rooms.shorten_invitations(clocks.time());
         }
     }
 
@@ -173,19 +174,22 @@ impl Privacy {
     }
 
     /// Whether a room that this node has no key for may be private, so that its key may come back from a
-    /// backup. A name of unknown privacy counts if the file of private rooms is in doubt, or if only a note
-    /// outside the state directory still lists the name (`noted_names.lost`).
+    /// backup. A name of unknown privacy counts if the file of private rooms is unreadable or damaged, or if
+    /// only a note outside the state directory still lists the name (`noted_names.lost`).
     pub(super) fn may_be_lost(&self, room: &Room) -> bool {
-        self.keys.get(room).is_none()
-            && self
-                .names
-                .is_private(room)
-                .unwrap_or(self.keys.doubt().is_some() || self.noted_names.lost.contains(room))
+        if self.private_rooms.get(room).is_some() {
+            return false;
+        }
+        match self.names.is_private(room) {
+            Some(is_private) => is_private,
+            None => self.private_rooms.lost_rooms_warning().is_some() || self.noted_names.lost.contains(room),
+        }
     }
 
     /// Whether this node has a private room, or may have had one.
     pub(super) fn has_any(&self) -> bool {
-        self.names.private().chain(&self.noted_names.lost).next().is_some() || self.keys.doubt().is_some()
+        self.names.private().chain(&self.noted_names.lost).next().is_some()
+            || self.private_rooms.lost_rooms_warning().is_some()
     }
 
     /// Remembers that a room is private, after this node has got a key or an invitation for it.
@@ -202,12 +206,14 @@ impl Privacy {
             self.names.set_changed();
             return true;
         }
-        (self.keys.forget(room, was_joined) || self.is_keyless(room)) && self.names.forget(room)
+        // The name stays private for as long as this node has a key or an invitation for the room.
+        let has_no_key = self.private_rooms.forget(room, was_joined) || self.is_keyless(room);
+        has_no_key && self.names.forget(room)
     }
 
     /// Whether a room is private, so that only invited peers read it.
     pub(super) fn is_private(&self, room: &Room) -> bool {
-        self.keys.has(room)
+        self.private_rooms.has(room)
             || self.names.is_private(room) == Some(true)
             || self.was_private(room)
             || self.noted_names.lost.contains(room)
@@ -215,14 +221,14 @@ impl Privacy {
 
     /// Whether a room counts as private although this node has neither a key nor an invitation for it.
     pub(super) fn is_keyless(&self, room: &Room) -> bool {
-        self.is_private(room) && !self.keys.has(room)
+        self.is_private(room) && !self.private_rooms.has(room)
     }
 
     /// Fails if a name of unknown privacy may be private, because this node may have private rooms that it
     /// does not know.
     fn check_public(&self, room: &Room) -> Result<(), Refusal> {
-        // There is a doubt if the file of private rooms is unreadable or damaged.
-        if let Some(why) = self.keys.doubt()
+        // There is such a warning if the file of private rooms is unreadable or damaged.
+        if let Some(why) = self.private_rooms.lost_rooms_warning()
             && self.names.is_private(room).is_none()
         {
             return Err(Refusal::NotAdmitted(format!(
@@ -235,11 +241,14 @@ impl Privacy {
     /// Returns the refusal for writing in a closed room.
     pub(super) fn why_closed(&self, room: &Room) -> Refusal {
         if !self.is_keyless(room) {
-            return self.keys.why_refused(room).map_or(Refusal::Closed(room.clone()), Refusal::NotAdmitted);
+            return self
+                .private_rooms
+                .why_refused(room)
+                .map_or(Refusal::Closed(room.clone()), Refusal::NotAdmitted);
         }
         self.check_public(room).err().unwrap_or_else(|| {
             let remedy = "join it with a new invitation, or leave it to forget that it is private";
-            let why = self.keys.doubt().unwrap_or(remedy);
+            let why = self.private_rooms.lost_rooms_warning().unwrap_or(remedy);
             Refusal::NotAdmitted(format!("this node has no key for the private room '{room}': {why}"))
         })
     }
@@ -282,23 +291,23 @@ impl Privacy {
     /// Returns the name of a room on the wire, or `None` if the room is private and closed.
     pub(super) fn topic(&self, room: &Room) -> Option<Room> {
         // A room whose key is gone does not become a public one.
-        if self.is_keyless(room) { None } else { self.keys.topic(room) }
+        if self.is_keyless(room) { None } else { self.private_rooms.topic(room) }
     }
 
     /// Whether neighbours in a room have to prove that they are members. That is so in a private room, except
     /// at a keeper.
     pub(super) fn is_confidential(&self, room: &Room) -> bool {
-        self.keys.has(room) && !self.is_keeper_of(room)
+        self.private_rooms.has(room) && !self.is_keeper_of(room)
     }
 
     /// Whether this node is a *keeper* of a room: it stores the room's messages, but cannot read them.
     pub(super) fn is_keeper_of(&self, room: &Room) -> bool {
-        self.keys.get(room).is_some_and(Access::is_keeper)
+        self.private_rooms.get(room).is_some_and(Access::is_keeper)
     }
 
     /// Returns the name that a room's roster gives a device.
     pub(super) fn roster_name(&self, room: &Room, peer: &PeerId) -> Option<&RosterName> {
-        self.keys.get(room)?.name_of(peer)
+        self.private_rooms.get(room)?.name_of(peer)
     }
 
     /// Returns the roster name of a device in the first of the `joined` rooms that has one for it.
@@ -312,13 +321,15 @@ impl Privacy {
 
     /// Whether one of the `joined` rooms is private, and lists a peer or has it as an ephemeral member.
     pub(super) fn lists(&self, peer: &PeerId, joined: &[Room]) -> bool {
-        joined.iter().any(|room| self.keys.get(room).is_some_and(|access| access.includes(peer)))
+        joined.iter().any(|room| {
+            self.private_rooms.get(room).is_some_and(|access| access.is_listed_or_ephemeral(peer))
+        })
     }
 
     /// Whether a text contains a *recovery code*, the secret that makes its holder an owner of a private
     /// room.
     pub(super) fn has_code(&self, text: &str) -> bool {
-        features::PRIVATE.is_built && CodeGuard::has_code(text.as_bytes(), &self.keys.code_heads())
+        features::PRIVATE.is_built && CodeGuard::has_code(text.as_bytes(), &self.private_rooms.code_heads())
     }
 
     /// Decodes a message of a room, without checking its signature. Also returns its author's proof of an
@@ -329,13 +340,13 @@ impl Privacy {
         data: &[u8],
         source: Source,
     ) -> Result<(Unverified, Option<Admission>), OpenError> {
-        read(&self.keys, room, data, source)
+        read(&self.private_rooms, room, data, source)
     }
 
     /// Returns the error to report for a bad signature. In a private room the message counts as merely
     /// unreadable, since a keeper that forwards it cannot see the signature.
     pub(super) fn signature_error(&self, room: &Room, error: OpenError) -> OpenError {
-        if self.keys.has(room) { OpenError::Unreadable } else { error }
+        if self.private_rooms.has(room) { OpenError::Unreadable } else { error }
     }
 
     /// Whether an author was allowed to write in a room at `time`.
@@ -346,8 +357,8 @@ impl Privacy {
         admission: Option<&Admission>,
         time: Timestamp,
     ) -> bool {
-        let access = self.keys.get(room);
-        !self.keys.has(room) || access.is_some_and(|access| access.admitted(author, admission, time))
+        let access = self.private_rooms.get(room);
+        !self.private_rooms.has(room) || access.is_some_and(|access| access.admitted(author, admission, time))
     }
 
     /// Loads the file of room names if it could not be read at the start, but can be now.
@@ -358,7 +369,7 @@ impl Privacy {
     /// Begins to write the names, if they have changed.
     pub(super) fn save_names(&mut self) {
         self.names.save();
-        self.noted_names.save(self.names.private(), self.keys.doubt().is_none());
+        self.noted_names.save(self.names.private(), self.private_rooms.lost_rooms_warning().is_none());
     }
 
     /// Writes the names if they have changed, and waits for the disk.
@@ -370,15 +381,15 @@ impl Privacy {
 
 /// Decodes a message of a room. The caller checks the envelope's signature.
 fn read(
-    private: &PrivateRooms,
+    private_rooms: &PrivateRooms,
     room: &Room,
     data: &[u8],
     source: Source,
 ) -> Result<(Unverified, Option<Admission>), OpenError> {
-    if !private.has(room) {
+    if !private_rooms.has(room) {
         return Ok((envelope::read(data)?.of_room(room, room)?, None));
     }
-    let opened = private.read(room, data, source)?;
+    let opened = private_rooms.read(room, data, source)?;
     let message = envelope::read(&opened.envelope).and_then(|message| message.of_room(&opened.topic, room));
     // A mismatch counts as unreadable and not as invalid, since a keeper that forwards the message sees
     // neither the inner room nor the inner time.
@@ -387,28 +398,28 @@ fn read(
 }
 
 /// Decodes a stored message. Its signature is not checked, since it was valid when it was stored.
-pub(super) fn decode_stored(private: &PrivateRooms, room: &Room, data: &[u8]) -> Option<Envelope> {
-    read(private, room, data, Source::Memory).ok().map(|(message, _)| message.trust())
+pub(super) fn decode_stored(private_rooms: &PrivateRooms, room: &Room, data: &[u8]) -> Option<Envelope> {
+    read(private_rooms, room, data, Source::Memory).ok().map(|(message, _)| message.trust())
 }
 
 /// Decodes a stored message into a *post*, the form in which readers get it.
 pub(super) fn decode_post(
-    private: &PrivateRooms,
+    private_rooms: &PrivateRooms,
     room: &Room,
     entry: &Entry,
     origin: Origin,
 ) -> Option<Post> {
-    decode_post_with_header(private, room, entry, origin).map(|(post, _)| post)
+    decode_post_with_header(private_rooms, room, entry, origin).map(|(post, _)| post)
 }
 
 /// Like [`decode_post`], and also returns the message's header.
 pub(super) fn decode_post_with_header(
-    private: &PrivateRooms,
+    private_rooms: &PrivateRooms,
     room: &Room,
     entry: &Entry,
     origin: Origin,
 ) -> Option<(Post, envelope::Header)> {
-    let (message, _) = read(private, room, entry.data.as_ref()?, Source::Memory).ok()?;
+    let (message, _) = read(private_rooms, room, entry.data.as_ref()?, Source::Memory).ok()?;
     let header = message.header();
     Some((Post { written: entry.said, ..Post::new(message.trust(), &header, entry.id, origin) }, header))
 }

@@ -51,7 +51,7 @@ pub(super) struct Publisher {
     /// offline. Announcements carry it. It is empty without a mailbox.
     card: Vec<u8>,
     /// The signer for plain rooms, which have bare text instead of envelopes.
-    plain: Option<Signer>,
+    plain_signer: Option<Signer>,
     /// The batch that is being sent. Further messages wait until it is done, which is the back-pressure on
     /// clients.
     pub(super) batch: Option<Box<Batch>>,
@@ -60,19 +60,19 @@ pub(super) struct Publisher {
     pub(super) chainable_clients: Vec<u32>,
     /// The number of edits and deletions that this node has sent. It shows whether a line may have changed
     /// since it was looked up for an edit or a deletion.
-    pub(super) corrections: u32,
+    pub(super) corrections_sent: u32,
     /// The rooms in which texts share envelopes.
     text_batching_rooms: Vec<Room>,
     /// When a client of this node sent the latest message.
-    latest_sent: Option<Instant>,
+    last_sent_at: Option<Instant>,
     /// Keeps invitations to private rooms out of public ones. All clients share it: a script may start one
     /// for each line.
-    invitations: Collector,
+    invitation_guard: Collector,
     /// Keeps *recovery codes*, the secrets that make their holders owners of a private room, out of public
     /// rooms and out of the chat of private ones.
-    codes: CodeGuard,
+    code_guard: CodeGuard,
     /// The texts of `--publish`, which wait until the first room has a neighbour.
-    first_texts: Vec<String>,
+    configured_texts: Vec<String>,
 }
 
 /// This node's *run* in a room: the sequence of lines that it numbers from 0.
@@ -140,11 +140,11 @@ pub(super) struct Batch {
 pub(super) struct Outgoing {
     pub(super) body: Body,
     /// How many of the client's messages the envelope carries.
-    pub(super) count: usize,
+    pub(super) line_count: usize,
     /// The sealed form of `body`, which is kept from one try to the next.
     pub(super) sealed: SealedMessage,
     /// When the envelope stops waiting.
-    pub(super) give_up: Instant,
+    pub(super) give_up_at: Instant,
 }
 
 /// The bytes of a message as they are published, with the timestamp and the header that they contain.
@@ -197,6 +197,33 @@ impl OwnRun {
             latest_time: Timestamp::default(),
         }
     }
+
+    /// Records the timestamp `time` of the next envelope, and begins a new run with that envelope if the
+    /// current run cannot continue. `has_lines` is set if the envelope has a user's message, and not one of
+    /// the node itself.
+    fn begin_anew_if_needed(
+        &mut self,
+        time: Timestamp,
+        has_lines: bool,
+        endings: &mut Endings,
+        steady: Steady,
+        now: Instant,
+    ) {
+        // A run begins with the first envelope, and again with the first line. A reader that was there before
+        // that line thus knows that it should get the whole run.
+        let is_first_envelope = self.place.run == 0;
+        let is_first_line = has_lines && self.place.number == 0;
+        // Timestamps must rise within a run, so a clock that was set back begins a new run.
+        let is_clock_set_back = time < self.latest_time;
+        // A run also ends before its numbers could overflow. An envelope has fewer than `TEXT_BYTES` lines.
+        let may_overflow = self.place.after(TEXT_BYTES as u32).number == u32::MAX;
+        self.latest_time = time;
+        if is_first_envelope || is_first_line || is_clock_set_back || may_overflow {
+            endings.end(self.place, steady);
+            self.place = SequenceNumber { run: time.bits(), number: 0 };
+            self.began = now;
+        }
+    }
 }
 
 impl Publisher {
@@ -204,15 +231,15 @@ impl Publisher {
         Publisher {
             key: key.clone(),
             card: Vec::new(),
-            plain: settings.plain.then(|| Signer::new(key)),
+            plain_signer: settings.plain.then(|| Signer::new(key)),
             batch: None,
             chainable_clients: Vec::new(),
-            corrections: 0,
+            corrections_sent: 0,
             text_batching_rooms: settings.batch_texts.to_vec(),
-            latest_sent: None,
-            invitations: Collector::default(),
-            codes: CodeGuard::default(),
-            first_texts: settings.publish.to_vec(),
+            last_sent_at: None,
+            invitation_guard: Collector::default(),
+            code_guard: CodeGuard::default(),
+            configured_texts: settings.publish.to_vec(),
         }
     }
 
@@ -222,7 +249,7 @@ impl Publisher {
 
     /// Whether rooms have bare text instead of envelopes.
     fn is_plain(&self) -> bool {
-        self.plain.is_some()
+        self.plain_signer.is_some()
     }
 
     /// Returns the body of the message by which this node announces that it is online.
@@ -230,31 +257,33 @@ impl Publisher {
         Body::Here(addrs.to_vec(), self.card.clone())
     }
 
-    pub(super) fn take_first_texts(&mut self) -> Vec<String> {
-        std::mem::take(&mut self.first_texts)
+    pub(super) fn take_configured_texts(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.configured_texts)
     }
 
     /// Returns when the waiting envelope has its last try, or `now` if the next envelope is to be sealed.
     /// Returns `None` if no message waits.
     pub(super) fn next_timeout(&self, now: Instant) -> Option<Instant> {
-        self.batch.as_ref().map(|batch| batch.outgoing.as_ref().map_or(now, |outgoing| outgoing.give_up))
+        self.batch.as_ref().map(|batch| batch.outgoing.as_ref().map_or(now, |outgoing| outgoing.give_up_at))
     }
 
     /// Records that a message of a client was just sent.
     pub(super) fn on_sent(&mut self, now: Instant) {
-        self.latest_sent = Some(now);
+        self.last_sent_at = Some(now);
     }
 
     /// Whether a client's message was sent a moment ago, and may still be on its way.
     pub(super) fn has_just_sent(&self, now: Instant) -> bool {
-        self.latest_sent.is_some_and(|sent| now < sent + DELIVERY)
+        self.last_sent_at.is_some_and(|sent| now < sent + DELIVERY)
     }
 
     /// Checks a single message. Unlike `find_codes`, this does not detect a recovery code that is split over
     /// lines.
     pub(super) fn check(&mut self, target: &Target<'_>, content: &Content) -> Result<(), Refusal> {
         let bytes = bytes_to_search(content, target.privacy().is_private(target.room));
-        if features::PRIVATE.is_built && CodeGuard::has_code(bytes, &target.privacy().keys.code_heads()) {
+        if features::PRIVATE.is_built
+            && CodeGuard::has_code(bytes, &target.privacy().private_rooms.code_heads())
+        {
             return Err(Refusal::RecoveryCode);
         }
         self.check_except_codes(target, content)
@@ -274,13 +303,25 @@ impl Publisher {
             _ => Channel::Chat(target.room.clone()),
         };
         let lines: Vec<_> = lines.iter().map(|line| bytes_to_search(&line.0, is_private)).collect();
-        self.codes.refused(channel, &lines, &target.privacy().keys.code_heads(), stops_at_first, target.now)
+        self.code_guard.refused(
+            channel,
+            &lines,
+            &target.privacy().private_rooms.code_heads(),
+            stops_at_first,
+            target.now,
+        )
     }
 
     /// Whether a direct message has to be refused, because it contains a recovery code or a part of one.
     pub(super) fn refuses_direct(&mut self, text: &str, privacy: &Privacy, now: Instant) -> bool {
-        let refused =
-            self.codes.refused(Channel::Direct, &[text.as_bytes()], &privacy.keys.code_heads(), true, now);
+        let stops_at_first = true;
+        let refused = self.code_guard.refused(
+            Channel::Direct,
+            &[text.as_bytes()],
+            &privacy.private_rooms.code_heads(),
+            stops_at_first,
+            now,
+        );
         !refused.is_empty()
     }
 
@@ -298,7 +339,7 @@ impl Publisher {
         if size > TEXT_BYTES {
             return Err(Refusal::TooLong(size));
         }
-        if self.plain.is_some() && !matches!(content, Content::Text(_)) {
+        if self.plain_signer.is_some() && !matches!(content, Content::Text(_)) {
             return Err(Refusal::TextOnly);
         }
         if let Some(leaf) = target.membership.leaf(target.room) {
@@ -318,13 +359,14 @@ impl Publisher {
     /// carries. `is_linked` is set if the lines reply to or correct another line, and so are sent one by one.
     pub(super) fn pack(&self, target: &Target<'_>, lines: &VecDeque<Line>, is_linked: bool) -> (Body, usize) {
         let first = &lines[0].0;
-        let is_batched = lines.len() > 1
-            && !is_linked
-            && (!first.is_chat() || !self.is_plain() && self.text_batching_rooms.contains(target.room))
-            // A reader with warren 0.2 loses lines that arrive faster than it takes them. While such a member
-            // is there, each line gets its own envelope. Checking a signature for each line then slows that
-            // member's node down enough for its reader.
-            && !target.state.members().has_older_version(target.now);
+        // Values share an envelope in any room, and chat only in the rooms that are configured for that.
+        let may_share_envelope =
+            || !first.is_chat() || (!self.is_plain() && self.text_batching_rooms.contains(target.room));
+        // A reader with warren 0.2 loses lines that arrive faster than it takes them. While such a member is
+        // there, each line gets its own envelope. Checking a signature for each line then slows that member's
+        // node down enough for its reader.
+        let has_old_member = || target.state.members().has_older_version(target.now);
+        let is_batched = lines.len() > 1 && !is_linked && may_share_envelope() && !has_old_member();
         if is_batched
             && let Some((content, count)) =
                 Content::batch_of(&mut lines.iter().map(|line| &line.0), limits::BATCH_LINES)
@@ -337,7 +379,7 @@ impl Publisher {
     /// In a public room, refuses a text that has an invitation to a private room, or a part of one.
     pub(super) fn check_secret(&mut self, target: &Target<'_>, text: &str) -> Result<(), SendError> {
         let is_secret = !target.privacy().is_private(target.room)
-            && self.invitations.feed(text, false, target.now).is_some();
+            && self.invitation_guard.feed(text, false, target.now).is_some();
         if is_secret { Err(SendError::Secret) } else { Ok(()) }
     }
 
@@ -363,21 +405,9 @@ impl Publisher {
         } = target;
         let Some(topic) = membership.privacy().topic(room) else { return Ok(None) };
         let time = clock.tick();
-        // A run begins with the first envelope, and again with the first line (`is_said`: a user's message,
-        // not one of the node itself). A reader that was there before that line thus knows that it should get
-        // the whole run.
-        let is_first = run.place.run == 0 || run.place.number == 0 && body.is_said();
-        // Timestamps must rise within a run, so a clock that was set back begins a new run.
-        let is_set_back = time < run.latest_time;
-        run.latest_time = time;
-        // A run also ends before its numbers could overflow. An envelope has fewer than `TEXT_BYTES` lines.
-        if is_first || is_set_back || run.place.after(TEXT_BYTES as u32).number == u32::MAX {
-            endings.end(run.place, *steady);
-            run.place = SequenceNumber { run: time.bits(), number: 0 };
-            run.began = *now;
-        }
-        let dated = if body.is_said() { clock.header_of_message(time) } else { clock.header(time) };
-        let mut header = Header { is_broker: membership.is_broker(room), place: run.place, ..dated };
+        run.begin_anew_if_needed(time, body.is_said(), endings, *steady, *now);
+        let clock_header = if body.is_said() { clock.header_of_message(time) } else { clock.header(time) };
+        let mut header = Header { is_broker: membership.is_broker(room), place: run.place, ..clock_header };
         write_varints(&mut header.taken, taken_ms);
         // An announcement (`Here`) also reports on this node. A retained value, for which `retained` returns
         // the hash of its subject instead of 0, gets a version.
@@ -395,17 +425,22 @@ impl Publisher {
         // The run's ID is the timestamp of its beginning, so a receiver can compute the run's age from the
         // timestamps. The age is sent only if that would be off by more than `RUN_AGE_ERROR`. It is at least
         // 1, like `pause` below, since 0 means "not stated".
-        if !Timestamp::before_run(run.place.run).ahead(run_age).is_near(time, limits::RUN_AGE_ERROR) {
+        let time_by_run_age = Timestamp::before_run(run.place.run).ahead(run_age);
+        if !time_by_run_age.is_near(time, limits::RUN_AGE_ERROR) {
             header.run_age = millis(run_age).max(1).cast_unsigned();
         }
+        // An envelope without lines says how long ago the run's last line was written.
         if body.is_said() {
             run.last_line_at = *now;
         } else if run.place.number > 0 {
             header.pause = millis(now.saturating_duration_since(run.last_line_at)).max(1).cast_unsigned();
         }
+        // The first line of a run, and each envelope without lines, says how the earlier runs have ended.
         if run.place.number == 0 || !body.is_said() {
             header.endings = endings.encode(room, *steady);
         }
+        // A reply refers to another line. A correction also carries that line's new version, which the
+        // closure signs and encrypts as an envelope of its own.
         if features::HAS_EDITING
             && let Some(draft) = draft
         {
@@ -415,7 +450,7 @@ impl Publisher {
             })?;
         }
         let data = match body {
-            Body::Said(Content::Text(text)) if self.plain.is_some() => text.as_bytes().to_vec(),
+            Body::Said(Content::Text(text)) if self.plain_signer.is_some() => text.as_bytes().to_vec(),
             _ => envelope::seal_at(&self.key, &topic, target.membership.nick(), (time, &header), body)?,
         };
         Ok(Some(SealedMessage { data: target.encrypt(body, time, data)?, time, header }))
@@ -445,9 +480,9 @@ impl Publisher {
     /// exceed.
     pub(super) fn reseal_if_outdated(&self, target: &mut Target<'_>, mut outgoing: Outgoing) -> Outgoing {
         // Only retained values have a version. It is 0 in all other messages.
-        if (1..=target.version_to_exceed.0).contains(&outgoing.sealed.header.version.0)
-            && let Ok(Some(sealed)) = self.seal(target, &outgoing.body, None)
-        {
+        let version = outgoing.sealed.header.version.0;
+        let is_outdated = version != 0 && version <= target.version_to_exceed.0;
+        if is_outdated && let Ok(Some(sealed)) = self.seal(target, &outgoing.body, None) {
             outgoing.sealed = sealed;
         }
         outgoing
@@ -481,7 +516,7 @@ impl Publisher {
         }
         // `warren-check private` looks for the topic.
         logs::trace!("publishes to {name}");
-        let id = match &mut self.plain {
+        let id = match &mut self.plain_signer {
             None => {
                 let raw = RawMessage { data, topic: name.as_str().as_bytes(), ..RawMessage::default() };
                 cx.mesh.publish(topic, &raw, now).map_err(|error| target.publish_error(error))?
@@ -522,7 +557,7 @@ impl Target<'_> {
 
     /// Encrypts a message if the room is private.
     fn encrypt(&self, body: &Body, time: Timestamp, data: Vec<u8>) -> Result<Vec<u8>, SendError> {
-        match self.privacy().keys.get(self.room) {
+        match self.privacy().private_rooms.get(self.room) {
             Some(access) => {
                 access.seal(time, body.is_said(), data).map_err(|e| SendError::Private(e.to_string()))
             }
@@ -534,19 +569,19 @@ impl Target<'_> {
     fn may_publish(&self, body: &Body, mesh: &Router) -> Result<(TopicId, Room), SendError> {
         let Target { room, state, .. } = self;
         let privacy = self.privacy();
-        let topic = state.topic().zip(privacy.topic(room)).ok_or(SendError::NoPeers)?;
+        let (topic, wire_name) = state.topic().zip(privacy.topic(room)).ok_or(SendError::NoPeers)?;
         if !privacy.is_confidential(room) {
-            return Ok(topic);
+            return Ok((topic, wire_name));
         }
         // An owner may have changed the key while this node was away.
-        let is_confirmed = privacy.keys.is_confirmed(room);
+        let is_confirmed = privacy.private_rooms.is_confirmed(room);
         // A line needs a neighbour that has proven to be a member, not just a subscriber. A *keeper*, which
         // stores a private room's messages but cannot read them, gives no such proof, so a room with a keeper
         // is exempt.
-        let has_keeper = || privacy.keys.get(room).is_some_and(Access::has_keeper);
+        let has_keeper = || privacy.private_rooms.get(room).is_some_and(Access::has_keeper);
         if is_confirmed && (!body.is_said() || state.receiving_neighbours() > 0 || has_keeper()) {
-            Ok(topic)
-        } else if mesh.receivers(topic.0).next().is_some() {
+            Ok((topic, wire_name))
+        } else if mesh.receivers(topic).next().is_some() {
             // The subscribers may prove in a moment that they are members.
             Err(SendError::Away)
         } else {

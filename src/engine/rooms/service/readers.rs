@@ -49,7 +49,7 @@ pub(super) struct Readers {
     backlogs: FlatMap<Room, Backlog>,
     /// Until when some followers of a room wait for the first comparison of histories with a neighbour (a
     /// connected member). A *follower* is a reader with a cursor, from which it can resume.
-    pauses: FlatMap<Room, Instant>,
+    paused_until: FlatMap<Room, Instant>,
 }
 
 impl Readers {
@@ -64,26 +64,29 @@ impl Readers {
         cx: &mut Context<'_>,
     ) {
         let post = &mut appended.post;
-        let is_ending = shared.log.logged(room).is_some_and(|state| state.is_ending);
+        let is_leaving = shared.log.logged(room).is_some_and(|state| state.is_leaving);
 
         present(room, post, shared);
-        if appended.gap > 0 || post.message.is_some() && !post.is_earlier() {
+        // The collected earlier messages are shown before a live message or a gap, to keep the order.
+        let is_live_message = post.message.is_some() && !post.is_earlier();
+        if appended.gap > 0 || is_live_message {
             self.show_backlog(room, shared);
         }
         if appended.gap > 0 {
-            report_gap(room, post, appended.gap, is_ending, shared, cx);
+            report_gap(room, post, appended.gap, is_leaving, shared, cx);
         }
         // The author has crashed while this node listened, so the last lines before the crash may be lost.
         if post.is_cut && appended.was_listening {
             // A gap of 0 lines has an unknown size.
-            report_gap(room, post, 0, is_ending, shared, cx);
+            report_gap(room, post, 0, is_leaving, shared, cx);
         }
         let now = shared.clocks.time();
         match &post.message {
             Some(message) if post.is_earlier() => self.backlog(room).push(message, now),
             Some(_) if !post.is_own() => {
-                cx.stats.delivered =
-                    cx.stats.delivered.wrapping_add(if post.is_of_series() { 1 } else { post.lines })
+                // An envelope of a *series*, the numbered messages of an MQTT server, counts as one.
+                let count = if post.is_of_series() { 1 } else { post.lines };
+                cx.stats.delivered = cx.stats.delivered.wrapping_add(count);
             }
             _ => {}
         }
@@ -96,7 +99,7 @@ impl Readers {
         shared
             .membership
             .event_bus()
-            .each_reader(&mut |feeds, queue| delivery.offer_to(feeds, queue, is_ending));
+            .each_reader(&mut |feeds, queue| delivery.offer_to(feeds, queue, is_leaving));
     }
 
     /// Puts the new version of an edited or deleted line into the pages and the backlog that wait to be
@@ -138,7 +141,9 @@ impl Readers {
         let own_earlier_position = cursor
             .latest(author_of(&shared.membership.local()))
             .filter(|read| read.next.run != own_run(&room) && !start_point.is_native);
-        let may_be_overtaken = own_earlier_position.is_some() || was_visited && state.order.ledger.len() > 0;
+        let has_lines_from_visit = was_visited && state.order.ledger.len() > 0;
+        let may_be_overtaken = own_earlier_position.is_some() || has_lines_from_visit;
+        let may_yet_fetch = !state.order.is_settled() && shared.log.history().is_on();
         let mut walk = wants_retained.then(Walk::default);
         if let Some(walk) = &mut walk {
             walk.begin(shared.log.history().serial);
@@ -154,9 +159,9 @@ impl Readers {
                 let gap = Event::Gap { room: room.clone(), peer, nick, count: 0, is_of_leaf: false };
                 feed.first_gap = Some(Box::new(gap));
             }
-        } else if is_behind && may_be_overtaken && !state.order.is_settled() && shared.log.history().is_on() {
+        } else if is_behind && may_be_overtaken && may_yet_fetch {
             feed.is_paused = true;
-            self.pauses.get_or_insert(room.clone(), shared.clocks.now() + HISTORY_FIRST);
+            self.paused_until.get_or_insert(room.clone(), shared.clocks.now() + HISTORY_FIRST);
         }
         shared.membership.event_bus().follow(client, feed);
         shared.log.hurry_commit();
@@ -165,7 +170,7 @@ impl Readers {
 
     pub(super) fn on_left(&mut self, room: &Room) {
         self.backlogs.remove(room);
-        self.pauses.remove(room);
+        self.paused_until.remove(room);
     }
 
     /// Shows the backlogs that are complete, lifts the pauses that are over, and gives more entries to the
@@ -178,7 +183,7 @@ impl Readers {
                 self.show_backlog(room, shared);
             }
         }
-        self.pauses.retain(|room, until| {
+        self.paused_until.retain(|room, until| {
             if schedule.is_fetching(room) {
                 *until = now + limits::ORDER_SETTLE;
             }
@@ -194,15 +199,17 @@ impl Readers {
 
     /// Returns when [`Self::poll`] has something to do, unless a reader wakes the node earlier.
     pub(super) fn next_timeout(&self, shared: &Shared) -> Option<Instant> {
-        let behind = shared
+        // A reader may wait while a room catches up, which is reconsidered at two fixed times after the join.
+        let catching_up = shared
             .membership
             .room_names()
             .iter()
             .filter_map(|room| shared.log.logged(room))
             .filter(|state| !state.has_caught_up);
-        let ends = behind
-            .flat_map(|state| [HISTORY_FIRST, limits::ORDER_MAX_WAIT].map(|time| state.joined_at + time));
-        self.pauses.values().copied().chain(ends.filter(|end| *end > shared.clocks.now())).min()
+        let deadlines = catching_up
+            .flat_map(|state| [HISTORY_FIRST, limits::ORDER_MAX_WAIT].map(|wait| state.joined_at + wait));
+        let future_deadlines = deadlines.filter(|deadline| *deadline > shared.clocks.now());
+        self.paused_until.values().copied().chain(future_deadlines).min()
     }
 
     /// Handles the latest messages that the disk has of a room that was just joined. The messages before the
@@ -215,8 +222,9 @@ impl Readers {
         end: u64,
         shared: &mut Shared,
     ) {
-        let is_match =
-            |entry: &Entry| entry.is_chat() == is_chat && entry.offset.is_some_and(|offset| offset.0 < end);
+        let is_match = |entry: &Entry| {
+            entry.is_chat() == is_chat && entry.offset.is_some_and(|(offset, _)| offset < end)
+        };
         for entry in found.entries.into_iter().rev().filter(is_match) {
             self.add_to_backlog(room, &entry, shared);
             // The names of the latest authors are looked up in memory.
@@ -226,7 +234,8 @@ impl Readers {
 
     /// Adds a stored message to the backlog, unless the message has expired.
     fn add_to_backlog(&mut self, room: &Room, entry: &Entry, shared: &Shared) {
-        let Some(mut post) = decode_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier)
+        let Some(mut post) =
+            decode_post(&shared.membership.privacy().private_rooms, room, entry, Origin::Earlier)
         else {
             return;
         };
@@ -260,13 +269,13 @@ impl Readers {
 }
 
 /// Reports that `count` lines before a post are lost, unless the post's author has no name to show.
-/// `is_ending` is set if this node is leaving the room.
-fn report_gap(room: &Room, post: &Post, count: u32, is_ending: bool, shared: &Shared, cx: &mut Context<'_>) {
+/// `is_leaving` is set if this node is leaving the room.
+fn report_gap(room: &Room, post: &Post, count: u32, is_leaving: bool, shared: &Shared, cx: &mut Context<'_>) {
     if post.nick.is_none() {
         return;
     }
     let peer = post.author;
-    let why = if is_ending { "this node leaves" } else { "no neighbour has them" };
+    let why = if is_leaving { "this node leaves" } else { "no neighbour has them" };
     match count {
         0 => logs::info!("{peer} has crashed, and its last messages in '{room}' may be lost"),
         _ => logs::info!("{count} messages of {peer} in '{room}' did not arrive: {why}"),

@@ -46,7 +46,7 @@ pub(super) struct Fetch {
 
 /// Stores a valid fetched message, and gives its post to the ordering stage, which holds a line until its
 /// author's earlier lines have arrived. Returns whether the message is new.
-pub(super) fn post_recovered(
+pub(super) fn accept_recovered(
     room: &Room,
     mut post: Post,
     entry: Entry,
@@ -68,21 +68,21 @@ pub(super) fn post_recovered(
     // claim any age for a replay, so the age needs support. Either the author's timestamp fits this node's
     // clock. Or the age is exact, and the author itself has sent the line or one of its live posts confirms
     // the age (`vouches_for`).
-    if is_young(0) && is_only_late(&post, since_join, now, shared)
-        || post.written.is_exact
-            && is_young(exchange_duration)
-            && (is_from_author || state.order.vouches_for(&post))
-    {
+    let is_young_by_timestamp = is_young(0) && is_only_late(&post, since_join, now, shared);
+    let is_age_supported = || is_from_author || state.order.vouches_for(&post);
+    let is_young_by_age = || post.written.is_exact && is_young(exchange_duration) && is_age_supported();
+    if is_young_by_timestamp || is_young_by_age() {
         post.origin = Origin::Recovered;
     }
     let is_stored = shared.log.store_post(room, &post, entry, &shared.clocks);
     if is_stored {
         logs::trace!("missed {bytes} bytes");
     }
-    if is_stored && !was_shown {
+    let is_new = is_stored && !was_shown;
+    if is_new {
         cx.metrics.recalled(Recall::Recovered);
     }
-    shared.post(room, post, is_stored && !was_shown, cx);
+    shared.push_post(room, post, is_new, cx);
     is_stored
 }
 
@@ -107,16 +107,16 @@ pub(super) fn accept_version(
     let time = message.time();
     let header = message.header();
     let has_arrived_before = shared.log.has_received_before(room, &message, &id);
-    if !message.may_have_versions()
-        || !has_arrived_before && header.revision() == 0
-        || shared.log.history().is_message(room, time, &id)
-        || shared.membership.moderation().denies(&author)
-        || !shared.membership.privacy().admitted(
-            room,
-            &author,
-            admission.as_ref(),
-            header.permission_time(time),
-        )
+    // An unedited line that is new to this node is an ordinary message, and no version of anything.
+    let is_new_original = !has_arrived_before && header.revision() == 0;
+    if !message.may_have_versions() || is_new_original {
+        return None;
+    }
+    let is_stored = shared.log.history().is_message(room, time, &id);
+    if is_stored || shared.membership.moderation().denies(&author) {
+        return None;
+    }
+    if !shared.membership.privacy().admitted(room, &author, admission.as_ref(), header.permission_time(time))
     {
         return None;
     }
@@ -136,10 +136,11 @@ pub(super) fn accept_version(
     if has_arrived_before {
         return Some(());
     }
+    // No version of the line has arrived before, so readers get this one as the line itself.
     let is_within_rate = author == shared.membership.local()
         || shared.membership.moderation_mut().admit_within_rate(&author, 1, shared.clocks.now());
     if is_within_rate {
-        post_recovered(room, post, entry, Fetch::default(), shared, cx);
+        accept_recovered(room, post, entry, Fetch::default(), shared, cx);
     }
     Some(())
 }

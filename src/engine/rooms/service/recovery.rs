@@ -17,7 +17,7 @@ use async_channel::{Receiver, Sender};
 use libp2p::PeerId;
 
 pub(super) use self::supply::{run_errand, supply};
-use super::{Context, intake::Received, shared::Shared};
+use super::{Context, intake::Fetched, shared::Shared};
 use crate::{
     base::{
         features,
@@ -72,14 +72,15 @@ struct WithheldExchange {
 pub(super) struct Recovery {
     withheld: Vec<WithheldExchange>,
     /// The exchanges whose envelopes are yet to be validated, the oldest first.
-    received: VecDeque<Received>,
+    unvalidated: VecDeque<Fetched>,
     /// The channel on which the tasks of exchanges send *errands*, which are requests for data from the log.
     /// Each task has at most one errand open.
-    errands: (Sender<DataRequest>, Receiver<DataRequest>),
+    errand_sender: Sender<DataRequest>,
+    errand_receiver: Receiver<DataRequest>,
     /// The errand that has woken the node.
     waking_errand: Option<DataRequest>,
     /// When the next regular comparison with a random neighbour is due.
-    next_comparison: Instant,
+    next_comparison_at: Instant,
     /// The count of sent and delivered messages when a regular comparison was last due. While the count stays
     /// the same, most comparisons are skipped.
     last_message_count: u32,
@@ -88,21 +89,23 @@ pub(super) struct Recovery {
     /// When the latest neighbour arrived.
     last_neighbour_at: Instant,
     /// For each room, the earliest time at which new messages lead to another comparison with all neighbours.
-    next_sweeps: FlatMap<Room, Instant>,
+    earliest_sweeps: FlatMap<Room, Instant>,
 }
 
 impl Recovery {
     pub(super) fn new(now: Instant) -> Self {
+        let (errand_sender, errand_receiver) = async_channel::unbounded();
         Recovery {
             withheld: Vec::new(),
-            received: VecDeque::new(),
-            errands: async_channel::unbounded(),
+            unvalidated: VecDeque::new(),
+            errand_sender,
+            errand_receiver,
             waking_errand: None,
-            next_comparison: now + HISTORY_INTERVAL,
+            next_comparison_at: now + HISTORY_INTERVAL,
             last_message_count: 0,
             idle_rounds: 0,
             last_neighbour_at: now,
-            next_sweeps: FlatMap::default(),
+            earliest_sweeps: FlatMap::default(),
         }
     }
 
@@ -119,10 +122,14 @@ impl Recovery {
     ) {
         self.last_neighbour_at = now;
         if shared.log.history().is_on() {
-            let wait = if shared.membership.local() > peer { Duration::ZERO } else { HISTORY_SECOND };
+            let goes_first = shared.membership.local() > peer;
+            let mut wait = if goes_first { Duration::ZERO } else { HISTORY_SECOND };
+            if is_spare {
+                wait += SURPLUS_NEIGHBOUR_DELAY;
+            }
             let mut sweep = Sweep::ALL;
-            let wait = if is_spare { wait + SURPLUS_NEIGHBOUR_DELAY } else { wait };
             sweep.requested_at = is_spare.then_some(now);
+            // `delay` is a random jitter.
             shared.exchanges.sweep(room, peer, now + wait + delay(), sweep);
         }
     }
@@ -136,8 +143,9 @@ impl Recovery {
                 continue;
             };
             if members.neighbours() > ROOM_LINKS {
-                // `true`: with this many neighbours the peer is a spare one, so the comparison can wait.
-                self.on_neighbour(room, peer, true, now, shared);
+                // With this many neighbours, the comparison can wait.
+                let is_spare = true;
+                self.on_neighbour(room, peer, is_spare, now, shared);
             } else {
                 shared.exchanges.request(room, peer, now);
             }
@@ -145,17 +153,17 @@ impl Recovery {
     }
 
     pub(super) fn on_left(&mut self, room: &Room, shared: &mut Shared) {
-        self.next_sweeps.remove(room);
+        self.earliest_sweeps.remove(room);
         shared.exchanges.on_left(room);
     }
 
     /// Waits until the task of an exchange sends an *errand*, which is a request for data of the log.
     pub(super) async fn errand_arrived(&mut self) {
-        self.waking_errand = self.errands.1.recv().await.ok();
+        self.waking_errand = self.errand_receiver.recv().await.ok();
     }
 
     pub(super) fn next_errand(&mut self) -> Option<DataRequest> {
-        self.waking_errand.take().or_else(|| self.errands.1.try_recv().ok())
+        self.waking_errand.take().or_else(|| self.errand_receiver.try_recv().ok())
     }
 
     /// Returns when an exchange, a validation or the regular comparison is due.
@@ -163,20 +171,22 @@ impl Recovery {
         if !shared.log.history().is_on() {
             return None;
         }
-        let received = (!self.received.is_empty() && !shared.log.is_disk_behind()).then_some(now);
-        let exchanges =
-            if self.received.len() < HISTORY_RECEIVED { shared.exchanges.next_timeout() } else { None };
-        let released = self.withheld.iter().any(|call| !is_withheld(&call.room, shared)).then_some(now);
-        received.into_iter().chain(exchanges).chain(released).chain([self.next_comparison]).min()
+        let validation = (!self.unvalidated.is_empty() && !shared.log.is_disk_behind()).then_some(now);
+        // No further exchange begins while too many wait for validation.
+        let exchange =
+            if self.unvalidated.len() < HISTORY_RECEIVED { shared.exchanges.next_timeout() } else { None };
+        let release =
+            self.withheld.iter().any(|exchange| !is_withheld(&exchange.room, shared)).then_some(now);
+        validation.into_iter().chain(exchange).chain(release).chain([self.next_comparison_at]).min()
     }
 
     /// Expires messages and compares each room with some neighbour, if that is due.
     pub(super) fn poll_regular(&mut self, stats: &Stats, shared: &mut Shared) {
         let now = shared.clocks.now();
-        if now < self.next_comparison {
+        if now < self.next_comparison_at {
             return;
         }
-        self.next_comparison = now + HISTORY_INTERVAL;
+        self.next_comparison_at = now + HISTORY_INTERVAL;
         shared.log.expire(&shared.clocks);
         if self.count_round_and_decide(stats.sent.wrapping_add(stats.delivered), now) {
             for (room, members) in shared.membership.iter() {
@@ -199,16 +209,18 @@ impl Recovery {
 
     /// Drops the waiting exchanges of a peer whose last connection has closed.
     pub(super) fn on_lost(&mut self, peer: &PeerId) {
-        self.withheld.retain(|call| call.peer != *peer);
+        self.withheld.retain(|exchange| exchange.peer != *peer);
     }
 
     /// Begins the exchanges that are due, and answers those that no longer have to wait.
     pub(super) fn begin_exchanges(&mut self, shared: &mut Shared, cx: &mut Context<'_>) {
-        while let Some(index) = self.withheld.iter().position(|call| !is_withheld(&call.room, shared)) {
-            let call = self.withheld.remove(index);
-            self.on_exchange(call.greeting.into_inner(), |_| true, shared, cx);
+        while let Some(index) = self.withheld.iter().position(|exchange| !is_withheld(&exchange.room, shared))
+        {
+            let exchange = self.withheld.remove(index);
+            // The peer is still connected, or `on_lost` would have dropped its exchange.
+            self.on_exchange(exchange.greeting.into_inner(), |_| true, shared, cx);
         }
-        while self.received.len() < HISTORY_RECEIVED
+        while self.unvalidated.len() < HISTORY_RECEIVED
             && let Some((room, peer)) = shared.exchanges.next_due(shared.clocks.now())
         {
             let is_peer_in_room = shared.membership.joined().get(&room).is_some_and(|state| {
@@ -221,38 +233,20 @@ impl Recovery {
                 shared.exchanges.schedule.postpone(&room, peer, shared.clocks.now() + WITHHELD_RETRY);
                 continue;
             }
-            let Sweep { from, needed, terms, halvings, has_pushed: only_fetches, is_optional, .. } =
-                shared.exchanges.schedule.sweep(&room, peer);
-            // Each halving halves how much one exchange compares.
-            let halvings = halvings.max(if shared.log.is_low_on_memory() { LOW_MEMORY_HALVINGS } else { 0 });
+            let sweep = shared.exchanges.schedule.sweep(&room, peer);
             // An optional sweep only passes on messages that gossip was still spreading. It is skipped if the
             // peer has them by now.
-            if is_optional
+            if sweep.is_optional
                 && let Some(topic) = shared.membership.subscription(&room)
                 && !cx.mesh.take_unconfirmed(&peer, topic)
             {
                 shared.exchanges.on_gone(&room, &peer);
                 continue;
             }
-            // The *terms* say how much history a side can keep. The neighbour's are `None` until it has
-            // answered, and `Some(None)` if it runs warren 0.2, which has no terms.
-            let own = own_terms(&room, shared);
-            let terms = match terms {
-                None => Some(own),
-                Some(theirs) => theirs.map(|terms| terms.and(own)),
-            };
-            let window = Window {
-                from,
-                until: Timestamp::END,
-                needed,
-                terms,
-                halvings,
-                only_fetches,
-                ..Window::default()
-            };
+            let window = next_window(&room, &sweep, shared);
             // A reduced window also bounds what is fetched. The window limits only this node's own messages,
             // and the neighbour may have as many bytes again that this node lacks.
-            let max_bytes = if halvings > 0 { window.step() } else { usize::MAX };
+            let max_bytes = if window.halvings > 0 { window.step() } else { usize::MAX };
             if is_peer_in_room
                 && let Some(offer) =
                     self.offer(&room, &peer, window, shared.membership.pass(&room, &peer), shared)
@@ -275,6 +269,8 @@ impl Recovery {
         shared: &mut Shared,
         cx: &mut Context<'_>,
     ) -> Option<Ended> {
+        // A peer that begins an exchange sends a greeting, which this node answers with an *offer*: its own
+        // side of the exchange. Without an offer, the peer is refused.
         let mut offer = None;
         if let StreamEvent::Done(ExchangeResult::Greeted(caller, hello, _)) = &event
             && is_connected(&caller.peer)
@@ -292,13 +288,17 @@ impl Recovery {
     }
 
     /// Keeps a peer's exchange unanswered until [`is_withheld`] no longer holds.
-    fn withhold(&mut self, call: WithheldExchange, shared: &mut Shared) {
+    fn withhold(&mut self, exchange: WithheldExchange, shared: &mut Shared) {
         // The peer has proved that it has the same key. The first such proof starts a bounded wait, after
         // which the key counts as confirmed.
-        shared.membership.privacy_mut().keys.on_other_proof(&call.room, shared.clocks.now());
-        self.withheld.retain(|other| other.peer != call.peer || other.room != call.room);
+        shared
+            .membership
+            .privacy_mut()
+            .private_rooms
+            .on_key_proven_elsewhere(&exchange.room, shared.clocks.now());
+        self.withheld.retain(|other| other.peer != exchange.peer || other.room != exchange.room);
         if self.withheld.len() < MAX_WITHHELD_EXCHANGES {
-            self.withheld.push(call);
+            self.withheld.push(exchange);
         }
     }
 
@@ -312,7 +312,7 @@ impl Recovery {
         shared: &Shared,
         cx: &mut Context<'_>,
     ) -> Option<(Room, Offer, Link)> {
-        if self.received.len() >= HISTORY_RECEIVED {
+        if self.unvalidated.len() >= HISTORY_RECEIVED {
             return None;
         }
         cx.metrics.recalled(Recall::Answered);
@@ -320,13 +320,13 @@ impl Recovery {
         let mut offer = self.offer(&room, peer, window, pass, shared)?;
         offer.own.window.terms = window.terms.map(|_| own_terms(&room, shared));
         // A browser that is a member (a member page) sends no terms, and compares by time alone. After a long
-        // absence it needs old chat, so a room that keeps its chat for ever offers all of it. With `true`,
-        // `max_age` returns the limit for chat.
+        // absence it needs old chat, so a room that keeps its chat for ever offers all of it.
+        let is_chat = true;
         if features::HISTORY.is_built
             && window.terms.is_none()
-            && shared.log.max_age(&room, true) == Duration::MAX
+            && shared.log.max_age(&room, is_chat) == Duration::MAX
         {
-            offer.since = shared.log.logged(&room)?.since(shared.clocks.time(), shared.clocks.now());
+            offer.since = shared.log.logged(&room)?.wanted_since(shared.clocks.time(), shared.clocks.now());
         }
         let link = self.link(&room, peer, usize::MAX, shared);
         Some((room, offer, link))
@@ -345,7 +345,7 @@ impl Recovery {
         let state = shared.log.logged(room)?;
         let history = shared.log.history();
         let time = shared.clocks.time();
-        let mut since = history.since(time).max(state.since(time, shared.clocks.now()));
+        let mut since = history.since(time).max(state.wanted_since(time, shared.clocks.now()));
         // Members with warren 0.4 ignore budgets when they compare unnumbered messages. The offer leaves out
         // the period that this history has dropped for lack of space, or they would send those messages
         // again.
@@ -376,59 +376,64 @@ impl Recovery {
     /// unknown subset. The values are then compared only just after a neighbour has arrived, or each exchange
     /// would send the difference again.
     fn compares_retained(&self, room: &Room, window: &Window, now: Instant, shared: &Shared) -> bool {
+        if window.terms.is_some() {
+            return true;
+        }
+        let is_first_window = window.from == Timestamp::default();
         let has_few_values = shared.log.history().retained(room).len() <= RETAINED_SUBJECTS;
-        window.terms.is_some()
-            || window.from == Timestamp::default()
-                && (has_few_values || now < self.last_neighbour_at + HISTORY_YOUNG)
+        let has_new_neighbour = now < self.last_neighbour_at + HISTORY_YOUNG;
+        is_first_window && (has_few_values || has_new_neighbour)
     }
 
     /// Queues the envelopes that an exchange has fetched, for their validation.
-    pub(super) fn queue_for_validation(&mut self, received: Received) {
-        let Ended { peer, room, envelopes, .. } = &received.ended;
+    pub(super) fn queue_for_validation(&mut self, fetched: Fetched) {
+        let Ended { peer, room, envelopes, .. } = &fetched.ended;
         logs::debug!("{peer} sends {} messages of '{room}' from before", envelopes.len());
-        self.received.push_back(received);
+        self.unvalidated.push_back(fetched);
     }
 
     /// Whether fetched envelopes wait for their validation.
     pub(super) fn has_unvalidated(&self) -> bool {
-        !self.received.is_empty()
+        !self.unvalidated.is_empty()
     }
 
     /// Returns the oldest exchange that waits for validation.
-    pub(super) fn oldest_unvalidated(&mut self) -> Option<&mut Received> {
-        self.received.front_mut()
+    pub(super) fn oldest_unvalidated(&mut self) -> Option<&mut Fetched> {
+        self.unvalidated.front_mut()
     }
 
     /// Removes the oldest exchange if all its envelopes are validated, or its room was left.
-    pub(super) fn take_validated(&mut self, shared: &Shared) -> Option<Received> {
-        self.received.pop_front_if(|received| {
-            received.is_done() || !shared.membership.joined().contains_key(&received.ended.room)
+    pub(super) fn take_validated(&mut self, shared: &Shared) -> Option<Fetched> {
+        self.unvalidated.pop_front_if(|fetched| {
+            fetched.is_done() || !shared.membership.joined().contains_key(&fetched.ended.room)
         })
     }
 
     /// Continues the sweep after a validated exchange. If the exchange brought new messages, also compares
     /// with the other neighbours, which may lack them too. Returns whether the neighbour was sent all that it
     /// wants, or `None` if the room was left.
-    pub(super) fn on_validated(&mut self, received: &Received, shared: &mut Shared) -> Option<bool> {
-        let &Received { ref ended, latest, has_news, is_spreading, .. } = received;
+    pub(super) fn on_validated(&mut self, fetched: &Fetched, shared: &mut Shared) -> Option<bool> {
+        let &Fetched { ref ended, latest, has_news, is_spreading, .. } = fetched;
         let room = &ended.room;
         let now = shared.clocks.now();
+        // If the exchange brought nothing new, the next one can continue after its latest timestamp.
         let latest_old = (!has_news).then_some(latest);
         let members = shared.membership.members(room)?;
         let has_sent_all_wanted = shared.log.record_exchange(ended, latest_old, &shared.clocks);
         let is_sweep_finished = shared.exchanges.schedule.on_ended(ended, latest_old, now);
         shared.log.with_ordering_stage(
             room,
-            |order| update_order(order, received, is_sweep_finished, now),
+            |order| update_order(order, fetched, is_sweep_finished, now),
             &shared.clocks,
         );
         if has_news {
             // These sweeps are at least `HISTORY_FIRST` apart, so that frequent new messages do not keep the
             // members comparing all the time. If the messages are so recent that gossip may still be
             // spreading them (`is_spreading`), the sweeps wait for that, and are optional.
-            let next = self.next_sweeps.get_or_insert(room.clone(), now);
-            let at = if is_spreading { now + limits::GOSSIP_SPREAD_TIME } else { now }.max(*next);
-            *next = at.max(now + HISTORY_FIRST);
+            let earliest = self.earliest_sweeps.get_or_insert(room.clone(), now);
+            let wanted_at = if is_spreading { now + limits::GOSSIP_SPREAD_TIME } else { now };
+            let at = wanted_at.max(*earliest);
+            *earliest = at.max(now + HISTORY_FIRST);
             let mut sweep = Sweep::since(ended.sweep.map_or(ended.window.from, |sweep| sweep.from));
             sweep.is_optional = is_spreading;
             for neighbour in members.iter_neighbours().filter(|neighbour| **neighbour != ended.peer) {
@@ -436,6 +441,30 @@ impl Recovery {
             }
         }
         Some(has_sent_all_wanted)
+    }
+}
+
+/// Returns the window that this node proposes for the next exchange of a sweep.
+fn next_window(room: &Room, sweep: &Sweep, shared: &Shared) -> Window {
+    // Each halving halves how much one exchange compares.
+    let min_halvings = if shared.log.is_low_on_memory() { LOW_MEMORY_HALVINGS } else { 0 };
+    // The *terms* say how much history a side can keep.
+    let own = own_terms(room, shared);
+    let terms = match sweep.terms {
+        // The neighbour has not answered yet.
+        None => Some(own),
+        // The neighbour runs warren 0.2, which has no terms.
+        Some(None) => None,
+        Some(Some(theirs)) => Some(theirs.and(own)),
+    };
+    Window {
+        from: sweep.from,
+        until: Timestamp::END,
+        needed: sweep.needed,
+        terms,
+        halvings: sweep.halvings.max(min_halvings),
+        only_fetches: sweep.has_pushed,
+        ..Window::default()
     }
 }
 
@@ -447,7 +476,8 @@ fn requested_room(peer: &PeerId, hello: &Hello, shared: &Shared) -> Option<(Room
     // name.
     let mut open =
         membership.joined().iter().filter(|(_, state)| state.topic().is_some()).map(|(room, _)| room);
-    let room = open.find(|room| membership.privacy().keys.topic(room).is_some_and(|name| name == topic))?;
+    let room =
+        open.find(|room| membership.privacy().private_rooms.topic(room).is_some_and(|name| name == topic))?;
     let pass = membership.pass(room, peer);
     pass.accepts(&hello.proof).then(|| (room.clone(), pass))
 }
@@ -463,7 +493,8 @@ fn is_withheld(room: &Room, shared: &Shared) -> bool {
 /// Runs the timers of a room's ordering stage, and asks neighbours for the lines that it misses.
 pub(super) fn poll_order(room: &Room, mesh: &Router, shared: &mut Shared) {
     let now = shared.clocks.now();
-    if shared.log.logged(room).and_then(|state| state.order.next_timeout()).is_none_or(|due| now < due) {
+    let due_at = shared.log.logged(room).and_then(|state| state.order.next_timeout());
+    if due_at.is_none_or(|due_at| now < due_at) {
         return;
     }
     let peers = shared
@@ -497,8 +528,10 @@ pub(super) fn has_just_caught_up(room: &Room, mesh: &Router, shared: &Shared) ->
     let schedule = &shared.exchanges.schedule;
     let has_receiver =
         || shared.membership.subscription(room).is_some_and(|topic| mesh.receivers(topic).next().is_some());
-    state.order.is_settled() && !schedule.has_work(room) && has_receiver()
-        || shared.clocks.now() >= state.joined_at + limits::ORDER_MAX_WAIT && !schedule.is_fetching(room)
+    // The ordering stage is *settled* once this node has compared its history with a neighbour's.
+    let has_fetched_all = state.order.is_settled() && !schedule.has_work(room) && has_receiver();
+    let has_waited_enough = shared.clocks.now() >= state.joined_at + limits::ORDER_MAX_WAIT;
+    has_fetched_all || (has_waited_enough && !schedule.is_fetching(room))
 }
 
 /// Schedules exchanges with the neighbours that the ordering stage wants to ask for missing lines.
@@ -517,8 +550,13 @@ fn ask_for_missing_lines(room: &Room, Question { peers, from, needed }: Question
 /// Makes the ordering stage stop waiting for a neighbour that cannot be asked.
 fn on_no_answer(room: &Room, peer: &PeerId, shared: &mut Shared) {
     let now = shared.clocks.now();
-    // `false`: this is no complete answer, so it does not show that the neighbour lacks the lines.
-    shared.log.with_ordering_stage(room, |order| order.on_answer(peer, now, false, now), &shared.clocks);
+    // This is no complete answer, so it does not show that the neighbour lacks the lines.
+    let is_complete = false;
+    shared.log.with_ordering_stage(
+        room,
+        |order| order.on_answer(peer, now, is_complete, now),
+        &shared.clocks,
+    );
 }
 
 /// Returns this node's limits for an exchange. The budget is capped at 1 GiB, as in `Window::decode`.
@@ -530,20 +568,24 @@ fn own_terms(room: &Room, shared: &Shared) -> Terms {
 
 /// Reports to the ordering stage how an exchange has ended. `is_sweep_finished` is set if the neighbour has
 /// nothing more to send.
-fn update_order(order: &mut Order, received: &Received, is_sweep_finished: bool, now: Instant) {
-    let &Received { ref ended, latest, has_news, .. } = received;
+fn update_order(order: &mut Order, fetched: &Fetched, is_sweep_finished: bool, now: Instant) {
+    let &Fetched { ref ended, latest, has_news, .. } = fetched;
     let is_complete = ended.result.is_ok() && !ended.is_cut() && !ended.window.is_fetching;
+    // Only an exchange that this node has begun belongs to a sweep.
+    let is_own_exchange = ended.sweep.is_some();
     // An exchange that a peer begins must not prolong the wait for missing lines unless it brings something.
-    if ended.result.is_ok() && ended.sweep.is_some() || has_news {
+    if has_news || (is_own_exchange && ended.result.is_ok()) {
         order.on_exchanged(ended.window.is_fetching || has_news, now);
     }
     if is_complete {
         order.on_compared(ended.until, now);
-    } else if ended.has_more_lines() && ended.sweep.is_some() {
-        // A neighbour that sends lines unasked leaves out the unnumbered ones before them.
+    } else if ended.has_more_lines() && is_own_exchange {
+        // This needs an exchange of this node's own: a neighbour that sends lines unasked leaves out the
+        // unnumbered ones before them.
         order.on_fetched(latest, now);
     }
-    if is_sweep_finished && ended.sweep.is_some() {
+    if is_sweep_finished && is_own_exchange {
+        // The neighbour's greeting gives the reasons why it may get further lines later.
         if ended.window.is_fetching {
             order.on_fetching();
         }

@@ -133,8 +133,8 @@ impl RoomLog {
         entry.place = post.place;
         entry.lines = post.lines;
         self.look_up_run(room, post);
-        // This node's own correction of a line has come back from elsewhere. The line may then have *stray
-        // edits*, which its deletion has missed.
+        // This node's own correction of a line has come back from elsewhere: this node is its author, but has
+        // not just sent it (`is_own`). The line may then have *stray edits*, which its deletion has missed.
         if let Some(line) = post.message.as_ref().and_then(|message| message.corrects())
             && post.author == self.local
             && !post.is_own()
@@ -154,7 +154,9 @@ impl RoomLog {
     pub(super) fn push(&mut self, room: &Room, post: Post, is_new: bool, clocks: &Clocks) {
         // An unnumbered post counts only if it is new and has lines. Nothing shows whether a known one was
         // appended already.
-        let is_ignored = post.place.run == 0 && !(is_new && post.message.is_some());
+        let is_unnumbered = post.place.run == 0;
+        let has_new_lines = is_new && post.message.is_some();
+        let is_ignored = is_unnumbered && !has_new_lines;
         self.look_up_run(room, &post);
         if is_ignored {
             return;
@@ -201,7 +203,7 @@ impl RoomLog {
         }
         if appended.lost_offsets() > 0 || appended.unseen_until.is_some() {
             // The ledger has changed, so it has to be committed.
-            self.touch(room, clocks.now());
+            self.mark_ledger_changed(room, clocks.now());
         }
         let length = self.logged(room).map_or(0, |state| state.order.ledger.counts.length);
         let lines = if post.message.is_some() { post.lines } else { 0 };
@@ -212,7 +214,7 @@ impl RoomLog {
 
     /// Pushes a goodbye, which is a post without lines, for each earlier run whose end a post reports in
     /// `endings`. Ends that are known already are skipped.
-    pub(super) fn post_endings(&mut self, room: &Room, post: &Post, endings: &[u8], clocks: &Clocks) {
+    pub(super) fn push_goodbyes(&mut self, room: &Room, post: &Post, endings: &[u8], clocks: &Clocks) {
         if endings.is_empty() {
             return;
         }
@@ -222,7 +224,8 @@ impl RoomLog {
         }
         for goodbye in goodbyes {
             if self.rooms.get(room).is_some_and(|state| state.order.is_goodbye_pending(&goodbye)) {
-                self.push(room, goodbye, false, clocks);
+                let is_new = false;
+                self.push(room, goodbye, is_new, clocks);
             }
         }
     }
@@ -346,7 +349,8 @@ impl RoomLog {
         let key = (entry.time, entry.id);
         let now = clocks.now();
         let _entered = Account::History.enter();
-        if !self.history.is_on() || entry.place.run == 0 && clocks.is_future(entry.time) {
+        let is_unnumbered = entry.place.run == 0;
+        if !self.history.is_on() || (is_unnumbered && clocks.is_future(entry.time)) {
             return false;
         }
         entry.arrived = clocks.steady();
@@ -368,7 +372,8 @@ impl RoomLog {
             && let Some(state) = self.rooms.get_mut(room)
         {
             let offset = state.order.ledger.take_offsets(lines);
-            self.set_offset(room, key, (offset, Origin::Earlier), false, now);
+            let may_wait = false;
+            self.set_offset(room, key, (offset, Origin::Earlier), may_wait, now);
         }
         is_new || is_retained
     }
@@ -399,6 +404,8 @@ impl RoomLog {
             if is_retained {
                 store.archive.write(room, Write::Retain(entry.clone()), now);
             }
+            // `released` has the subjects whose values the history has dropped, which the disk then drops
+            // too.
             for (room, subject) in self.history.released.drain(..) {
                 store.archive.write(&room, Write::Release(subject), now);
             }
@@ -417,7 +424,8 @@ impl RoomLog {
     /// Forgets the messages of the authors that the settings deny.
     pub(super) fn deny(&mut self, authors: &[PeerId], privacy: &Privacy, now: Instant) {
         self.history.drop_data(|room: &Room, data: &[u8]| {
-            decode_stored(&privacy.keys, room, data).is_some_and(|message| authors.contains(&message.author))
+            decode_stored(&privacy.private_rooms, room, data)
+                .is_some_and(|message| authors.contains(&message.author))
         });
         if let Some(store) = self.store_mut() {
             store.deny(authors, now);
@@ -439,9 +447,11 @@ impl RoomLog {
 
     /// Reports evicted retained values as a fault, unless that was done a moment ago.
     pub(super) fn report_evictions(&mut self, now: Instant) {
-        if now >= self.next_eviction_report
-            && let count @ 1.. = std::mem::take(&mut self.history.evicted)
-        {
+        if now < self.next_eviction_report {
+            return;
+        }
+        let count = std::mem::take(&mut self.history.evicted);
+        if count > 0 {
             self.next_eviction_report = now + RETAINED_REPORT;
             let message = format!(
                 "{count} retained values were evicted to make room for later ones; raise --keep-bytes"
@@ -471,7 +481,8 @@ impl RoomLog {
     /// Keeps the ledgers within their bounds, and sets how much of the history's budget is reserved.
     pub(super) fn prune_ledgers(&mut self) {
         let RoomLog { history, store, rooms, .. } = self;
-        let mut runs = 0;
+        let mut surplus_runs = 0;
+        // The disk, unless it has failed.
         let mut archive = store
             .get_mut()
             .and_then(Option::as_mut)
@@ -483,13 +494,15 @@ impl RoomLog {
                 if let Some(archive) = &mut archive {
                     archive.flush(room, Some(&order.ledger));
                 }
-                let needed = &mut history.entries(room, Timestamp::default()).map(Entry::run);
-                let forgotten = order.ledger.prune(needed, archive.is_some());
+                // The ledger drops old runs from memory, but not those of which the history has entries.
+                // Without a disk, it then forgets them for good.
+                let needed_runs = &mut history.entries(room, Timestamp::default()).map(Entry::run);
+                let forgotten_until = order.ledger.prune(needed_runs, archive.is_some());
                 if archive.is_none() {
-                    order.listening.forgotten_until = order.listening.forgotten_until.max(forgotten);
+                    order.listening.forgotten_until = order.listening.forgotten_until.max(forgotten_until);
                 }
             }
-            runs += order.ledger.len().saturating_sub(RUNS);
+            surplus_runs += order.ledger.len().saturating_sub(RUNS);
         }
         // With a disk, the memory only caches messages, and the rest of the budget is reserved. Without one,
         // the runs beyond `RUNS` take their bytes from the budget.
@@ -497,7 +510,7 @@ impl RoomLog {
         history.reserved = if archive.is_some() {
             budget_bytes.saturating_sub(CACHE_BYTES)
         } else {
-            (runs * RUN_BYTES).min(budget_bytes / 2)
+            (surplus_runs * RUN_BYTES).min(budget_bytes / 2)
         };
     }
 

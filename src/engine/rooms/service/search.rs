@@ -58,8 +58,9 @@ pub(super) fn scan_page(
             && may_match(room, entry, &search.words, shared)
             && !shared.log.is_expired(room, entry, &shared.clocks)
         {
-            // The argument `true` includes attachments, since their file names are searched too.
-            let mut lines = lines_of(room, entry, &Earlier::Conversation, true, shared);
+            // The file names of attachments are searched too.
+            let has_attachments = true;
+            let mut lines = lines_of(room, entry, &Earlier::Conversation, has_attachments, shared);
             // Skip the latest lines of this entry if an earlier command has scanned them already.
             lines.truncate(lines.len().saturating_sub(next.lines as usize));
             while let Some(line) = lines.pop() {
@@ -79,11 +80,13 @@ pub(super) fn scan_page(
 /// which takes longer than all the rest.
 fn may_match(room: &Room, entry: &Entry, words: &Words, shared: &Shared) -> bool {
     let Some(data) = &entry.data else { return false };
-    let keys = &shared.membership.privacy().keys;
+    let private_rooms = &shared.membership.privacy().private_rooms;
     if words.is_empty() {
         true
-    } else if keys.has(room) {
-        keys.read(room, data, Source::Memory).is_ok_and(|opened| peek::has_words(&opened.envelope, words))
+    } else if private_rooms.has(room) {
+        private_rooms
+            .read(room, data, Source::Memory)
+            .is_ok_and(|opened| peek::has_words(&opened.envelope, words))
     } else {
         peek::has_words(data, words)
     }

@@ -3,6 +3,10 @@
 //! lines. `Sending` decides when a line is sent, waits or is refused. `Publisher` builds the *envelopes*, the
 //! signed messages that carry one or more lines. A *post* is an envelope on its way to this node's readers.
 //!
+//! The lines of one command form a *batch*, and only one batch is sent at a time. [`Sending::send_lines`]
+//! checks the lines and creates the batch. Each [`Sending::send_next_envelope`] then seals and publishes one
+//! envelope, or leaves it waiting for a later call. The client is answered when the batch is empty.
+//!
 //! To *seal* a message is to number and sign it, and in a private room to encrypt it. A *run* is the sequence
 //! of lines that this node has numbered from 0 in a room. A line is *queued* if it is accepted although no
 //! member receives it now, so that members fetch it from the history later.
@@ -125,6 +129,7 @@ impl Sending {
                 return reply_if_asked(answer, Err(refusal));
             }
         };
+        // A chained command is dropped if its lines would overtake unsent lines of the command before it.
         let is_dropped = mode.is_chained && !has_previous_finished;
         let mut refusal = None;
         if features::PRIVATE.is_built && !is_dropped {
@@ -178,7 +183,7 @@ impl Sending {
             refusal,
         };
         self.publisher.batch = Some(Box::new(batch));
-        self.retry(shared, cx);
+        self.send_next_envelope(shared, cx);
     }
 
     /// Removes the lines that contain parts of recovery codes, the secrets that make any node an owner of a
@@ -227,7 +232,7 @@ impl Sending {
 
     /// Tries to publish the next envelope of the waiting batch. Each call sends only one, so that other
     /// events have their turn.
-    pub(super) fn retry(&mut self, shared: &mut Shared, cx: &mut Context<'_>) {
+    pub(super) fn send_next_envelope(&mut self, shared: &mut Shared, cx: &mut Context<'_>) {
         if self.is_staging() {
             return;
         }
@@ -251,13 +256,15 @@ impl Sending {
             // The batch is finished. If it had a line of the outbox that was not sent, that line waits again.
             self.outbox.with(|outbox| outbox.cancel_current(shared.clocks.now()));
             let Batch { room, answer, ids, refusal, is_brief, .. } = *batch;
-            let is_empty = ids.is_empty();
-            let sent = Ok(Answer::SentLines { room, ids, refusal, is_brief });
-            return if is_empty {
-                reply_if_asked(answer, sent)
+            let has_sent_nothing = ids.is_empty();
+            let result = Ok(Answer::SentLines { room, ids, refusal, is_brief });
+            if has_sent_nothing {
+                reply_if_asked(answer, result);
             } else {
-                shared.log.answer_sent(answer, sent, &shared.clocks)
-            };
+                // The answer may have to wait until the disk has the lines.
+                shared.log.answer_sent(answer, result, &shared.clocks);
+            }
+            return;
         }
         self.publisher.batch = Some(batch);
     }
@@ -273,7 +280,7 @@ impl Sending {
         let Batch {
             room, client, is_queued, is_from_outbox, lines, draft, outgoing: waiting_envelope, ..
         } = batch;
-        let give_up = shared.clocks.now() + PUBLISH_PATIENCE;
+        let give_up_at = shared.clocks.now() + PUBLISH_PATIENCE;
         if lines.is_empty() {
             return Ok(());
         }
@@ -290,7 +297,7 @@ impl Sending {
                 let (body, count) = publisher.pack(&target, lines, draft.is_some());
                 let sealed = publisher.seal(&mut target, &body, draft.as_ref());
                 match sealed.map_err(|e| Refusal::Publish(e.to_string()))? {
-                    Some(sealed) => Outgoing { body, count, sealed, give_up },
+                    Some(sealed) => Outgoing { body, line_count: count, sealed, give_up_at },
                     None => return Err(shared.membership.privacy().why_closed(room)),
                 }
             }
@@ -298,7 +305,8 @@ impl Sending {
         // Wait for the neighbours to tell the version of a retained value, for an owner to admit this node,
         // or for a change of the key. After a change the envelope is sealed again, since a removed device has
         // the old key.
-        if may_resolve_soon && target.now < outgoing.give_up || target.privacy().keys.is_changing_key(room) {
+        let has_time_left = target.now < outgoing.give_up_at;
+        if (may_resolve_soon && has_time_left) || target.privacy().private_rooms.is_changing_key(room) {
             *waiting_envelope = Some(outgoing);
             return Ok(());
         }
@@ -318,30 +326,28 @@ impl Sending {
             // now: peers fetch them from the history, and put them in order.
             Err(error) if may_queue(room, &outgoing, *is_queued, &error, shared, cx) => {
                 shared.compare_room(room, shared.clocks.now() + limits::HISTORY_PACE);
-                // The outbox has a copy of its own lines.
-                queue(room, (*is_queued && !*is_from_outbox).then_some(*client), &outgoing, shared)
+                // The outbox has a copy of its own lines, so they need no tracking.
+                let queueing_client = (*is_queued && !*is_from_outbox).then_some(*client);
+                accept_as_queued(room, queueing_client, &outgoing, shared)
             }
-            Err(error) if may_wait(&error, batch.is_impatient) && shared.clocks.now() < outgoing.give_up => {
+            Err(error) if may_wait(&error, batch.is_impatient) && has_time_left => {
                 *waiting_envelope = Some(outgoing);
                 return Ok(());
             }
             // The message is of use at this node, and later members fetch it from the history.
             Err(SendError::NoPeers | SendError::Away) if is_wanted_here(*client, room, body, shared) => {
-                queue(room, None, &outgoing, shared)
+                accept_as_queued(room, None, &outgoing, shared)
             }
             Err(error) if batch.answer.is_some() => return Err(refusal_of(error, room)),
             Err(error) => {
-                let refusal = refusal_of(error, room);
                 // Only this envelope is refused: the next one may need no peer, or may not be a duplicate.
-                for (_, answer) in lines.drain(..outgoing.count) {
-                    reply_if_asked(answer, Err(refusal.clone()));
-                }
+                refuse_lines(lines, outgoing.line_count, &refusal_of(error, room));
                 return Ok(());
             }
         };
         self.on_handed_over(room, &outgoing.sealed, draft.as_ref(), shared, cx);
         self.on_sent(room, outgoing.body, &outgoing.sealed, (id, Origin::Client(*client)), shared, cx);
-        answer_sent_lines(batch, outgoing.count, id, shared);
+        answer_sent_lines(batch, outgoing.line_count, id, shared);
         Ok(())
     }
 
@@ -369,7 +375,7 @@ impl Sending {
     /// hangs does not stop the chat.
     fn awaits_outbox(&mut self, outgoing: &Outgoing, shared: &Shared) -> bool {
         self.outbox.get_mut().is_some_and(|outbox| !outbox.ensure_stored(&outgoing.sealed.data))
-            && shared.clocks.now() < outgoing.give_up
+            && shared.clocks.now() < outgoing.give_up_at
     }
 
     /// Records an accepted message of this node: the run moves past its numbers, the log stores it, and the
@@ -402,12 +408,13 @@ impl Sending {
         let entry = Entry::of(&envelope, &sealed.header, id, &sealed.data);
         let post = shared.clocks.live_post(envelope, &sealed.header, id, origin);
         shared.log.store_post(room, &post, entry, &shared.clocks);
-        // A node that only sends need not record that its run has begun, since a receiver confirms each of
-        // its lines.
-        if post.place.number == 0 && !shared.membership.visits().sends_only(room) {
-            self.endings.begin(room, &post, shared.log.stores_before_acknowledging());
-        }
-        if post.place.number == 0 {
+        let is_first_of_run = post.place.number == 0;
+        if is_first_of_run {
+            // A node that only sends need not record that its run has begun, since a receiver confirms each
+            // of its lines.
+            if !shared.membership.visits().sends_only(room) {
+                self.endings.begin(room, &post, shared.log.stores_before_acknowledging());
+            }
             // The IDs of this node's own runs can be out of order, too. So the log is told of the new run,
             // and of the goodbyes, which say where the earlier runs have ended.
             let goodbyes = endings::goodbyes(&post, &sealed.header.endings);
@@ -416,18 +423,18 @@ impl Sending {
         if let Some(run) = self.runs.get_mut(room) {
             run.place = post.place.after(post.lines);
             // A line that has waited for a slow peer can be sent after the goodbye that ends the run.
-            if shared.log.logged(room).is_some_and(|state| state.is_ending) {
+            if shared.log.logged(room).is_some_and(|state| state.is_leaving) {
                 self.endings.end(run.place, post.written.at);
             }
         }
         // A retained value that is written without a neighbour is noted for `repeat_lone`. `taken` is empty
         // unless the lines have come from a hub or a leaf.
         let is_alone = self.writers.is_alone(room) && sealed.header.taken.is_empty();
-        let seen = self.writers.version_to_exceed(room);
-        shared.log.track_lone_value(room, &post, is_alone, seen, &shared.clocks);
+        let version_to_exceed = self.writers.version_to_exceed(room);
+        shared.log.track_lone_value(room, &post, is_alone, version_to_exceed, &shared.clocks);
         expect_acknowledgement(room, &post, shared, cx);
-        // `true`: the post is new to this node.
-        shared.post(room, post, true, cx);
+        let is_new = true;
+        shared.push_post(room, post, is_new, cx);
     }
 
     /// Seals the waiting envelope again, because the room has a new key or another message has taken the
@@ -478,7 +485,7 @@ impl Sending {
     }
 
     /// Returns the run and the number of this node's next line in a room.
-    pub(super) fn place(&self, room: &Room) -> SequenceNumber {
+    pub(super) fn next_place(&self, room: &Room) -> SequenceNumber {
         self.runs.get(room).map_or_else(SequenceNumber::default, |run| run.place)
     }
 
@@ -489,8 +496,8 @@ impl Sending {
 
     /// Handles a neighbour's question or answer about the version of a retained value, if one has come.
     pub(super) fn on_inquiry(&mut self, shared: &mut Shared, cx: &mut Context<'_>) {
-        if self.writers.take_step(self.publisher.batch.as_ref().map(|batch| &batch.room), shared) {
-            self.retry(shared, cx);
+        if self.writers.handle_inquiry_event(self.publisher.batch.as_ref().map(|batch| &batch.room), shared) {
+            self.send_next_envelope(shared, cx);
         }
     }
 
@@ -518,7 +525,7 @@ impl Sending {
         if self.writers.expire(shared.clocks.now())
             || self.publisher.next_timeout(now).is_some_and(|due| due <= now)
         {
-            self.retry(shared, cx);
+            self.send_next_envelope(shared, cx);
         }
         self.poll_outbox(shared, cx);
     }
@@ -546,6 +553,13 @@ fn answer_sent_lines(batch: &mut Batch, count: usize, envelope: MessageId, share
     }
 }
 
+/// Removes the first `count` lines, and sends the refusal to each that has an answer channel of its own.
+fn refuse_lines(lines: &mut VecDeque<Line>, count: usize, refusal: &Refusal) {
+    for (_, answer) in lines.drain(..count) {
+        reply_if_asked(answer, Err(refusal.clone()));
+    }
+}
+
 /// Resolves the room for a client's messages, and checks that they can be queued if `mode` asks for that.
 fn admit_lines(room: Option<Room>, mode: SendMode, shared: &Shared) -> Result<Room, Refusal> {
     let room = shared.membership.resolve_room(room)?;
@@ -566,7 +580,7 @@ fn may_use_outbox(room: &Room, lines: &[Line], shared: &Shared) -> bool {
 
 /// Accepts an envelope although no neighbour gets it now, and returns its ID. `client` is the client that has
 /// asked for queueing.
-fn queue(
+fn accept_as_queued(
     room: &Room,
     client: Option<u32>,
     Outgoing { body, sealed, .. }: &Outgoing,
@@ -586,8 +600,9 @@ fn queue(
 /// only *visits* one while a client is connected.
 fn is_wanted_here(client: u32, room: &Room, body: &Body, shared: &Shared) -> bool {
     let is_visited = shared.membership.is_visited(room);
+    let is_retained = body.retained() != 0;
     shared.membership.event_bus().has_other_listener(client, room, is_visited)
-        || body.retained() != 0 && !is_visited
+        || (is_retained && !is_visited)
         || is_for_leaves(room, body, shared)
 }
 
@@ -605,12 +620,16 @@ fn is_for_leaves(room: &Room, body: &Body, shared: &Shared) -> bool {
 /// Whether a message that gossip has refused waits for another try: if the peers are busy, or if a member has
 /// just lost its connection and may be back soon (`Away`). An impatient client does not wait for that member.
 fn may_wait(error: &SendError, is_impatient: bool) -> bool {
-    matches!(error, SendError::Busy) || matches!(error, SendError::Away) && !is_impatient
+    match error {
+        SendError::Busy => true,
+        SendError::Away => !is_impatient,
+        _ => false,
+    }
 }
 
 /// Whether a message that gossip has refused is accepted anyway, for members to fetch from the history. Only
 /// queued lines and the numbered messages of an MQTT server (a *series*) qualify. If peers are merely busy,
-/// the message waits instead, until the topic has stalled or a queued line has waited until `give_up`.
+/// the message waits instead, until the topic has stalled or a queued line has waited until `give_up_at`.
 fn may_queue(
     room: &Room,
     outgoing: &Outgoing,
@@ -619,13 +638,19 @@ fn may_queue(
     shared: &Shared,
     cx: &Context<'_>,
 ) -> bool {
-    (is_queued || matches!(&outgoing.body, Body::Said(content) if content.is_of_series()))
-        && shared.membership.subscription(room).is_some_and(|topic| match error {
-            SendError::Busy => {
-                cx.mesh.is_stalled(topic) || is_queued && shared.clocks.now() >= outgoing.give_up
-            }
-            error => matches!(error, SendError::NoPeers | SendError::Away),
-        })
+    let is_of_series = matches!(&outgoing.body, Body::Said(content) if content.is_of_series());
+    if !is_queued && !is_of_series {
+        return false;
+    }
+    let Some(topic) = shared.membership.subscription(room) else { return false };
+    match error {
+        SendError::Busy => {
+            let has_waited_enough = is_queued && shared.clocks.now() >= outgoing.give_up_at;
+            cx.mesh.is_stalled(topic) || has_waited_enough
+        }
+        SendError::NoPeers | SendError::Away => true,
+        _ => false,
+    }
 }
 
 /// Makes gossip track the acknowledgements for a sent post. They matter only to a node that visits the room

@@ -41,7 +41,7 @@ pub(crate) struct Shared {
 impl Shared {
     /// Gives a valid post to the ordering stage, and acknowledges it. `is_new` is set if this node has not
     /// had the post before.
-    pub(super) fn post(&mut self, room: &Room, post: Post, is_new: bool, cx: &mut Context<'_>) {
+    pub(super) fn push_post(&mut self, room: &Room, post: Post, is_new: bool, cx: &mut Context<'_>) {
         let author = post.author;
         self.log.push(room, post, is_new, &self.clocks);
         self.acknowledge(room, &author, cx.mesh);
@@ -89,7 +89,8 @@ impl Shared {
         // The emptied post still goes to the ordering stage, so that its author's next message does not wait
         // for this one.
         if !self.membership.moderation().denies(&post.author) {
-            self.post(room, post, false, cx);
+            let is_new = false;
+            self.push_post(room, post, is_new, cx);
         }
     }
 
@@ -105,7 +106,7 @@ impl Shared {
     /// Compares a room with all neighbours from the beginning, because this node wants messages that it has
     /// skipped.
     pub(super) fn compare_from_start(&mut self, room: &Room) {
-        self.log.rewind(room, &self.clocks);
+        self.log.reset_checkpoints(room, &self.clocks);
         self.compare_room(room, self.clocks.now());
     }
 

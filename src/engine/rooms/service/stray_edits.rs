@@ -95,6 +95,7 @@ impl StrayEdits {
     /// collects them. At a line that is deleted, it queues a repeated deletion that lists the line's edits.
     fn on_message(&mut self, header: &Header, envelope: &Envelope) -> Option<()> {
         let search = self.search.as_mut()?;
+        // The *links* say which line a message corrects, or of which line it is a later version.
         let links = header.decode_links()?;
         if let (Some(line), Body::Said(content)) = (links.corrects, &envelope.body) {
             let is_edit = edited_text(content.text().0).is_some();
@@ -108,6 +109,7 @@ impl StrayEdits {
             search.edits.extract_if(.., |(edited_line, _)| edited_line.id == line.id).map(|(_, item)| item),
         );
         if links.revision == DELETED {
+            // One deletion lists at most `limits::EDITS` edits.
             for items in edits.chunks(limits::EDITS.into()) {
                 self.deletions.push(Change::repeated_deletion(line, envelope, header, &items.concat()));
             }
@@ -140,7 +142,8 @@ impl StrayEdits {
         shared: &mut Shared,
         cx: &mut Context<'_>,
     ) {
-        if !self.awaits_page && !self.has_work() && !sending.is_blocked(shared) {
+        let is_finished = !self.awaits_page && !self.has_work();
+        if is_finished && !sending.is_blocked(shared) {
             // The log stores the request for a search, so that it outlasts a crash. Clear that request.
             shared.log.on_stray_edits_searched();
         }

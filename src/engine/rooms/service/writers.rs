@@ -135,7 +135,7 @@ impl Writers {
 
     /// Handles a neighbour's question or answer, if one has come. `waiting` is the room of the messages that
     /// this node is trying to send. Returns whether an answer has come, so that sending is worth another try.
-    pub(super) fn take_step(&mut self, waiting: Option<&Room>, shared: &Shared) -> bool {
+    pub(super) fn handle_inquiry_event(&mut self, waiting: Option<&Room>, shared: &Shared) -> bool {
         match self.inquiries.step.get_mut().take() {
             Some(Step::Asked(caller, Question { room: topic, subject, proof }, stream)) => {
                 let room = shared.membership.room_names().iter().find(|room| {
@@ -170,22 +170,26 @@ impl Writers {
         // the room's messages without being able to read them. In a room with a keeper, any peer that
         // receives the room's topic counts.
         let has_peer = shared.membership.receiving_neighbours(room) > 0
-            || shared.membership.has_keeper(room) && has_receiver();
+            || (shared.membership.has_keeper(room) && has_receiver());
         let has_lost_peers = !has_peer && writer.connected_since.is_some();
         let now = shared.clocks.now();
-        writer.connected_since = has_peer.then(|| writer.connected_since.unwrap_or(now));
-        // The values count as fetched once this node has compared its history with a neighbour's
-        // (`is_settled`), and either no further comparison is running or planned, or `HISTORY_TIMEOUT` has
-        // passed. They stay so until the node is alone again.
-        writer.has_fetched_values = writer.connected_since.is_some_and(|connected_since| {
-            writer.has_fetched_values
-                || state.wants_history
-                    && shared.log.history().is_on()
-                    && state.order.is_settled()
-                    && (!shared.exchanges.schedule.has_work(room)
-                        || now >= connected_since + limits::HISTORY_TIMEOUT)
-        });
-        writer.has_fetched_values || has_lost_peers
+        if !has_peer {
+            writer.connected_since = None;
+            writer.has_fetched_values = false;
+            return has_lost_peers;
+        }
+        let connected_since = *writer.connected_since.get_or_insert(now);
+        // The values count as fetched once this node has compared its history with a neighbour's, and either
+        // no further comparison is running or planned, or `HISTORY_TIMEOUT` has passed. They stay so until
+        // the node is alone again.
+        if !writer.has_fetched_values {
+            let has_compared =
+                state.wants_history && shared.log.history().is_on() && state.order.is_settled();
+            let has_waited_enough = now >= connected_since + limits::HISTORY_TIMEOUT;
+            writer.has_fetched_values =
+                has_compared && (!shared.exchanges.schedule.has_work(room) || has_waited_enough);
+        }
+        writer.has_fetched_values
     }
 
     /// Gives up an inquiry whose time is over. Returns whether there was one.

@@ -23,31 +23,45 @@ use crate::{
 /// command is *stale*: too old to be sent to a leaf (see `leaf::COMMAND_LIFETIME`).
 const MIN_RECORDED_DELAY: Duration = Duration::from_secs(1);
 
+/// The hash of a subject's beginning, which selects the leaves that get the line.
+type Scope = u32;
+
+/// A position in the room's log.
+type Offset = u64;
+
+type SubjectHash = u64;
+
 /// The commands and the retained values of one room's log, by scope.
 #[derive(Default)]
 pub(super) struct Index {
     /// The ID of the log to which all *offsets* (positions in a log) here refer.
-    pub(super) log: u64,
+    pub(super) log_id: u64,
     /// The offset from which on `commands` is complete. Before this offset, the log has to be read entry by
     /// entry.
     complete_from: u64,
     /// The number of lines of each envelope with commands, by scope and first offset.
-    commands: BTreeMap<(u32, u64), u32>,
+    commands: BTreeMap<(Scope, Offset), u32>,
     /// The size in bytes of each *retained* value (the current one of its subject), by scope and hash of the
     /// subject. The history may have dropped some of these values.
-    values: BTreeMap<(u32, u64), u32>,
+    value_sizes: BTreeMap<(Scope, SubjectHash), u32>,
     /// The scope, offset and subject of each retained value that this node sends. A later value may have
     /// replaced it.
-    outgoing: BTreeSet<(u32, u64, u64)>,
-    /// The number of entries in `values` and `outgoing` after they were last pruned.
+    outgoing: BTreeSet<(Scope, Offset, SubjectHash)>,
+    /// The number of entries in `value_sizes` and `outgoing` after they were last pruned.
     size_after_pruning: usize,
-    /// For recent commands that reached the hub late, by offset: their time of arrival, and their delay.
-    delays: BTreeMap<u64, (Steady, Duration)>,
+    /// The recent commands that took long to reach the hub.
+    delays: BTreeMap<Offset, Delayed>,
+}
+
+/// A command that took long to reach the hub.
+struct Delayed {
+    arrived_at: Steady,
+    delay: Duration,
 }
 
 impl Index {
-    pub(super) fn new(log: u64, complete_from: u64) -> Self {
-        Index { log, complete_from, ..Index::default() }
+    pub(super) fn new(log_id: u64, complete_from: u64) -> Self {
+        Index { log_id, complete_from, ..Index::default() }
     }
 
     /// Adds an envelope with commands. A full index forgets the older half of the offsets that it covers.
@@ -61,10 +75,13 @@ impl Index {
 
     /// Returns the first offset at or after `offset` that may have a command of a scope.
     pub(super) fn next_command(&self, scope: u32, offset: u64) -> Option<u64> {
-        let before = self.commands.range((scope, 0)..=(scope, offset)).next_back();
-        if offset < self.complete_from
-            || before.is_some_and(|((_, first), lines)| first + u64::from(*lines) > offset)
-        {
+        // The index knows nothing of earlier offsets, so each of them may have a command.
+        if offset < self.complete_from {
+            return Some(offset);
+        }
+        // An envelope that begins at or before `offset` may reach beyond it.
+        let previous = self.commands.range((scope, 0)..=(scope, offset)).next_back();
+        if previous.is_some_and(|((_, first), lines)| first + u64::from(*lines) > offset) {
             return Some(offset);
         }
         self.commands.range((scope, offset)..=(scope, u64::MAX)).next().map(|((_, first), _)| *first)
@@ -74,18 +91,18 @@ impl Index {
     /// anyway.
     pub(super) fn add_delay(&mut self, offset: u64, delay: Duration, now: Steady) {
         while let Some(oldest) = self.delays.first_entry()
-            && now - oldest.get().0 >= millis(leaf::COMMAND_LIFETIME)
+            && now - oldest.get().arrived_at >= millis(leaf::COMMAND_LIFETIME)
         {
             oldest.remove();
         }
         if delay >= MIN_RECORDED_DELAY && self.delays.len() < limits::INDEXED_COMMANDS {
-            self.delays.insert(offset, (now, delay));
+            self.delays.insert(offset, Delayed { arrived_at: now, delay });
         }
     }
 
     /// Returns how late the command at an offset has reached the hub, or 0 if no delay is recorded.
     pub(super) fn delay_ms(&self, offset: u64) -> u64 {
-        self.delays.get(&offset).map_or(0, |(_, delay)| delay.as_millis() as u64)
+        self.delays.get(&offset).map_or(0, |delayed| delayed.delay.as_millis() as u64)
     }
 
     /// Forgets the values that the history has dropped or replaced, whenever their number has doubled.
@@ -93,16 +110,16 @@ impl Index {
     /// `offset_of` returns `None` for a subject without a retained value, and otherwise that value's offset
     /// if it has one.
     pub(super) fn prune(&mut self, offset_of: &dyn Fn(u64) -> Option<Option<u64>>) {
-        if self.values.len() + self.outgoing.len() > 2 * self.size_after_pruning {
-            self.values.retain(|(_, subject), _| offset_of(*subject).is_some());
+        if self.value_sizes.len() + self.outgoing.len() > 2 * self.size_after_pruning {
+            self.value_sizes.retain(|(_, subject), _| offset_of(*subject).is_some());
             self.outgoing.retain(|(_, offset, subject)| offset_of(*subject).flatten() == Some(*offset));
-            self.size_after_pruning = self.values.len() + self.outgoing.len();
+            self.size_after_pruning = self.value_sizes.len() + self.outgoing.len();
         }
     }
 
     /// Records a retained value. A value without bytes is a deletion.
     pub(super) fn add_value(&mut self, scope: u32, subject: u64, bytes: usize) {
-        self.values.insert((scope, subject), bytes as u32);
+        self.value_sizes.insert((scope, subject), bytes as u32);
     }
 
     /// Records the offset of a retained value that this node sends: as a hub to its leaves, or as a leaf to
@@ -117,7 +134,7 @@ impl Index {
         &self,
         scope: u32,
         offsets: Range<u64>,
-    ) -> impl Iterator<Item = (u64, u64)> {
+    ) -> impl Iterator<Item = (Offset, SubjectHash)> {
         let values =
             self.outgoing.range((scope, offsets.start, 0)..(scope, offsets.end.max(offsets.start), 0));
         values.map(|(_, offset, subject)| (*offset, *subject))
@@ -125,7 +142,7 @@ impl Index {
 
     /// Returns the subjects of a scope's retained values, each with its size in bytes.
     pub(super) fn values(&self, scope: u32) -> impl Iterator<Item = (u64, usize)> {
-        self.values
+        self.value_sizes
             .range((scope, 0)..=(scope, u64::MAX))
             .map(|((_, subject), bytes)| (*subject, *bytes as usize))
     }

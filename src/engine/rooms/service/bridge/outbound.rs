@@ -3,7 +3,12 @@
 //! the link is the *far end*, and a line for leaves is a *command*.
 //!
 //! `Rooms` passes each message that it appends to the log here, so that an index knows at which *offsets*, or
-//! positions in the log, each leaf has commands.
+//! positions in the log, each leaf has commands. The link then reads the log in steps. A step skips ahead to
+//! the far end's next command, or takes the entry there from a *page*, a part of the log that was queried
+//! before.
+//!
+//! A *retained* value is the current message of its subject. It outlasts the messages around it, and is sent
+//! even where the step skips. For lines that the history has lost, the far end gets a *gap*.
 
 use std::{collections::VecDeque, ops::Range};
 
@@ -45,7 +50,7 @@ pub(crate) struct Outbound {
 pub(crate) struct BridgePage {
     /// The ID of the log whose offsets these are. It is kept in the room's *ledger*, with the log's length
     /// and the *crossings*, which are this node's positions towards each far end.
-    log: u64,
+    log_id: u64,
     offsets: Range<u64>,
     entries: Vec<Entry>,
 }
@@ -70,7 +75,7 @@ impl Outbound {
             return None;
         }
         let index = self.indexes.get_or_insert(room.clone(), Index::default());
-        if index.log != ledger.id {
+        if index.log_id != ledger.id {
             *index = Index::new(ledger.id, offset);
             for post in shared.log.history().retained(room).filter_map(|entry| decode(room, entry, shared)) {
                 add_value(index, room, &post, shared);
@@ -105,18 +110,21 @@ impl Outbound {
             index.add_command(scope, offset, lines);
             let leaf_scope = (leaf::scope(subject) != leaf::ALL).then_some(scope);
             ledger.crossings.on_command(offset, leaf_scope, is_counted);
-            // An old retained value takes no offset of its own. Make the log reach beyond `offset` anyway, or
-            // a leaf could not report that it has passed the value.
+            // A retained value that was fetched without the messages around it does not lengthen the log.
+            // Make the log reach beyond `offset` anyway, or a leaf could not report that it has passed the
+            // value.
             ledger.counts.length = ledger.counts.length.max(offset + 1);
         };
         if lost > 0 {
             // Lost lines may have been for any leaf.
-            add_command(leaf::ALL, offset - u64::from(lost), lost, false);
+            let is_counted = false;
+            add_command(leaf::ALL, offset - u64::from(lost), lost, is_counted);
         }
         let mut has_command = false;
         if let Some(data) = post.message.as_ref().and_then(|message| message.content.data()) {
             for value in data.values().filter(|value| leaf::is_downward(value.subject)) {
-                add_command(value.subject, offset, post.lines, !data.is_retained && value.qos != 0);
+                let is_counted = !data.is_retained && value.qos != 0;
+                add_command(value.subject, offset, post.lines, is_counted);
                 has_command = true;
             }
             if has_command && !data.is_retained {
@@ -133,6 +141,7 @@ impl Outbound {
         if far.is_hub() {
             return Some(offset);
         }
+        // `due` is the offset of the leaf's first waiting command, or `None` if no command waits.
         let due = shared.log.logged(&far.room)?.order.ledger.crossings.get(far.peer)?.due?;
         let index = self.indexes.get(&far.room)?;
         far.scopes.iter().filter_map(|scope| index.next_command(*scope, offset.max(due))).min()
@@ -155,58 +164,76 @@ impl Outbound {
                 self.read_retained(far, offset..wanted, lines, shared).unwrap_or(wanted),
             );
         }
-        let log = self.indexes.get(&far.room).map(|index| index.log);
+        let log_id = self.indexes.get(&far.room).map(|index| index.log_id);
         let Some(page) =
-            self.page.as_ref().filter(|page| Some(page.log) == log && page.offsets.contains(&offset))
+            self.page.as_ref().filter(|page| Some(page.log_id) == log_id && page.offsets.contains(&offset))
         else {
             return Read::NeedsPage;
         };
+        // The first entry that ends after `offset`. It either contains `offset`, or follows a hole.
         let next = page.entries.get(page.entries.partition_point(|entry| entry.offsets().end <= offset));
         if let Some(entry) = next.filter(|entry| entry.offsets().start <= offset) {
-            let delay_ms =
-                self.indexes.get(&far.room).map_or(0, |index| index.delay_ms(entry.offsets().start));
-            let mut found = lines_of(far, entry, shared);
-            found.retain(|line| line.end > offset);
-            if let Some(end) = self.end_of_late_commands(far, entry, offsets.end, shared) {
-                // Late commands, which arrived after later messages of their author, are not sent. The leaf
-                // gets a *gap* instead, a report of lost lines. The hub's own late commands need no gap:
-                // either they were never acknowledged, or the gap for the hub's crash or restore stands for
-                // them.
-                let is_own = entry.author() == author_of(&shared.membership.local());
-                if !is_own && found.iter().any(BridgedLine::is_queued_command) {
-                    lines.push_back(BridgedLine::gap(0, end));
-                    return Read::ContinueAt(end);
-                }
-                found.retain(|line| line.is_retained);
-            }
-            for mut line in found {
-                line.age_ms += delay_ms;
-                // A hub drops a command with QoS 0 whose age is not exact. That is so after a restart, since
-                // nothing proves for how long the node was off.
-                if far.is_hub() || entry.said.is_exact || !line.is_perishable() {
-                    lines.push_back(line);
-                }
-            }
-            return Read::ContinueAt(entry.offsets().end);
+            return Read::ContinueAt(self.read_entry(far, entry, offsets, lines, shared));
         }
+
         // The page has no entry at `offset`. Send the retained values that remain in this hole, and gaps for
         // the rest.
-        let hole = offset..next.map_or(page.offsets.end, |entry| entry.offsets().start).min(offsets.end);
+        let hole_end = next.map_or(page.offsets.end, |entry| entry.offsets().start);
+        let hole = offset..hole_end.min(offsets.end);
         // A disk that is out of reach may still have the lines.
         if shared.log.is_disk_away() && Some(offset) < shared.log.stored_length(&far.room) {
             self.page = None;
             return Read::End;
         }
-        let end =
-            self.retained(far, hole.clone(), shared).first().map_or(hole.end, |entry| entry.offsets().start);
-        if end == offset {
+        // The gap reaches up to the first retained value in the hole.
+        let gap_end = self
+            .first_retained(far, hole.clone(), shared)
+            .first()
+            .map_or(hole.end, |entry| entry.offsets().start);
+        if gap_end == offset {
             return self.read_retained(far, hole, lines, shared).map_or(Read::End, Read::ContinueAt);
         }
         // At a hub, most of the missing lines were for other leaves. So the hub reports 0, which means an
         // unknown number.
-        let lost = if far.is_hub() { (end - offset).try_into().unwrap_or(u32::MAX) } else { 0 };
-        lines.push_back(BridgedLine::gap(lost, end));
-        Read::ContinueAt(end)
+        let lost = if far.is_hub() { (gap_end - offset).try_into().unwrap_or(u32::MAX) } else { 0 };
+        lines.push_back(BridgedLine::gap(lost, gap_end));
+        Read::ContinueAt(gap_end)
+    }
+
+    /// Adds the far end's lines of the entry that contains `offsets.start` to `lines`, from that offset on.
+    /// Returns the offset at which to continue.
+    fn read_entry(
+        &self,
+        far: &FarEnd,
+        entry: &Entry,
+        offsets: Range<u64>,
+        lines: &mut VecDeque<BridgedLine>,
+        shared: &Shared,
+    ) -> u64 {
+        let delay_ms = self.indexes.get(&far.room).map_or(0, |index| index.delay_ms(entry.offsets().start));
+        let mut entry_lines = lines_of(far, entry, shared);
+        entry_lines.retain(|line| line.end > offsets.start);
+        if let Some(late_end) = self.end_of_late_commands(far, entry, offsets.end, shared) {
+            // Late commands, which arrived after later messages of their author, are not sent. The leaf gets
+            // a gap instead. The hub's own late commands need no gap: either they were never acknowledged, or
+            // the gap for the hub's crash or restore stands for them.
+            let is_own = entry.author() == author_of(&shared.membership.local());
+            if !is_own && entry_lines.iter().any(BridgedLine::is_queued_command) {
+                lines.push_back(BridgedLine::gap(0, late_end));
+                return late_end;
+            }
+            entry_lines.retain(|line| line.is_retained);
+        }
+        for mut line in entry_lines {
+            line.age_ms += delay_ms;
+            // A hub drops a command with QoS 0 whose age is not exact. That is so after a restart, since
+            // nothing proves for how long the node was off.
+            let may_be_stale = !far.is_hub() && !entry.said.is_exact && line.is_perishable();
+            if !may_be_stale {
+                lines.push_back(line);
+            }
+        }
+        entry.offsets().end
     }
 
     /// If an entry is among late commands, returns how far a leaf can skip: to the end of those commands, to
@@ -215,13 +242,13 @@ impl Outbound {
         let Range { start, end } = entry.offsets();
         let late_end = shared.log.crossings(&far.room)?.late.as_ref()?.end_of_span(start)?;
         let rest = end..late_end.min(limit).max(end);
-        let retained = self.retained(far, rest.clone(), shared);
+        let retained = self.first_retained(far, rest.clone(), shared);
         Some(retained.first().map_or(rest.end, |entry| entry.offsets().start))
     }
 
     /// Returns the line of the retained value that ends at an offset, unless another value has replaced it.
     pub(super) fn retained_line(&self, far: &FarEnd, end: u64, shared: &Shared) -> Option<BridgedLine> {
-        let entries = self.retained(far, end.checked_sub(1)?..end, shared);
+        let entries = self.first_retained(far, end.checked_sub(1)?..end, shared);
         lines_of(far, entries.last()?, shared).pop()
     }
 
@@ -234,9 +261,11 @@ impl Outbound {
         lines: &mut VecDeque<BridgedLine>,
         shared: &Shared,
     ) -> Option<u64> {
-        let values = self.retained(far, offsets, shared);
+        let values = self.first_retained(far, offsets, shared);
         let (last, others) = values.split_last()?;
         let Range { start, end } = last.offsets();
+        // The values share one offset. Only the last may move the far end's position past it, or a link that
+        // breaks in between would lose the rest.
         for entry in others {
             lines.extend(
                 lines_of(far, entry, shared).into_iter().map(|line| BridgedLine { end: start, ..line }),
@@ -247,22 +276,23 @@ impl Outbound {
     }
 
     /// Returns the far end's retained values at the first of these offsets that has any. Several values share
-    /// an offset only if they are old ones, which take no offset of their own.
-    fn retained<'a>(&self, far: &FarEnd, offsets: Range<u64>, shared: &'a Shared) -> Vec<&'a Entry> {
+    /// an offset only if they were fetched without the messages around them.
+    fn first_retained<'a>(&self, far: &FarEnd, offsets: Range<u64>, shared: &'a Shared) -> Vec<&'a Entry> {
         let Some(index) = self.indexes.get(&far.room) else { return Vec::new() };
         let mut found: Vec<&Entry> = Vec::new();
         for scope in &far.scopes {
-            let mut present =
+            // The index may still list values that later ones have replaced.
+            let mut current_values =
                 index.outgoing_values(*scope, offsets.clone()).filter_map(|(offset, subject)| {
                     let entry = shared.log.history().retained_value(&far.room, subject)?;
                     (offset_of(entry) == Some(offset)).then_some(entry)
                 });
-            let Some(first) = present.next() else { continue };
+            let Some(first) = current_values.next() else { continue };
             found.push(first);
-            found.extend(present.take_while(|entry| offset_of(entry) == offset_of(first)));
+            found.extend(current_values.take_while(|entry| offset_of(entry) == offset_of(first)));
         }
-        let first = found.iter().map(|entry| entry.offsets().start).min();
-        found.retain(|entry| Some(entry.offsets().start) == first);
+        let first_offset = found.iter().map(|entry| entry.offsets().start).min();
+        found.retain(|entry| Some(entry.offsets().start) == first_offset);
         found
     }
 
@@ -273,7 +303,8 @@ impl Outbound {
         }
         let Some(state) = shared.log.logged(room) else { return false };
         let ledger = &state.order.ledger;
-        let page = BridgePage { log: ledger.id, offsets: offset..ledger.counts.length, entries: Vec::new() };
+        let page =
+            BridgePage { log_id: ledger.id, offsets: offset..ledger.counts.length, entries: Vec::new() };
         shared.log.query(room, Query::FromOffset(offset), Requester::Bridge(Box::new(page)));
         self.awaits_page = true;
         true
@@ -285,7 +316,10 @@ impl Outbound {
 
     /// Handles the log's answer to [`Self::request_page`].
     pub(crate) fn on_page(&mut self, mut page: BridgePage, found: Found) {
-        if let Some(last) = found.next.and(found.entries.last()) {
+        // If the log has more entries than the answer, the page covers only the offsets up to its last entry.
+        if found.next.is_some()
+            && let Some(last) = found.entries.last()
+        {
             page.offsets.end = last.offsets().end;
         }
         self.page = Some(BridgePage { entries: found.entries, ..page });
@@ -294,7 +328,7 @@ impl Outbound {
 }
 
 fn decode(room: &Room, entry: &Entry, shared: &Shared) -> Option<Post> {
-    decode_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier)
+    decode_post(&shared.membership.privacy().private_rooms, room, entry, Origin::Earlier)
 }
 
 /// Adds a post to the index, if it is a retained value.
@@ -311,9 +345,8 @@ fn add_value(index: &mut Index, room: &Room, post: &Post, shared: &Shared) {
     let is_leaf =
         shared.log.crossings(room).is_some_and(|crossings| crossings.get(LinkProgress::HUB).is_some());
     // A hub sends the subjects that are addressed to leaves (*downward*), and a leaf sends all others.
-    if leaf::is_downward(data.subject.as_str()) != is_leaf
-        && let Some(offset) = retained_entry(subject).and_then(offset_of)
-    {
+    let is_outgoing = leaf::is_downward(data.subject.as_str()) != is_leaf;
+    if is_outgoing && let Some(offset) = retained_entry(subject).and_then(offset_of) {
         index.add_outgoing_value(scope, offset, subject);
     }
 }
@@ -326,7 +359,8 @@ fn offset_of(entry: &Entry) -> Option<u64> {
 fn note_lateness(crossings: &mut Crossings, appended: &Appended, offset: u64) {
     let post = &appended.post;
     // Version 0.2 does not number its lines, so their order is not promised.
-    if appended.is_late && post.place.run != 0 {
+    let is_numbered = post.place.run != 0;
+    if appended.is_late && is_numbered {
         crossings.late.get_or_insert_default().on_late(offset, offset + u64::from(post.lines));
     } else if let Some(late) = &mut crossings.late {
         late.on_timely();
@@ -335,10 +369,11 @@ fn note_lateness(crossings: &mut Crossings, appended: &Appended, offset: u64) {
 
 /// Records how long a command with QoS 0 was on its way from its author to this hub.
 fn note_delay(index: &mut Index, room: &Room, post: &Post, offset: u64, shared: &Shared) {
-    let data = post.message.as_ref().and_then(|message| message.content.data());
-    if data.is_some_and(|data| data.values().any(|value| value.qos == 0 && leaf::is_downward(value.subject)))
-    {
+    let Some(data) = post.message.as_ref().and_then(|message| message.content.data()) else { return };
+    let has_qos_0_command = data.values().any(|value| value.qos == 0 && leaf::is_downward(value.subject));
+    if has_qos_0_command {
         let now = shared.clocks.steady();
+        // `age_of` includes the time on the way, which the post's own dating may lack.
         let delay = shared.log.age_of(room, post, &shared.clocks).saturating_sub(post.written.age(now));
         index.add_delay(offset, delay, now);
     }

@@ -29,15 +29,18 @@ use crate::{
 pub(crate) struct PrefixTracker {
     /// The rooms whose search waits for a page from the disk.
     awaiting_page: FlatSet<Room>,
-    /// The latest prefix and its key, since most messages have the prefix of the message before them.
-    cached_prefix: (String, u64),
+    /// The latest prefix, which is cached since most messages have the prefix of the message before them.
+    cached_prefix: String,
+    /// The key of `cached_prefix`.
+    cached_key: u64,
 }
 
 impl PrefixTracker {
     /// Begins to track the prefixes of a room, or continues an unfinished search.
     pub(super) fn track(&mut self, room: &Room, shared: &mut Shared) -> Option<()> {
         if used_prefixes(room, shared).is_none() {
-            // Old retained messages have no offsets of their own, so the search could miss them.
+            // A retained message that has outlasted the messages around it may have no offset of its own, so
+            // the search could miss it.
             let retained = self.keys_in(room, &mut shared.log.history().retained(room), shared);
             let ledger = shared.log.ledger_mut(room)?;
             let prefixes = ledger.crossings.prefixes.insert(UsedPrefixes::default());
@@ -57,11 +60,17 @@ impl PrefixTracker {
     pub(super) fn is_used(&mut self, room: &Room, name: &str, shared: &Shared) -> Option<bool> {
         let prefixes = used_prefixes(room, shared)?;
         let key = leaf::name_key(name);
+        if prefixes.contains(key) {
+            return Some(true);
+        }
         // A full set may have dropped prefixes, so the retained messages are then checked as well.
-        let is_used = prefixes.contains(key)
-            || prefixes.is_full()
-                && self.keys_in(room, &mut shared.log.history().retained(room), shared).contains(&key);
-        (is_used || prefixes.next_to_search().is_none()).then_some(is_used)
+        if prefixes.is_full()
+            && self.keys_in(room, &mut shared.log.history().retained(room), shared).contains(&key)
+        {
+            return Some(true);
+        }
+        let is_search_complete = prefixes.next_to_search().is_none();
+        is_search_complete.then_some(false)
     }
 
     /// Records the prefixes of a new post, if the room's prefixes are tracked.
@@ -89,7 +98,9 @@ impl PrefixTracker {
             for key in keys {
                 prefixes.add(key);
             }
-            prefixes.on_searched(found.next.and(found.entries.last()).map(|last| last.offsets().end));
+            // `found.next` is set if the log has more entries than this page.
+            let next_offset = found.next.and(found.entries.last()).map(|last| last.offsets().end);
+            prefixes.on_searched(next_offset);
             shared.log.schedule_ledger_commit(room, shared.clocks.now() + limits::BRIDGE_COMMIT_DELAY);
         }
         self.track(room, shared)
@@ -103,7 +114,7 @@ impl PrefixTracker {
         shared: &Shared,
     ) -> Vec<u64> {
         let mut keys = Vec::new();
-        let private = &shared.membership.privacy().keys;
+        let private = &shared.membership.privacy().private_rooms;
         for post in entries.filter_map(|entry| decode_post(private, room, entry, Origin::Earlier)) {
             keys.extend(prefixes_of(&post).map(|prefix| self.key_of(prefix)));
         }
@@ -111,10 +122,11 @@ impl PrefixTracker {
     }
 
     fn key_of(&mut self, prefix: &str) -> u64 {
-        if self.cached_prefix.0 != prefix {
-            self.cached_prefix = (prefix.into(), leaf::name_key(prefix));
+        if self.cached_prefix != prefix {
+            self.cached_prefix = prefix.into();
+            self.cached_key = leaf::name_key(prefix);
         }
-        self.cached_prefix.1
+        self.cached_key
     }
 }
 

@@ -31,12 +31,12 @@ pub(super) struct Handover {
     /// The numbers of the client's lines.
     span: Span,
     /// How many of the lines no receiver is known to have.
-    missing: u32,
+    unacknowledged_lines: u32,
     began: Instant,
     /// When lines were last acknowledged, or this node's messages were last seen queued for a slow link.
-    last_progress: Instant,
+    last_progress_at: Instant,
     /// When receivers were last asked to compare.
-    last_asked: Option<Instant>,
+    last_asked_at: Option<Instant>,
     /// Peers of an older version that have the lines, but may themselves be in the room only to send.
     candidates: Vec<Candidate>,
 }
@@ -65,33 +65,35 @@ impl Confirmations {
         let peer = ended.peer;
         let is_keeper = ended.window.terms.is_some_and(|terms| terms.is_keeper);
         // Only an exchange that this node has begun belongs to a *sweep*, a series of exchanges.
-        if ended.sweep.is_none() || cx.mesh.acknowledges(&peer) && !is_keeper {
+        let is_own_exchange = ended.sweep.is_some();
+        let sends_acknowledgements = cx.mesh.acknowledges(&peer) && !is_keeper;
+        if !is_own_exchange || sends_acknowledgements {
             return;
         }
         let is_match = |handover: &&mut Handover| {
             handover.confirmation.room == ended.room && handover.began <= ended.began
         };
         for handover in self.handovers.iter_mut().filter(is_match) {
-            // An arm that yields a value makes the peer a candidate. The value is whether it is known to be a
-            // visitor.
-            let is_visitor = match ended.result.as_ref().map_err(std::io::Error::kind) {
-                Ok(()) if !has_span(ended, handover.span) => continue,
+            match ended.result.as_ref().map_err(std::io::Error::kind) {
+                Ok(()) if !has_span(ended, handover.span) => {}
                 // A peer that wants retained values is more than a passing visitor.
                 Ok(()) if ended.wants_retained || is_keeper => {
-                    state.record_acknowledged(handover.span, cx.mesh);
-                    continue;
+                    state.record_acknowledged(handover.span, cx.mesh)
                 }
-                Ok(()) => true,
+                Ok(()) => {
+                    let is_visitor = true;
+                    handover.add_candidate(peer, is_visitor, shared.clocks.now());
+                }
                 // The peer has no history, or is too busy to compare. But it has read the request, which was
                 // sent after the lines.
                 Err(ErrorKind::Unsupported | ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset)
                     if state.members().is_neighbour(&peer) && !cx.mesh.has_own_unsent() =>
                 {
-                    false
+                    let is_visitor = false;
+                    handover.add_candidate(peer, is_visitor, shared.clocks.now());
                 }
-                Err(_) => continue,
-            };
-            handover.add_candidate(peer, is_visitor, shared.clocks.now());
+                Err(_) => {}
+            }
         }
     }
 
@@ -113,7 +115,7 @@ impl Confirmations {
             && let Some(state) = shared.membership.joined().get(room)
         {
             // Count all lines of this node's current run, from number 0, as acknowledged.
-            let next_number = sending.place(room);
+            let next_number = sending.next_place(room);
             state.record_acknowledged(
                 Span { first: next_number.before(next_number.number), lines: next_number.number },
                 cx.mesh,
@@ -131,17 +133,20 @@ impl Confirmations {
         }
         for mut handover in std::mem::take(&mut self.handovers) {
             let should_wait = poll_handover(&mut handover, shared, cx);
-            let Handover { confirmation: Confirmation { room, answer, .. }, span, missing, .. } = &handover;
-            // A node that now stays in the room needs no handover, since members can fetch the lines later.
-            if *missing == 0
-                || shared.membership.joined().contains_key(room) && !shared.membership.is_visited(room)
-            {
+            let Handover {
+                confirmation: Confirmation { room, answer, .. }, span, unacknowledged_lines, ..
+            } = &handover;
+            // A node that stays in the room by now needs no handover, since members can fetch the lines
+            // later.
+            let is_staying =
+                shared.membership.joined().contains_key(room) && !shared.membership.is_visited(room);
+            if *unacknowledged_lines == 0 || is_staying {
                 self.confirmations.push(handover.confirmation);
             } else if should_wait {
                 self.handovers.push(handover);
             } else {
                 let why = format!(
-                    "{missing} of {} messages may be lost: no member that stays in '{room}' or reads it has confirmed \
+                    "{unacknowledged_lines} of {} messages may be lost: no member that stays in '{room}' or reads it has confirmed \
                      them; send them again",
                     span.lines
                 );
@@ -159,27 +164,32 @@ fn poll_handover(handover: &mut Handover, shared: &mut Shared, cx: &mut Context<
     let Some(topic) = state.topic() else { return false };
     let receivers: Vec<PeerId> = cx.mesh.receivers(topic).copied().collect();
     handover.candidates.retain(|candidate| {
-        receivers.contains(&candidate.peer)
-            && !(candidate.is_visitor && state.members().has_spoken(&candidate.peer))
+        let only_sends = candidate.is_visitor && state.members().has_spoken(&candidate.peer);
+        receivers.contains(&candidate.peer) && !only_sends
     });
     if handover.candidates.iter().any(|candidate| candidate.counts_from <= now) {
         state.record_acknowledged(handover.span, cx.mesh);
     }
-    let missing = cx.mesh.acknowledged(topic).map_or(handover.missing, |spans| spans.missing(handover.span));
-    let has_progressed = missing < handover.missing;
-    handover.missing = missing;
+    let before = handover.unacknowledged_lines;
+    if let Some(acknowledged) = cx.mesh.acknowledged(topic) {
+        handover.unacknowledged_lines = acknowledged.missing(handover.span);
+    }
+    let has_progressed = handover.unacknowledged_lines < before;
     if has_progressed || cx.mesh.has_own_unsent() {
-        handover.last_progress = now;
-    } else if handover.last_asked.is_none_or(|last_asked| now >= last_asked + limits::CONFIRM_RETRY_INTERVAL)
+        handover.last_progress_at = now;
+    } else if handover
+        .last_asked_at
+        .is_none_or(|last_asked_at| now >= last_asked_at + limits::CONFIRM_RETRY_INTERVAL)
     {
-        handover.last_asked = Some(now);
+        handover.last_asked_at = Some(now);
         for peer in &receivers {
             let sends_no_acknowledgements = !cx.mesh.acknowledges(peer);
             if sends_no_acknowledgements && !shared.log.history().is_on() {
                 // Without a history this node has no question that the peer understands.
-                handover.add_candidate(*peer, false, now);
+                let is_visitor = false;
+                handover.add_candidate(*peer, is_visitor, now);
             } else if sends_no_acknowledgements
-                || now >= handover.last_progress + limits::CONFIRM_RETRY_INTERVAL
+                || now >= handover.last_progress_at + limits::CONFIRM_RETRY_INTERVAL
             {
                 shared.exchanges.sweep(
                     room,
@@ -193,7 +203,7 @@ fn poll_handover(handover: &mut Handover, shared: &mut Shared, cx: &mut Context<
     // An older receiver shows no progress while it reads what a slow link has buffered.
     let has_older_receiver = receivers.iter().any(|peer| !cx.mesh.acknowledges(peer));
     let patience = if has_older_receiver { DELIVERY } else { limits::CONFIRM_PATIENCE };
-    now < (handover.last_progress + patience).min(handover.began + limits::CONFIRM_PATIENCE_MOST)
+    now < (handover.last_progress_at + patience).min(handover.began + limits::CONFIRM_PATIENCE_MOST)
 }
 
 impl Handover {
@@ -201,10 +211,10 @@ impl Handover {
         Handover {
             confirmation,
             span,
-            missing: span.lines,
+            unacknowledged_lines: span.lines,
             began: now,
-            last_progress: now,
-            last_asked: None,
+            last_progress_at: now,
+            last_asked_at: None,
             candidates: Vec::new(),
         }
     }

@@ -1,6 +1,6 @@
 //! Validates the messages that an *exchange*, a comparison of histories, has fetched from a neighbour, and
-//! gives the new ones to the log. `Rooms` calls `take_fetched` for one message at a time, so that a large
-//! history does not block the node.
+//! gives the new ones to the log. `Rooms` calls `validate_next_fetched` for one message at a time, so that a
+//! large history does not block the node.
 //!
 //! A *neighbour* is a connected member. An *envelope* is a signed message as it travels, and a *post* is a
 //! validated one. A *line* is one message. Neighbours compare their histories either *by time* or *by
@@ -31,7 +31,7 @@ use crate::{
             private::Source,
             service::{
                 Context,
-                recovered::{Fetch, accept_replacements, accept_version, post_recovered},
+                recovered::{Fetch, accept_recovered, accept_replacements, accept_version},
                 room_log::RoomLog,
                 shared::Shared,
             },
@@ -40,12 +40,34 @@ use crate::{
     net::gossip::message_id,
 };
 
-/// The timestamp, the revision and the data of a *replacement*, which is the new version of an edited or
-/// deleted line. A *correction* is a message that carries replacements.
-type PreviewedReplacement = ((Timestamp, Reverse<u8>), Vec<u8>);
+/// A *replacement*, which is the new version of an edited or deleted line. A *correction* is a message that
+/// carries replacements.
+struct PreviewedReplacement {
+    /// The timestamp of the line.
+    time: Timestamp,
+    revision: u8,
+    data: Vec<u8>,
+}
+
+impl PreviewedReplacement {
+    /// Returns the key by which replacements are applied: the earliest line first, and of one line the latest
+    /// revision first.
+    fn order(&self) -> (Timestamp, Reverse<u8>) {
+        (self.time, Reverse(self.revision))
+    }
+}
+
+/// A fetched message whose signature is valid.
+struct Verified {
+    envelope: Envelope,
+    header: Header,
+    /// Whether the message counts only as the *retained* (current) value of its subject, because it is too
+    /// old for the history or has arrived before.
+    is_retained_only: bool,
+}
 
 /// An exchange whose envelopes are validated one after the other.
-pub(crate) struct Received {
+pub(crate) struct Fetched {
     pub(crate) ended: Ended,
     /// How many envelopes have been validated so far.
     validated_count: usize,
@@ -58,8 +80,8 @@ pub(crate) struct Received {
     author_rates: AuthorRates,
     /// When each envelope was written, if the neighbour has reported its age.
     datings: Vec<Option<Dating>>,
-    /// How long the exchange has taken.
-    lasted: Steady,
+    /// How long the exchange has taken, in milliseconds.
+    exchange_duration: Steady,
     /// Whether all envelopes are so recent that gossip is still spreading them.
     pub(crate) is_spreading: bool,
     /// How many envelopes were searched for replacements.
@@ -68,30 +90,31 @@ pub(crate) struct Received {
     replacements: Vec<PreviewedReplacement>,
 }
 
-impl Received {
+impl Fetched {
     /// Sorts the envelopes of an exchange by their timestamps.
     pub(crate) fn new(mut ended: Ended, shared: &Shared) -> Self {
         let room = &ended.room;
         let clocks = &shared.clocks;
         let encoded_ages = ended.by_numbers.iter().flat_map(|outcome| &outcome.datings);
-        let mut reported = encoded_ages.map(|age| numbers::decode_dating(*age, clocks.steady()));
-        let mut dated: Vec<_> = ended
+        let mut reported_datings = encoded_ages.map(|age| numbers::decode_dating(*age, clocks.steady()));
+        // Each item is a claimed timestamp, an envelope, and its reported dating if it has one.
+        let mut sorted: Vec<_> = ended
             .envelopes
             .drain(..)
-            .map(|data| (claimed_time(room, &data, shared), (data, reported.next())))
+            .map(|data| (claimed_time(room, &data, shared), data, reported_datings.next()))
             .collect();
-        dated.sort_by_key(|(time, _)| *time);
+        sorted.sort_by_key(|(time, ..)| *time);
         let recent = clocks.time().back(limits::GOSSIP_SPREAD_TIME);
-        ended.envelopes.extend(dated.iter_mut().map(|(_, (data, _))| std::mem::take(data)));
-        let latest = dated.iter().rfind(|(_, (_, dating))| dating.is_some() || !ended.has_more_lines());
-        Received {
+        ended.envelopes.extend(sorted.iter_mut().map(|(_, data, _)| std::mem::take(data)));
+        let latest = sorted.iter().rfind(|(.., dating)| dating.is_some() || !ended.has_more_lines());
+        Fetched {
             validated_count: 0,
-            latest: latest.map_or_else(Timestamp::default, |(time, _)| *time),
+            latest: latest.map_or_else(Timestamp::default, |(time, ..)| *time),
             has_news: false,
-            datings: dated.iter().map(|(_, (_, dating))| *dating).collect(),
-            lasted: millis(clocks.now() - ended.began),
+            datings: sorted.iter().map(|(.., dating)| *dating).collect(),
+            exchange_duration: millis(clocks.now() - ended.began),
             author_rates: AuthorRates::default(),
-            is_spreading: dated.first().is_some_and(|(time, _)| *time >= recent),
+            is_spreading: sorted.first().is_some_and(|(time, ..)| *time >= recent),
             previewed_count: 0,
             replacements: Vec::new(),
             ended,
@@ -108,40 +131,40 @@ impl Received {
 impl Intake {
     /// Performs the next step of validating an exchange's envelopes. A step costs about one check of a
     /// signature.
-    pub(crate) fn take_fetched(
+    pub(crate) fn validate_next_fetched(
         &mut self,
-        received: &mut Received,
+        fetched: &mut Fetched,
         shared: &mut Shared,
         cx: &mut Context<'_>,
     ) {
         if features::HAS_EDITING {
-            if preview(received, shared) {
+            if preview(fetched, shared) {
                 return;
             }
-            if accept_previewed(received, shared, cx) {
+            if accept_previewed(fetched, shared, cx) {
                 return;
             }
         }
-        match self.accept_fetched(received, shared, cx) {
+        match self.accept_fetched(fetched, shared, cx) {
             Ok(is_new) => {
-                received.has_news |= is_new;
-                if is_new && received.latest >= shared.clocks.time().back(HISTORY_YOUNG) {
-                    notify_gossip(received, shared, cx);
+                fetched.has_news |= is_new;
+                if is_new && fetched.latest >= shared.clocks.time().back(HISTORY_YOUNG) {
+                    notify_gossip(fetched, shared, cx);
                 }
-                received.validated_count += 1;
+                fetched.validated_count += 1;
             }
             Err(error) => {
-                let ended = &mut received.ended;
+                let ended = &mut fetched.ended;
                 logs::info!("{} sent an invalid message for '{}': {error}", ended.peer, ended.room);
                 // With this error, the neighbour is not asked again.
                 ended.result = Err(std::io::ErrorKind::Unsupported.into());
-                received.validated_count = ended.envelopes.len();
+                fetched.validated_count = ended.envelopes.len();
             }
         }
     }
 
     /// Whether a fetched message of a room was unreadable since the last call.
-    pub(crate) fn take_had_unreadable(&mut self, room: &Room) -> bool {
+    pub(crate) fn take_unreadable_flag(&mut self, room: &Room) -> bool {
         self.rooms_with_unreadable.extract_if(.., |other| other == room).count() > 0
     }
 
@@ -152,18 +175,18 @@ impl Intake {
     /// The envelope is malformed or forged, so an honest peer would not have stored it.
     fn accept_fetched(
         &mut self,
-        received: &mut Received,
+        fetched: &mut Fetched,
         shared: &mut Shared,
         cx: &mut Context<'_>,
     ) -> Result<bool, OpenError> {
-        let Received {
+        let Fetched {
             ended: Ended { peer, room, began, envelopes, .. },
             author_rates,
             validated_count,
             datings,
-            lasted,
+            exchange_duration,
             ..
-        } = received;
+        } = fetched;
         let data = &envelopes[*validated_count];
         let reported_dating = datings[*validated_count];
         let id = message_id(data);
@@ -173,41 +196,38 @@ impl Intake {
             return Ok(validate_as_keeper(room, data, (id, Source::Neighbour), cx.stats, shared).is_ok());
         }
 
-        let (envelope, header, is_retained_only) =
-            match open_fetched(room, (id, data), reported_dating.is_some(), shared, cx) {
-                Ok(Some(opened)) if opened.0.body.is_said() => opened,
+        let has_age = reported_dating.is_some();
+        let Verified { envelope, header, is_retained_only } =
+            match open_fetched(room, (id, data), has_age, shared, cx) {
+                Ok(Some(verified)) if verified.envelope.body.is_said() => verified,
+                // The message is known or out of range, or has no lines.
                 Ok(_) => return Ok(false),
                 // An honest neighbour may not recognise weak keys, or may read messages that this node
                 // cannot.
                 Err(OpenError::WeakKey | OpenError::Version(_) | OpenError::Unreadable) => {
-                    self.note_unreadable(room, data, peer, reported_dating.is_some(), shared);
+                    self.note_unreadable(room, data, peer, has_age, shared);
                     return Ok(false);
                 }
                 Err(error) => {
-                    let counter = if error == OpenError::Forged {
-                        &mut cx.stats.forged
-                    } else {
-                        &mut cx.stats.malformed
-                    };
-                    *counter = counter.wrapping_add(1);
+                    count_invalid(&error, cx);
                     return Err(error);
                 }
             };
         accept_replacements(room, &header, shared, cx);
         let author = &envelope.author;
         let time = envelope.time;
-        let may_send = *author == shared.membership.local()
+        let is_within_rate = *author == shared.membership.local()
             || shared.membership.moderation().admit_fetched(
                 author,
                 (time, envelope.body.lines()),
                 author_rates,
                 *began,
             );
-        let is_ignored = shared.membership.moderation().denies(author) || !may_send;
+        let is_ignored = shared.membership.moderation().denies(author) || !is_within_rate;
         let mut entry = Entry::of(&envelope, &header, id, data);
         let shown_ms = entry.shown_ms();
         entry.said = match reported_dating {
-            Some(dating) => shared.clocks.date_by_age(dating, shown_ms, *lasted),
+            Some(dating) => shared.clocks.date_by_age(dating, shown_ms, *exchange_duration),
             None => shared.clocks.date_by_time(shown_ms),
         };
         entry.arrived = shared.clocks.steady();
@@ -221,13 +241,13 @@ impl Intake {
             shared.ignore(post, room, cx);
             return Ok(false);
         }
-        shared.log.post_endings(room, &post, &header.endings, &shared.clocks);
+        shared.log.push_goodbyes(room, &post, &header.endings, &shared.clocks);
         let source = Fetch {
-            exchange_duration: *lasted,
+            exchange_duration: *exchange_duration,
             is_from_author: post.author == *peer,
             was_live: self.has_seen(&post.author, post.time),
         };
-        Ok(post_recovered(room, post, entry, source, shared, cx))
+        Ok(accept_recovered(room, post, entry, source, shared, cx))
     }
 
     /// Records a fetched message that this node cannot read now. A later *notice*, the room's state as its
@@ -252,7 +272,6 @@ impl Intake {
 }
 
 /// Decodes and verifies a fetched message. `has_age` is set if the neighbour has reported the message's age.
-/// The returned flag is set if the message counts only as a retained value.
 ///
 /// Returns `None` if the message is known or its time is out of range. If it is another version of a known
 /// line, that version is applied first.
@@ -262,24 +281,29 @@ fn open_fetched(
     has_age: bool,
     shared: &mut Shared,
     cx: &mut Context<'_>,
-) -> Result<Option<(Envelope, Header, bool)>, OpenError> {
+) -> Result<Option<Verified>, OpenError> {
     let privacy = shared.membership.privacy();
     let history = shared.log.history();
     let (message, admission) = privacy.read(room, data, Source::Neighbour)?;
     let author = message.author();
     let time = message.time();
     let header = message.header();
-    // A retained value that was dropped may come back.
     let was_known = shared.log.has_received_before(room, &message, &id);
-    if was_known && (!message.is_retained() || history.is_retained_value(room, time, &id)) {
-        if message.may_have_versions() && (!has_age || header.revision() > 0) {
-            accept_version(room, data, shared, cx);
+    if was_known {
+        // A retained value that the history has dropped may come back.
+        let is_dropped_value = message.is_retained() && !history.is_retained_value(room, time, &id);
+        if !is_dropped_value {
+            if message.may_have_versions() && (!has_age || header.revision() > 0) {
+                accept_version(room, data, shared, cx);
+            }
+            return Ok(None);
         }
-        return Ok(None);
     }
     let is_old = !has_age && time < history.since(shared.clocks.time());
+    let is_too_old = is_old && !message.is_retained();
     // A `run` of 0 means that the line has no number. Only such a line is dropped for a time in the future.
-    if is_old && !message.is_retained() || header.place.run == 0 && shared.clocks.is_future(time) {
+    let is_too_new = header.place.run == 0 && shared.clocks.is_future(time);
+    if is_too_old || is_too_new {
         cx.stats.stale = cx.stats.stale.wrapping_add(1);
         return Ok(None);
     }
@@ -293,16 +317,22 @@ fn open_fetched(
         return Err(OpenError::Unreadable);
     }
     let envelope = message.verify_signature().map_err(|error| privacy.signature_error(room, error))?;
-    Ok(Some((envelope, header, is_old || was_known)))
+    Ok(Some(Verified { envelope, header, is_retained_only: is_old || was_known }))
+}
+
+/// Counts a fetched message that is forged or malformed.
+fn count_invalid(error: &OpenError, cx: &mut Context<'_>) {
+    let counter = if *error == OpenError::Forged { &mut cx.stats.forged } else { &mut cx.stats.malformed };
+    *counter = counter.wrapping_add(1);
 }
 
 /// Notifies gossip of the message that was just fetched, since a copy may still arrive there and has to be
 /// forwarded.
-fn notify_gossip(received: &Received, shared: &Shared, cx: &mut Context<'_>) {
-    let Ended { room, peer, envelopes, .. } = &received.ended;
-    let id = message_id(&envelopes[received.validated_count]);
+fn notify_gossip(fetched: &Fetched, shared: &Shared, cx: &mut Context<'_>) {
+    let Ended { room, peer, envelopes, .. } = &fetched.ended;
+    let id = message_id(&envelopes[fetched.validated_count]);
     cx.mesh.on_overtaken(&id, shared.clocks.now());
-    if received.is_spreading
+    if fetched.is_spreading
         && let Some(topic) = shared.membership.subscription(room)
     {
         cx.mesh.on_recovered(peer, topic, &id);
@@ -312,9 +342,9 @@ fn notify_gossip(received: &Received, shared: &Shared, cx: &mut Context<'_>) {
 /// Stores only the ID of an unreadable message, so that the neighbour does not send it again. A message whose
 /// key may yet arrive, through a merge of the owners' concurrent changes, is not recorded.
 fn store_unreadable_id(room: &Room, data: &[u8], from: &PeerId, shared: &mut Shared) {
-    let keys = &shared.membership.privacy().keys;
-    if keys.get(room).is_some_and(|access| !access.may_be_of_fork(data, shared.clocks.time()))
-        && let Some(time) = keys.time_of(room, data)
+    let private_rooms = &shared.membership.privacy().private_rooms;
+    if private_rooms.get(room).is_some_and(|access| !access.may_be_of_fork(data, shared.clocks.time()))
+        && let Some(time) = private_rooms.time_of(room, data)
         && !shared.clocks.is_future(time)
     {
         shared.log.store_unreadable(room, Key::new(from, time, message_id(data)), None, &shared.clocks);
@@ -324,13 +354,15 @@ fn store_unreadable_id(room: &Room, data: &[u8], from: &PeerId, shared: &mut Sha
 /// Looks ahead for replacements in the next envelopes of an exchange, so that a deleted text is not shown.
 /// *Keepers* (nodes that store a room without reading it) and older nodes, which report no ages, send deleted
 /// lines along with their deletions. Returns `false` if no envelope was left to search.
-fn preview(received: &mut Received, shared: &Shared) -> bool {
-    let Received { ended, previewed_count, datings, replacements, .. } = received;
-    let unseen = (*previewed_count..datings.len()).filter(|at| datings[*at].is_none());
-    let read =
-        |data: &[u8]| Some(shared.membership.privacy().read(&ended.room, data, Source::Memory).ok()?.0);
+fn preview(fetched: &mut Fetched, shared: &Shared) -> bool {
+    let Fetched { ended, previewed_count, datings, replacements, .. } = fetched;
+    let without_age = (*previewed_count..datings.len()).filter(|at| datings[*at].is_none());
+    let read = |data: &[u8]| {
+        let (message, _) = shared.membership.privacy().read(&ended.room, data, Source::Memory).ok()?;
+        Some(message)
+    };
     let mut count = 0;
-    for at in unseen.take(HISTORY_PER_TURN) {
+    for at in without_age.take(HISTORY_PER_TURN) {
         *previewed_count = at + 1;
         count += 1;
         let data = &ended.envelopes[at];
@@ -339,8 +371,13 @@ fn preview(received: &mut Received, shared: &Shared) -> bool {
         let versions = if header.revision() > 0 { vec![&data[..]] } else { header.replacements() };
         for data in versions {
             let Some(message) = read(data) else { continue };
-            let key = (message.time(), Reverse(message.header().revision()));
-            replacements.insert(replacements.partition_point(|other| other.0 > key), (key, data.to_vec()));
+            let new = PreviewedReplacement {
+                time: message.time(),
+                revision: message.header().revision(),
+                data: data.to_vec(),
+            };
+            let position = replacements.partition_point(|other| other.order() > new.order());
+            replacements.insert(position, new);
         }
     }
     if count == 0 {
@@ -350,20 +387,25 @@ fn preview(received: &mut Received, shared: &Shared) -> bool {
 }
 
 /// Applies a previewed replacement, if one is due before the next envelope. Returns whether one was.
-fn accept_previewed(received: &mut Received, shared: &mut Shared, cx: &mut Context<'_>) -> bool {
-    let room = &received.ended.room;
-    let next = &received.ended.envelopes[received.validated_count];
-    let due = received.replacements.pop_if(|((time, _), _)| *time <= claimed_time(room, next, shared));
-    let Some((_, data)) = due else { return false };
+fn accept_previewed(fetched: &mut Fetched, shared: &mut Shared, cx: &mut Context<'_>) -> bool {
+    let room = &fetched.ended.room;
+    let next = &fetched.ended.envelopes[fetched.validated_count];
+    let due = fetched.replacements.pop_if(|replacement| replacement.time <= claimed_time(room, next, shared));
+    let Some(PreviewedReplacement { data, .. }) = due else { return false };
+    // The ledger counts its changes, which shows whether the replacement was new.
     let changes = |log: &RoomLog| log.logged(room).map(|state| state.order.ledger.counts.changes);
     let before = changes(&shared.log);
     accept_version(room, &data, shared, cx);
-    received.has_news |= changes(&shared.log) != before;
+    fetched.has_news |= changes(&shared.log) != before;
     true
 }
 
 /// Returns the timestamp that a message claims, without verifying it.
 fn claimed_time(room: &Room, data: &[u8], shared: &Shared) -> Timestamp {
-    let keys = &shared.membership.privacy().keys;
-    if keys.has(room) { keys.time_of(room, data).unwrap_or_default() } else { envelope::time_of(data) }
+    let private_rooms = &shared.membership.privacy().private_rooms;
+    if private_rooms.has(room) {
+        private_rooms.time_of(room, data).unwrap_or_default()
+    } else {
+        envelope::time_of(data)
+    }
 }

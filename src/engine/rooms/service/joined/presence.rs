@@ -112,9 +112,12 @@ impl Presence {
         // member probably knows this node, and is answered only by chance. Answering each would take 38
         // announcements a second among 1,000 members (`warren-bench sim`). If the table of members was full,
         // a peer that seems new may only have been evicted, so it is answered by chance too.
-        if neighbour == Neighbour::New && !was_full
-            || neighbour != Neighbour::Spare && self.is_chosen_to_answer()
-        {
+        let should_answer = match neighbour {
+            Neighbour::New if !was_full => true,
+            Neighbour::New | Neighbour::Known => self.is_chosen_to_answer(),
+            Neighbour::Spare => false,
+        };
+        if should_answer {
             self.announcer.answer(now, Duration::ZERO);
         }
         neighbour
@@ -142,10 +145,10 @@ impl Presence {
         if matches!(envelope.body, Body::Here(..)) {
             // Of the two nodes' values of `--offline-after`, the longer applies.
             let pulse = self.offline_after.zip(header.offline_after).map(|(own, other)| own.max(other));
-            let shown = header.shown_time(envelope.time);
-            self.members.compare_clock(author, shown, time);
-            let announced = self.members.to_own_clock(author, shown);
-            self.members.announced(author, is_numbered.then_some(announced), pulse);
+            let shown_time = header.shown_time(envelope.time);
+            self.members.compare_clock(author, shown_time, time);
+            let announced_at = self.members.to_own_clock(author, shown_time);
+            self.members.announced(author, is_numbered.then_some(announced_at), pulse);
         }
     }
 
@@ -271,7 +274,11 @@ impl Presence {
     /// Takes the members that seem to be gone, and for which this node has to ask the room. Returns `None` if
     /// no check is due.
     pub(crate) fn take_missing(&mut self, now: Instant) -> Option<Vec<PeerId>> {
-        (self.members.next_suspicion_timeout()? <= now).then(|| self.members.take_due_questions(now))
+        let due_at = self.members.next_suspicion_timeout()?;
+        if now < due_at {
+            return None;
+        }
+        Some(self.members.take_due_questions(now))
     }
 
     /// Records that this node has asked the room for some members.

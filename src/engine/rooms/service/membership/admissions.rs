@@ -23,12 +23,19 @@ use crate::{
 /// The invitations for which this node does not simply trust its clock.
 pub(crate) struct Admissions {
     local: PeerId,
-    /// The guests of the latest pairings, which may include this node, and until when their invitations count
-    /// as new.
-    paired: Vec<(RoomId, PeerId, Instant)>,
+    /// The guests of the latest pairings, which may include this node.
+    paired: Vec<PairedGuest>,
     /// Invitations from the configuration that have expired by this node's clock. Each joined room has at
     /// most one.
     refused_as_expired: Vec<(Room, Secret)>,
+}
+
+/// A peer to which a pairing has given an invitation to a room.
+struct PairedGuest {
+    room: RoomId,
+    guest: PeerId,
+    /// Until when the invitation counts as new.
+    until: Instant,
 }
 
 impl Admissions {
@@ -38,8 +45,8 @@ impl Admissions {
 
     /// Records that a pairing has just given `guest` an invitation.
     pub(crate) fn on_paired(&mut self, room: RoomId, guest: PeerId, now: Instant) {
-        self.paired.retain(|(.., until)| now < *until);
-        self.paired.push((room, guest, now + PAIRED_WAIT));
+        self.paired.retain(|paired| now < paired.until);
+        self.paired.push(PairedGuest { room, guest, until: now + PAIRED_WAIT });
     }
 
     /// Returns the time against which this node checks its own invitation. Just after a pairing that time is
@@ -88,15 +95,18 @@ impl Admissions {
     ) -> Vec<(Room, Secret)> {
         self.refused_as_expired.retain(|(room, _)| is_needed(room));
         // A clock that shows a time before the invitation was made is wrong, too.
-        let is_valid =
-            |secret: &Secret| (secret.issued.into()..secret.expires().into()).contains(&(time.ms() / 1000));
+        let seconds = time.ms() / 1000;
+        let is_valid = |secret: &Secret| (secret.issued.into()..secret.expires().into()).contains(&seconds);
         self.refused_as_expired.extract_if(.., |(_, secret)| is_valid(secret)).collect()
     }
 
     /// Whether a pairing has given `guest` an invitation to the room so recently that it still counts as new.
     fn is_recently_paired(&self, room: &RoomId, guest: &PeerId, now: Instant) -> bool {
         features::PAIRING.is_built
-            && self.paired.iter().any(|(id, peer, until)| id == room && peer == guest && now < *until)
+            && self
+                .paired
+                .iter()
+                .any(|paired| paired.room == *room && paired.guest == *guest && now < paired.until)
     }
 }
 

@@ -94,20 +94,21 @@ impl Membership {
         admission: Option<&Admission>,
         clocks: &Clocks,
     ) -> bool {
-        if !self.privacy.keys.has(room) {
+        if !self.privacy.private_rooms.has(room) {
             return true;
         }
-        let time = self.admissions.time_for_guest(self.privacy.keys.get(room), author, admission, clocks);
-        self.privacy.keys.admits(room, author, admission, time)
+        let time =
+            self.admissions.time_for_guest(self.privacy.private_rooms.get(room), author, admission, clocks);
+        self.privacy.private_rooms.admits(room, author, admission, time)
     }
 
     /// Whether this node is in a private room whose owners have yet to list it.
     pub(crate) fn is_newcomer(&self) -> bool {
         self.room_names().iter().filter(|room| self.privacy.is_confidential(room)).any(|room| {
-            match self.privacy.keys.get(room) {
+            match self.privacy.private_rooms.get(room) {
                 Some(access) => !access.lists(&self.local) && !access.is_ephemeral(),
                 // The room is still closed, so this node waits to be let in, unless it has been refused.
-                None => self.privacy.keys.why_refused(room).is_none(),
+                None => self.privacy.private_rooms.why_refused(room).is_none(),
             }
         })
     }
@@ -127,11 +128,11 @@ impl Membership {
     /// Returns why this node may not write in a room, or `None` if the room admits this node, is public, or
     /// is closed.
     pub(crate) fn exclusion(&self, room: &Room, clocks: &Clocks) -> Option<Exclusion> {
-        if let Some(hold) = self.privacy.keys.hold(room) {
+        if let Some(hold) = self.privacy.private_rooms.hold(room) {
             return Some(Exclusion::Held(hold));
         }
-        let access = self.privacy.keys.get(room).filter(|access| access.awaits_listing())?;
-        let (present, removed) = access.entries();
+        let access = self.privacy.private_rooms.get(room).filter(|access| access.awaits_listing())?;
+        let (present, removed) = access.entry_counts();
         if access.has_invitation_expired(self.admissions.time_as_guest(access.id(), clocks)) {
             Some(if access.is_ephemeral() { Exclusion::EphemeralExpired } else { Exclusion::Expired })
         } else if access.is_ephemeral() {
@@ -155,12 +156,12 @@ impl Membership {
     /// new invitation before the old one expires.
     pub(super) fn review_own_status(&mut self, room: &Room, now: Instant) {
         let Some(state) = self.joined.get_mut(room) else { return };
-        let hold = self.privacy.keys.hold(room);
+        let hold = self.privacy.private_rooms.hold(room);
         let has_begun = state.own_status.set_held(hold.is_some(), now);
         if has_begun && let Some(hold) = hold {
             self.outlet.event_bus().emit(Event::Problem(Exclusion::Held(hold).why(room)));
         }
-        let invitation = self.privacy.keys.get(room).and_then(|access| access.own_invitation());
+        let invitation = self.privacy.private_rooms.get(room).and_then(|access| access.own_invitation());
         let has_moved = state.own_status.set_invitation(invitation);
         if has_moved {
             state.presence.announcer_mut().hurry(now, Duration::ZERO);
@@ -178,11 +179,13 @@ impl Membership {
         let mut full = Vec::new();
         let mut unverified_keys = Vec::new();
         for room in self.room_names() {
-            if let Some(access) = self.privacy.keys.get(room).filter(|access| access.doubts_recovery_key()) {
+            if let Some(access) =
+                self.privacy.private_rooms.get(room).filter(|access| access.doubts_recovery_key())
+            {
                 unverified_keys
                     .push((room.to_string(), describe_unverified_key(room, access.recovery_key().is_some())));
             }
-            if self.is_keyless(room) || self.privacy.keys.why_refused(room).is_some() {
+            if self.is_keyless(room) || self.privacy.private_rooms.why_refused(room).is_some() {
                 closed.push((room.to_string(), self.privacy.why_closed(room).to_string()));
             } else if let Some(exclusion) = self.exclusion(room, clocks) {
                 let list = match exclusion {
@@ -190,7 +193,11 @@ impl Membership {
                     Exclusion::Full | Exclusion::AwaitsOwner => &mut full,
                 };
                 list.push((room.to_string(), exclusion.why(room)));
-            } else if self.privacy.keys.get(room).is_some_and(|access| access.is_full_with_open_invitations())
+            } else if self
+                .privacy
+                .private_rooms
+                .get(room)
+                .is_some_and(|access| access.is_full_with_open_invitations())
             {
                 let why = format!(
                     "the private room '{room}' is full with {} members, so its invitations admit nobody; remove a \
@@ -220,7 +227,8 @@ impl Membership {
 
     /// Takes the invitations of [`Self::retry_when_clock_is_set`] that are worth another try now.
     pub(crate) fn take_revived_invitations(&mut self, clocks: &Clocks) -> Vec<(Room, Secret)> {
-        let is_needed = |room: &Room| self.joined.contains_key(room) && self.privacy.keys.get(room).is_none();
+        let is_needed =
+            |room: &Room| self.joined.contains_key(room) && self.privacy.private_rooms.get(room).is_none();
         self.admissions.take_valid(clocks.time(), &is_needed)
     }
 
@@ -235,7 +243,7 @@ impl Membership {
             is_confirmed: clocks.hybrid().is_confirmed(),
             steady: clocks.steady(),
         };
-        for room in self.privacy.keys.review_expiries(&read_clock, clocks.now()) {
+        for room in self.privacy.private_rooms.review_expiries(&read_clock, clocks.now()) {
             // A corrected clock has made an invitation valid again. This node has forgotten its holders, and
             // learns of them only from their next messages.
             if let Some(presence) = self.presence_mut(&room) {

@@ -83,7 +83,7 @@ impl Names {
     pub(super) fn review_rosters(&mut self, joined: &[Room], privacy: &Privacy) {
         let mut roster_looks = Vec::new();
         for room in joined {
-            let Some(access) = privacy.keys.get(room) else { continue };
+            let Some(access) = privacy.private_rooms.get(room) else { continue };
             let mut looks = Vec::new();
             for name in access.listed().iter().filter_map(|peer| access.name_of(peer)) {
                 looks.extend([name.person(), name.whole()].into_iter().flat_map(looks_of));
@@ -150,7 +150,7 @@ impl Names {
             // Who had the name first is judged by the online members, unless a private room has stored
             // otherwise.
             let by_presence = joined.get(room).is_some_and(|state| state.members().is_taken(look, peer));
-            privacy.keys.is_namesake(room, peer, &nick, by_presence)
+            privacy.private_rooms.is_namesake(room, peer, &nick, by_presence)
         };
         nick.marked(is_taken)
     }
@@ -286,11 +286,12 @@ mod tests {
         let Node { local, names, joined, privacy } = &mut node;
         let name = "grace/phone".parse().expect("a roster name");
         let time = Timestamp::from_ms(1_790_000_000_000);
-        privacy.keys.create_room(&den(), time).expect("a new room");
-        let renamed = privacy.keys.edit(&den(), Timestamp::from_ms(time.ms() + 1000), &mut |amendment| {
-            assert!(amendment.rename(local, &name, None));
-            Ok(())
-        });
+        privacy.private_rooms.create_room(&den(), time).expect("a new room");
+        let renamed =
+            privacy.private_rooms.edit(&den(), Timestamp::from_ms(time.ms() + 1000), &mut |amendment| {
+                assert!(amendment.rename(local, &name, None));
+                Ok(())
+            });
         renamed.expect("the node owns the room");
         names.review_rosters(joined.names(), privacy);
 

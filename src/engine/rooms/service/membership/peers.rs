@@ -36,7 +36,7 @@ impl Membership {
     /// Records this node's nickname in a private room, where it may become a part of the device's roster
     /// name.
     pub(crate) fn introduce_self(&mut self, room: &Room) {
-        self.privacy.keys.on_heard(room, &self.local, self.names.nick());
+        self.privacy.private_rooms.record_message(room, &self.local, self.names.nick());
     }
 
     /// Publishes this node's nickname and person on the event bus, so that terminals can tell when a message

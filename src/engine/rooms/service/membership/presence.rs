@@ -131,31 +131,35 @@ impl Membership {
         clocks: &Clocks,
         cx: &mut Context<'_>,
     ) {
-        if let Some(state) = self.joined.get(room)
-            && (self.privacy.is_confidential(room) || state.members().has_pulse(&peer))
-            && !state.members().is_neighbour(&peer)
-            && state.topic().is_some_and(|topic| cx.mesh.subscribers(topic).any(|other| *other == peer))
-        {
+        let Some(state) = self.joined.get(room) else { return };
+        // In all other cases the subscription alone has made the peer a neighbour.
+        let needs_promotion = self.privacy.is_confidential(room) || state.members().has_pulse(&peer);
+        if !needs_promotion || state.members().is_neighbour(&peer) {
+            return;
+        }
+        let is_subscribed =
+            state.topic().is_some_and(|topic| cx.mesh.subscribers(topic).any(|other| *other == peer));
+        if is_subscribed {
             self.on_neighbour(room.clone(), peer, clocks, cx);
         }
     }
 
     /// Records that this node is shutting down. Members whose connections close are then not reported as
     /// failed.
-    pub(crate) fn on_ending(&mut self) {
+    pub(crate) fn on_shutdown(&mut self) {
         self.is_shutting_down = true;
     }
 
     /// Handles the loss of the last connection to a peer. Returns the rooms in which that peer was the last
     /// neighbour.
     pub(crate) fn on_lost(&mut self, peer: &PeerId, was_in_mesh: bool, clocks: &Clocks) -> Vec<Room> {
-        self.privacy.keys.on_disconnected(peer);
+        self.privacy.private_rooms.on_disconnected(peer);
         let mut rooms_it_left = Vec::new();
         let mut rooms_without_neighbour = Vec::new();
         for (room, state) in self.joined.iter_mut() {
             if state.presence.on_disconnected(peer, was_in_mesh, clocks.now()) {
                 rooms_without_neighbour.push(room.clone());
-                self.privacy.keys.on_alone(room, clocks.now());
+                self.privacy.private_rooms.on_alone(room, clocks.now());
             }
             // Without a neighbour, nobody can be asked whether the peer is still online, so it is removed
             // now.
@@ -190,7 +194,7 @@ impl Membership {
                     .is_some_and(|members| members.has_just_failed(author, clocks.now())) => {}
             Body::Said(_) | Body::Here(..) => {
                 self.on_member_message(room, *author, Sign { nick, is_chat: body.is_said(), from }, clocks);
-                self.privacy.keys.on_heard(room, author, nick);
+                self.privacy.private_rooms.record_message(room, author, nick);
                 if let Some(presence) = self.presence_mut(room) {
                     presence.on_header(envelope, header, clocks.time());
                 }
@@ -218,7 +222,7 @@ impl Membership {
             }
         }
         if let Body::Here(addrs, card) = body {
-            self.privacy.keys.on_announced(room, author, header);
+            self.privacy.private_rooms.on_announced(room, author, header);
             // The card names the author's mailbox. Only a build that addresses single peers has a use for it.
             if features::HAS_LEASES {
                 self.outlet.push(RoomEvent::Card(*author, card.clone()));
@@ -257,9 +261,10 @@ impl Membership {
         if !self.is_broker(room) {
             return;
         }
+        let is_numbered = place.run != 0;
         let is_broker = match body {
-            Body::Here(..) if place.run != 0 => is_announced,
-            Body::Said(content) if place.run == 0 && content.is_of_series() => true,
+            Body::Here(..) if is_numbered => is_announced,
+            Body::Said(content) if !is_numbered && content.is_of_series() => true,
             _ => return,
         };
         // A broker is shown by its nickname, since one person may have several brokers.
@@ -385,7 +390,7 @@ impl Membership {
             // online.
             for (room, state) in self.joined.iter() {
                 self.privacy
-                    .keys
+                    .private_rooms
                     .forget_offline_ephemerals(room, &|peer| state.members().member(peer).is_some());
             }
             self.privacy.tidy(clocks);
@@ -408,18 +413,19 @@ impl Membership {
         let had_neighbour = members.has_neighbour();
         // Update the roster's "last seen", since even a quiet member was online until now.
         if let Some(nick) = &nick {
-            self.privacy.keys.on_heard(&room, &peer, nick);
+            self.privacy.private_rooms.record_message(&room, &peer, nick);
         }
         // The name is looked up before the removal, while the member still owns it.
         let nick = self.shown_name(&room, &peer, nick);
         let Some(presence) = self.presence_mut(&room) else { return };
         if presence.remove(&peer) {
             if had_neighbour && !presence.members().has_neighbour() {
-                self.privacy.keys.on_alone(&room, clocks.now());
+                self.privacy.private_rooms.on_alone(&room, clocks.now());
             }
             // Forget the peer if it had only an ephemeral invitation.
-            self.privacy.keys.forget_offline_ephemerals(&room, &|other| *other != peer);
-            if !(self.is_shutting_down && matches!(reason, Departure::Failure)) {
+            self.privacy.private_rooms.forget_offline_ephemerals(&room, &|other| *other != peer);
+            let is_caused_by_own_shutdown = self.is_shutting_down && matches!(reason, Departure::Failure);
+            if !is_caused_by_own_shutdown {
                 self.event_bus().emit(Event::MemberLeft { room, peer, nick, reason });
             }
         }

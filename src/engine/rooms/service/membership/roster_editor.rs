@@ -40,7 +40,7 @@ impl<'a> RosterEditor<'a> {
         name: &RosterName,
         holder: Option<&PeerId>,
     ) -> Result<(), Refusal> {
-        let Some(access) = self.membership.privacy.keys.get(room) else { return Ok(()) };
+        let Some(access) = self.membership.privacy.private_rooms.get(room) else { return Ok(()) };
         let has_name =
             |peer: &PeerId| access.name_of(peer).is_some_and(|other| other.looks_like(name.whole().as_str()));
         if access.listed().iter().any(|peer| Some(peer) != holder && has_name(peer)) {
@@ -57,7 +57,7 @@ impl<'a> RosterEditor<'a> {
         let device = current_device(&roster, peer)?;
         if device.is_ephemeral {
             // A node that is no owner gets that refusal instead of the advice below.
-            self.membership.privacy.keys.owner_access(room)?;
+            self.membership.privacy.private_rooms.owner_access(room)?;
             return Err(Refusal::Private(format!(
                 "{peer} is an ephemeral member, which has no entry in the roster that could hold the name '{name}'; name all \
                  holders of an invitation with 'warren invite --ephemeral --as NAME', or invite it as a lasting member"
@@ -65,7 +65,7 @@ impl<'a> RosterEditor<'a> {
         }
         self.check_name(room, name, Some(peer))?;
         let mut is_named = false;
-        self.membership.privacy.keys.edit(room, self.clocks.tick(), &mut |amendment| {
+        self.membership.privacy.private_rooms.edit(room, self.clocks.tick(), &mut |amendment| {
             is_named = amendment.rename(peer, name, device.nick.clone());
             Ok(())
         })?;
@@ -88,7 +88,7 @@ impl<'a> RosterEditor<'a> {
         is_forced: bool,
     ) -> Result<Answer, Refusal> {
         let privacy = &self.membership.privacy;
-        let access = privacy.keys.get(room).ok_or_else(|| privacy.why_no_roster(room))?;
+        let access = privacy.private_rooms.get(room).ok_or_else(|| privacy.why_no_roster(room))?;
         let local = self.membership.local;
         let peer = peers.first().copied().unwrap_or(local);
         let mut companions = Vec::new();
@@ -104,16 +104,16 @@ impl<'a> RosterEditor<'a> {
             }
         }
         // Fails unless this node is an owner.
-        self.membership.privacy.keys.owner_access(room)?;
+        self.membership.privacy.private_rooms.owner_access(room)?;
         if let Some(owner) = peers.iter().find(|peer| access.is_other_owner(peer)) {
             // Removing an owner replaces the owners' shared key, which is possible only a limited number of
             // times.
-            if !self.membership.privacy.keys.may_replace_owner_key(room) {
+            if !self.membership.privacy.private_rooms.may_replace_owner_key(room) {
                 return Err(Refusal::IsOwner(*owner));
             }
             check_versions(&self.membership.roster(room, self.clocks)?, peers, is_forced)?;
         }
-        self.membership.privacy.keys.edit(room, self.clocks.tick(), &mut |amendment| {
+        self.membership.privacy.private_rooms.edit(room, self.clocks.tick(), &mut |amendment| {
             for peer in peers {
                 amendment.remove(peer);
             }
@@ -125,16 +125,16 @@ impl<'a> RosterEditor<'a> {
     /// Revokes the open invitations to a private room: the invitations for keepers if `keepers` is set, and
     /// otherwise all the others.
     pub(crate) fn revoke_invitations(&mut self, name: &Room, keepers: bool) -> Result<(), Refusal> {
-        if !self.membership.privacy.keys.has(name) {
+        if !self.membership.privacy.private_rooms.has(name) {
             return Err(Refusal::NotPrivate(name.clone()));
         }
         let time = self.clocks.tick();
-        self.membership.privacy.keys.amend(name, &Change::Revoke { keepers }, time)
+        self.membership.privacy.private_rooms.amend(name, &Change::Revoke { keepers }, time)
     }
 
     /// Revokes one invitation, unless it is closed already.
     pub(crate) fn revoke_invitation(&mut self, name: &Room, id: InvitationId) -> Result<(), Refusal> {
-        self.membership.privacy.keys.edit(name, self.clocks.tick(), &mut |amendment| {
+        self.membership.privacy.private_rooms.edit(name, self.clocks.tick(), &mut |amendment| {
             amendment.revoke(id);
             Ok(())
         })
@@ -146,7 +146,7 @@ impl<'a> RosterEditor<'a> {
     /// Without the prolongation, a power cut before the new device is in the roster would lock it out.
     pub(crate) fn secure_paired_invitation(&mut self, name: &Room, id: InvitationId) {
         if self.clocks.hybrid().fault().is_some() {
-            self.membership.privacy.keys.prolong_invitation(name, id, self.clocks.tick());
+            self.membership.privacy.private_rooms.prolong_invitation(name, id, self.clocks.tick());
         }
     }
 
@@ -154,7 +154,7 @@ impl<'a> RosterEditor<'a> {
     pub(crate) fn make_recovery_code(&mut self, room: &Room) -> Result<RecoveryCode, Refusal> {
         // This call only checks that the room has a roster.
         self.membership.roster(room, self.clocks)?;
-        self.membership.privacy.keys.make_code(room, self.clocks.tick())
+        self.membership.privacy.private_rooms.make_code(room, self.clocks.tick())
     }
 
     /// Returns the roster that [`Self::recover`] would produce. `removed_and_kept` has the devices to remove,
@@ -165,8 +165,9 @@ impl<'a> RosterEditor<'a> {
         code: &RecoveryCode,
         removed_and_kept: [&[PeerId]; 2],
     ) -> Result<Roster, Refusal> {
-        check_none_ephemeral(&self.membership.roster(room, self.clocks)?, removed_and_kept[1])?;
-        let mut roster = self.membership.privacy.keys.roster_after_recovery(
+        let [_, kept] = removed_and_kept;
+        check_none_ephemeral(&self.membership.roster(room, self.clocks)?, kept)?;
+        let mut roster = self.membership.privacy.private_rooms.roster_after_recovery(
             room,
             code,
             removed_and_kept,
@@ -191,17 +192,22 @@ impl<'a> RosterEditor<'a> {
         let is_known = |peer: &PeerId| {
             roster.devices.iter().any(|device| device.peer == *peer && device.role != Role::Keeper)
         };
-        if let Some(wrong) = remove
-            .iter()
-            .chain(keep)
-            .find(|peer| !is_known(peer))
-            .or(remove.iter().find(|peer| **peer == self.membership.local))
-        {
-            return Err(Refusal::NotAMember(*wrong));
+        if let Some(unknown) = remove.iter().chain(keep).find(|peer| !is_known(peer)) {
+            return Err(Refusal::NotAMember(*unknown));
+        }
+        // The recovering node cannot remove itself.
+        if remove.contains(&self.membership.local) {
+            return Err(Refusal::NotAMember(self.membership.local));
         }
         check_none_ephemeral(&roster, keep)?;
         check_versions(&roster, remove, is_forced)?;
-        self.membership.privacy.keys.recover(room, code, [remove, keep], renews_code, self.clocks.tick())
+        self.membership.privacy.private_rooms.recover(
+            room,
+            code,
+            [remove, keep],
+            renews_code,
+            self.clocks.tick(),
+        )
     }
 }
 
@@ -229,11 +235,11 @@ fn check_none_ephemeral(roster: &Roster, kept: &[PeerId]) -> Result<(), Refusal>
 /// `is_forced`.
 fn check_versions(roster: &Roster, removed: &[PeerId], is_forced: bool) -> Result<(), Refusal> {
     let mut outdated_devices = Vec::new();
-    for device in roster
-        .devices
-        .iter()
-        .filter(|device| device.is_old && !device.is_removed && !removed.contains(&device.peer))
-    {
+    for device in &roster.devices {
+        let remains = !device.is_removed && !removed.contains(&device.peer);
+        if !device.is_old || !remains {
+            continue;
+        }
         let name = device.name.as_ref().map(RosterName::whole).or(device.nick.as_ref());
         outdated_devices.push(name.map_or_else(|| device.peer.to_string(), ToString::to_string));
     }

@@ -24,10 +24,13 @@ impl Membership {
     /// Returns the roster of a private room. If the room has shut this node out, this is the last roster that
     /// the node could read.
     pub(crate) fn roster(&self, room: &Room, clocks: &Clocks) -> Result<Roster, Refusal> {
-        let mut roster = self.privacy.keys.roster(room).ok_or_else(|| self.privacy.why_no_roster(room))?;
+        let mut roster =
+            self.privacy.private_rooms.roster(room).ok_or_else(|| self.privacy.why_no_roster(room))?;
         self.add_presence(&mut roster);
-        roster.trouble =
-            self.exclusion(room, clocks).map(|why| why.why(room)).or(self.privacy.keys.why_refused(room));
+        roster.trouble = self
+            .exclusion(room, clocks)
+            .map(|why| why.why(room))
+            .or(self.privacy.private_rooms.why_refused(room));
         Ok(roster)
     }
 
@@ -36,7 +39,7 @@ impl Membership {
         let open = self
             .room_names()
             .iter()
-            .filter(|room| features::PRIVATE.is_built && self.privacy.keys.get(room).is_some());
+            .filter(|room| features::PRIVATE.is_built && self.privacy.private_rooms.get(room).is_some());
         open.filter_map(|room| self.roster(room, clocks).ok()).collect()
     }
 
@@ -44,7 +47,7 @@ impl Membership {
     /// access to.
     pub(crate) fn roles(&self) -> Vec<Option<Role>> {
         let role = |room| {
-            let access = self.privacy.keys.get(room)?;
+            let access = self.privacy.private_rooms.get(room)?;
             let role = if access.is_owner() { Role::Owner } else { Role::Member };
             Some(if access.is_keeper() { Role::Keeper } else { role })
         };
@@ -63,8 +66,8 @@ impl Membership {
         match grantee {
             Grantee::Peer(named) => named == peer,
             Grantee::Room(room) => {
-                self.members(room).is_some()
-                    && self.privacy.keys.get(room).is_some_and(|access| access.grants(peer))
+                self.joined.contains_key(room)
+                    && self.privacy.private_rooms.get(room).is_some_and(|access| access.grants(peer))
             }
         }
     }
@@ -74,31 +77,30 @@ impl Membership {
     pub(crate) fn peers_of(&self, grantee: &Grantee) -> Vec<PeerId> {
         match grantee {
             Grantee::Peer(peer) => vec![*peer],
-            Grantee::Room(room) => self
-                .members(room)
-                .and(self.privacy.keys.get(room))
-                .map(|access| access.grantees())
-                .unwrap_or_default(),
+            Grantee::Room(room) if !self.joined.contains_key(room) => Vec::new(),
+            Grantee::Room(room) => {
+                self.privacy.private_rooms.get(room).map(|access| access.grantees()).unwrap_or_default()
+            }
         }
     }
 
     /// Returns the name that a device currently has in a room's roster.
     pub(crate) fn current_naming(&self, room: &Room, peer: PeerId) -> Option<Naming> {
-        let access = self.privacy.keys.get(room)?;
+        let access = self.privacy.private_rooms.get(room)?;
         Some(Naming { peer, room: *access.id(), name: access.name_of(&peer)?.clone() })
     }
 
     /// Checks whether a device still has the name in `naming`. Only joined rooms count, since other rosters
     /// may be outdated.
     pub(crate) fn validity(&self, naming: &Naming) -> Validity {
-        let mut open = self.room_names().iter().filter_map(|room| self.privacy.keys.get(room));
+        let mut open = self.room_names().iter().filter_map(|room| self.privacy.private_rooms.get(room));
         open.find(|access| *access.id() == naming.room)
             .map_or(Validity::Unknown, |access| access.validity(naming))
     }
 
     /// Whether a recovery code is bound to the first owners' key of its room. A code from warren 0.4 is not.
     pub(crate) fn is_code_bound(&self, room: &Room, code: &RecoveryCode) -> bool {
-        self.privacy.keys.is_code_bound(room, code)
+        self.privacy.private_rooms.is_code_bound(room, code)
     }
 
     /// Marks the devices of a roster that are online, and adds this node's nickname.

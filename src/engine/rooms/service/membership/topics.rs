@@ -39,18 +39,18 @@ use crate::{
 impl Membership {
     /// Handles a new peer that speaks the protocol of private rooms.
     pub(crate) fn on_private_peer(&mut self, peer: PeerId) {
-        self.privacy.keys.on_peer(peer);
+        self.privacy.private_rooms.on_peer(peer);
     }
 
     /// Sets the peers that cannot be asked about private rooms yet, but may be connected soon.
     pub(crate) fn set_pending_peers(&mut self, pending: Vec<PendingPeer>) {
-        self.privacy.keys.set_pending_peers(pending);
+        self.privacy.private_rooms.set_pending_peers(pending);
     }
 
     /// Delays the event that a room has opened until the key file is written, so that a client gets the
     /// answer to its command first.
     pub(crate) fn open_when_stored(&mut self) {
-        self.privacy.keys.open_when_stored();
+        self.privacy.private_rooms.open_when_stored();
     }
 
     /// Whether the member list of a private room may have changed since the last call.
@@ -64,18 +64,23 @@ impl Membership {
     }
 
     /// Runs the timers of the private rooms. The caller then handles their events with
-    /// [`Self::take_private_event`].
+    /// [`Self::handle_private_event`].
     pub(crate) fn poll_private(&mut self, now: Instant, mesh: &mut Router, clocks: &Clocks) {
         self.review_expiries(clocks);
-        self.privacy.keys.poll(clocks.time(), now);
-        report_ownership_changes(&mut self.privacy.keys, self.outlet.event_bus());
+        self.privacy.private_rooms.poll(clocks.time(), now);
+        report_ownership_changes(&mut self.privacy.private_rooms, self.outlet.event_bus());
         for state in self.joined.values_mut() {
             state.subscription.poll(&self.codecs, mesh, now);
         }
     }
 
     /// Handles one event of a private room. Returns whether there was one.
-    pub(crate) fn take_private_event(&mut self, now: Instant, clocks: &Clocks, cx: &mut Context<'_>) -> bool {
+    pub(crate) fn handle_private_event(
+        &mut self,
+        now: Instant,
+        clocks: &Clocks,
+        cx: &mut Context<'_>,
+    ) -> bool {
         let Some((room, event)) = self.privacy.next_event() else { return false };
         self.introduce_self(&room);
         self.events.push_back(MemberEvent::NewNotice(room.clone()));
@@ -126,7 +131,7 @@ impl Membership {
         clocks: &Clocks,
         cx: &mut Context<'_>,
     ) {
-        let Some(name) = self.privacy.keys.topic(room) else { return };
+        let Some(name) = self.privacy.private_rooms.topic(room) else { return };
         let Some(state) = self.joined.get_mut(room) else { return };
         let has_moved = state.subscription.move_to(name.as_str(), &self.codecs, cx.mesh, now);
         let topic = state.topic();
@@ -135,7 +140,7 @@ impl Membership {
         }
         // Even if the topic is unchanged, a keeper may have become a member. It then has the key that the
         // codec needs to shorten messages.
-        self.codecs.register(topic, self.privacy.keys.get(room), cx.mesh);
+        self.codecs.register(topic, self.privacy.private_rooms.get(room), cx.mesh);
         if !has_moved {
             return;
         }
@@ -169,7 +174,7 @@ impl Membership {
 
     /// Logs a warning if the key of a room that the configuration has just added does not reach the disk.
     pub(crate) fn warn_unless_stored(&mut self, room: Room) {
-        let Some(file) = self.privacy.keys.store() else { return };
+        let Some(file) = self.privacy.private_rooms.store() else { return };
         file.when_written(Box::new(move |failure| {
             if failure.is_some() {
                 logs::warn!("the key of '{room}' is not stored: give its invitation again at the next start");
@@ -179,7 +184,7 @@ impl Membership {
 
     /// Returns a handle that reports when the keys of private rooms are on the disk, or why they are not.
     pub(crate) fn keys_written(&mut self) -> Option<Written> {
-        self.privacy.keys.store().map(StateFile::written)
+        self.privacy.private_rooms.store().map(StateFile::written)
     }
 
     /// Sends `result` to `requester` once `awaited_file` is written, so that success means that the change is
@@ -193,7 +198,7 @@ impl Membership {
         self.privacy.save_names();
         let no_file = StateFile::default();
         let file = match awaited_file {
-            AwaitedFile::PrivateRooms => self.privacy.keys.store().unwrap_or(&no_file),
+            AwaitedFile::PrivateRooms => self.privacy.private_rooms.store().unwrap_or(&no_file),
             AwaitedFile::Muted => self.moderation.file(),
         };
         file.when_written(Box::new(move |failure| {
@@ -207,9 +212,9 @@ impl Membership {
 }
 
 /// Notifies the user of each change of a private room's owners.
-fn report_ownership_changes(keys: &mut PrivateRooms, event_bus: &EventBus) {
-    while let Some((room, change)) = keys.next_ownership_change() {
-        let Some(roster) = keys.roster(&room) else { continue };
+fn report_ownership_changes(private_rooms: &mut PrivateRooms, event_bus: &EventBus) {
+    while let Some((room, change)) = private_rooms.next_ownership_change() {
+        let Some(roster) = private_rooms.roster(&room) else { continue };
         let event = match change {
             OwnershipChange::Owners { added, removed, is_recovery } => {
                 let changed = OwnersChanged::new(&roster, added, removed, is_recovery);

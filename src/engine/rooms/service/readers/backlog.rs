@@ -29,10 +29,10 @@ impl Backlog {
     pub(super) fn replace(&mut self, version: &Message) {
         for message in &mut self.messages {
             let corrects = |message: &Message| message.links.as_ref()?.corrects;
-            let is_same = message.id == version.id
-                || message.time_ms == version.time_ms
-                    && corrects(version).is_some()
-                    && corrects(message) == corrects(version);
+            let is_same_correction = message.time_ms == version.time_ms
+                && corrects(version).is_some()
+                && corrects(message) == corrects(version);
+            let is_same = message.id == version.id || is_same_correction;
             if is_same && message.author == version.author && message.revision() < version.revision() {
                 *message = version.clone();
             } else if let Some(links) = &mut message.links {
@@ -68,16 +68,24 @@ impl Backlog {
     /// Keeps the latest chat, the latest data, and retained values. Messages dated in the future get half as
     /// many bytes.
     fn trim(&mut self, now: Timestamp) {
-        // The byte budgets are for past chat, future chat, past data and future data. Up to
-        // `retained_allowance` retained values may stay beyond those budgets.
-        let max_bytes = limits::EARLIER_BYTES;
-        let mut budgets = [max_bytes, max_bytes / 2, max_bytes, max_bytes / 2];
+        // Each kind of message has a byte budget of its own. Up to `retained_allowance` retained values may
+        // stay beyond those budgets.
+        let mut past_chat_budget = limits::EARLIER_BYTES;
+        let mut future_chat_budget = limits::EARLIER_BYTES / 2;
+        let mut past_data_budget = limits::EARLIER_BYTES;
+        let mut future_data_budget = limits::EARLIER_BYTES / 2;
         let mut retained_allowance = RETAINED_SUBJECTS;
+        // The latest messages use the budgets first.
         self.messages.reverse();
         self.messages.retain(|message| {
-            let is_ahead = message.time_ms > now.ahead(limits::CLOCK_FOLLOWED).ms();
-            let budget =
-                &mut budgets[2 * usize::from(!message.content.is_conversation()) + usize::from(is_ahead)];
+            let is_chat = message.content.is_conversation();
+            let is_future = message.time_ms > now.ahead(limits::CLOCK_FOLLOWED).ms();
+            let budget = match (is_chat, is_future) {
+                (true, false) => &mut past_chat_budget,
+                (true, true) => &mut future_chat_budget,
+                (false, false) => &mut past_data_budget,
+                (false, true) => &mut future_data_budget,
+            };
             *budget = budget.saturating_sub(size(message));
             if *budget > 0 {
                 return true;

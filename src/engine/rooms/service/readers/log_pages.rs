@@ -66,7 +66,7 @@ pub(crate) fn answer_log_request(request: &LogRequest, found: &Found, shared: &S
 /// Decodes a stored entry for the server. Returns `None` if the entry has no offset or no message to show.
 fn decode_envelope(room: &Room, entry: &Entry, shared: &Shared) -> Option<WholeEnvelope> {
     let (offset, origin) = entry.offset?;
-    let mut post = decode_post(&shared.membership.privacy().keys, room, entry, origin)?;
+    let mut post = decode_post(&shared.membership.privacy().private_rooms, room, entry, origin)?;
     present(room, &mut post, shared);
     Some(WholeEnvelope {
         rank: post.standing.rank,

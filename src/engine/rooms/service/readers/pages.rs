@@ -6,6 +6,11 @@
 //! *bookmark*, the *offset* (position in the log) at which it continues. A *follower* is a reader that also
 //! has a *cursor*, which records how far it has read so that it can resume. A *run* is the sequence of lines
 //! that an author has numbered since one start.
+//!
+//! The log has lines in the order of delivery, which is not always their author's order: if line 2 was given
+//! up and is fetched afterwards, the log reads 1, 3, 4, 2. A follower that has yet to read line 3 takes a
+//! *detour*: it first gets line 2 from an extra query, and then continues at its bookmark. Its cursor makes
+//! it skip line 2 where the log has it.
 
 use std::{
     collections::VecDeque,
@@ -115,20 +120,22 @@ impl Readers {
             feed.give_first_gap(queue);
             let was_paused = feed.is_paused;
             let is_leaving =
-                feed.is_follower() && shared.log.logged(&feed.room).is_some_and(|state| state.is_ending);
-            feed.is_paused = was_paused && self.pauses.contains_key(&feed.room) || is_leaving;
-            // Retained values come first. `has_retained` is whether the reader now has all that it wants.
-            let has_retained = give_retained(feed, queue, shared);
-            if !has_retained || feed.is_paused || feed.is_waiting {
+                feed.is_follower() && shared.log.logged(&feed.room).is_some_and(|state| state.is_leaving);
+            let is_still_paused = was_paused && self.paused_until.contains_key(&feed.room);
+            feed.is_paused = is_still_paused || is_leaving;
+            // Retained values come first. `is_waiting` is set while the disk has yet to answer the query for
+            // a page.
+            let has_all_retained = give_retained(feed, queue, shared);
+            if !has_all_retained || feed.is_paused || feed.is_waiting {
                 return;
             }
             let Some(state) = shared.log.logged(&feed.room) else { return feed.on_end(queue) };
             // The page of a paused detour is outdated if late lines were appended during the pause.
-            let is_current = |page: &Page| {
-                !(page.is_detour && was_paused) || page.log_length > state.order.ledger.late_offset
+            let is_outdated = |page: &Page| {
+                page.is_detour && was_paused && page.log_length <= state.order.ledger.late_offset
             };
             let mut next = match page_index.map(|at| pages.swap_remove(at)) {
-                Some(page) if is_current(&page) => Next::Page(page),
+                Some(page) if !is_outdated(&page) => Next::Page(page),
                 _ => next_page(feed, &state.order, shared),
             };
             if let Next::Page(page) = next {
@@ -190,6 +197,7 @@ fn next_page(feed: &Feed, order: &Order, shared: &Shared) -> Next {
             return Next::Query(Query::FromOffset(from), Page { since, ..Page::new(feed, end) });
         }
         found.entries.truncate(count);
+        // `found.next` says whether more entries follow.
         found.next = found.entries.last().filter(|last| last.offsets().end < end).map(|last| last.time);
     }
     Next::Page(Page::new(feed, end).with_entries(found))
@@ -199,7 +207,7 @@ fn next_page(feed: &Feed, order: &Order, shared: &Shared) -> Next {
 fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, shared: &Shared) -> Next {
     let room = &feed.room.clone();
     let now = shared.clocks.time();
-    let mut has_moved = false;
+    let mut has_progressed = false;
     while let Some(entry) = page.entries.front() {
         let line = entry.line_info();
         let offsets = entry.offsets();
@@ -212,21 +220,16 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
             skip_to(feed, queue, offsets.start, order, shared);
             continue;
         }
-        // An expired entry is still given to a reader that would otherwise miss it. It is optional for a new
-        // follower if it was in the log before that began, and for a reader without a cursor if it is from an
-        // earlier start of the node.
-        let is_optional = match feed.start_point() {
-            Some(start_point) => !start_point.is_resumed && offsets.start < start_point.mark().offset,
-            None => matches!(entry.offset, Some((_, Origin::Earlier))),
-        };
-        let is_skipped_as_expired = is_optional && shared.log.is_expired(room, entry, &shared.clocks);
+        let is_skipped_as_expired =
+            is_optional_for(feed, entry) && shared.log.is_expired(room, entry, &shared.clocks);
         // The offset up to which the reader has read the log after this entry. A detour does not advance it.
         let mark = if page.is_detour { bookmark } else { offsets.end };
         let is_wanted = feed.wants(&line) && !is_skipped_as_expired;
         if is_wanted
             && offsets.end > bookmark
             && let Some((_, origin)) = entry.offset
-            && let Some(mut post) = decode_post(&shared.membership.privacy().keys, room, entry, origin)
+            && let Some(mut post) =
+                decode_post(&shared.membership.privacy().private_rooms, room, entry, origin)
         {
             if !page.is_detour
                 && let Some(query) = detour_query(feed, entry, &order.ledger)
@@ -243,12 +246,14 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
             present(room, &mut post, shared);
             let is_late = !page.is_detour && order.ledger.was_overtaken(entry.run(), offsets.start);
             let age = shared.log.age_of(room, &post, &shared.clocks);
-            if feed.cursor().position(line.end.author, post.place.run).is_none() {
+            let is_first_of_run = feed.cursor().position(line.end.author, post.place.run).is_none();
+            if is_first_of_run {
                 report_unseen_starts(feed, queue, bookmark, order, shared);
             }
             let appended = &Appended { offset: Some(offsets.start), is_late, ..post.into() };
             let may_precede = &|author, run, other| order.ledger.run_order.may_precede(author, run, other);
             let mut delivery = Delivery { room, appended, mark, now, age, may_precede, event: None };
+            // If a loss had to be reported first, the entry stays in the page for the next poll.
             if !feed.catch_up(&mut delivery, queue) {
                 return Next::Page(page);
             }
@@ -257,18 +262,34 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
         }
         // If the feed does not want the line now, it has received it or left it out, which is progress.
         if !feed.wants(&line) {
-            has_moved = true;
+            has_progressed = true;
         }
         feed.bookmark = Some(mark);
         page.entries.pop_front();
     }
-    if page.is_detour && !has_moved {
+    if page.is_detour && !has_progressed {
         // The detour has given the reader nothing. Record that, or the same query would be repeated for ever.
-        feed.fruitless_search = feed.bookmark.zip(Some(page.log_length));
+        feed.fruitless_search = feed.bookmark.map(|bookmark| (bookmark, page.log_length));
     } else if !page.is_detour && !page.has_more {
         read_to(feed, queue, page.log_length, order, shared);
     }
     Next::Later
+}
+
+/// Whether an entry may be left out for a reader once it has expired. That is so for a new follower if the
+/// entry was in the log before the follower began, and for a reader without a cursor if the entry is from an
+/// earlier start of the node. Any other reader would miss the entry.
+fn is_optional_for(feed: &Feed, entry: &Entry) -> bool {
+    match feed.start_point() {
+        Some(start_point) => !start_point.is_resumed && entry.offsets().start < start_point.mark().offset,
+        None => matches!(entry.offset, Some((_, Origin::Earlier))),
+    }
+}
+
+/// Whether a reader's cursor has a position in a run.
+fn has_begun(feed: &Feed, run: &Run) -> bool {
+    let (author, run_id) = run.id();
+    feed.cursor().position(author, run_id).is_some()
 }
 
 /// Whether a resumed reader has to wait before a post, because earlier lines may still be fetched. This
@@ -278,10 +299,8 @@ fn awaits_earlier(feed: &Feed, post: &Post, shared: &Shared) -> bool {
     let Some(state) = shared.log.logged(&feed.room).filter(|state| !state.has_caught_up) else {
         return false;
     };
-    if !feed.start_point().is_some_and(|start_point| start_point.is_resumed)
-        || !post.is_earlier()
-        || post.author == shared.membership.local()
-    {
+    let is_resumed = feed.start_point().is_some_and(|start_point| start_point.is_resumed);
+    if !is_resumed || !post.is_earlier() || post.author == shared.membership.local() {
         return false;
     }
     let author = author_of(&post.author);
@@ -293,10 +312,12 @@ fn awaits_earlier(feed: &Feed, post: &Post, shared: &Shared) -> bool {
         read.next.run != post.place.run
             && state.order.ledger.get((author, read.next.run)).is_none_or(|run| run.end == End::Open)
     });
-    let is_asking = shared.clocks.now() < state.joined_at + HISTORY_FIRST && !state.order.is_settled()
-        || schedule.is_running(&feed.room)
-        || schedule.is_fetching(&feed.room);
-    feed.missing(post) > 0 || leaves_run && is_asking
+    let awaits_first_exchange =
+        shared.clocks.now() < state.joined_at + HISTORY_FIRST && !state.order.is_settled();
+    let is_asking =
+        awaits_first_exchange || schedule.is_running(&feed.room) || schedule.is_fetching(&feed.room);
+    let lacks_earlier_lines = feed.missing(post) > 0;
+    lacks_earlier_lines || (leaves_run && is_asking)
 }
 
 /// Moves a reader to the offset `end`, before which the history has nothing more. At the end of the log,
@@ -320,9 +341,10 @@ fn read_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
             // `skip_to` reports a crash at the run's `end_offset`. A late line moves that offset, so the
             // crash is checked here too.
             let is_cut = run.end == End::Unknown
-                && feed.cursor().position(run.id().0, run.id().1).is_some()
+                && has_begun(feed, run)
                 && feed.start_point().is_some_and(|start_point| run.end_offset > start_point.offset);
-            feed.give_gap(&Post { is_cut, ..head }, false, end, shared.clocks.time(), queue);
+            let is_heard = false;
+            feed.give_gap(&Post { is_cut, ..head }, is_heard, end, shared.clocks.time(), queue);
         }
     }
     feed.on_end(queue);
@@ -333,6 +355,8 @@ fn skip_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
     let start = feed.bookmark.unwrap_or_default();
     feed.skip_to(end, order.ledger.forgotten_end);
     report_unseen_starts(feed, queue, start, order, shared);
+    // A run may have lines from before and after this node joined. If the later part begins in the skipped
+    // range, and the reader was there for it, its missing lines count as a loss for the reader.
     for run in order.ledger.runs() {
         if let Some(PartSinceJoin { offset, number, written_until }) = run.since_join
             && (start..end).contains(&offset)
@@ -343,9 +367,11 @@ fn skip_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
     }
     for run in order.ledger.runs().filter(|run| run.end_offset > start && run.end_offset <= end) {
         if let Some(head) = head_for(feed, run, order, shared) {
+            // Lines are *heard* if they were written while the reader was there, so that their absence is a
+            // loss.
             let is_heard = run
                 .since_join
-                .is_some_and(|heard| feed.was_present_for(&head, run.end_offset - 1, heard.written_until));
+                .is_some_and(|part| feed.was_present_for(&head, run.end_offset - 1, part.written_until));
             feed.give_gap(
                 &Post { is_cut: run.end == End::Unknown, ..head },
                 is_heard,
@@ -384,13 +410,13 @@ fn report_unseen_starts(
 /// without lines that shows how far the author has counted.
 fn head_for(feed: &Feed, run: &Run, order: &Order, shared: &Shared) -> Option<Post> {
     let start_point = feed.start_point()?;
-    // A run that the follower has not begun to read concerns it if both of these hold:
-    // - The run has grown since the start point, or the cursor comes from another node (is not native).
-    // - The follower has resumed, or the author last wrote in the run after this node began to listen.
-    let is_news = (run.end_offset > start_point.offset || !start_point.is_native)
-        && (start_point.is_resumed || run.last_written_at >= order.listening.start);
-    let is_begun = feed.cursor().position(run.id().0, run.id().1).is_some();
-    (is_begun || is_news).then(|| presented_head(&feed.room, run, shared))
+    // A run that the follower has not begun to read concerns it if both of the following hold. A cursor is
+    // *native* if its offsets are those of this node's log, so only then do they show whether the run has
+    // grown.
+    let may_have_grown = run.end_offset > start_point.offset || !start_point.is_native;
+    let is_in_wanted_period = start_point.is_resumed || run.last_written_at >= order.listening.start;
+    let concerns_follower = has_begun(feed, run) || (may_have_grown && is_in_wanted_period);
+    concerns_follower.then(|| presented_head(&feed.room, run, shared))
 }
 
 /// Returns the head of a run, with its author's name as readers see it.
@@ -409,43 +435,53 @@ fn presented_head(room: &Room, run: &Run, shared: &Shared) -> Post {
 fn detour_query(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
     let offsets = entry.offsets();
     let (author, entry_run) = entry.run();
-    let next_in = |run| feed.cursor().position(author, run).map(|read| read.next.number);
-    // No detour is needed if no late line was appended after the entry, if this search has already found
-    // nothing, or if the reader has read the entry's run up to the entry.
-    let is_done = feed
-        .fruitless_search
-        .is_some_and(|(at, until)| feed.bookmark == Some(at) && until > ledger.late_offset);
-    if !feed.is_follower()
-        || ledger.late_offset < offsets.end
-        || is_done
-        || next_in(entry_run) >= Some(entry.place.number)
-    {
+    let next_unread_in = |run_id| feed.cursor().position(author, run_id).map(|read| read.next.number);
+    let has_late_lines_after_entry = ledger.late_offset >= offsets.end;
+    if !feed.is_follower() || !has_late_lines_after_entry {
         return None;
     }
-    let mut wants = Vec::new();
-    let is_earlier = |run: &&Run| {
-        let id = run.id().1;
-        let by_age = run.last_written_at <= entry.said.at;
+    // A search from this bookmark has found nothing, and no late line was appended since.
+    let is_known_fruitless = feed.fruitless_search.is_some_and(|(bookmark, log_length)| {
+        feed.bookmark == Some(bookmark) && log_length > ledger.late_offset
+    });
+    let has_read_up_to_entry = next_unread_in(entry_run) >= Some(entry.place.number);
+    if is_known_fruitless || has_read_up_to_entry {
+        return None;
+    }
+
+    let is_not_newer = |run: &&Run| {
+        let (_, run_id) = run.id();
         // If the order of two runs is forgotten, a run counts as earlier only if both its ID and its age
         // agree on that.
-        id == entry_run
-            || ledger.run_order.precedes(author, id, entry_run).unwrap_or(id < entry_run && by_age)
+        let seems_earlier = run_id < entry_run && run.last_written_at <= entry.said.at;
+        run_id == entry_run || ledger.run_order.precedes(author, run_id, entry_run).unwrap_or(seems_earlier)
     };
-    let later_runs = || ledger.runs().filter(|run| run.end_offset > offsets.end && run.id().0 == author);
+    // The author's runs that still have lines after the entry in the log, although they are the entry's own
+    // run or an earlier one.
+    let late_runs = || {
+        ledger.runs().filter(|run| run.end_offset > offsets.end && run.id().0 == author).filter(is_not_newer)
+    };
     // Whether the cursor can keep the positions for a detour: through the entry's own run if `is_entry_run`,
     // and otherwise through the author's earlier runs.
-    let fits = |is_entry_run: bool| {
-        let runs = later_runs().filter(|run| (run.id().1 == entry_run) == is_entry_run && is_earlier(run));
+    let fits_cursor = |is_entry_run: bool| {
+        let runs = late_runs().filter(|run| (run.id().1 == entry_run) == is_entry_run);
         let end = runs.map(|run| run.end_offset).max();
         end.is_some_and(|end| keeps_positions(feed.cursor(), author, offsets.end..end, ledger))
     };
-    let entry_run_fits = fits(true);
-    let others_fit = fits(false);
-    for (_, run) in later_runs().filter(is_earlier).map(Run::id) {
-        let fits = if run == entry_run { entry_run_fits } else { others_fit };
-        let numbers = next_in(run).unwrap_or(0)..if run == entry_run { entry.place.number } else { u32::MAX };
+    let entry_run_fits = fits_cursor(true);
+    let earlier_runs_fit = fits_cursor(false);
+
+    let mut wants = Vec::new();
+    for (_, run_id) in late_runs().map(Run::id) {
+        // Of the entry's own run, only the lines before the entry are wanted.
+        let (fits, end_number) = if run_id == entry_run {
+            (entry_run_fits, entry.place.number)
+        } else {
+            (earlier_runs_fit, u32::MAX)
+        };
+        let numbers = next_unread_in(run_id).unwrap_or(0)..end_number;
         if fits && !numbers.is_empty() {
-            wants.push(Want { run: (author, run), numbers, is_chat: false, since: Steady::MIN });
+            wants.push(Want { run: (author, run_id), numbers, is_chat: false, since: Steady::MIN });
         }
     }
     (!wants.is_empty()).then_some(Query::Lines { wants, after: Timestamp::default(), max_bytes: QUERY_BYTES })

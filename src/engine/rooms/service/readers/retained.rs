@@ -30,9 +30,8 @@ pub(super) fn give_retained(feed: &mut Feed, queue: &mut Queue, shared: &Shared)
         // Pass on a value always, but a deletion only if the reader may have got a value to delete. The
         // history numbers retained values as they arrive, and `first_serial` is the number of this subject's
         // first value. So the test is whether the subject existed during an earlier pass.
-        if data.is_some_and(|data| !data.bytes.is_empty())
-            || previous_walk.was_in_earlier_pass(entry.first_serial, history.serial)
-        {
+        let is_value = data.is_some_and(|data| !data.bytes.is_empty());
+        if is_value || previous_walk.was_in_earlier_pass(entry.first_serial, history.serial) {
             let is_on_disk = shared.log.has_disk()
                 && !shared.log.is_expired(room, entry, &shared.clocks)
                 && state.is_some_and(|state| state.order.ledger.has(entry.author(), entry.place));
@@ -68,12 +67,12 @@ pub(crate) fn list_retained(
     Ok(Retained::Values(messages, Box::new(walk)))
 }
 
-/// Passes the next retained values and deletions to `take`, until it returns `false` or this turn's work is
-/// done. Returns how far the walk has come.
+/// Passes the next retained values and deletions to `recipient`, until it returns `false` or this turn's work
+/// is done. Returns how far the walk has come.
 fn continue_walk(
     room: &Room,
     mut walk: Walk,
-    take: &mut dyn FnMut(Post, &Entry) -> bool,
+    recipient: &mut dyn FnMut(Post, &Entry) -> bool,
     shared: &Shared,
 ) -> Walk {
     let history = shared.log.history();
@@ -84,15 +83,15 @@ fn continue_walk(
         work += 1;
         if walk.has(entry.serial, history.serial)
             && let Some(mut post) =
-                decode_post(&shared.membership.privacy().keys, room, entry, Origin::Earlier)
+                decode_post(&shared.membership.privacy().private_rooms, room, entry, Origin::Earlier)
         {
             present(room, &mut post, shared);
             if let Some(Content::Data(data)) = post.message.as_mut().map(|message| &mut message.content) {
                 data.is_retained = true;
-                work +=
-                    limits::FEED_DECODE_COST + data.bytes.len() / (FEED_BYTES / limits::FEED_SCANS_PER_TURN);
+                let bytes_per_scan = FEED_BYTES / limits::FEED_SCANS_PER_TURN;
+                work += limits::FEED_DECODE_COST + data.bytes.len() / bytes_per_scan;
             }
-            if !take(post, entry) {
+            if !recipient(post, entry) {
                 return walk;
             }
         }

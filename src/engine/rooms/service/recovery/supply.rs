@@ -6,6 +6,13 @@
 //! numbered since one start. The *ledger* records which lines of each run have arrived, and a *checkpoint* is
 //! how far a neighbour's ledger has been read. Neighbours compare either *by numbers*, using their ledgers,
 //! or by time, one *window* (span of time) after the other. A *sweep* is a series of such windows.
+//!
+//! An errand has one of four needs. The first three are the steps of a comparison by numbers:
+//!
+//! - `Runs`: list this node's runs that have changed since the neighbour's checkpoint.
+//! - `Wants`: choose the lines that this node wants of the runs that the neighbour has listed.
+//! - `Lines`: read the lines that the neighbour wants.
+//! - `Window`: read this node's messages in a window, for a comparison by time.
 
 use std::time::Duration;
 
@@ -52,7 +59,7 @@ impl Recovery {
             )
         });
         Link {
-            errands: self.errands.0.clone(),
+            errands: self.errand_sender.clone(),
             request: request.unwrap_or_default(),
             has_compared_by_numbers: checkpoint.is_some(),
             began: shared.clocks.steady(),
@@ -67,7 +74,7 @@ pub(crate) fn run_errand(errand: DataRequest, shared: &mut Shared) -> Option<()>
     let room = &errand.room.clone();
     let now = shared.clocks.steady();
     let ledger = &shared.log.logged(room)?.order.ledger;
-    let end = Checkpoint { id: ledger.id, changes: ledger.counts.changes, ..Checkpoint::default() };
+    let checkpoint = Checkpoint { id: ledger.id, changes: ledger.counts.changes, ..Checkpoint::default() };
     let has_disk = shared.log.has_disk();
     let query = match errand.need {
         Need::Runs(ref request) => Some(numbers::decode_request(request, ledger, now)?),
@@ -91,58 +98,59 @@ pub(crate) fn run_errand(errand: DataRequest, shared: &mut Shared) -> Option<()>
         Need::Wants(_) | Need::Window { .. } => None,
     };
     match query {
-        Some(query) => shared.log.query(room, query, Requester::Exchange(Box::new(errand), end)),
-        None => supply(errand, None, end, shared),
+        Some(query) => shared.log.query(room, query, Requester::Exchange(Box::new(errand), checkpoint)),
+        None => supply(errand, None, checkpoint, shared),
     }
     Some(())
 }
 
-/// Answers an errand. `found` is the result of its query, if it needed one. `end` is the ledger's checkpoint
-/// at the time of that query.
+/// Answers an errand. `found` is the result of its query, if it needed one. `checkpoint` is the ledger's
+/// checkpoint at the time of that query.
 pub(crate) fn supply(
     DataRequest { room, peer, need, answer }: DataRequest,
     found: Option<Found>,
-    end: Checkpoint,
+    checkpoint: Checkpoint,
     shared: &mut Shared,
 ) {
     let history = shared.log.history();
-    let mut supply = DataResponse { now: shared.clocks.steady(), ..DataResponse::default() };
+    let mut response = DataResponse { now: shared.clocks.steady(), ..DataResponse::default() };
     match need {
         Need::Runs(_) => {
-            supply.found = found.unwrap_or_default();
-            supply.bytes = numbers::encode_runs(&supply.found, end, author_of(&peer), supply.now);
-            supply.found.runs = Vec::new();
+            response.found = found.unwrap_or_default();
+            response.bytes =
+                numbers::encode_runs(&response.found, checkpoint, author_of(&peer), response.now);
+            response.found.runs = Vec::new();
         }
         Need::Wants(runs) => {
-            supply.bytes = wants(&room, &peer, &runs, shared).unwrap_or_default();
+            response.bytes = wants(&room, &peer, &runs, shared).unwrap_or_default();
         }
         Need::Lines(_, bytes) => {
-            supply.found = found.unwrap_or_default();
-            if let Some((first, until)) = supply.found.entries.first().zip(supply.found.next) {
+            response.found = found.unwrap_or_default();
+            if let Some((first, until)) = response.found.entries.first().zip(response.found.next) {
                 shared
                     .exchanges
                     .on_served(peer, &Window { from: first.time, until, bytes, ..Window::default() });
             }
         }
         Need::Window { window, most, has_retained, is_rest } => {
-            supply.own = match found {
+            response.own = match found {
                 Some(found) => history.window_from_query(&room, found, window, most, has_retained),
                 None => history.window(&room, window, most, has_retained),
             };
-            supply.own.cost = shared.log.extent(&room).bytes;
+            response.own.cost = shared.log.extent(&room).bytes;
             if !is_rest {
                 // A peer that compares by time would refuse messages from the far future, and be sent them at
                 // each exchange.
-                supply.own.leave_out_from(shared.clocks.hybrid().now().ahead(limits::CLOCK_AHEAD));
+                response.own.leave_out_from(shared.clocks.hybrid().now().ahead(limits::CLOCK_AHEAD));
             }
             // The unnumbered lines at the start of a sweep do not show whether the sweep continues.
             if has_retained || !is_rest {
-                shared.exchanges.on_served(peer, &supply.own.window);
+                shared.exchanges.on_served(peer, &response.own.window);
             }
         }
     }
     // The exchange may have ended.
-    let _ = answer.send(supply);
+    let _ = answer.send(response);
 }
 
 /// Encodes which lines this node wants of the `runs` that a neighbour has listed.
@@ -151,11 +159,14 @@ fn wants(room: &Room, peer: &PeerId, runs: &[u8], shared: &Shared) -> Option<Vec
     let now = shared.clocks.steady();
     let since = wanted_since(room, order, shared);
     let mut wants = numbers::wants(&numbers::decode_runs(runs, now), shared.log.budget(room), &|run| {
-        let said = Dating { at: run.began, is_exact: true, is_dated: false };
-        let needed = order.needed(&LineInfo::first(run.id.0, run.id.1, said));
+        // The ordering stage knows from which number on its readers need the run, which it judges by the
+        // run's first line.
+        let began = Dating { at: run.began, is_exact: true, is_dated: false };
+        let (author, run_id) = run.id;
+        let needed_from_number = order.needed(&LineInfo::first(author, run_id, began));
         Interest {
             received_lines: order.ledger.get(run.id).map(|run| &run.received_lines),
-            needed_from_number: needed,
+            needed_from_number,
             since,
         }
     });
@@ -175,8 +186,8 @@ fn wants(room: &Room, peer: &PeerId, runs: &[u8], shared: &Shared) -> Option<Vec
 /// history, allows a margin for the time that its request travels.
 fn wanted_since(room: &Room, order: &Order, shared: &Shared) -> Steady {
     let wants_history = shared.log.logged(room).is_some_and(|state| state.wants_history);
-    // `true` selects the age limit for chat. Lines from before `horizon` are fetched only as history, or if
-    // their absence would be a loss.
-    let age = if wants_history { shared.log.max_age(room, true) } else { Duration::ZERO };
+    // Lines from before `horizon` are fetched only as history, or if their absence would be a loss.
+    let is_chat = true;
+    let age = if wants_history { shared.log.max_age(room, is_chat) } else { Duration::ZERO };
     order.listening.horizon - millis(age.max(limits::GOSSIP_SPREAD_TIME))
 }

@@ -3,6 +3,10 @@
 //! competes with that subject's other values, its *rivals*, by version. If a lone value loses to a value that
 //! turns out to be older, readers disregard the older value, and `Sending::repeat_lone` writes the lone value
 //! once more.
+//!
+//! For example, a member sets `lamp` to `on` with version 7. Later this node, alone, sets it to `off`, and
+//! has only a lower version to give. When they meet, `on` wins although it is older, so this node writes
+//! `off` again with a version above 7.
 
 use std::time::Instant;
 
@@ -33,9 +37,10 @@ pub(super) struct LoneValue {
     data: Data,
     /// The client that has written the value.
     client: u32,
-    /// When the value was written, by two clocks that nobody can set. The `Instant` gives the value's age,
-    /// and the `Steady` is compared with the time of a rival.
-    written_at: (Instant, Steady),
+    /// When the value was written, which gives its age.
+    written_at: Instant,
+    /// The same moment in steady time, in which the history dates the rivals.
+    written_at_steady: Steady,
     /// Whether the node had no value of the subject at that time.
     had_no_value: bool,
     /// The rival value that readers disregard. The decision holds even if the clock is set afterwards.
@@ -44,10 +49,10 @@ pub(super) struct LoneValue {
 
 impl RoomLog {
     /// Records a retained value that this node has sent and stored, if the node `is_alone`. An earlier lone
+    /// value of the subject is forgotten in any case.
     ///
     /// `version_to_exceed` is the version that the value had to beat, or 0 if the node knew no value of the
     /// subject.
-    /// value of the subject is forgotten in any case.
     pub(crate) fn track_lone_value(
         &mut self,
         room: &Room,
@@ -58,27 +63,29 @@ impl RoomLog {
     ) {
         let Some((data, id)) = retained_value(post) else { return };
         let Some(state) = self.rooms.get_mut(room) else { return };
-        let lone = &mut state.lone;
+        let lone_values = &mut state.lone_values;
         let subject = data.subject.hash();
-        lone.retain(|other| other.subject != subject);
+        lone_values.retain(|other| other.subject != subject);
         // A value with MQTT properties, which follow the header in `data.series`, is not repeated. Only the
         // numbered envelopes of the MQTT server (a *series*) can carry properties, and a second copy would
         // have no position in that series.
-        if is_alone
+        let has_properties = data.series.len() > HEADER_BYTES;
+        if !is_alone || has_properties {
+            return;
+        }
+        let used_bytes: usize =
+            lone_values.iter().map(|value| value.data.bytes.len() + limits::LONE_VALUE_BYTES).sum();
+        if used_bytes < limits::LONE_BYTES
             && let Origin::Client(client) = post.origin
-            && data.series.len() <= HEADER_BYTES
-            && lone.iter().map(|one| one.data.bytes.len() + limits::LONE_VALUE_BYTES).sum::<usize>()
-                < limits::LONE_BYTES
             && let Some(entry) = self.history.retained_value(room, subject)
         {
-            let data = Data { series: Vec::new(), ..data.clone() };
-            let written_at = (clocks.now(), entry.said.at);
-            lone.push(LoneValue {
+            lone_values.push(LoneValue {
                 subject,
                 id,
-                data,
+                data: Data { series: Vec::new(), ..data.clone() },
                 client,
-                written_at,
+                written_at: clocks.now(),
+                written_at_steady: entry.said.at,
                 had_no_value: version_to_exceed.0 == 0,
                 overruled_rival: Mutex::default(),
             });
@@ -91,11 +98,15 @@ impl RoomLog {
         let Some((data, id)) = retained_value(post) else { return Standing::default() };
         let history = &self.history;
         let subject = data.subject.hash();
-        let mut lone = self.rooms.get(room).into_iter().flat_map(|state| &state.lone);
-        // Readers that have a lone value must not go back to an older value.
-        let is_current = || history.retained_value(room, subject).is_none_or(|last| last.id == id);
-        if let Some(own) = lone.find(|own| own.subject == subject && own.id != id && !post.is_own())
-            && (self.overrules(room, own, clocks) || post.is_earlier() && !is_current())
+        let mut lone_values = self.rooms.get(room).into_iter().flat_map(|state| &state.lone_values);
+        let competing = lone_values.find(|own| own.subject == subject && own.id != id && !post.is_own());
+        // Readers that have a lone value must not go back to an older value: neither to one that the lone
+        // value overrules, nor to one from the history that is no longer current.
+        let is_superseded = || {
+            post.is_earlier() && history.retained_value(room, subject).is_some_and(|current| current.id != id)
+        };
+        if let Some(own) = competing
+            && (self.overrules(room, own, clocks) || is_superseded())
         {
             // Report the post as having lost: it has the lowest rank, and its winner is at the log's start.
             return Standing { rank: 0, winner_offset: Some(0) };
@@ -104,12 +115,13 @@ impl RoomLog {
     }
 
     pub(crate) fn lone_value_count(&self, room: &Room) -> usize {
-        self.logged(room).map_or(0, |state| state.lone.len())
+        self.logged(room).map_or(0, |state| state.lone_values.len())
     }
 
     /// Forgets the oldest lone value. Returns it with its client if it has to be written again.
     pub(crate) fn take_lone_to_repeat(&mut self, room: &Room, clocks: &Clocks) -> Option<(Data, u32)> {
-        let own = self.rooms.get_mut(room).filter(|state| !state.lone.is_empty())?.lone.remove(0);
+        let own =
+            self.rooms.get_mut(room).filter(|state| !state.lone_values.is_empty())?.lone_values.remove(0);
         self.overrules(room, &own, clocks).then_some((own.data, own.client))
     }
 
@@ -117,18 +129,20 @@ impl RoomLog {
     fn overrules(&self, room: &Room, own: &LoneValue, clocks: &Clocks) -> bool {
         let history = &self.history;
         let is_earlier = |rival: &Entry| {
-            let age = clocks.now() - own.written_at.0;
+            if rival.said.is_exact {
+                return rival.said.at < own.written_at_steady;
+            }
             // Without an exact age of the rival, its author's clock decides. A rival that is dated in the
             // future counts as earlier only for a short while, and only if this node had no value.
-            if rival.said.is_exact {
-                return rival.said.at < own.written_at.1;
-            }
-            let is_ahead = rival.shown_ms() > history.now.ahead(CLOCK_FOLLOWED).ms();
-            rival.author() == author_of(&self.local)
-                || rival.shown_ms() < history.now.back(age).ms()
-                || is_ahead && own.had_no_value && age < limits::LONE_RECENT
+            let lone_age = clocks.now() - own.written_at;
+            let is_by_this_node = rival.author() == author_of(&self.local);
+            let is_dated_earlier = rival.shown_ms() < history.now.back(lone_age).ms();
+            let is_dated_in_future = rival.shown_ms() > history.now.ahead(CLOCK_FOLLOWED).ms();
+            let is_future_date_doubted = own.had_no_value && lone_age < limits::LONE_RECENT;
+            is_by_this_node || is_dated_earlier || (is_dated_in_future && is_future_date_doubted)
         };
-        let Some(rival) = history.retained_value(room, own.subject).filter(|last| last.id != own.id) else {
+        let Some(rival) = history.retained_value(room, own.subject).filter(|current| current.id != own.id)
+        else {
             return false;
         };
         // A rival that gossip has delivered is not overruled, since its writer may have seen this node's

@@ -64,7 +64,10 @@ impl RoomLog {
             Some(input) if input.body.is_none_or(has_body) => {
                 self.query(room, input.query(author_of(&self.local)), Requester::Input(answer));
             }
-            input => self.answer_input_check(input.is_none(), &answer),
+            // The payload of the client's first large message is gone.
+            Some(_) => self.answer_input_check(false, &answer),
+            // No line of this client waits for a member.
+            None => self.answer_input_check(true, &answer),
         }
     }
 
@@ -79,19 +82,22 @@ impl RoomLog {
 
     /// Returns the `--keep-disk` that is in force, or `None` for the default.
     pub(crate) fn disk_bytes(&self) -> Option<u64> {
-        self.store().and_then(|store| store.bytes)
+        self.store().and_then(|store| store.max_bytes)
     }
 
     /// Returns how many bytes of a room's messages this node would keep.
     pub(crate) fn budget(&self, room: &Room) -> u64 {
-        self.store().and_then(|store| store.bytes).unwrap_or_else(|| self.history.budget(room) as u64)
+        self.store().and_then(|store| store.max_bytes).unwrap_or_else(|| self.history.budget(room) as u64)
     }
 
     /// Returns the extent of a room's history, and the number of its queued lines.
     pub(crate) fn extent(&self, room: &Room) -> HistoryExtent {
         let stored = self.store().and_then(|store| store.archive.extent(room));
-        let ledger =
-            self.rooms.get(room).map(|state| &state.order.ledger).or_else(|| self.store()?.parked.get(room));
+        let ledger = self
+            .rooms
+            .get(room)
+            .map(|state| &state.order.ledger)
+            .or_else(|| self.store()?.parked_ledgers.get(room));
         let queued = ledger.map_or(0, |ledger| ledger.queued);
         HistoryExtent {
             queued,
@@ -138,7 +144,7 @@ impl RoomLog {
     /// Returns how long a room keeps its chat (`is_chat`) or its other messages.
     pub(crate) fn max_age(&self, room: &Room, is_chat: bool) -> Duration {
         let keeps_chat_forever =
-            |store: &Store| store.archive.keep.age.is_none() && store.conversations.contains(room);
+            |store: &Store| store.archive.keep.age.is_none() && store.rooms_keeping_chat.contains(room);
         if is_chat && self.store().is_some_and(keeps_chat_forever) {
             Duration::MAX
         } else {
@@ -149,10 +155,12 @@ impl RoomLog {
     /// Whether a message has been stored for longer than the room's age limit.
     pub(crate) fn is_expired(&self, room: &Room, entry: &Entry, clocks: &Clocks) -> bool {
         // The steady time stands still while the node is off, so a confirmed wall clock may show that the
-        // entry is older. `date_by_age` then moves the entry's date back, and the correction is negative. Its
-        // last argument, the travel time from a neighbour, is 0 here.
-        let wall_clock_correction = clocks.date_by_age(entry.said, entry.shown_ms(), 0).at - entry.said.at;
-        entry.arrived + wall_clock_correction < clocks.steady() - millis(self.max_age(room, entry.is_chat()))
+        // entry is older. `date_by_age` then moves the entry's date back, and the correction is negative.
+        let travel_ms = 0;
+        let wall_clock_correction =
+            clocks.date_by_age(entry.said, entry.shown_ms(), travel_ms).at - entry.said.at;
+        let cutoff = clocks.steady() - millis(self.max_age(room, entry.is_chat()));
+        entry.arrived + wall_clock_correction < cutoff
     }
 
     /// Whether a message has arrived before. The ledger knows numbered lines, and the history knows the other
@@ -202,17 +210,17 @@ impl RoomLog {
             }
             _ => Timestamp::default(),
         };
-        let age_by_author = Some(Duration::from_millis(author_now.ms().saturating_sub(post.time.ms())))
-            .filter(|age| *age < HISTORY_YOUNG);
-        clocks
-            .date_by_age(post.written, post.time.shown_ms(post.lead), 0)
-            .age(clocks.steady())
-            .max(age_by_author.unwrap_or_default())
+        let claimed_age = Duration::from_millis(author_now.ms().saturating_sub(post.time.ms()));
+        let age_by_author = if claimed_age < HISTORY_YOUNG { claimed_age } else { Duration::ZERO };
+        let travel_ms = 0;
+        let dating = clocks.date_by_age(post.written, post.time.shown_ms(post.lead), travel_ms);
+        dating.age(clocks.steady()).max(age_by_author)
     }
 
     /// Loads the run of a post from the disk, if the ledger in memory may have dropped that run.
     pub(super) fn look_up_run(&mut self, room: &Room, post: &Post) {
         let run = (author_of(&post.author), post.place.run);
+        // `forgotten_end` is 0 until the ledger first drops a run from memory.
         let is_forgotten = |state: &LoggedRoom| {
             state.order.ledger.forgotten_end > 0 && state.order.ledger.get(run).is_none()
         };
@@ -253,6 +261,7 @@ impl RoomLog {
             let why = "the history on disk cannot be read; 'warren status' says what to do";
             return reply(answer, Err(Refusal::File(why.into())));
         }
+        // Runs that were read from the disk go back into the ledger in memory.
         if matches!(query, Query::Runs(_))
             && let Some(found) = &found
             && let Some(state) = self.rooms.get_mut(room)
@@ -267,7 +276,7 @@ impl RoomLog {
             Some(found) => found,
             None => self.find(room, query, Steady::MIN),
         };
-        store.update(room, &mut found.entries);
+        store.apply_replacements(room, &mut found.entries);
         self.answers.push_back((room.clone(), requester, found));
     }
 
@@ -282,6 +291,7 @@ impl RoomLog {
     /// Completes the disk's answer with the messages that are only in memory, because writing to the disk has
     /// failed.
     fn add_unstored(&self, room: &Room, query: &Query, mut found: Found, store: &Store) -> Found {
+        // The disk has the log up to these counts, and the messages that arrived before the time `committed`.
         let counts = store.archive.counts(room);
         let committed = store.archive.committed;
         let unstored = match *query {

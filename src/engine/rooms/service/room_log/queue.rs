@@ -35,14 +35,16 @@ pub(super) struct Input {
 }
 
 impl Inputs {
-    /// Records a queued line of a client. Only the client's first line and first body are kept. The parameter
-    /// `body` is not a large value's payload, but the content of the line, which may refer to such a payload.
-    pub(super) fn note(&mut self, client: u32, line: SequenceNumber, body: &Body) {
-        let known = self.0.iter().position(|input| input.client == client);
-        let mut input = known.map_or(Input { client, line, body: None }, |at| self.0.remove(at));
+    /// Records a queued line of a client. Only the client's first line and first body are kept. `message` is
+    /// the content of the line, which may refer to a body.
+    pub(super) fn note(&mut self, client: u32, line: SequenceNumber, message: &Body) {
+        let mut input = match self.0.iter().position(|input| input.client == client) {
+            Some(index) => self.0.remove(index),
+            None => Input { client, line, body: None },
+        };
         if features::HAS_LARGE
             && input.body.is_none()
-            && let Body::Said(content) = body
+            && let Body::Said(content) = message
         {
             // A retained value does not count, since the next one replaces it on purpose.
             input.body =

@@ -9,7 +9,7 @@ use std::mem;
 
 use async_channel::Receiver;
 
-use super::RoomLog;
+use super::{RoomLog, store::PendingRestore};
 use crate::{
     base::model::Room,
     engine::rooms::{
@@ -30,14 +30,16 @@ impl RoomLog {
     /// If the disk has been missing or unresponsive since the start, returns a channel that closes when the
     /// node has its database.
     pub(crate) fn missing_disk(&self) -> Option<Receiver<()>> {
-        Some(self.store()?.missing.as_ref()?.1.clone())
+        let (_, receiver) = self.store()?.missing_disk_signal.as_ref()?;
+        Some(receiver.clone())
     }
 
     /// Makes a last attempt to reach a disk that has failed.
     pub(crate) async fn await_disk(&mut self, clocks: &Clocks) {
         if let Some(store) = self.store_mut() {
             store.archive.finish(clocks.now()).await;
-            store.archive.retry(true, clocks.now());
+            let skips_pause = true;
+            store.archive.retry(skips_pause, clocks.now());
             store.archive.finish(clocks.now()).await;
         }
     }
@@ -65,8 +67,8 @@ impl RoomLog {
     fn merge(&mut self, opened: Opened, membership: &Membership, clocks: &Clocks) -> Option<Vec<Room>> {
         self.history.set_age(opened.age);
         let store = self.store_mut()?;
-        store.bytes = Some(opened.bytes);
-        store.missing = None;
+        store.max_bytes = Some(opened.bytes);
+        store.missing_disk_signal = None;
         let mut merged = Vec::new();
         for stored in opened.rooms {
             let store = self.store.get_mut()?.as_mut()?;
@@ -79,17 +81,21 @@ impl RoomLog {
             }
             let joined = self.rooms.get(&room).map(|state| &state.order.ledger);
             store.load(stored, joined, membership.privacy(), &mut self.history);
-            // `load` has set the stored ledger aside in `parked`. A joined room takes it, and appends its
-            // own.
+            // `load` has set the stored ledger aside in `parked_ledgers`. A joined room takes it, and appends
+            // its own.
             if let Some(state) = self.rooms.get_mut(&room)
-                && let Some(ledger) = store.parked.remove(&room)
+                && let Some(ledger) = store.parked_ledgers.remove(&room)
             {
-                let later = mem::replace(&mut state.order.ledger, ledger);
-                state.order.ledger.append(&later);
-                // The readers have yet to get the stored messages. `true`: the database has become available
-                // only after the join.
-                store.rooms_to_restore.push((room.clone(), length, true));
-                if later.joined.is_some() {
+                let ledger_in_memory = mem::replace(&mut state.order.ledger, ledger);
+                state.order.ledger.append(&ledger_in_memory);
+                // The readers have yet to get the stored messages.
+                store.rooms_to_restore.push(PendingRestore {
+                    room: room.clone(),
+                    stored_length: length,
+                    is_database_late: true,
+                });
+                // `joined` is set if this node has stayed in the room, and not only visited it.
+                if ledger_in_memory.joined.is_some() {
                     self.listen_since_first_stay(&room, membership.is_private(&room), clocks);
                 }
                 merged.push(room);

@@ -48,9 +48,9 @@ pub(crate) struct LoggedRoom {
     pub(crate) has_caught_up: bool,
     /// Whether this node is leaving, and so stops waiting for missing lines that it could fetch when it is
     /// back.
-    pub(crate) is_ending: bool,
+    pub(crate) is_leaving: bool,
     /// The retained values that this node wrote while it had no neighbour.
-    pub(super) lone: Vec<LoneValue>,
+    pub(super) lone_values: Vec<LoneValue>,
     /// When the *checkpoints* were last reset, because this node wanted more of the past. A checkpoint is how
     /// far this node has read a neighbour's ledger.
     rewound_at: Instant,
@@ -63,7 +63,7 @@ pub(crate) struct LoggedRoom {
 impl LoggedRoom {
     /// Returns the timestamp from which on messages are wanted. `time` is the current time by this node's
     /// clock.
-    pub(crate) fn since(&self, time: Timestamp, now: Instant) -> Timestamp {
+    pub(crate) fn wanted_since(&self, time: Timestamp, now: Instant) -> Timestamp {
         if self.wants_history { Timestamp::default() } else { time.back(now - self.joined_at) }
     }
 }
@@ -111,8 +111,8 @@ impl RoomLog {
             joined_at: now,
             wants_history: true,
             has_caught_up: false,
-            is_ending: false,
-            lone: Vec::new(),
+            is_leaving: false,
+            lone_values: Vec::new(),
             rewound_at: now,
             last_queued_at: now,
             inputs: Inputs::default(),
@@ -125,21 +125,24 @@ impl RoomLog {
     /// reported as lost.
     pub(crate) fn listen_since_first_stay(&mut self, room: &Room, is_private: bool, clocks: &Clocks) {
         let steady = clocks.steady();
-        let ms = clocks.time().ms();
+        let now_ms = clocks.time().ms();
         let Some(Some(store)) = self.store.get_mut() else { return };
         let Some(state) = self.rooms.get_mut(room) else { return };
         let order = &mut state.order;
         if order.ledger.joined.is_none() && !is_private {
             order.ledger.is_public = true;
         }
-        let (first, first_ms) = *order.ledger.joined.get_or_insert((steady, ms));
+        // The ledger stores when this node first stayed in the room, in steady time and by the wall clock.
+        let (first_stay, first_stay_ms) = *order.ledger.joined.get_or_insert((steady, now_ms));
         // Only the wall clock has counted the time for which the node was off. It is ignored if it has gone
         // back.
-        let start_by_wall_clock = ms.checked_sub(first_ms).map(|since| steady - since.cast_signed());
-        order.listening.start = first.min(start_by_wall_clock.unwrap_or(first));
+        let start_by_wall_clock =
+            now_ms.checked_sub(first_stay_ms).map(|elapsed_ms| steady - elapsed_ms.cast_signed());
+        order.listening.start = first_stay.min(start_by_wall_clock.unwrap_or(first_stay));
         // Lines from before the `horizon` are fetched only as history, or if their absence would be a loss.
+        // Without a usable wall clock, the horizon moves to the distant past.
         order.listening.horizon =
-            order.listening.horizon.min(first).min(start_by_wall_clock.unwrap_or(-LONGEST));
+            order.listening.horizon.min(first_stay).min(start_by_wall_clock.unwrap_or(-LONGEST));
         // The ID of this start has to reach the disk, since *cursors*, the readers' positions, refer to it.
         store.archive.touch(room, clocks.now());
     }
@@ -161,7 +164,7 @@ impl RoomLog {
 
     /// Resets the checkpoints, so that the next *exchanges* (comparisons of the history with a neighbour's)
     /// cover all runs again. A *run* is the lines that an author has numbered since one start.
-    pub(crate) fn rewind(&mut self, room: &Room, clocks: &Clocks) {
+    pub(crate) fn reset_checkpoints(&mut self, room: &Room, clocks: &Clocks) {
         if let Some(state) = self.rooms.get_mut(room) {
             state.order.ledger.rewind_checkpoints();
             state.rewound_at = clocks.now();
@@ -185,30 +188,33 @@ impl RoomLog {
     ) -> Option<(StartPoint, bool)> {
         let time = clocks.time();
         let steady = clocks.steady();
-        let age = millis(self.keep().age);
+        let keep_ms = millis(self.keep().age);
         let Order { ledger, listening, .. } = &mut self.rooms.get_mut(room)?.order;
         let present = Present { mark: Mark { log: ledger.id, offset: ledger.counts.length }, time, steady };
         let mut start_point = StartPoint::new(start, present, &|id| Some(ledger.counts_of(id)?.length));
         if start_point.is_from_now {
-            for run in ledger
-                .runs()
-                .filter(|run| run.end == End::Open && run.next > 0 && run.last_written_at >= listening.start)
-            {
-                start_point.cursor.advance(Position::new(run.id().0, run.time, run.place()), time);
+            // The reader wants no earlier lines, so its cursor starts behind the lines of each run that is
+            // under way.
+            for run in ledger.runs() {
+                let is_under_way = run.end == End::Open && run.next > 0;
+                if is_under_way && run.last_written_at >= listening.start {
+                    let (author, _) = run.id();
+                    start_point.cursor.advance(Position::new(author, run.time, run.place()), time);
+                }
             }
             return Some((start_point, false));
         }
         listening.add_reader(start_point.clone());
         // A cursor from before this node began gets the lines that other members have kept, however old they
         // are.
-        let left = start_point.last_read_at().unwrap_or(-LONGEST);
+        let last_read_at = start_point.last_read_at().unwrap_or(-LONGEST);
         // A cursor is native if it has the offsets of this node's own log. For any other stored cursor, the
-        // horizon moves back to where the reader stopped (`left`), if that is earlier by more than half of
-        // the time for which the history is kept (`age`).
-        let wants_older =
-            start_point.is_resumed && !start_point.is_native && left < listening.horizon - age / 2;
+        // *horizon*, from which on this node fetches all lines, moves back to where the reader stopped. That
+        // is done only if it is earlier by more than half of the time for which the history is kept.
+        let is_foreign_cursor = start_point.is_resumed && !start_point.is_native;
+        let wants_older = is_foreign_cursor && last_read_at < listening.horizon - keep_ms / 2;
         if wants_older {
-            listening.horizon = left;
+            listening.horizon = last_read_at;
         }
         Some((start_point, wants_older))
     }
@@ -223,8 +229,14 @@ impl RoomLog {
         body: &Body,
         clocks: &Clocks,
     ) {
-        let can_expire = matches!(body, Body::Said(content)
-            if self.max_age(room, content.is_chat()) == self.keep().age && !content.data().is_some_and(|data| data.is_retained));
+        // Retained values do not expire, and neither does chat in a room that keeps it for ever.
+        let can_expire = match body {
+            Body::Said(content) => {
+                let is_retained = content.data().is_some_and(|data| data.is_retained);
+                !is_retained && self.max_age(room, content.is_chat()) == self.keep().age
+            }
+            _ => false,
+        };
         let Some(state) = self.rooms.get_mut(room) else { return };
         state.order.ledger.queued += u64::from(body.lines());
         state.last_queued_at = clocks.now();
@@ -248,14 +260,14 @@ impl RoomLog {
     /// such line.
     pub(crate) fn expiring_queues(&self) -> impl Iterator<Item = (&Room, Steady)> {
         let joined = self.rooms.iter().map(|(room, state)| (room, &state.order.ledger));
-        let parked = self.store().into_iter().flat_map(|store| store.parked.iter());
-        joined.chain(parked).filter_map(|(room, ledger)| Some((room, ledger.queued_since?)))
+        let parked_ledgers = self.store().into_iter().flat_map(|store| store.parked_ledgers.iter());
+        joined.chain(parked_ledgers).filter_map(|(room, ledger)| Some((room, ledger.queued_since?)))
     }
 
     /// Returns the rooms that this node is not in, but in which it has lines that no member has.
     pub(crate) fn left_rooms_with_queue(&self) -> impl Iterator<Item = &Room> {
-        let parked = self.store().into_iter().flat_map(|store| store.parked.iter());
-        parked.filter(|(_, ledger)| ledger.queued > 0).map(|(room, _)| room)
+        let parked_ledgers = self.store().into_iter().flat_map(|store| store.parked_ledgers.iter());
+        parked_ledgers.filter(|(_, ledger)| ledger.queued > 0).map(|(room, _)| room)
     }
 
     /// Records how far an exchange has read a neighbour's ledger, and clears the queue if the neighbour now
@@ -281,32 +293,31 @@ impl RoomLog {
                 // If the exchange brought nothing new, the next one continues after its latest timestamp,
                 // `latest_old`.
                 let after = if outcome.has_more { latest_old.unwrap_or(before.after) } else { before.after };
-                ledger
-                    .set_checkpoint(&ended.peer, outcome.checkpoint.or(Some(Checkpoint { after, ..before })));
+                let checkpoint = outcome.checkpoint.unwrap_or(Checkpoint { after, ..before });
+                ledger.set_checkpoint(&ended.peer, Some(checkpoint));
             }
+            // The neighbour has compared by time only, so there is no checkpoint to continue from.
             None if ended.window.until > Timestamp::default() => ledger.set_checkpoint(&ended.peer, None),
             None => {}
         }
         // `has_pushed`: this node has sent as much as one exchange allows, so the peer may still lack lines.
-        let has_pushed = ended.has_pushed || ended.sweep.is_some_and(|sweep| sweep.has_pushed);
-        let has_served =
-            outcome.map_or(ended.until == Timestamp::END && !has_pushed, |outcome| outcome.has_served);
+        let is_cut_short = ended.has_pushed || ended.sweep.is_some_and(|sweep| sweep.has_pushed);
+        let has_sent_all_wanted = match outcome {
+            Some(outcome) => outcome.has_served,
+            None => ended.until == Timestamp::END && !is_cut_short,
+        };
         // Queued lines are safe once a peer that stays has them. A peer that wants retained values stays,
         // since visitors want none. So does a keeper, which stores the room without reading it.
         let is_peer_staying = ended.wants_retained || ended.window.terms.is_some_and(|terms| terms.is_keeper);
-        if ended.result.is_ok()
-            && has_served
-            && is_readable
-            && is_peer_staying
-            && ended.began >= state.last_queued_at
-            && ledger.queued > 0
-        {
+        let has_sent_history = ended.result.is_ok() && has_sent_all_wanted && is_readable;
+        let covers_queue = ended.began >= state.last_queued_at;
+        if ledger.queued > 0 && has_sent_history && covers_queue && is_peer_staying {
             ledger.queued = 0;
             state.inputs = Inputs::default();
             ledger.queued_since = None;
-            self.touch(&ended.room, clocks.now());
+            self.mark_ledger_changed(&ended.room, clocks.now());
         }
-        has_served
+        has_sent_all_wanted
     }
 
     /// Requests a search for *stray edits*: edits that were missed when this node deleted one of its lines.
@@ -331,7 +342,7 @@ impl RoomLog {
     /// before the missing lines.
     pub(crate) fn flush_ordering_stage(&mut self, room: &Room, clocks: &Clocks) {
         if let Some(state) = self.rooms.get_mut(room) {
-            state.is_ending = true;
+            state.is_leaving = true;
             state.order.end(clocks.now());
             self.append_ready(room, clocks);
         }

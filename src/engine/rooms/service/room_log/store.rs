@@ -56,32 +56,48 @@ use crate::{
 pub(super) struct Store {
     pub(super) archive: Archive<(Room, Query, Requester), Waiter>,
     /// Maximum size of the database in bytes, or `None` if the database could not be opened.
-    pub(super) bytes: Option<u64>,
-    /// A channel that exists while the disk has been missing since the start. See [`RoomLog::missing_disk`].
-    pub(super) missing: Option<(Sender<()>, Receiver<()>)>,
+    pub(super) max_bytes: Option<u64>,
+    /// A channel that exists while the disk has been missing since the start. Nothing is sent on it: dropping
+    /// it wakes those who wait for the disk. See [`RoomLog::missing_disk`].
+    pub(super) missing_disk_signal: Option<(Sender<()>, Receiver<()>)>,
     /// Whether damage has cut off the latest commits. See [`Opened::is_cut`].
-    pub(super) is_cut: bool,
+    pub(super) has_lost_commits: bool,
     /// The ledgers of the rooms that the disk has, and that this node is not in.
-    pub(super) parked: FlatMap<Room, Ledger>,
-    /// For each room that the node has not joined since its start: the messages without an offset, and those
-    /// with large values.
-    unjoined_entries: FlatMap<Room, [Vec<Entry>; 2]>,
-    /// Joined rooms whose stored messages the readers have yet to get, each with the length of its log at the
-    /// join. The flag is set if the database became available only after the join.
-    pub(super) rooms_to_restore: Vec<(Room, u64, bool)>,
+    pub(super) parked_ledgers: FlatMap<Room, Ledger>,
+    /// The loaded entries of each room that the node has not joined since its start.
+    unjoined_entries: FlatMap<Room, UnjoinedEntries>,
+    /// Joined rooms whose stored messages the readers have yet to get.
+    pub(super) rooms_to_restore: Vec<PendingRestore>,
     /// Stored retained values that cannot be decrypted now, of rooms whose keys may come back from a backup.
     keyless_values: FlatMap<Room, Vec<Entry>>,
     /// The authors whose messages the settings deny.
     denied: Vec<PeerId>,
     /// The rooms whose chat does not expire.
-    pub(super) conversations: Vec<Room>,
+    pub(super) rooms_keeping_chat: Vec<Room>,
     /// When messages first expire after this start of the node, or `None` once that has happened.
-    first_expiry: Option<Instant>,
+    first_expiry_at: Option<Instant>,
     /// New versions of lines that are not committed yet. The lines themselves may not be in memory.
-    replacements: Vec<(Room, Entry)>,
+    uncommitted_replacements: Vec<(Room, Entry)>,
     /// The replacements within corrections that were imported from the history files of warren 0.2 or 0.3,
     /// which has not applied them.
-    imported: Vec<(Room, Vec<u8>)>,
+    imported_replacements: Vec<(Room, Vec<u8>)>,
+}
+
+/// The stored entries of a room that need attention when the node joins it.
+struct UnjoinedEntries {
+    /// The messages that had not left the ordering stage.
+    without_offset: Vec<Entry>,
+    /// The messages with large values.
+    large: Vec<Entry>,
+}
+
+/// A joined room that waits for [`RoomLog::restore_next`].
+pub(super) struct PendingRestore {
+    pub(super) room: Room,
+    /// The length of the room's stored log when it was loaded or joined.
+    pub(super) stored_length: u64,
+    /// Whether the database became available only after the join.
+    pub(super) is_database_late: bool,
 }
 
 /// A reply that waits until all messages so far are stored.
@@ -127,24 +143,25 @@ impl Store {
             };
         history.set_age(opened.age);
         let failure = database.as_ref().err().map(io::Error::kind);
+        // Without a database, the older history files are still read, unless the disk hangs.
         if failure.is_some_and(|kind| kind != io::ErrorKind::TimedOut) {
             read_unimported(dir, privacy, settings.deny, history, &settings.faults);
         }
         let is_missing = matches!(failure, Some(io::ErrorKind::NotFound | io::ErrorKind::TimedOut));
         let mut store = Store {
-            missing: is_missing.then(|| async_channel::bounded(1)),
+            missing_disk_signal: is_missing.then(|| async_channel::bounded(1)),
             archive: Archive::new(opener, database, &opened, now),
-            bytes: Some(opened.bytes).filter(|bytes| *bytes > 0),
-            is_cut: opened.is_cut,
-            parked: FlatMap::default(),
+            max_bytes: (opened.bytes > 0).then_some(opened.bytes),
+            has_lost_commits: opened.is_cut,
+            parked_ledgers: FlatMap::default(),
             unjoined_entries: FlatMap::default(),
             keyless_values: FlatMap::default(),
             rooms_to_restore: Vec::new(),
             denied: settings.deny.into(),
-            conversations: Vec::new(),
-            first_expiry: Some(now + FIRST_EXPIRY),
-            replacements: Vec::new(),
-            imported,
+            rooms_keeping_chat: Vec::new(),
+            first_expiry_at: Some(now + FIRST_EXPIRY),
+            uncommitted_replacements: Vec::new(),
+            imported_replacements: imported,
         };
         for stored in opened.rooms {
             store.load(stored, None, privacy, history);
@@ -168,28 +185,28 @@ impl Store {
         ledger.disk_floors = stored.floors;
         // A stored message without an offset may have arrived again meanwhile. Readers have then got the copy
         // in memory.
-        let (arrived, waiting): (Vec<Entry>, Vec<Entry>) = stored
+        let (arrived_again, without_offset): (Vec<Entry>, Vec<Entry>) = stored
             .waiting
             .into_iter()
             .partition(|entry| joined.is_some_and(|joined| joined.has(entry.author(), entry.place)));
-        let arrived: FlatSet<_> = arrived.iter().map(|entry| entry.id).collect();
+        let arrived_again: FlatSet<_> = arrived_again.iter().map(|entry| entry.id).collect();
         let is_stored =
-            |entry: &Entry| ledger.has(entry.author(), entry.place) && !arrived.contains(&entry.id);
+            |entry: &Entry| ledger.has(entry.author(), entry.place) && !arrived_again.contains(&entry.id);
         history.shift_offsets(&room, length, &is_stored);
-        if let Some(later) = self.parked.remove(&room) {
+        if let Some(later) = self.parked_ledgers.remove(&room) {
             ledger.append(&later);
         }
-        self.retain(&room, stored.retained, privacy, history);
-        self.parked.insert(room.clone(), ledger);
-        self.unjoined_entries.insert(room.clone(), [waiting, stored.large]);
-        self.conversations.retain(|other| *other != room);
+        self.load_retained(&room, stored.retained, privacy, history);
+        self.parked_ledgers.insert(room.clone(), ledger);
+        self.unjoined_entries.insert(room.clone(), UnjoinedEntries { without_offset, large: stored.large });
+        self.rooms_keeping_chat.retain(|other| *other != room);
         if stored.keeps_conversation {
-            self.conversations.push(room);
+            self.rooms_keeping_chat.push(room);
         }
     }
 
     /// Fills the history with stored retained values.
-    fn retain(&mut self, room: &Room, values: Vec<Entry>, privacy: &Privacy, history: &mut History) {
+    fn load_retained(&mut self, room: &Room, values: Vec<Entry>, privacy: &Privacy, history: &mut History) {
         for stored in values {
             match stored.data.as_ref().map(|data| decode_for_import(privacy, room, data, &mut |_| {})) {
                 Some(Import::Message(mut entry, author, _)) if !self.denied.contains(&author) => {
@@ -222,17 +239,17 @@ impl Store {
     /// Writes another version of a line.
     pub(super) fn replace(&mut self, room: &Room, version: &Entry, now: Instant) {
         self.archive.write(room, Write::Replace(version.clone()), now);
-        self.replacements.retain(|(other, entry)| other != room || !version.replaces(entry));
-        let bytes: usize = self.replacements.iter().map(|(_, entry)| entry.size()).sum();
+        self.uncommitted_replacements.retain(|(other, entry)| other != room || !version.replaces(entry));
+        let bytes: usize = self.uncommitted_replacements.iter().map(|(_, entry)| entry.size()).sum();
         if version.revision > 0 && bytes < UNSTORED_REPLACEMENT_BYTES {
-            self.replacements.push((room.clone(), version.clone()));
+            self.uncommitted_replacements.push((room.clone(), version.clone()));
         }
     }
 
     /// Brings an answer of the disk up to date: a replacement may have come after the query, or may not be
     /// written.
-    pub(super) fn update(&self, room: &Room, entries: &mut [Entry]) {
-        for (_, version) in self.replacements.iter().filter(|(other, _)| other == room) {
+    pub(super) fn apply_replacements(&self, room: &Room, entries: &mut [Entry]) {
+        for (_, version) in self.uncommitted_replacements.iter().filter(|(other, _)| other == room) {
             for entry in entries.iter_mut() {
                 entry.update(version);
             }
@@ -241,22 +258,25 @@ impl Store {
 
     /// Whether the disk has the history of a public room of this name, which this node is not in.
     pub(super) fn has_public(&self, room: &Room) -> bool {
-        self.parked.get(room).is_some_and(|ledger| ledger.is_public)
+        self.parked_ledgers.get(room).is_some_and(|ledger| ledger.is_public)
     }
 
     /// Handles the joining of a room. Returns the room's ledger, if the disk has one.
     pub(super) fn on_joined(&mut self, room: &Room, is_private: bool, now: Instant) -> Option<Ledger> {
-        let ledger = self.parked.remove(room);
-        if ledger.is_none()
-            && is_private
-            && self.archive.keep.keeps_conversations
-            && self.archive.keep.age.is_none()
-        {
-            self.conversations.push(room.clone());
+        let ledger = self.parked_ledgers.remove(room);
+        // A private room that is new to the disk keeps its chat for ever, if the settings ask for that and
+        // set no age limit.
+        let keeps_chat_forever = self.archive.keep.keeps_conversations && self.archive.keep.age.is_none();
+        if ledger.is_none() && is_private && keeps_chat_forever {
+            self.rooms_keeping_chat.push(room.clone());
             self.archive.write(room, Write::KeepConversation, now);
         }
         if let Some(ledger) = &ledger {
-            self.rooms_to_restore.push((room.clone(), ledger.counts.length, false));
+            self.rooms_to_restore.push(PendingRestore {
+                room: room.clone(),
+                stored_length: ledger.counts.length,
+                is_database_late: false,
+            });
         }
         ledger
     }
@@ -264,16 +284,16 @@ impl Store {
     /// Keeps the ledger of a room that this node has left.
     pub(super) fn park(&mut self, room: &Room, mut ledger: Ledger) {
         ledger.is_ending = false;
-        self.parked.insert(room.clone(), ledger);
+        self.parked_ledgers.insert(room.clone(), ledger);
     }
 
     /// Deletes all that is stored of a room.
     pub(super) fn forget(&mut self, room: &Room, now: Instant) {
-        self.parked.remove(room);
+        self.parked_ledgers.remove(room);
         self.unjoined_entries.remove(room);
         self.keyless_values.remove(room);
-        self.replacements.retain(|(other, _)| other != room);
-        self.conversations.retain(|other| other != room);
+        self.uncommitted_replacements.retain(|(other, _)| other != room);
+        self.rooms_keeping_chat.retain(|other| other != room);
         self.archive.write(room, Write::Forget, now);
     }
 
@@ -281,7 +301,7 @@ impl Store {
         [
             (!self.rooms_to_restore.is_empty()).then_some(now),
             self.archive.next_timeout(now),
-            self.first_expiry,
+            self.first_expiry_at,
         ]
         .into_iter()
         .flatten()
@@ -290,7 +310,7 @@ impl Store {
 
     /// Passes a room's pending writes and its ledger to the database.
     pub(super) fn flush(&mut self, room: &Room, joined: &FlatMap<Room, Box<LoggedRoom>>) {
-        let ledger = joined.get(room).map(|state| &state.order.ledger).or(self.parked.get(room));
+        let ledger = joined.get(room).map(|state| &state.order.ledger).or(self.parked_ledgers.get(room));
         self.archive.flush(room, ledger);
     }
 }
@@ -307,7 +327,7 @@ impl RoomLog {
 
     /// Whether this start has found that the disk has lost its latest commits.
     pub(crate) fn has_lost_commits(&self) -> bool {
-        self.store().is_some_and(|store| store.is_cut)
+        self.store().is_some_and(|store| store.has_lost_commits)
     }
 
     /// Whether the disk is so far behind that the node accepts no more messages.
@@ -339,7 +359,7 @@ impl RoomLog {
         mesh: &mut Router,
         clocks: &Clocks,
     ) {
-        let state = self.logged(room).filter(|state| !state.is_ending);
+        let state = self.logged(room).filter(|state| !state.is_leaving);
         let Some(spans) = state.and_then(|state| state.order.arrived(author)).cloned() else { return };
         match self.synced_store() {
             Some(store) => store.archive.wait(Waiter::Acknowledgement(*author, topic, spans), clocks.now()),
@@ -369,13 +389,14 @@ impl RoomLog {
         if !self.has_disk() {
             return self.history.released.clear();
         }
-        let first_expiry =
-            self.store_mut().and_then(|store| store.first_expiry.take_if(|due| *due <= clocks.now()));
-        if first_expiry.is_some() {
+        let first_expiry_at =
+            self.store_mut().and_then(|store| store.first_expiry_at.take_if(|due| *due <= clocks.now()));
+        if first_expiry_at.is_some() {
             self.expire(clocks);
         }
         self.handle_archive_events(Some(cx.mesh));
-        self.commit(false, clocks);
+        let is_shutdown = false;
+        self.commit(is_shutdown, clocks);
         cx.mesh.set_busy(self.is_disk_behind());
     }
 
@@ -390,7 +411,8 @@ impl RoomLog {
                 for room in self.rooms.keys() {
                     store.archive.touch(room, clocks.now());
                 }
-                self.commit(true, clocks);
+                let is_shutdown = true;
+                self.commit(is_shutdown, clocks);
             } else {
                 store.archive.end();
             }
@@ -409,7 +431,7 @@ impl RoomLog {
     }
 
     /// Marks a room's ledger for the next commit, and makes sure that a commit follows.
-    pub(super) fn touch(&mut self, room: &Room, now: Instant) {
+    pub(super) fn mark_ledger_changed(&mut self, room: &Room, now: Instant) {
         if let Some(store) = self.store_mut() {
             store.archive.touch(room, now + store.archive.delay());
         }
@@ -440,7 +462,8 @@ impl RoomLog {
     /// Restores the next room that was just joined: its stored messages without an offset go to the ordering
     /// stage. Returns the room, and the stored data that other parts need.
     pub(crate) fn restore_next(&mut self, privacy: &Privacy, clocks: &Clocks) -> Option<(Room, Restored)> {
-        let (ref room, length, is_late) = self.store_mut()?.rooms_to_restore.pop()?;
+        let PendingRestore { ref room, stored_length, is_database_late } =
+            self.store_mut()?.rooms_to_restore.pop()?;
         let mut restored = Restored::default();
         if privacy.is_keyless(room) {
             return Some((room.clone(), restored));
@@ -448,7 +471,7 @@ impl RoomLog {
         if let Some(Some(store)) = self.store.get_mut()
             && let Some(values) = store.keyless_values.remove(room)
         {
-            store.retain(room, values, privacy, &mut self.history);
+            store.load_retained(room, values, privacy, &mut self.history);
         }
         let mut waiting: Vec<Entry> = self
             .history
@@ -456,14 +479,11 @@ impl RoomLog {
             .filter(|entry| entry.offset.is_none())
             .cloned()
             .collect();
-        if let Some([stored, large]) = self.store_mut().and_then(|store| store.unjoined_entries.remove(room))
-        {
-            restored.large = large;
-            // Replay about as many messages as a history in memory would have. If a tenth of the stored bytes
-            // would fit into memory, the last tenth of the log is replayed.
-            let share = self.keep().bytes as f64 / self.extent(room).bytes.max(1) as f64;
-            restored.replay_from =
-                (!is_late).then_some(length.saturating_sub((length as f64 * share) as u64));
+        if let Some(unjoined) = self.store_mut().and_then(|store| store.unjoined_entries.remove(room)) {
+            restored.large = unjoined.large;
+            if !is_database_late {
+                restored.replay_from = Some(self.replay_start(room, stored_length));
+            }
             // Fetch the latest page of chat, and the latest page of all messages. `before` lies after any
             // entry.
             for is_chat in [true, false] {
@@ -471,33 +491,44 @@ impl RoomLog {
                 self.query(
                     room,
                     Query::Page { before, is_chat },
-                    Requester::Backlog { is_chat, end: length },
+                    Requester::Backlog { is_chat, end: stored_length },
                 );
             }
-            waiting = stored;
+            waiting = unjoined.without_offset;
         }
-        if is_late {
+        if is_database_late {
             // Readers have so far got only the retained values in memory, and not the ones on the disk.
-            let is_stored =
-                |entry: &&Entry| matches!(entry.offset, Some((offset, Origin::Earlier)) if offset <= length);
+            let is_stored = |entry: &&Entry| match entry.offset {
+                Some((offset, Origin::Earlier)) => offset <= stored_length,
+                _ => false,
+            };
             for entry in Vec::from_iter(self.history.retained(room).filter(is_stored).cloned()) {
-                if let Some(post) = decode_post(&privacy.keys, room, &entry, Origin::Earlier) {
+                if let Some(post) = decode_post(&privacy.private_rooms, room, &entry, Origin::Earlier) {
                     self.append(room, Appended { is_late: true, ..post.into() }, clocks);
                 }
             }
         }
         for entry in waiting {
             if let Some((post, header)) =
-                decode_post_with_header(&privacy.keys, room, &entry, Origin::Earlier)
+                decode_post_with_header(&privacy.private_rooms, room, &entry, Origin::Earlier)
             {
                 // The first line of a run may have waited for the end of the previous run.
-                self.post_endings(room, &post, &header.endings, clocks);
-                self.push(room, post, true, clocks);
+                self.push_goodbyes(room, &post, &header.endings, clocks);
+                let is_new = true;
+                self.push(room, post, is_new, clocks);
             }
         }
-        let imported = self.store_mut()?.imported.extract_if(.., |(other, _)| other == room);
+        let imported = self.store_mut()?.imported_replacements.extract_if(.., |(other, _)| other == room);
         restored.replacements = imported.map(|(_, data)| data).collect();
         Some((room.clone(), restored))
+    }
+
+    /// Returns the offset from which a stored log is replayed: about as many messages as a history in memory
+    /// would have. If a tenth of the stored bytes would fit into memory, the last tenth of the log is
+    /// replayed.
+    fn replay_start(&self, room: &Room, stored_length: u64) -> u64 {
+        let share = self.keep().bytes as f64 / self.extent(room).bytes.max(1) as f64;
+        stored_length.saturating_sub((stored_length as f64 * share) as u64)
     }
 
     /// Handles the answers and the finished commits that the disk reports. Without `mesh`, acknowledgements
@@ -526,34 +557,38 @@ impl RoomLog {
         let history = &self.history;
         let Some(Some(store)) = self.store.get_mut() else { return };
         let archive = &mut store.archive;
-        store.replacements.retain(|(_, entry)| entry.arrived >= archive.committed);
-        // After a failure, have the disk checked again. `false` says not to skip the pause between attempts.
-        archive.retry(false, now);
+        store.uncommitted_replacements.retain(|(_, entry)| entry.arrived >= archive.committed);
+        // After a failure, have the disk checked again.
+        let skips_pause = false;
+        archive.retry(skips_pause, now);
         if archive.resume(now) {
             // The disk works again, so write what only the memory has. That may include messages from the
             // files of 0.3.
             let has_had_data = archive.has_had_data;
             for room in archive.rooms() {
-                let since = archive.committed;
-                let length = archive.counts(&room).length;
+                let committed_at = archive.committed;
+                let stored_length = archive.counts(&room).length;
                 let is_new = |entry: &&Entry| {
-                    entry.arrived >= since || entry.offset.is_some_and(|offset| offset.0 >= length)
+                    entry.arrived >= committed_at
+                        || entry.offset.is_some_and(|(offset, _)| offset >= stored_length)
                 };
                 let messages =
                     history.entries(&room, Timestamp::default()).filter(is_new).cloned().map(Write::Add);
                 let values = history.retained(&room).filter(is_new).cloned().map(Write::Retain);
-                let rule = store.conversations.contains(&room).then_some(Write::KeepConversation);
+                let rule = store.rooms_keeping_chat.contains(&room).then_some(Write::KeepConversation);
                 let denials = store.denied.iter().map(|author| Write::Deny(author_of(author)));
                 for write in messages.chain(values).chain(rule).chain(denials) {
                     archive.write(&room, write, now);
                 }
             }
-            for (room, entry) in &store.replacements {
+            for (room, entry) in &store.uncommitted_replacements {
                 archive.write(room, Write::Replace(entry.clone()), now);
             }
             archive.has_had_data = has_had_data;
         }
-        if archive.is_commit_due(if is_shutdown { now + HISTORY_SAVE } else { now }) {
+        // A shutdown also makes the commit that would be due within `HISTORY_SAVE`.
+        let due_by = if is_shutdown { now + HISTORY_SAVE } else { now };
+        if archive.is_commit_due(due_by) {
             for room in store.archive.rooms() {
                 store.flush(&room, &self.rooms);
             }
@@ -636,7 +671,7 @@ fn decode_for_import(
         let nick = if privacy.is_private(room) { None } else { Some(envelope.nick) };
         return Import::Message(entry, envelope.author, nick);
     }
-    match privacy.keys.kept(room, data) {
+    match privacy.private_rooms.kept(room, data) {
         Some((time, author)) => {
             Import::Message(Entry::new(Key::new(&author, time, id), Some(data.into())), author, None)
         }
@@ -649,8 +684,8 @@ fn decode_for_import(
 /// message opens only with its room's key.
 fn room_and_author(privacy: &Privacy, data: &[u8]) -> Option<(Room, PeerId)> {
     let public = envelope::read(data).ok().map(|message| message.trust().room);
-    public
-        .iter()
-        .chain(privacy.keys.names())
-        .find_map(|room| Some((room.clone(), privacy.read(room, data, Source::Memory).ok()?.0.author())))
+    public.iter().chain(privacy.private_rooms.names()).find_map(|room| {
+        let (message, _) = privacy.read(room, data, Source::Memory).ok()?;
+        Some((room.clone(), message.author()))
+    })
 }

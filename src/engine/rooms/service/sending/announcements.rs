@@ -117,36 +117,35 @@ impl Sending {
         // not write in the room.
         let is_ready = has_neighbour
             && !self.is_staging()
-            && shared.membership.privacy().keys.is_confirmed(room)
+            && shared.membership.privacy().private_rooms.is_confirmed(room)
             && !shared.clocks.hybrid().is_unsure();
-        if shared.membership.room_names().first() == Some(room)
-            && is_ready
-            && shared.membership.exclusion(room, &shared.clocks).is_none()
-        {
-            let texts = self.publisher.take_first_texts();
-            // A recovery code makes its holder an owner of a private room, so it must not be published.
-            if !texts.is_empty() && shared.membership.privacy().has_code(&texts.join("\n")) {
-                return shared.membership.report(format!("--publish failed: {}", Refusal::RecoveryCode));
+        let is_first_room = shared.membership.room_names().first() == Some(room);
+        if !is_first_room || !is_ready || shared.membership.exclusion(room, &shared.clocks).is_some() {
+            return;
+        }
+        let texts = self.publisher.take_configured_texts();
+        // A recovery code makes its holder an owner of a private room, so it must not be published.
+        if !texts.is_empty() && shared.membership.privacy().has_code(&texts.join("\n")) {
+            return shared.membership.report(format!("--publish failed: {}", Refusal::RecoveryCode));
+        }
+        for text in texts {
+            if let Err(why) = shared.membership.resolve_room(None) {
+                return shared.membership.report(format!("--publish failed: {why}"));
             }
-            for text in texts {
-                if let Err(why) = shared.membership.resolve_room(None) {
-                    return shared.membership.report(format!("--publish failed: {why}"));
+            let checked = match self.target(room, shared) {
+                Some((publisher, target)) => publisher.check_secret(&target, &text),
+                None => Ok(()),
+            };
+            let body = Body::text(text);
+            match checked.and_then(|()| self.publish(room, &body, shared, cx)) {
+                Ok((sealed, id)) => {
+                    self.on_sent(room, body, &sealed, (id, Origin::Configuration), shared, cx);
+                    // The text has taken the number of any envelope that waits to be sent.
+                    self.reseal(room, shared);
                 }
-                let checked = match self.target(room, shared) {
-                    Some((publisher, target)) => publisher.check_secret(&target, &text),
-                    None => Ok(()),
-                };
-                let body = Body::text(text);
-                match checked.and_then(|()| self.publish(room, &body, shared, cx)) {
-                    Ok((sealed, id)) => {
-                        self.on_sent(room, body, &sealed, (id, Origin::Configuration), shared, cx);
-                        // The text has taken the number of any envelope that waits to be sent.
-                        self.reseal(room, shared);
-                    }
-                    Err(e) => {
-                        let trouble = format!("--publish failed in '{room}': {e}");
-                        shared.membership.event_bus().emit(Event::Problem(trouble));
-                    }
+                Err(e) => {
+                    let trouble = format!("--publish failed in '{room}': {e}");
+                    shared.membership.event_bus().emit(Event::Problem(trouble));
                 }
             }
         }
@@ -177,7 +176,7 @@ impl Sending {
 
     /// Posts the endings of this node's earlier runs to its own log, so that local readers learn which of its
     /// lines are lost.
-    pub(crate) fn post_own_endings(&self, room: &Room, shared: &mut Shared) {
+    pub(crate) fn push_own_goodbyes(&self, room: &Room, shared: &mut Shared) {
         let time = shared.clocks.time();
         let said = Dating {
             at: shared.clocks.steady(),
@@ -191,7 +190,7 @@ impl Sending {
             time,
             SequenceNumber { run: time.bits(), number: 0 },
         );
-        shared.log.post_endings(
+        shared.log.push_goodbyes(
             room,
             &Post { written: said, ..head },
             &self.endings.encode(room, said.at),
@@ -210,7 +209,7 @@ impl Sending {
             // The goodbye fails if no peer is there, and then nobody needs it.
             let _ = self.publish(room, &Body::Gone, shared, cx);
         }
-        self.endings.end(self.place(room), shared.clocks.steady());
+        self.endings.end(self.next_place(room), shared.clocks.steady());
     }
 
     pub(crate) fn on_left(&mut self, room: &Room) {

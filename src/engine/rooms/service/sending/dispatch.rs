@@ -152,15 +152,15 @@ impl Sending {
         let view = finish_line(tray, at, LineState::Dropped, shared.membership.event_bus());
         outbox.rewrite();
         shared.membership.event_bus().emit(Event::Withdrawn(view.content.text().0.into()));
-        // `true`: the command fails if the write does.
-        outbox.answer_when_written(Answer::Line(view), true, answer);
+        let reports_failed_write = true;
+        outbox.answer_when_written(Answer::Line(view), reports_failed_write, answer);
     }
 
     /// Drops the outbox's lines for a room that the user leaves, just as the room's history is dropped.
     /// Returns whether there were any.
     pub(crate) fn drop_outbox_lines(&mut self, room: &Room, shared: &Shared) -> bool {
         let Some(outbox) = self.outbox.get_mut() else { return false };
-        let trays = outbox.trays.len();
+        let trays_before = outbox.trays.len();
         if self.publisher.batch.take_if(|batch| batch.is_from_outbox && batch.room == *room).is_some() {
             outbox.cancel_current(shared.clocks.now());
         }
@@ -171,7 +171,7 @@ impl Sending {
             }
             outbox.rewrite();
         }
-        outbox.trays.len() < trays
+        outbox.trays.len() < trays_before
     }
 
     /// Sends the lines that can be sent, and reports to the frontends why the others wait.
@@ -179,11 +179,14 @@ impl Sending {
         let Some(outbox) = self.outbox.get_mut() else { return };
         outbox.trays.retain(|tray| !tray.lines.is_empty());
         let count = outbox.trays.len();
+        // The line that is being sent (`current`) waits until the outbox's file has its envelope. It is
+        // cancelled if the disk fails and a restart would load the line again. Otherwise it continues once no
+        // write is running.
         if outbox.check_disk_failure(shared.clocks.now()) {
             self.publisher.batch.take_if(|batch| batch.is_from_outbox);
             outbox.cancel_current(shared.clocks.now());
         } else if outbox.current.is_some() && outbox.writing.is_none() {
-            self.retry(shared, cx);
+            self.send_next_envelope(shared, cx);
         }
         for at in 0..count {
             self.poll_tray(at, shared, cx);
@@ -195,14 +198,16 @@ impl Sending {
         let to = self.tray(at)?.to.clone();
         let now = shared.clocks.now();
         let obstacle = why_unsendable(&to, cx.mesh, shared);
-        if matches!(obstacle, None | Some(REASON_ALONE)) {
+        // Being alone does not keep this node from signing lines and putting them into its history.
+        let may_write = matches!(obstacle, None | Some(REASON_ALONE));
+        if may_write {
             self.restore_lines(at, shared, cx);
         }
         self.tray(at)?.set_reachable(obstacle.is_none(), now);
         self.ask_for_receipts(at, cx.mesh, shared);
         let tray = self.outbox.get_mut()?.trays.get_mut(at)?;
-        let reason = obstacle
-            .or((tray.questions_asked >= limits::QUESTIONS_BEFORE_WARNING).then_some(REASON_UNCONFIRMED));
+        let is_long_unconfirmed = tray.questions_asked >= limits::QUESTIONS_BEFORE_WARNING;
+        let reason = obstacle.or(is_long_unconfirmed.then_some(REASON_UNCONFIRMED));
         let has_changed = tray.reason != reason;
         tray.reason = reason;
         if has_changed && reason.is_some() {
@@ -210,8 +215,9 @@ impl Sending {
                 shared.membership.event_bus().emit(Event::Line(Box::new(tray.view(line))));
             }
         }
-        while !self.is_blocked(shared) && matches!(obstacle, None | Some(REASON_ALONE)) {
-            self.send_next(at, obstacle.is_some(), shared, cx)?;
+        let is_alone = obstacle == Some(REASON_ALONE);
+        while may_write && !self.is_blocked(shared) {
+            self.send_next(at, is_alone, shared, cx)?;
         }
         Some(())
     }
@@ -229,21 +235,23 @@ impl Sending {
         let event_bus = shared.membership.event_bus();
         // While the disk fails, the unsigned lines in the outbox's file are held back, since a restart would
         // send them a second time.
-        let is_held = outbox.disk_retry_at.is_some();
-        let is_due = |line: &Line| line.envelope().is_none() && !(is_held && line.is_in_file());
+        let is_disk_failing = outbox.disk_retry_at.is_some();
+        let is_sendable = |line: &Line| line.envelope().is_none() && !(is_disk_failing && line.is_in_file());
         let tray = outbox.trays.get_mut(at).filter(|tray| tray.paused_until.is_none())?;
         let room = tray.to.room.clone();
-        let first = tray.lines.iter().position(is_due)?;
+        let first_sendable = tray.lines.iter().position(is_sendable)?;
         // Without a member, a correction still takes effect here, and a program that listens here still gets
         // its line.
-        let is_wanted = !is_alone
+        let has_audience = !is_alone
             || tray.lines.last()?.client.is_some_and(|client| event_bus.has_other_program(client, &room));
-        let at = if is_wanted {
-            first
+        let line_index = if has_audience {
+            first_sendable
         } else {
-            tray.lines.iter().position(|line| !line.corrected_envelope.is_empty() && is_due(line))?
+            let is_correction = |line: &Line| !line.corrected_envelope.is_empty();
+            tray.lines.iter().position(|line| is_correction(line) && is_sendable(line))?
         };
-        let line = &tray.lines[at];
+        let line = &tray.lines[line_index];
+        // A correction needs the envelope of the line that it corrects, from which the new version is made.
         let corrected = line.corrects.map(|line_ref| {
             (line_ref, shared.membership.privacy().read(&room, &line.corrected_envelope, Source::Memory))
         });
@@ -261,7 +269,7 @@ impl Sending {
             }
             // The node no longer has the key of the line to correct.
             Some((_, Err(_))) => {
-                finish_line(tray, at, LineState::Dropped, event_bus);
+                finish_line(tray, line_index, LineState::Dropped, event_bus);
                 outbox.save();
                 return Some(());
             }
@@ -282,7 +290,7 @@ impl Sending {
             ids: Vec::new(),
             refusal: None,
         }));
-        self.retry(shared, cx);
+        self.send_next_envelope(shared, cx);
         Some(())
     }
 
@@ -326,7 +334,7 @@ impl Sending {
             let index = lines.iter().position(is_from_before_restart)?;
             let room = to.room.clone();
             let data = lines[index].envelope()?.to_vec();
-            let sent = self.restore(&room, &data, shared, cx);
+            let sent = self.restore_envelope(&room, &data, shared, cx);
             let line = &mut self.tray(at)?.lines[index];
             if sent.is_none() {
                 // An empty envelope means that the line has to be signed again.
@@ -338,7 +346,7 @@ impl Sending {
 
     /// Puts an envelope from before a restart into the history, unless the history has it. Returns `None` if
     /// the node no longer has the envelope's key.
-    pub(super) fn restore(
+    pub(super) fn restore_envelope(
         &mut self,
         room: &Room,
         data: &[u8],
@@ -360,8 +368,8 @@ impl Sending {
             accept_replacements(room, &header, shared, cx);
             self.endings.extend(post.place.after(post.lines));
             shared.log.store_post(room, &post, entry, &shared.clocks);
-            // `true`: the post is new to this node.
-            shared.post(room, post, true, cx);
+            let is_new = true;
+            shared.push_post(room, post, is_new, cx);
         }
         Some(sent)
     }
@@ -373,14 +381,14 @@ impl Sending {
 
 /// Identifies the room that a name currently means, so that a line never goes to another room of that name.
 fn destination(room: &Room, shared: &Shared) -> Destination {
-    let meeting_point = shared.membership.privacy().keys.meeting_point(room);
+    let meeting_point = shared.membership.privacy().private_rooms.meeting_point(room);
     Destination { room: room.clone(), is_private: shared.membership.is_private(room), meeting_point }
 }
 
 /// Returns why no line can be sent to a room now.
 fn why_unsendable(to: &Destination, mesh: &Router, shared: &Shared) -> Option<&'static str> {
     let room = &to.room;
-    let keys = &shared.membership.privacy().keys;
+    let private_rooms = &shared.membership.privacy().private_rooms;
     let Some(state) = shared.membership.joined().get(room) else {
         return Some("this node is not in the room");
     };
@@ -388,7 +396,7 @@ fn why_unsendable(to: &Destination, mesh: &Router, shared: &Shared) -> Option<&'
         return Some(why);
     }
     if shared.membership.is_keyless(room)
-        || keys.why_refused(room).is_some()
+        || private_rooms.why_refused(room).is_some()
         || shared.membership.exclusion(room, &shared.clocks).is_some()
     {
         return Some("this node cannot write in the room; its status says why");
@@ -397,9 +405,11 @@ fn why_unsendable(to: &Destination, mesh: &Router, shared: &Shared) -> Option<&'
         return Some("it is for another room of this name");
     }
     let Some(topic) = state.topic() else { return Some("the room is not open yet") };
-    let has_member = state.receiving_neighbours() > 0 || keys.get(room).is_some_and(Access::has_keeper);
-    (!has_member || !keys.is_confirmed(room) || mesh.receivers(topic).next().is_none())
-        .then_some(REASON_ALONE)
+    let has_member =
+        state.receiving_neighbours() > 0 || private_rooms.get(room).is_some_and(Access::has_keeper);
+    let can_deliver =
+        has_member && private_rooms.is_confirmed(room) && mesh.receivers(topic).next().is_some();
+    if can_deliver { None } else { Some(REASON_ALONE) }
 }
 
 /// Removes a line from its tray, and reports its final state to the frontends.

@@ -42,24 +42,24 @@ impl Sending {
     /// Schedules an exchange with a random receiver for the tray at index `at`, if one is due. A tray has one
     /// room's outbox lines.
     pub(super) fn ask_for_receipts(&mut self, at: usize, mesh: &Router, shared: &mut Shared) -> Option<()> {
-        let (Outbox { trays, questions, .. }, now) = (self.outbox.get_mut()?, shared.clocks.now());
+        let Outbox { trays, questions: question_bucket, .. } = self.outbox.get_mut()?;
+        let now = shared.clocks.now();
         let tray = trays.get_mut(at)?;
         tray.next_question_at.take_if(|due| *due <= now)?;
         // The rate limit does not apply while further lines wait for these receipts (`paused_until`), or the
         // tray is more than half full, as after a long paste.
         let is_urgent = tray.paused_until.is_some() || tray.lines.len() > limits::LINES / 2;
-        if !limits::QUESTIONS.admit(questions, now) && !is_urgent {
+        if !limits::QUESTIONS.admit(question_bucket, now) && !is_urgent {
             tray.next_question_at = Some(now + limits::RETRY);
             return None;
         }
         tray.questions_asked += 1;
         // A *question* is a request for receipts. The interval between them doubles with each one.
-        tray.next_question_at = Some(
-            now + limits::FIRST_QUESTION_DELAY
-                * (1 << tray.questions_asked.min(limits::QUESTION_BACKOFF_DOUBLINGS)),
-        );
+        let doublings = tray.questions_asked.min(limits::QUESTION_BACKOFF_DOUBLINGS);
+        tray.next_question_at = Some(now + limits::FIRST_QUESTION_DELAY * (1 << doublings));
         let topic = shared.membership.joined().get(&tray.to.room)?.topic()?;
-        let peer = mesh.receivers(topic).nth(fastrand::usize(..mesh.receivers(topic).count().max(1)))?;
+        let random_index = fastrand::usize(..mesh.receivers(topic).count().max(1));
+        let peer = mesh.receivers(topic).nth(random_index)?;
         // The exchange covers all timestamps.
         shared.exchanges.sweep(
             &tray.to.room,
@@ -109,26 +109,26 @@ impl Sending {
         let terms = ended.window.terms;
         let tray =
             outbox.trays.iter_mut().find(|tray| tray.to.room == *room && tray.reachable_since.is_some())?;
-        // The time since which a member has been reachable.
-        let contact = tray.reachable_since?;
+        let reachable_since = tray.reachable_since?;
         let oldest = tray.lines.iter().find_map(|line| line.sent)?;
+        // `misses` counts the exchanges since a line was sent that have not confirmed it.
         if ended.result.is_ok() && oldest.misses == 0 {
             // A neighbour answers at last, and may have just got the lines.
             tray.ask_soon(shared.clocks.now());
         }
+        let state = shared.membership.joined().get(room)?;
         // Only an exchange that this node began has a `sweep`.
-        let state = shared
-            .membership
-            .joined()
-            .get(room)
-            .filter(|state| ended.sweep.is_some() && !state.is_sender(&ended.peer))?;
+        if ended.sweep.is_none() || state.is_sender(&ended.peer) {
+            return None;
+        }
         // A neighbour without a history refuses the exchange. But it has then read the request, which was
         // sent after the line, and so it has got the line too.
         let has_no_history = ended.result.as_ref().is_err_and(|e| e.kind() == ErrorKind::Unsupported)
             && state.members().is_neighbour(&ended.peer);
         // A neighbour that only visits the room is no receipt. Such a node wants no retained values.
         let is_peer_staying = ended.wants_retained || terms.is_none_or(|terms| terms.is_keeper);
-        if !(has_no_history || ended.result.is_ok() && has_sent_all_wanted && is_peer_staying) {
+        let has_compared_all = ended.result.is_ok() && has_sent_all_wanted && is_peer_staying;
+        if !has_no_history && !has_compared_all {
             return None;
         }
         let history = shared.log.history();
@@ -143,14 +143,17 @@ impl Sending {
             // Whether the exchange could vouch for this line. Without a history, the neighbour has it only if
             // it was sent while a member was reachable. Otherwise it has to be in the compared history.
             let is_covered =
-                if has_no_history { sent.at >= contact } else { is_remembered && sent.time >= since };
+                if has_no_history { sent.at >= reachable_since } else { is_remembered && sent.time >= since };
             sent.misses += 1;
             // A neighbour that compares by numbers confirms lines in `confirm_listed_lines` instead.
             if is_covered && ended.by_numbers.is_none() {
                 Finding::Received
-            } else if !is_covered && sent.misses >= limits::EXCHANGES_WITHOUT_RECEIPT && sent.at <= contact {
-                // A lost line is signed and sent again. Its `sent.at` is then after `contact`, so this
-                // happens at most once while a member is online, whatever that member claims.
+            } else if !is_covered
+                && sent.misses >= limits::EXCHANGES_WITHOUT_RECEIPT
+                && sent.at <= reachable_since
+            {
+                // A lost line is signed and sent again. Its `sent.at` is then after `reachable_since`, so
+                // this happens at most once while a member is online, whatever that member claims.
                 Finding::Lost
             } else {
                 Finding::Nothing

@@ -46,7 +46,7 @@ impl Sending {
         let Some(found) = request.found.take() else {
             let is_amended = self.amend_unsent(&request, &answer, shared).is_some();
             if !is_amended {
-                look_up(request, self.publisher.corrections, answer, shared);
+                look_up(request, self.publisher.corrections_sent, answer, shared);
             }
             return;
         };
@@ -66,7 +66,7 @@ impl Sending {
             ReviseAction::Edit(text) => (format!("{EDIT_TEXT}: {text}"), Some(text)),
             ReviseAction::Delete => (DELETION_TEXT.into(), None),
         };
-        let draft = match self.change(&found, text, shared) {
+        let draft = match self.check_change(&found, text, shared) {
             Ok(change) => Some(Draft::Correction(Box::new(change))),
             Err(refusal) => return reply(&answer, Err(refusal)),
         };
@@ -89,7 +89,7 @@ impl Sending {
     /// Follows up on a correction that this node has just sent. `change.envelope` is the version that the
     /// correction replaces, and `Event::Withdrawn` tells terminals to forget its text.
     pub(super) fn on_corrected(&mut self, room: &Room, change: &Change, shared: &mut Shared) {
-        self.publisher.corrections = self.publisher.corrections.wrapping_add(1);
+        self.publisher.corrections_sent = self.publisher.corrections_sent.wrapping_add(1);
         if let Body::Said(Content::Text(text) | Content::Action(text)) = &change.envelope.body {
             shared.membership.event_bus().emit(Event::Withdrawn(text.clone()));
         }
@@ -106,7 +106,12 @@ impl Sending {
     }
 
     /// Checks that a line may be edited to `text`, or deleted if that is `None`, and describes the change.
-    fn change(&self, found: &FoundLine, text: Option<String>, shared: &Shared) -> Result<Change, Refusal> {
+    fn check_change(
+        &self,
+        found: &FoundLine,
+        text: Option<String>,
+        shared: &Shared,
+    ) -> Result<Change, Refusal> {
         let FoundLine { room, message, data, corrections } = found;
         let (read, _) = shared
             .membership
@@ -116,7 +121,7 @@ impl Sending {
         // `corrections` is how many corrections this node had sent before the lookup. If it has sent another
         // since, `found` may be outdated.
         let why = match &text {
-            _ if *corrections != self.publisher.corrections => {
+            _ if *corrections != self.publisher.corrections_sent => {
                 "another client has just changed a message; try again".into()
             }
             _ if message.is_deleted() => "it is deleted already".into(),
@@ -179,10 +184,10 @@ impl Sending {
         shared.membership.event_bus().emit(Event::Line(view.clone()));
         shared.membership.event_bus().emit(Event::Withdrawn(original_text.clone()));
         outbox.rewrite();
-        // `true`: the request fails if the outbox cannot be written.
+        let reports_failed_write = true;
         outbox.answer_when_written(
             Answer::Revised { answer: Answer::Line(view).into(), original: original_text },
-            true,
+            reports_failed_write,
             answer.clone(),
         );
         Some(())

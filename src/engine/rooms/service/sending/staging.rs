@@ -102,6 +102,7 @@ impl Sending {
             return self.staging.with(|staging| staging.outcome = Some(Outcome::Dropped));
         };
         ledger.crossings.staged = envelopes.iter().map(|(_, sealed)| sealed.data.clone()).collect();
+        // The ledger gets the new marks, and `marks` then has the previous ones.
         swap_marks(room, &mut marks, shared);
         let topic = shared.membership.wire_name(room);
         let commit_result = shared.log.commit_ledger_now(room, shared.clocks.now());
@@ -141,12 +142,12 @@ impl Sending {
             // A retained value has to exceed the version of its subject, which an envelope of this same call
             // may have raised.
             let earlier = envelopes.iter().rfind(|(other, _)| other.retained() == body.retained());
-            let seen: Version = earlier
-                .map_or(shared.log.history().version(room, body.retained()), |(_, sealed)| {
-                    sealed.header.version
-                });
+            let version_to_exceed: Version = match earlier {
+                Some((_, sealed)) => sealed.header.version,
+                None => shared.log.history().version(room, body.retained()),
+            };
             let (publisher, mut target) = self.target(room, shared)?;
-            target.version_to_exceed = seen;
+            target.version_to_exceed = version_to_exceed;
             target.taken_ms = lines[..count].iter().map(|(_, taken_ms)| *taken_ms).collect();
             let Ok(Some(sealed)) = publisher.seal(&mut target, &body, None) else { break };
             target.run.place = sealed.header.place.after(count as u32);
@@ -154,7 +155,9 @@ impl Sending {
             lines = &lines[count..];
         }
         // Set the run back to the first envelope's number, since nothing is published yet.
-        self.runs.get_mut(room)?.place = envelopes.first()?.1.header.place;
+        let (_, first) = envelopes.first()?;
+        self.runs.get_mut(room)?.place = first.header.place;
+        // Lines are left over only if packing or sealing has failed.
         lines.is_empty().then_some(envelopes)
     }
 
@@ -216,7 +219,7 @@ impl Sending {
         }
         let staged = shared.log.ledger_mut(room).map(|ledger| std::mem::take(&mut ledger.crossings.staged));
         for data in staged.unwrap_or_default() {
-            self.restore(room, &data, shared, cx);
+            self.restore_envelope(room, &data, shared, cx);
         }
     }
 }
@@ -248,7 +251,8 @@ fn pack(lines: &[Arrival]) -> Option<(Data, usize)> {
         count += 1;
     }
     let has_mqtt_metadata = first.qos.is_some() || !first.properties.is_empty();
-    if count > 1 || count == 1 && has_mqtt_metadata {
+    let is_batch = count > 1 || (count == 1 && has_mqtt_metadata);
+    if is_batch {
         // The values travel as records in one message with the reserved subject `BATCH`. A `series` of one
         // byte marks a batch that is not among the numbered messages of an MQTT server.
         return Some((Data { series: vec![0], ..Data::new(BATCH.parse().ok()?, records, false) }, count));
