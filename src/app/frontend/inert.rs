@@ -39,7 +39,7 @@ impl NoServer {
         Self::open(addr, token)
     }
 
-    pub(crate) fn guarded(self, _: MqttFiles, _: Vec<String>) -> Guarded {
+    pub(crate) fn with_access_control(self, _: MqttFiles, _: Vec<String>) -> Guarded {
         Guarded
     }
 
@@ -66,7 +66,7 @@ impl Guarded {
         self
     }
 
-    pub(crate) fn storing(self, _: SessionFile) -> Self {
+    pub(crate) fn with_session_file(self, _: SessionFile) -> Self {
         self
     }
 
@@ -78,7 +78,7 @@ pub(crate) struct SessionFile;
 
 impl SessionFile {
     /// This build cannot read sessions, and so finds no damage.
-    pub(crate) fn is_whole(_: &Keypair, _: &[u8]) -> bool {
+    pub(crate) fn is_intact(_: &Keypair, _: &[u8]) -> bool {
         true
     }
 
@@ -86,7 +86,7 @@ impl SessionFile {
         true
     }
 
-    pub(crate) fn awaiting(self, _: Option<async_channel::Receiver<()>>, _: &FaultList) -> Self {
+    pub(crate) fn waiting_for_disk(self, _: Option<async_channel::Receiver<()>>, _: &FaultList) -> Self {
         self
     }
 
