@@ -373,16 +373,20 @@ proptest! {
     }
 }
 
-/// Rarely, the two selections differ at the edge of a share. Nothing that was dropped may be among the difference.
+/// Rarely, the two selections differ at the edge of a share. The smaller member is then offered one message
+/// that it has dropped, and must not store it again.
 #[test]
-fn selections_that_differ_by_a_message_offer_nothing_that_was_dropped() {
-    let [small, large] = small_and_large(7_234_748_059_818_601_366);
+fn a_dropped_message_that_is_offered_again_is_refused() {
+    let [mut small, large] = small_and_large(7_234_748_059_818_601_366);
     let terms = Some(Terms { budget: small.budget(&room()), is_keeper: false, since: at(0) });
     let of_small = swept(&small, terms).0;
     let mut only_of_large = swept(&large, terms).0;
     only_of_large.retain(|id| !of_small.contains(id));
     assert_eq!(only_of_large.len(), 1);
-    assert!(small.entries(&room(), Timestamp::default()).any(|entry| entry.id == only_of_large[0]));
+    assert!(!ids(&small).contains(&only_of_large[0]));
+
+    let offered = large.entries(&room(), Timestamp::default()).find(|entry| entry.id == only_of_large[0]);
+    assert!(!small.put(&room(), offered.expect("the larger member has it").clone()));
 }
 
 #[test]
