@@ -175,13 +175,13 @@ mod tests {
             ..NodeOptions::default()
         };
         let list = ContactList::parse(text.as_bytes()).0;
-        assert!(replace(&mut options, &list).is_none());
+        assert!(replace_names(&mut options, &list).is_none());
         assert_eq!(options.allow_forward, [format!("22 from {pi}"), "24 from room pi".into()]);
         assert_eq!(options.accept_files, [format!("1M from {pi} to /srv/from pi")]);
         assert_eq!((&options.operator, &options.deny), (&vec![pi.to_string()], &vec![gone.to_string()]));
         assert!(options.allow.len() == 1 && options.allow != options.deny);
         options.fleet = words(&["nas"]);
-        let error = replace(&mut options, &list).expect("no such contact").to_string();
+        let error = replace_names(&mut options, &list).expect("no such contact").to_string();
         assert!(error.starts_with("--fleet 'nas' is not"), "{error}");
     }
 }

@@ -175,7 +175,7 @@ impl EventBus {
             self.visit_readers(&mut |reader| {
                 let is_ready_to_read = |feed: &Feed| {
                     let is_behind = feed.bookmark.is_some();
-                    is_behind && !feed.is_paused && !feed.is_waiting
+                    is_behind && !feed.is_paused && !feed.is_waiting_for_page
                 };
                 let can_catch_up = reader.feeds.iter().any(is_ready_to_read);
                 reader.node_waker = can_catch_up.then(|| cx.waker().clone());
@@ -278,7 +278,7 @@ impl EventBus {
         self.visit_readers(&mut |Reader { queue, feeds, .. }| {
             // A follower can resume from its cursor, so only other readers are notified of unread messages.
             for mut feed in feeds.drain(..).filter(|feed| !feed.is_follower()) {
-                feed.on_end(queue);
+                feed.finish_catching_up(queue);
             }
             queue.is_closed = true;
             queue.wake();

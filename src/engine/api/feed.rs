@@ -52,13 +52,13 @@ pub(crate) struct Feed {
     /// A gap that the reader receives before anything else.
     pub(crate) first_gap: Option<Box<Event>>,
     /// Whether the reader is waiting for a page of the history from the disk.
-    pub(crate) is_waiting: bool,
+    pub(crate) is_waiting_for_page: bool,
     /// A bookmark and a length of the log. They record that a search for late lines, made at that bookmark
     /// and up to that length, has given the reader nothing, so that the search is not repeated. A line is
     /// *late* if it arrives after later lines of its author.
     pub(crate) fruitless_search: Option<(u64, u64)>,
     /// Identifies this feed's page of the history. The page is dropped once the token is gone.
-    pub(crate) token: Arc<()>,
+    pub(crate) page_token: Arc<()>,
     /// The offset at which the reader fell behind.
     behind_since_offset: u64,
     /// The number of lines since `behind_since_offset` that the reader has yet to receive. For a follower,
@@ -159,9 +159,9 @@ impl Feed {
             bookmark: Some(behind_since_offset),
             is_paused: false,
             first_gap: None,
-            is_waiting: false,
+            is_waiting_for_page: false,
             fruitless_search: None,
-            token: Arc::default(),
+            page_token: Arc::default(),
             behind_since_offset,
             undelivered_count: 0,
         }
@@ -360,7 +360,7 @@ impl Feed {
         let would_want_start =
             start_point.was_following(last_unseen.written) && start_point.wants(&last_unseen);
         // If the missing lines can be counted, an ordinary gap reports them.
-        would_want_start && self.has_read_nothing_of(last_unseen.end) && self.missing(post) == 0
+        would_want_start && self.has_read_nothing_of(last_unseen.end) && self.missed_lines_before(post) == 0
     }
 
     /// Reports a gap of unknown size before `first` to a follower, and moves the cursor there. `offset` is
@@ -405,7 +405,7 @@ impl Feed {
     }
 
     /// Returns how many lines of its run the reader has missed before a post of the history.
-    pub(crate) fn missing(&self, post: &Post) -> u32 {
+    pub(crate) fn missed_lines_before(&self, post: &Post) -> u32 {
         // Whether so many offsets were just skipped that all previous lines of the run fit into them.
         let may_have_skipped_start = self
             .follower
@@ -472,7 +472,7 @@ impl Feed {
     /// Queues a post from the history. Returns `false`, without queueing it, if a loss had to be reported first.
     pub(crate) fn catch_up(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) -> bool {
         let post = &delivery.appended.post;
-        let missing = self.missing(post);
+        let missing = self.missed_lines_before(post);
         let lost = missing.min(self.undelivered_count);
         // A reader without a cursor gets no gap. It learns of the loss as a number of dropped events.
         if !self.is_follower() && lost > 0 && !post.is_earlier() {
@@ -493,14 +493,14 @@ impl Feed {
     }
 
     /// Queues `first_gap`, if it is still pending.
-    pub(crate) fn give_first_gap(&mut self, queue: &mut Queue) {
+    pub(crate) fn queue_first_gap(&mut self, queue: &mut Queue) {
         if let Some(gap) = self.first_gap.take() {
             queue.push_at(*gap, None);
         }
     }
 
     /// Finishes catching up, and reports the lines that the reader did not receive as lost.
-    pub(crate) fn on_end(&mut self, queue: &mut Queue) {
+    pub(crate) fn finish_catching_up(&mut self, queue: &mut Queue) {
         let undelivered_count = std::mem::take(&mut self.undelivered_count);
         let bookmark = self.bookmark.take();
         let Some(follower) = &mut self.follower else { return queue.miss(undelivered_count as usize) };
@@ -523,7 +523,7 @@ impl Feed {
     ///
     /// `offset` is stored in the cursor's mark. If `was_listening`, the run may have continued until now, however
     /// long ago it began.
-    pub(crate) fn give_gap(
+    pub(crate) fn report_gap(
         &mut self,
         post: &Post,
         was_listening: bool,
@@ -531,7 +531,7 @@ impl Feed {
         now: Timestamp,
         queue: &mut Queue,
     ) {
-        let count = self.missing(post);
+        let count = self.missed_lines_before(post);
         let first = first_line_at(post, Some(offset));
         if count == 0 && !post.is_cut {
             return;
@@ -626,7 +626,7 @@ impl Feed {
         if delivery.appended.unseen_until.is_some_and(|until| self.misses_start(post, until)) {
             self.report_unseen_start(post, offset, now, queue);
         }
-        self.give_gap(post, delivery.appended.was_listening, offset, now, queue);
+        self.report_gap(post, delivery.appended.was_listening, offset, now, queue);
         if post.lines == 0 {
             return;
         }

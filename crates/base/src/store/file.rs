@@ -475,7 +475,7 @@ mod tests {
         let list = faults.clone();
         let count =
             move |_: Option<&str>| sender.send(list.standing(Instant::now()).len()).expect("the test");
-        file.enqueue(Some((vec![1], true)), Some(Box::new(count)));
+        file.enqueue(Some((vec![1], WriteMode::Append)), Some(Box::new(count)));
         while writer.queue.lock().bytes.is_some() {
             std::thread::yield_now();
         }

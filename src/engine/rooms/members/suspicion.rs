@@ -300,7 +300,7 @@ impl Members {
     /// Returns when the next question or deadline is due.
     pub(crate) fn next_suspicion_timeout(&self) -> Option<Instant> {
         self.suspicions
-            .all
+            .open
             .iter()
             .map(|suspicion| {
                 suspicion.ask_at.map_or(suspicion.deadline, |ask_at| ask_at.min(suspicion.deadline))

@@ -128,7 +128,7 @@ fn a_delayed_will_waits_over_a_restart_and_without_a_disk_is_sent_at_the_stop() 
     assert_eq!((after.now.0, talk(after, heir, &[])), (3000, Ok(publish(0, "t", b"gone"))));
 
     connect(after, &[hello_with_will()]);
-    after.begin_stop((after.now, 0), false);
+    after.begin_stop(Stopping { deadline: after.now, first_envelope: 0 }, false);
     assert_eq!(talk(after, heir, &[]), Ok(publish(0, "t", b"gone")));
 }
 

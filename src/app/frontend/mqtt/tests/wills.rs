@@ -4,7 +4,10 @@ use super::{
     restarts::{arrive, hello_5},
     *,
 };
-use crate::app::frontend::mqtt::mark::{self, MarkKind};
+use crate::app::frontend::mqtt::{
+    broker::Stopping,
+    mark::{self, MarkKind},
+};
 
 const TOWN: usize = 0;
 const CABIN: usize = 1;
@@ -85,7 +88,9 @@ fn only_the_broker_that_a_device_has_moved_to_sends_its_will() {
             }
             let second = homes.device(CABIN, "plug", "t", 0);
             match first {
-                Some(_) if end == "stop" => homes.brokers[TOWN].begin_stop((Uptime(0), 0), false),
+                Some(_) if end == "stop" => {
+                    homes.brokers[TOWN].begin_stop(Stopping { deadline: Uptime(0), first_envelope: 0 }, false)
+                }
                 Some(first) => homes.lose(TOWN, first),
                 None => {}
             }

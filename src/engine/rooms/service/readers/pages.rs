@@ -94,7 +94,7 @@ impl Page {
 
     fn new(feed: &Feed, log_length: u64) -> Self {
         Page {
-            reader: Arc::downgrade(&feed.token),
+            reader: Arc::downgrade(&feed.page_token),
             room: feed.room.clone(),
             entries: VecDeque::new(),
             log_length,
@@ -116,20 +116,21 @@ impl Readers {
         let mut queries = Vec::new();
         pages.retain(|page| page.reader.strong_count() > 0);
         shared.membership.event_bus().catch_up(&mut |feed, queue| {
-            let page_index = pages.iter().position(|page| page.reader.as_ptr() == Arc::as_ptr(&feed.token));
-            feed.give_first_gap(queue);
+            let page_index =
+                pages.iter().position(|page| page.reader.as_ptr() == Arc::as_ptr(&feed.page_token));
+            feed.queue_first_gap(queue);
             let was_paused = feed.is_paused;
             let is_leaving =
                 feed.is_follower() && shared.log.logged(&feed.room).is_some_and(|state| state.is_leaving);
             let is_still_paused = was_paused && self.paused_until.contains_key(&feed.room);
             feed.is_paused = is_still_paused || is_leaving;
-            // Retained values come first. `is_waiting` is set while the disk has yet to answer the query for
+            // Retained values come first. `is_waiting_for_page` is set while the disk has yet to answer the query for
             // a page.
             let has_all_retained = give_retained(feed, queue, shared);
-            if !has_all_retained || feed.is_paused || feed.is_waiting {
+            if !has_all_retained || feed.is_paused || feed.is_waiting_for_page {
                 return;
             }
-            let Some(state) = shared.log.logged(&feed.room) else { return feed.on_end(queue) };
+            let Some(state) = shared.log.logged(&feed.room) else { return feed.finish_catching_up(queue) };
             // The page of a paused detour is outdated if late lines were appended during the pause.
             let is_outdated = |page: &Page| {
                 page.is_detour && was_paused && page.log_length <= state.order.ledger.late_offset
@@ -145,7 +146,7 @@ impl Readers {
                 Next::Page(rest) => pages.push(rest),
                 Next::Later => {}
                 Next::Query(query, page) => {
-                    feed.is_waiting = shared.log.has_disk();
+                    feed.is_waiting_for_page = shared.log.has_disk();
                     queries.push((feed.room.clone(), query, page));
                 }
             }
@@ -161,8 +162,8 @@ impl Readers {
         // The reader's queue may be too full for the page now. The reader has to wake the node when that
         // changes.
         shared.membership.event_bus().each_feed(&page.room, &mut |feed| {
-            if page.reader.as_ptr() == Arc::as_ptr(&feed.token) {
-                feed.is_waiting = false;
+            if page.reader.as_ptr() == Arc::as_ptr(&feed.page_token) {
+                feed.is_waiting_for_page = false;
             }
         });
         self.pages.push(page.with_entries(found));
@@ -316,7 +317,7 @@ fn awaits_earlier(feed: &Feed, post: &Post, shared: &Shared) -> bool {
         shared.clocks.now() < state.joined_at + HISTORY_FIRST && !state.order.is_settled();
     let is_asking =
         awaits_first_exchange || schedule.is_running(&feed.room) || schedule.is_fetching(&feed.room);
-    let lacks_earlier_lines = feed.missing(post) > 0;
+    let lacks_earlier_lines = feed.missed_lines_before(post) > 0;
     lacks_earlier_lines || (leaves_run && is_asking)
 }
 
@@ -333,7 +334,7 @@ fn read_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
     report_unseen_starts(feed, queue, end, order, shared);
     for run in order.ledger.runs() {
         if let Some(head) = head_for(feed, run, order, shared) {
-            feed.is_paused = feed.missing(&head) > 0 && awaits_earlier(feed, &head, shared);
+            feed.is_paused = feed.missed_lines_before(&head) > 0 && awaits_earlier(feed, &head, shared);
             if feed.is_paused {
                 return;
             }
@@ -344,10 +345,10 @@ fn read_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
                 && has_begun(feed, run)
                 && feed.start_point().is_some_and(|start_point| run.end_offset > start_point.offset);
             let is_heard = false;
-            feed.give_gap(&Post { is_cut, ..head }, is_heard, end, shared.clocks.time(), queue);
+            feed.report_gap(&Post { is_cut, ..head }, is_heard, end, shared.clocks.time(), queue);
         }
     }
-    feed.on_end(queue);
+    feed.finish_catching_up(queue);
 }
 
 /// Moves a reader over offsets that the history does not have, and reports the runs that have ended there.
@@ -372,7 +373,7 @@ fn skip_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
             let is_heard = run
                 .since_join
                 .is_some_and(|part| feed.was_present_for(&head, run.end_offset - 1, part.written_until));
-            feed.give_gap(
+            feed.report_gap(
                 &Post { is_cut: run.end == End::Unknown, ..head },
                 is_heard,
                 start,
