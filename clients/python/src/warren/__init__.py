@@ -1,0 +1,63 @@
+"""Client for the warren node that runs on this machine.
+
+    import warren
+
+    with warren.connect() as client:
+        subscription = client.subscribe("den/+/temp")
+        client.publish("den/kitchen/temp", b"21.5")
+        print(subscription.next_msg(timeout=5).data)
+
+`warren.aio` has the same API for asyncio.
+"""
+
+from .blocking import Client, MemberWatch, Service, Subscription, connect
+from .errors import (
+    AccessDeniedError,
+    ClosedError,
+    GapError,
+    InvalidArgumentError,
+    NodeUnavailableError,
+    NoQueueError,
+    NoReceiversError,
+    NotInRoomError,
+    OutcomeUnknownError,
+    PayloadTooLargeError,
+    RefusedError,
+    RoomNotOpenError,
+    ServiceError,
+    ServiceUnavailableError,
+    TimeoutError,
+    TooManyClientsError,
+    WarrenError,
+)
+from .models import Gap, Member, MemberChange, Message, Request
+
+__all__ = [
+    "AccessDeniedError",
+    "Client",
+    "ClosedError",
+    "Gap",
+    "GapError",
+    "InvalidArgumentError",
+    "Member",
+    "MemberChange",
+    "MemberWatch",
+    "Message",
+    "NoQueueError",
+    "NoReceiversError",
+    "NodeUnavailableError",
+    "NotInRoomError",
+    "OutcomeUnknownError",
+    "PayloadTooLargeError",
+    "RefusedError",
+    "Request",
+    "RoomNotOpenError",
+    "Service",
+    "ServiceError",
+    "ServiceUnavailableError",
+    "Subscription",
+    "TimeoutError",
+    "TooManyClientsError",
+    "WarrenError",
+    "connect",
+]

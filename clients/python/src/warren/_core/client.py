@@ -1,0 +1,103 @@
+"""Ties a client's connections together, so that closing the client closes them all."""
+
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import TypeVar
+
+from ..errors import NodeUnavailableError, TooManyClientsError
+from ..models import Member, Message
+from . import discovery, limits, protocol, requests, subjects
+from .commands import Commands
+from .download import Download
+from .node import Link, Node
+from .resource import Resource
+from .runtime import Runtime
+from .timing import Deadline
+
+R = TypeVar("R", bound=Resource)
+Transfer = TypeVar("Transfer", Link, Download)
+
+
+class Client:
+    """A connection for commands, and the resources that have connections of their own."""
+
+    def __init__(self, node: Node) -> None:
+        self.node = node
+        self.commands = Commands(node)
+        self.peer_id = ""
+        self._resources: set[Resource] = set()
+        self._transfers: set[Link | Download] = set()
+
+    @classmethod
+    async def connect(cls, runtime: Runtime, control: str | os.PathLike[str] | None, private_only: bool) -> "Client":
+        """Connect to the first socket at which a node answers. All later connections use that same socket."""
+        paths = discovery.socket_paths(control)
+        for path in paths:
+            client = cls(Node(runtime, path, private_only))
+            try:
+                client.peer_id = (await client.commands.query({"cmd": "whoami"}, wait=0))["peerId"]
+                return client
+            except NodeUnavailableError as error:
+                if len(paths) == 1 or isinstance(error, TooManyClientsError):
+                    raise
+        raise NodeUnavailableError(
+            f"no node at {', '.join(paths)}; start one with 'warren up', or set WARREN_CONTROL to its socket"
+        )
+
+    async def close(self) -> None:
+        # Running callbacks may still publish, so the connection for commands closes last.
+        resources = list(self._resources)
+        try:
+            for resource in resources:
+                resource.stop()
+            for resource in resources:
+                await resource.close()
+        finally:
+            self.commands.close()
+            # A callback may have subscribed meanwhile.
+            for resource in list(self._resources):
+                resource.stop()
+            for transfer in list(self._transfers):
+                transfer.close()
+
+    async def start(self, resource: R) -> R:
+        """Start a subscription, watch or service that closes with this client."""
+        self.commands.check_open()
+        self._resources.add(resource)
+        resource.on_close = self._resources.discard
+        try:
+            await resource.start()
+        except BaseException:
+            resource.stop()
+            raise
+        return resource
+
+    async def request(self, peer: str, service: str, data: bytes, timeout: float | None) -> bytes:
+        with self._track(Link(self.node)) as link:
+            return await requests.request(link, peer, service, data, timeout)
+
+    async def members(self, room: str) -> list[Member]:
+        return protocol.members_from(await self.commands.query({"cmd": "rooms"}), room)
+
+    async def retained(self, path: str) -> list[Message]:
+        room, pattern = subjects.split_pattern(path)
+        command = {"cmd": "history", "room": room, "subject": pattern, "retained": True, "limit": limits.RETAINED}
+        answer = await self.commands.query(command)
+        messages = [protocol.message_from(entry, protocol.decode_payload(entry)) for entry in answer["messages"]]
+        for entry in answer.get("large", []):
+            with self._track(Download(self.node, entry)) as download:
+                data = await download.finish(Deadline.for_answer(limits.SLOW_ANSWER_TIMEOUT))
+            messages.append(protocol.message_from(entry, data))
+        return sorted(messages, key=lambda message: message.subject)
+
+    @contextmanager
+    def _track(self, transfer: Transfer) -> Iterator[Transfer]:
+        """Close a temporary connection at the end of the block, or earlier if the client is closed."""
+        self._transfers.add(transfer)
+        try:
+            self.commands.check_open()
+            yield transfer
+        finally:
+            self._transfers.discard(transfer)
+            transfer.close()

@@ -1,0 +1,57 @@
+"""The client's bounds. Times are in seconds."""
+
+# The node's limit for the payload of `send`. A larger payload is sent in parts.
+SMALL_PAYLOAD_BYTES = 16 * 1024
+
+# The node's limit for the payload of any message.
+PAYLOAD_BYTES = 16 * 1024 * 1024
+
+# Size of one part of a large payload. In base64 it still fits the node's limit of 102,400 bytes for a line.
+PART_BYTES = 64 * 1024
+
+# The limit of `warren ask` and `warren serve` for a request or a response.
+REQUEST_BYTES = 1024 * 1024
+
+# Maximum length of a service's error text. `warren ask` accepts a first line of up to 1,024 bytes.
+ERROR_TEXT_BYTES = 1000
+
+# Maximum length of a line from the node. The longest lists all retained messages, of which a node keeps up to
+# 256 MiB by default, and base64 adds a third.
+LINE_BYTES = 384 * 1024 * 1024
+
+# Size of one read from a socket. A subscription buffers one read, and the rest of its backlog stays in the node.
+READ_BYTES = 64 * 1024
+
+# Length of the positions in a cursor at which the node is asked to merge them. The node's own part of a cursor has
+# up to 64 KiB, and both must fit into one line.
+CURSOR_POSITIONS_CHARS = 32 * 1024
+
+# The number of retained messages to ask for. `history` needs a limit, and no node keeps this many.
+RETAINED = 2**31 - 1
+
+# A word of at least this length is a peer ID, because names are shorter.
+PEER_ID_CHARS = 46
+
+# How long to wait for the answer to a command. The node may hold up a publisher for 20 s.
+ANSWER_TIMEOUT = 30.0
+
+# The same for a large payload or a confirmation, for which the node may wait 10 minutes on a slow link.
+SLOW_ANSWER_TIMEOUT = ANSWER_TIMEOUT + 600.0
+
+# How long `publish` waits for the node and for a receiver by default, as `warren pub` does.
+PUBLISH_WAIT = 30.0
+
+# How long `request` waits by default, as `warren ask` does.
+REQUEST_TIMEOUT = 60.0
+
+# How long a service waits for a caller to send its request or take the response, as `warren serve` does.
+CALLER_TIMEOUT = 30.0
+
+# Default number of requests that a service handles at once, as for `warren serve`. Further ones wait in the node.
+SERVICE_JOBS = 16
+
+# First pause between two attempts. It is short because a node restarts within a fraction of a second.
+FIRST_RETRY_PAUSE = 0.02
+
+# Longest pause between two attempts. It bounds how late a returning node, or a call of `close`, is noticed.
+LONGEST_RETRY_PAUSE = 0.5

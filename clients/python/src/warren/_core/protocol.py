@@ -1,0 +1,94 @@
+"""Converts between the node's JSON objects and the client's values and errors."""
+
+import base64
+import json
+from typing import Any
+
+from .. import errors
+from ..models import Gap, Member, Message
+
+# A command, an answer or an event.
+Json = dict[str, Any]
+
+# For an error code: its class, and advice to add to the node's text.
+_REFUSALS: dict[str, tuple[type[errors.RefusedError], str]] = {
+    "bad_json": (errors.InvalidArgumentError, ""),
+    "bad_value": (errors.InvalidArgumentError, ""),
+    "too_long": (errors.PayloadTooLargeError, ""),
+    "no_peers": (errors.NoReceiversError, "start a receiver, raise 'wait', or publish with queue=True"),
+    "no_queue": (errors.NoQueueError, ""),
+    "not_in_room": (errors.NotInRoomError, ""),
+    "no_such_peer": (errors.ServiceUnavailableError, ""),
+    "tunnel": (errors.ServiceUnavailableError, ""),
+}
+
+
+def encode(command: Json) -> bytes:
+    """Return the line for a command. Fields that are `None` are left out."""
+    fields = {name: value for name, value in command.items() if value is not None}
+    return json.dumps(fields, separators=(",", ":"), ensure_ascii=False).encode() + b"\n"
+
+
+def encode_payload(data: bytes) -> str:
+    return base64.b64encode(data).decode()
+
+
+def decode_payload(event: Json) -> bytes:
+    if "bytes" in event:
+        return base64.b64decode(event["bytes"])
+    return str(event.get("text", "")).encode()
+
+
+def is_answer(event: Json) -> bool:
+    return event.get("event") in ("ok", "error") and "cmd" in event
+
+
+def check(answer: Json) -> Json:
+    """Return an `ok`, and raise the exception for an `error`."""
+    if answer["event"] == "error":
+        raise error_from(answer)
+    return answer
+
+
+def error_from(event: Json) -> errors.WarrenError:
+    code: str = event["error"]
+    text: str = event["message"]
+    if code == "too_many_clients":
+        return errors.TooManyClientsError(f"{text} (each client and each subscription counts; close unused ones)")
+    if code == "ended":
+        return errors.NodeUnavailableError(f"{text}; start the node again")
+    if event.get("opening"):
+        return errors.RoomNotOpenError(text, code)
+    error_class, advice = _REFUSALS.get(code, (errors.RefusedError, ""))
+    return error_class(f"{text}; {advice}" if advice else text, code)
+
+
+def message_from(event: Json, data: bytes) -> Message:
+    return Message(
+        room=event["room"],
+        subject=event["subject"],
+        data=data,
+        sender=event["peerId"],
+        nick=event.get("nick"),
+        time=event["timeMs"] / 1000,
+        id=event["messageId"],
+        retained=event.get("retain", False),
+        unordered=event.get("unordered", False),
+        device=event.get("device"),
+    )
+
+
+def gap_from(event: Json) -> Gap:
+    return Gap(event["room"], event["peerId"], None if event.get("unknown") else event["count"])
+
+
+def member_from(entry: Json) -> Member:
+    return Member(entry["peerId"], entry.get("nick"))
+
+
+def members_from(answer: Json, room: str) -> list[Member]:
+    """Return a room's online members from the answer to `rooms`."""
+    for entry in answer["rooms"]:
+        if entry["room"] == room:
+            return [member_from(member) for member in entry["members"]]
+    raise errors.NotInRoomError(f"the node is not in '{room}'; join it with 'warren join'", "not_in_room")

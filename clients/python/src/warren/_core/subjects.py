@@ -1,0 +1,36 @@
+"""Subjects and patterns, which are written with their room as in `den/kitchen/temp`."""
+
+from ..errors import InvalidArgumentError
+
+
+def split_subject(path: str) -> tuple[str, str]:
+    """Return the room and the subject. The node validates both."""
+    room, _, subject = path.partition("/")
+    if not room or not subject:
+        raise InvalidArgumentError(f"'{path}' is not ROOM/SUBJECT; write it like 'den/kitchen/temp'")
+    return room, subject
+
+
+def split_pattern(path: str) -> tuple[str, str]:
+    """Return the room and the validated pattern."""
+    room, _, pattern = path.partition("/")
+    if not room or not pattern:
+        raise InvalidArgumentError(f"'{path}' is not ROOM/PATTERN; '{room or 'den'}/#' selects all subjects of a room")
+    levels = pattern.split("/")
+    if levels[-1] == "#":
+        levels.pop()
+    if any(level != "+" and ("+" in level or "#" in level) for level in levels):
+        raise InvalidArgumentError(f"'{path}' is invalid; use '+' only as a whole level, and '#' only as the last")
+    return room, pattern
+
+
+def matches(pattern: str, subject: str) -> bool:
+    """Return whether the pattern selects the subject. `+` matches one level, and `#` all remaining levels."""
+    levels = iter(subject.split("/"))
+    for wanted in pattern.split("/"):
+        if wanted == "#":
+            return True
+        level = next(levels, None)
+        if level is None or wanted not in ("+", level):
+            return False
+    return next(levels, None) is None

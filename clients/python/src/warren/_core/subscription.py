@@ -1,0 +1,166 @@
+"""Follows a room, and resumes from a cursor after a reconnection."""
+
+from collections.abc import Awaitable, Callable
+
+from ..errors import GapError, RefusedError
+from ..models import Gap, Message
+from . import limits, protocol, subjects
+from .cursor import Cursor
+from .download import Download
+from .node import EventLink, Node, log
+from .protocol import Json
+from .resource import Resource
+from .timing import Deadline
+
+
+class Subscription(Resource):
+    """Reads from the node only when the application asks for a message, so a backlog stays in the node's history."""
+
+    def __init__(
+        self,
+        node: Node,
+        path: str,
+        *,
+        cursor: str | None,
+        since: float | None,
+        retained: bool,
+        late: bool,
+        callback: Callable[[Message], Awaitable[object]] | None,
+        on_gap: Callable[[Gap], Awaitable[object]] | None,
+    ) -> None:
+        self._room, self._pattern = subjects.split_pattern(path)
+        self._node = node
+        self._link = EventLink(node, self._greeting)
+        super().__init__(self._link)
+        self._path = path
+        self._cursor = Cursor(cursor) if cursor else None
+        self._since = since
+        self._late = late
+        self._callback = callback
+        self._on_gap = on_gap
+        # False until the node has answered the latest `follow`. Events before that answer are sent again after it.
+        self._is_following = False
+        # While the node sends its retained messages: the IDs of those delivered, which a reconnection must not repeat.
+        self._retained_ids: set[str] | None = set() if retained and not cursor else None
+        self._download: Download | None = None
+
+    @property
+    def cursor(self) -> str:
+        return str(self._cursor)
+
+    async def start(self) -> None:
+        deadline = Deadline.for_answer()
+        while not self._is_following:
+            self._handle(await self._link.next_event(deadline))
+        # Messages may precede the answer to `listen`, so that answer is left for the reader.
+        self._link.retries = True
+        if self._callback:
+            self.spawn(self._deliver_next)
+
+    def stop(self) -> None:
+        super().stop()
+        if download := self._download:
+            download.close()
+
+    async def next_message(self, timeout: float | None) -> Message:
+        if self._callback:
+            raise RuntimeError("this subscription passes its messages to a callback; subscribe without one to read")
+        deadline = Deadline(timeout, f"a message in '{self._path}'")
+        while isinstance(item := await self._next_item(deadline), Gap):
+            if self._on_gap is None:
+                raise GapError(item)
+            await self._on_gap(item)
+        return item
+
+    async def _deliver_next(self) -> None:
+        item = await self._next_item(Deadline(None, "a message"))
+        try:
+            if isinstance(item, Message):
+                assert self._callback
+                await self._callback(item)
+            elif self._on_gap:
+                await self._on_gap(item)
+            else:
+                log.warning("%s", item)
+        except Exception:
+            log.exception("the callback for '%s' has failed", self._path)
+
+    async def _next_item(self, deadline: Deadline) -> Message | Gap:
+        with self.sole_reader():
+            while True:
+                if self._download:
+                    return await self._finish_download(self._download, deadline)
+                self._compact_cursor()
+                if item := self._handle(await self._link.next_event(deadline)):
+                    return item
+
+    def _handle(self, event: Json) -> Message | Gap | None:
+        """Apply an event, and return what the application should get for it."""
+        if event.get("cmd") == "follow":
+            self._node.note_privacy(self._room, event)
+            self._cursor = Cursor(event["cursor"])
+            self._is_following = True
+        # The node also sends events that are no part of the subscription. Those have neither field.
+        if not self._is_following or not ("position" in event or "unordered" in event):
+            return None
+        kind = event["event"]
+        item: Message | Gap | None = None
+        if kind == "retained_end":
+            self._retained_ids = None
+        elif kind == "gap":
+            item = protocol.gap_from(event)
+        elif kind == "data" and self._is_wanted(event):
+            item = protocol.message_from(event, protocol.decode_payload(event))
+        elif kind == "large" and self._is_wanted(event):
+            self._download = Download(self._node, event)
+            self._link.check_open()
+            return None
+        self._mark_read(event, is_delivered=item is not None)
+        return item
+
+    def _is_wanted(self, event: Json) -> bool:
+        if self._retained_ids and event["messageId"] in self._retained_ids:
+            return False
+        # A node of 0.5 ignores the filter of `follow`.
+        return subjects.matches(self._pattern, event["subject"])
+
+    def _mark_read(self, event: Json, *, is_delivered: bool) -> None:
+        if "position" in event:
+            assert self._cursor
+            self._cursor.advance(event["position"])
+        elif is_delivered and self._retained_ids is not None and "messageId" in event:
+            self._retained_ids.add(event["messageId"])
+
+    async def _finish_download(self, download: Download, deadline: Deadline) -> Message | Gap:
+        event = download.event
+        item: Message | Gap
+        try:
+            item = protocol.message_from(event, await download.finish(deadline))
+        except RefusedError as error:
+            item = Gap(self._room, event["peerId"], 1, f"'{event['subject']}': {error}")
+        download.close()
+        self._download = None
+        self._mark_read(event, is_delivered=True)
+        return item
+
+    def _compact_cursor(self) -> None:
+        """Follow again if the cursor has grown long. The node's answer has all positions merged."""
+        if self._is_following and self._cursor and self._cursor.positions_length > limits.CURSOR_POSITIONS_CHARS:
+            self._link.send(self._begin_follow())
+
+    def _greeting(self) -> list[Json]:
+        # `visit` and `listen` make this subscription count as a receiver. `listen` comes last, since a publisher
+        # may be waiting for it, and its message must not precede the start of the subscription.
+        visit = self._node.visit_command(self._room, receives=True)
+        return [visit, self._begin_follow(), {"cmd": "listen", "live": False}]
+
+    def _begin_follow(self) -> Json:
+        """Return the `follow` command. Events are ignored from now until its answer."""
+        self._is_following = False
+        command: Json = {"cmd": "follow", "room": self._room, "filter": self._pattern, "late": self._late}
+        command["last"] = self._retained_ids is not None
+        if self._cursor:
+            command["cursor"] = str(self._cursor)
+        elif self._since is not None:
+            command["since"] = int(self._since * 1000)
+        return command

@@ -1,0 +1,203 @@
+"""The asyncio API. It mirrors the blocking API in `warren`, whose docstrings have the details.
+
+    async with await warren.aio.connect() as client:
+        async for message in await client.subscribe("den/+/temp"):
+            print(message.data)
+
+Callbacks and handlers are coroutine functions. Cancelling a read loses no message. After a cancelled `publish` or
+`request`, it is unknown whether the message was sent.
+"""
+
+import os
+from collections.abc import Awaitable, Callable, Iterable
+
+from ._core import client, limits, members, service, subscription
+from ._core.runtime import AsyncioRuntime
+from .errors import ClosedError
+from .models import Gap, Member, MemberChange, Message, Request
+
+__all__ = ["Client", "MemberWatch", "Service", "Subscription", "connect"]
+
+
+async def connect(control: str | os.PathLike[str] | None = None, *, private_only: bool = False) -> "Client":
+    """Connect to the node that runs on this machine. See `warren.connect`."""
+    return Client(await client.Client.connect(AsyncioRuntime(), control, private_only))
+
+
+class Client:
+    """A client of the local node, created by `connect`. The tasks of one event loop can share it."""
+
+    def __init__(self, core: client.Client) -> None:
+        self._core = core
+
+    @property
+    def peer_id(self) -> str:
+        """The peer ID that the node had when the client connected."""
+        return self._core.peer_id
+
+    async def publish(
+        self,
+        subject: str,
+        data: bytes = b"",
+        *,
+        retain: bool = False,
+        queue: bool = False,
+        confirm: bool = False,
+        wait: float = limits.PUBLISH_WAIT,
+    ) -> str:
+        """Publish a message, and return its ID once the node has accepted it. See `warren.Client.publish`."""
+        return await self._core.commands.publish(subject, data, retain=retain, queue=queue, confirm=confirm, wait=wait)
+
+    async def subscribe(
+        self,
+        pattern: str,
+        callback: Callable[[Message], Awaitable[object]] | None = None,
+        *,
+        cursor: str | None = None,
+        since: float | None = None,
+        retained: bool = False,
+        late: bool = False,
+        on_gap: Callable[[Gap], Awaitable[object]] | None = None,
+    ) -> "Subscription":
+        """Subscribe to messages. A callback runs in the subscription's own task. See `warren.Client.subscribe`."""
+        core = subscription.Subscription(
+            self._core.node,
+            pattern,
+            cursor=cursor,
+            since=since,
+            retained=retained,
+            late=late,
+            callback=callback,
+            on_gap=on_gap,
+        )
+        return Subscription(await self._core.start(core))
+
+    async def retained(self, pattern: str) -> list[Message]:
+        """Return the retained messages that the node has for a pattern such as `den/#`, sorted by subject."""
+        return await self._core.retained(pattern)
+
+    async def request(
+        self, peer: str, service: str, data: bytes = b"", *, timeout: float | None = limits.REQUEST_TIMEOUT
+    ) -> bytes:
+        """Send a request to a service of another node, and return the response. See `warren.Client.request`."""
+        return await self._core.request(peer, service, data, timeout)
+
+    async def serve(
+        self,
+        name: str,
+        handler: Callable[[Request], Awaitable[bytes]],
+        *,
+        allow: str | Iterable[str],
+        jobs: int = limits.SERVICE_JOBS,
+    ) -> "Service":
+        """Answer the requests of other nodes in up to `jobs` tasks. See `warren.Client.serve`."""
+        core = service.Service(self._core.node, self._core.commands, name, handler, allow, jobs)
+        return Service(await self._core.start(core))
+
+    async def members(self, room: str) -> list[Member]:
+        """Return the other members of a room that are online."""
+        return await self._core.members(room)
+
+    async def watch_members(self, room: str) -> "MemberWatch":
+        """Watch members come and go. The watch begins with a change `joined` for each member that is online."""
+        return MemberWatch(await self._core.start(members.MemberWatch(self._core.node, room)))
+
+    async def close(self) -> None:
+        """Close the client with its subscriptions, watches and services, and wait for running callbacks."""
+        await self._core.close()
+
+    async def __aenter__(self) -> "Client":
+        return self
+
+    async def __aexit__(self, *exception: object) -> None:
+        await self.close()
+
+
+class Subscription:
+    """An asynchronous iterator over messages, which ends when it is closed. Created by `Client.subscribe`."""
+
+    def __init__(self, core: subscription.Subscription) -> None:
+        self._core = core
+
+    @property
+    def cursor(self) -> str:
+        """The point after the latest message or gap that was delivered. Pass it to `subscribe` to resume there."""
+        return self._core.cursor
+
+    async def next_msg(self, timeout: float | None = None) -> Message:
+        """Return the next message. The subscription remains usable after `TimeoutError` and `GapError`."""
+        return await self._core.next_message(timeout)
+
+    async def wait(self) -> None:
+        """Wait until a subscription with a callback is closed. Raise the error that has ended it, if any."""
+        await self._core.wait()
+
+    async def close(self) -> None:
+        """Unsubscribe, and wait for a running callback. A reader in another task gets `ClosedError`."""
+        await self._core.close()
+
+    def __aiter__(self) -> "Subscription":
+        return self
+
+    async def __anext__(self) -> Message:
+        try:
+            return await self.next_msg()
+        except ClosedError:
+            raise StopAsyncIteration from None
+
+    async def __aenter__(self) -> "Subscription":
+        return self
+
+    async def __aexit__(self, *exception: object) -> None:
+        await self.close()
+
+
+class MemberWatch:
+    """An asynchronous iterator over the changes of a room's members. Created by `Client.watch_members`."""
+
+    def __init__(self, core: members.MemberWatch) -> None:
+        self._core = core
+
+    async def next_change(self, timeout: float | None = None) -> MemberChange:
+        """Return the next change. A reader that has fallen behind gets only the net effect of what it has missed."""
+        return await self._core.next_change(timeout)
+
+    async def close(self) -> None:
+        """Stop watching."""
+        await self._core.close()
+
+    def __aiter__(self) -> "MemberWatch":
+        return self
+
+    async def __anext__(self) -> MemberChange:
+        try:
+            return await self.next_change()
+        except ClosedError:
+            raise StopAsyncIteration from None
+
+    async def __aenter__(self) -> "MemberWatch":
+        return self
+
+    async def __aexit__(self, *exception: object) -> None:
+        await self.close()
+
+
+class Service:
+    """A service that answers requests in the background. Created by `Client.serve`."""
+
+    def __init__(self, core: service.Service) -> None:
+        self._core = core
+
+    async def wait(self) -> None:
+        """Wait until the service is closed. Raise the error that has ended it, if any."""
+        await self._core.wait()
+
+    async def close(self) -> None:
+        """Withdraw the service, and wait for running handlers."""
+        await self._core.close()
+
+    async def __aenter__(self) -> "Service":
+        return self
+
+    async def __aexit__(self, *exception: object) -> None:
+        await self.close()

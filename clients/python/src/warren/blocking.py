@@ -1,0 +1,265 @@
+"""The blocking API. A client can be shared between threads."""
+
+import os
+from collections.abc import Awaitable, Callable, Iterable
+from typing import TypeVar
+
+from ._core import client, limits, members, service, subscription
+from ._core.runtime import BlockingRuntime, run_blocking
+from .errors import ClosedError
+from .models import Gap, Member, MemberChange, Message, Request
+
+_Argument = TypeVar("_Argument")
+_Result = TypeVar("_Result")
+
+
+def connect(control: str | os.PathLike[str] | None = None, *, private_only: bool = False) -> "Client":
+    """Connect to the node that runs on this machine.
+
+    Args:
+        control: The path of the node's control socket. The default is `$WARREN_CONTROL`, or else the first of the
+            usual places at which a node answers.
+        private_only: Refuse to publish or subscribe in a public room, as a mistyped name would otherwise do.
+
+    Raises:
+        NodeUnavailableError: No node is running, or it has too many clients.
+        AccessDeniedError: The node belongs to another user.
+    """
+    return Client(run_blocking(client.Client.connect(BlockingRuntime(), control, private_only)))
+
+
+class Client:
+    """A client of the local node, created by `connect`. It reconnects by itself after a restart of the node."""
+
+    def __init__(self, core: client.Client) -> None:
+        self._core = core
+
+    @property
+    def peer_id(self) -> str:
+        """The peer ID that the node had when the client connected."""
+        return self._core.peer_id
+
+    def publish(
+        self,
+        subject: str,
+        data: bytes = b"",
+        *,
+        retain: bool = False,
+        queue: bool = False,
+        confirm: bool = False,
+        wait: float = limits.PUBLISH_WAIT,
+    ) -> str:
+        """Publish a message, and return its ID once the node has accepted it.
+
+        Args:
+            subject: The room and the subject, as in `den/kitchen/temp`.
+            data: The payload, of up to 16 MiB.
+            retain: Keep the message as the subject's current value. An empty payload deletes that value.
+            queue: Do not wait for a receiver. Members fetch the message from the node's history later.
+            confirm: Also wait until the node's neighbours have the message. This is implied in a room that the
+                node has not joined, since the node keeps no copy there.
+            wait: How many seconds to wait for a receiver, and for a node that is restarting.
+
+        Raises:
+            RefusedError: Nothing was sent. `NoReceiversError` is the usual case.
+            NodeUnavailableError: Nothing was sent.
+            OutcomeUnknownError: The message may have been sent. The client never repeats it.
+        """
+        commands = self._core.commands
+        return run_blocking(commands.publish(subject, data, retain=retain, queue=queue, confirm=confirm, wait=wait))
+
+    def subscribe(
+        self,
+        pattern: str,
+        callback: Callable[[Message], object] | None = None,
+        *,
+        cursor: str | None = None,
+        since: float | None = None,
+        retained: bool = False,
+        late: bool = False,
+        on_gap: Callable[[Gap], object] | None = None,
+    ) -> "Subscription":
+        """Subscribe to messages. Each sender's messages arrive once and in order, and losses are reported.
+
+        Args:
+            pattern: The room and a pattern, as in `den/+/temp`. `+` matches one level, and `#` all remaining ones.
+            callback: Called with each message, on the subscription's own thread. Its exceptions are logged.
+                Without a callback, iterate over the subscription or call `next_msg`.
+            cursor: Resume after this `Subscription.cursor`. It overrides `since` and `retained`.
+            since: Begin with the stored messages from this time on, in seconds since 1970.
+            retained: Begin with the retained messages.
+            late: Also deliver the messages of a gap if they arrive later.
+            on_gap: Called with each gap. Without it, reading raises `GapError`; with a `callback`, gaps are logged.
+        """
+        core = subscription.Subscription(
+            self._core.node,
+            pattern,
+            cursor=cursor,
+            since=since,
+            retained=retained,
+            late=late,
+            callback=_as_coroutine_function(callback) if callback else None,
+            on_gap=_as_coroutine_function(on_gap) if on_gap else None,
+        )
+        return Subscription(run_blocking(self._core.start(core)))
+
+    def retained(self, pattern: str) -> list[Message]:
+        """Return the retained messages that the node has for a pattern such as `den/#`, sorted by subject."""
+        return run_blocking(self._core.retained(pattern))
+
+    def request(
+        self, peer: str, service: str, data: bytes = b"", *, timeout: float | None = limits.REQUEST_TIMEOUT
+    ) -> bytes:
+        """Send up to 1 MiB to a service of another node, and return the response, like `warren ask`.
+
+        Args:
+            peer: The name or peer ID of the other node.
+            service: The name that was given to `serve` or `warren serve` there.
+            data: The request.
+            timeout: How many seconds the whole exchange may take.
+
+        Raises:
+            ServiceUnavailableError: The request was not sent.
+            ServiceError: The service has answered with an error.
+            OutcomeUnknownError, TimeoutError: The service may have handled the request.
+        """
+        return run_blocking(self._core.request(peer, service, data, timeout))
+
+    def serve(
+        self,
+        name: str,
+        handler: Callable[[Request], bytes],
+        *,
+        allow: str | Iterable[str],
+        jobs: int = limits.SERVICE_JOBS,
+    ) -> "Service":
+        """Answer the requests of other nodes in the background, like `warren serve`.
+
+        Args:
+            name: The name of the service.
+            handler: Returns the response to a request. If it raises `ServiceError`, the caller gets that text. Any
+                other exception is logged, and the caller learns only its type.
+            allow: Who may call: peer IDs, names of contacts or devices, or `room NAME` for a private room's members.
+            jobs: How many requests are handled at once, each on its own thread.
+        """
+        core = service.Service(self._core.node, self._core.commands, name, _as_coroutine_function(handler), allow, jobs)
+        return Service(run_blocking(self._core.start(core)))
+
+    def members(self, room: str) -> list[Member]:
+        """Return the other members of a room that are online."""
+        return run_blocking(self._core.members(room))
+
+    def watch_members(self, room: str) -> "MemberWatch":
+        """Watch members come and go. The watch begins with a change `joined` for each member that is online."""
+        return MemberWatch(run_blocking(self._core.start(members.MemberWatch(self._core.node, room))))
+
+    def close(self) -> None:
+        """Close the client with its subscriptions, watches and services, and wait for running callbacks."""
+        run_blocking(self._core.close())
+
+    def __enter__(self) -> "Client":
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
+
+
+class Subscription:
+    """An iterator over messages, which ends when it is closed. Created by `Client.subscribe`.
+
+    Without a callback, the subscription works only while it is being read: its backlog stays in the node's history,
+    and after a restart of the node it reconnects at the next read.
+    """
+
+    def __init__(self, core: subscription.Subscription) -> None:
+        self._core = core
+
+    @property
+    def cursor(self) -> str:
+        """The point after the latest message or gap that was delivered. Pass it to `subscribe` to resume there."""
+        return self._core.cursor
+
+    def next_msg(self, timeout: float | None = None) -> Message:
+        """Return the next message. The subscription remains usable after `TimeoutError` and `GapError`."""
+        return run_blocking(self._core.next_message(timeout))
+
+    def wait(self) -> None:
+        """Wait until a subscription with a callback is closed. Raise the error that has ended it, if any."""
+        run_blocking(self._core.wait())
+
+    def close(self) -> None:
+        """Unsubscribe, and wait for a running callback. A reader in another thread gets `ClosedError`."""
+        run_blocking(self._core.close())
+
+    def __iter__(self) -> "Subscription":
+        return self
+
+    def __next__(self) -> Message:
+        try:
+            return self.next_msg()
+        except ClosedError:
+            raise StopIteration from None
+
+    def __enter__(self) -> "Subscription":
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
+
+
+class MemberWatch:
+    """An iterator over the changes of a room's members. Created by `Client.watch_members`."""
+
+    def __init__(self, core: members.MemberWatch) -> None:
+        self._core = core
+
+    def next_change(self, timeout: float | None = None) -> MemberChange:
+        """Return the next change. A reader that has fallen behind gets only the net effect of what it has missed."""
+        return run_blocking(self._core.next_change(timeout))
+
+    def close(self) -> None:
+        """Stop watching."""
+        run_blocking(self._core.close())
+
+    def __iter__(self) -> "MemberWatch":
+        return self
+
+    def __next__(self) -> MemberChange:
+        try:
+            return self.next_change()
+        except ClosedError:
+            raise StopIteration from None
+
+    def __enter__(self) -> "MemberWatch":
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
+
+
+class Service:
+    """A service that answers requests in the background. Created by `Client.serve`."""
+
+    def __init__(self, core: service.Service) -> None:
+        self._core = core
+
+    def wait(self) -> None:
+        """Wait until the service is closed. Raise the error that has ended it, if any."""
+        run_blocking(self._core.wait())
+
+    def close(self) -> None:
+        """Withdraw the service, and wait for running handlers."""
+        run_blocking(self._core.close())
+
+    def __enter__(self) -> "Service":
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
+
+
+def _as_coroutine_function(function: Callable[[_Argument], _Result]) -> Callable[[_Argument], Awaitable[_Result]]:
+    async def call(argument: _Argument) -> _Result:
+        return function(argument)
+
+    return call

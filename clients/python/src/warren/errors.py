@@ -1,0 +1,84 @@
+"""The errors that the client raises. All derive from `WarrenError`."""
+
+import builtins
+
+from .models import Gap
+
+
+class WarrenError(Exception):
+    """Base class of all errors of this package."""
+
+
+class NodeUnavailableError(WarrenError):
+    """The local node is not running, or has closed the connection."""
+
+
+class TooManyClientsError(NodeUnavailableError):
+    """The node has reached its limit of clients."""
+
+
+class AccessDeniedError(WarrenError):
+    """This user may not open the node's control socket."""
+
+
+class ClosedError(WarrenError):
+    """The client, subscription, watch or service has been closed."""
+
+
+class TimeoutError(WarrenError, builtins.TimeoutError):
+    """The time allowed for an operation has passed."""
+
+
+class OutcomeUnknownError(WarrenError):
+    """A message or request may or may not have arrived. Sending it again can create a duplicate."""
+
+
+class GapError(WarrenError):
+    """A subscription has missed the messages that `gap` describes. It continues with the next message."""
+
+    def __init__(self, gap: Gap) -> None:
+        super().__init__(gap)
+        self.gap = gap
+
+    def __str__(self) -> str:
+        return f"{self.gap}; read on for later messages, or pass on_gap to subscribe()"
+
+
+class ServiceError(WarrenError):
+    """A service has answered a request with an error. A handler can raise it to choose the text."""
+
+
+class RefusedError(WarrenError):
+    """An operation was refused, and had no effect. `code` is the error code of the JSON protocol."""
+
+    def __init__(self, message: str, code: str = "bad_value") -> None:
+        super().__init__(message)
+        self.code = code
+
+
+class InvalidArgumentError(RefusedError, ValueError):
+    """A room, subject, pattern, cursor or other argument is invalid."""
+
+
+class PayloadTooLargeError(RefusedError):
+    """The payload exceeds the limit for a message or a request."""
+
+
+class NoReceiversError(RefusedError):
+    """No other member or local subscriber is there to receive the message."""
+
+
+class NoQueueError(RefusedError):
+    """The node cannot queue messages in the room."""
+
+
+class NotInRoomError(RefusedError):
+    """The node is not in the room."""
+
+
+class RoomNotOpenError(RefusedError):
+    """The node has joined the private room, but has not yet reached a member that lets it in."""
+
+
+class ServiceUnavailableError(RefusedError):
+    """The peer is unknown or unreachable, or does not offer the service to this node."""

@@ -1,0 +1,87 @@
+"""The values that the client returns."""
+
+from dataclasses import dataclass
+from typing import Literal
+
+
+@dataclass(frozen=True, slots=True)
+class Message:
+    """A published message.
+
+    Attributes:
+        room: The room, which is `den` for `den/kitchen/temp`.
+        subject: The subject within the room, which is `kitchen/temp` for `den/kitchen/temp`.
+        data: The payload.
+        sender: The peer ID of the node that signed the message.
+        nick: The sender's nickname, if known. Unlike the peer ID, it proves nothing.
+        time: When the message was published, in seconds since 1970 by the sender's clock.
+        id: The ID that `publish` returned to the sender.
+        retained: Whether the message was published with `retain`.
+        unordered: Whether the message is outside its sender's order, like a stored retained message or a late one.
+        device: The name of the leaf that published the message through `sender`, if any.
+    """
+
+    room: str
+    subject: str
+    data: bytes
+    sender: str
+    nick: str | None
+    time: float
+    id: str
+    retained: bool
+    unordered: bool
+    device: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class Gap:
+    """Messages that a subscription has missed. They need not have matched its pattern.
+
+    Attributes:
+        room: The room.
+        sender: The peer ID of the node that published the messages.
+        count: The number of messages, or `None` if it is unknown, as after a crash of the sender.
+        reason: Why the payload could not be fetched, if the gap stands for a large message.
+    """
+
+    room: str
+    sender: str
+    count: int | None
+    reason: str | None = None
+
+    def __str__(self) -> str:
+        count = "an unknown number of" if self.count is None else self.count
+        text = f"missed {count} message(s) of {self.sender} in '{self.room}'"
+        return f"{text} ({self.reason})" if self.reason else text
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """A request to a service, with its payload and the peer ID of the caller."""
+
+    data: bytes
+    sender: str
+
+
+@dataclass(frozen=True, slots=True)
+class Member:
+    """An online member of a room, with its nickname if that is known."""
+
+    peer_id: str
+    nick: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class MemberChange:
+    """A change in a room's online members.
+
+    Attributes:
+        kind: What has happened.
+        member: The member, as it is after the change.
+        reason: Why the member has left: `goodbye`, `failure`, `removed` or `displaced`. It is `None` for the other
+            kinds, and if the client missed the event itself, as during a restart of the node.
+    """
+
+    kind: Literal["joined", "left", "renamed"]
+    member: Member
+    reason: str | None = None
