@@ -125,7 +125,7 @@ pub(crate) fn load_for(path: &Path, faults: &FaultList) -> Result<Keypair, Ident
         return Err(IdentityError::Empty(path.into()));
     }
     // The file begins with the header of a format that only a later version of warren has.
-    if store::is_later(&bytes) {
+    if store::is_later_version(&bytes) {
         return Err(IdentityError::Kind(path.into(), "later warren's"));
     }
     decode(&bytes, path)

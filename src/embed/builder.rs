@@ -375,7 +375,7 @@ mod tests {
         let sound = Host::with_key(&mut second, identity::generate());
         let has_fault = |host: &Host, config| {
             let handle = host.start(config).expect("a node").1;
-            handle.faults.standing(Instant::now()).iter().any(|fault| fault.kind == Kind::Identity)
+            handle.faults.active(Instant::now()).iter().any(|fault| fault.kind == Kind::Identity)
         };
         assert!(has_fault(&faulty, &first) && !has_fault(&sound, &second));
     }

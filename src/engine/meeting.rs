@@ -209,15 +209,15 @@ impl Meeting {
     }
 
     /// Returns the peers that invitations to public rooms lead to, the latest first.
-    pub(crate) fn hosts(&self) -> &[(Room, PeerId)] {
+    pub(crate) fn invitation_targets(&self) -> &[(Room, PeerId)] {
         &self.invitation_targets
     }
 
     /// Returns the NAT and the external IPv6 address of this node, as the DHT's nodes observe them.
     pub(crate) fn observed_addresses(&self) -> (Option<Nat>, Option<SocketAddr>) {
         let Some(mainline) = self.mainline() else { return (None, None) };
-        let seen_ipv4 = mainline.seen(false);
-        let seen_ipv6 = mainline.seen(true);
+        let seen_ipv4 = mainline.external_address(false);
+        let seen_ipv6 = mainline.external_address(true);
         // `knows_blocks` says whether a node understands a peer's NAT that takes its ports from a small
         // block. Only nodes of version 0.1 do not, and this describes our own node.
         let nat = seen_ipv4.and_then(|seen| match seen.addr {
@@ -293,7 +293,7 @@ impl Meeting {
     }
 
     /// Returns `trouble` unless its obstacle is the one that was last reported to the user.
-    pub(crate) fn record_if_new(&mut self, trouble: Option<Trouble>) -> Option<Trouble> {
+    pub(crate) fn take_if_unreported(&mut self, trouble: Option<Trouble>) -> Option<Trouble> {
         let obstacle = trouble.map(|(obstacle, _)| obstacle);
         let reported_obstacle = std::mem::replace(&mut self.reported_obstacle, obstacle);
         if reported_obstacle == obstacle { None } else { trouble }

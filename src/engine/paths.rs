@@ -135,7 +135,7 @@ impl Paths {
             dials: Vec::new(),
             proxy_failure: None,
             has_tcp: transports.has_tcp(),
-            path_reports: side.map(Side::strains).unwrap_or_default(),
+            path_reports: side.map(Side::path_reports).unwrap_or_default(),
             resolved,
             streams: streams.clone(),
             outbound: outbound.clone(),

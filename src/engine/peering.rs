@@ -455,7 +455,7 @@ impl Connections {
         now: Instant,
     ) -> Change {
         // A connection is *wanted* if a frontend has requested it.
-        let is_wanted = self.table.asked.remove(&id).is_some();
+        let is_wanted = self.table.requested_dials.remove(&id).is_some();
         self.bootstraps.connected(id, peer, now);
         let was_connected = self.table.has(&peer);
         let was_relayed = self.table.is_relayed(&peer);
@@ -470,7 +470,7 @@ impl Connections {
         };
         // This cannot fail: the swarm refuses connections beyond the capacity of the table.
         let _ = entry.connections.insert(id, connection);
-        entry.latest = now;
+        entry.last_established_at = now;
         entry.is_wanted |= is_wanted;
         // A host name is not replaced, since its IP addresses may change.
         if !is_inbound && !entry.dialled.as_ref().is_some_and(is_direct_name) {
@@ -626,8 +626,7 @@ impl Connections {
         // The peer chose this text, so it is truncated to a line here, and escaped where it is shown.
         entry.agent = Some(info.agent_version.chars().take(AGENT_CHARS).collect());
         entry.is_relay = info.protocols.contains(&relay::HOP);
-        // `recalls`: the peer keeps a history, from which messages that a connection has lost arrive later.
-        entry.recalls = info.protocols.contains(&history::service::PROTOCOL);
+        entry.keeps_history = info.protocols.contains(&history::service::PROTOCOL);
         let named_quic_addr =
             info.listen_addrs.iter().find(|addr| is_direct_name(addr) && scope::is_quic(addr));
         entry.named_quic_port = named_quic_addr.and_then(ServerName::at).map(|server| server.port);

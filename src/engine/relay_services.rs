@@ -136,6 +136,6 @@ impl RelayServices {
             "circuit" => "raise --max-circuits and --max-circuits-per-peer",
             _ => "have peers ask less often",
         };
-        faults!(faults, Kind::OverBudget).occur(&"relay", format!("this relay was full for a peer, and has refused its {request}; {remedy}, or serve fewer peers with --allow"));
+        faults!(faults, Kind::OverBudget).report_intermittent(&"relay", format!("this relay was full for a peer, and has refused its {request}; {remedy}, or serve fewer peers with --allow"));
     }
 }

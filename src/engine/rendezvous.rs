@@ -272,7 +272,7 @@ impl Rendezvous {
         if known_nodes == 0 || self.running_queries() >= DHT_QUERIES {
             return None;
         }
-        let pace_bucket = PACE.take(self.pace_bucket, now)?;
+        let pace_bucket = PACE.after_taking(self.pace_bucket, now)?;
         let is_held = self.announcements_held_until.is_some_and(|until| now < until);
         let is_due = |task: &Task| !task.is_running && task.due <= now;
         let is_announcement_due = |tasks: &RoomTasks| is_due(&tasks.announcement) && !is_held;

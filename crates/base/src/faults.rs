@@ -183,7 +183,7 @@ impl FaultList {
     /// Mirrors the current faults of another list, for as long as they are active there. The other list has
     /// already logged them.
     pub fn include(&self, other: &FaultList) {
-        for ActiveFault { kind, subject, message, .. } in other.standing(Instant::now()) {
+        for ActiveFault { kind, subject, message, .. } in other.active(Instant::now()) {
             let other = other.clone();
             let name = subject.clone();
             let is_active = move || {
@@ -191,7 +191,7 @@ impl FaultList {
                 other.entries.lock().iter().any(|entry| entry.kind == kind && entry.subject == name)
             };
             // `shown(true)` logs at the info level, so that the warning is not repeated.
-            faults!(self, kind).shown(true).begin_while(&subject, message, is_active);
+            faults!(self, kind).shown_in_chat(true).begin_while(&subject, message, is_active);
         }
     }
 
@@ -221,7 +221,7 @@ impl FaultList {
     }
 
     /// Returns the active faults, the most severe kind first, and the oldest first within a kind.
-    pub fn standing(&self, now: Instant) -> Vec<ActiveFault> {
+    pub fn active(&self, now: Instant) -> Vec<ActiveFault> {
         let fault = |entry: &Entry| ActiveFault {
             kind: entry.kind,
             subject: entry.subject.clone(),
@@ -260,7 +260,7 @@ impl FaultList {
 impl Reporter {
     /// Returns a reporter that logs at the info level instead of as a warning if `is_shown_in_chat`, which
     /// means that the user already sees the same message there, as an event.
-    pub fn shown(self, is_shown_in_chat: bool) -> Self {
+    pub fn shown_in_chat(self, is_shown_in_chat: bool) -> Self {
         Reporter { level: if is_shown_in_chat { Level::Info } else { Level::Warn }, ..self }
     }
 
@@ -280,7 +280,7 @@ impl Reporter {
     }
 
     /// Reports an intermittent fault. It is active until it has not occurred for [`limits::FAULT_LAPSE`].
-    pub fn occur(&self, subject: &dyn Display, message: String) {
+    pub fn report_intermittent(&self, subject: &dyn Display, message: String) {
         let until = Instant::now() + limits::FAULT_LAPSE;
         self.insert(subject, &message, Some(Probe::Until(until)));
     }
@@ -341,13 +341,13 @@ mod tests {
 
     fn subjects(list: &FaultList, now: Instant) -> Vec<String> {
         list.probe(now);
-        list.standing(now).into_iter().map(|fault| fault.subject).collect()
+        list.active(now).into_iter().map(|fault| fault.subject).collect()
     }
 
     #[test]
     fn the_gravest_fault_comes_first_and_each_ends_in_its_own_way() {
         let list = FaultList::default();
-        faults!(list, Kind::OverBudget).occur(&"values", "evicted".into());
+        faults!(list, Kind::OverBudget).report_intermittent(&"values", "evicted".into());
         faults!(list, Kind::Damaged).begin_while(&"peers", "damaged".into(), || false);
         faults!(list, Kind::RoomClosed).begin(&"den", "removed".into());
         faults!(list, Kind::NotStored).begin(&"mail", "full".into());

@@ -124,7 +124,7 @@ pub(crate) fn replace(
 ) -> io::Result<()> {
     let mut fill = |file: &mut fs::File, temporary: &Path| {
         // If root runs this, the new file gets the owner of the old file, or else that of the directory.
-        owner::succeed(temporary, fs::symlink_metadata(path).ok());
+        owner::inherit_from_replaced(temporary, fs::symlink_metadata(path).ok());
         file.write_all(bytes)
     };
     replace_with(path, &mut fill, move_old_file)

@@ -22,11 +22,11 @@ pub type Bucket = Instant;
 impl Rate {
     /// Returns the state of the bucket after one token is taken, or `None` if it has no token. The token is
     /// spent only if the caller stores the result.
-    pub fn take(&self, bucket: Option<Bucket>, now: Instant) -> Option<Bucket> {
+    pub fn after_taking(&self, bucket: Option<Bucket>, now: Instant) -> Option<Bucket> {
         self.take_many(bucket, 1, now)
     }
 
-    /// Like [`Self::take`], but takes `count` tokens, as for an amount of data.
+    /// Like [`Self::after_taking`], but takes `count` tokens, as for an amount of data.
     pub fn take_many(&self, bucket: Option<Bucket>, count: u32, now: Instant) -> Option<Bucket> {
         let full_at = bucket.map_or(now, |full_at| full_at.max(now));
         let full_at_afterwards = full_at + self.interval * count;
@@ -36,7 +36,7 @@ impl Rate {
 
     /// Takes a token if the bucket has one, and returns whether it did.
     pub fn admit(&self, bucket: &mut Option<Bucket>, now: Instant) -> bool {
-        let Some(charged) = self.take(*bucket, now) else { return false };
+        let Some(charged) = self.after_taking(*bucket, now) else { return false };
         *bucket = Some(charged);
         true
     }
@@ -49,7 +49,7 @@ impl Rate {
         key: K,
         now: Instant,
     ) -> bool {
-        let Some(bucket) = self.take(table.get(&key).copied(), now) else { return false };
+        let Some(bucket) = self.after_taking(table.get(&key).copied(), now) else { return false };
         store(table, max_keys, key, bucket);
         true
     }
@@ -154,7 +154,7 @@ mod tests {
         let (rate, mut bucket) = (Rate { burst: 3, interval: second }, None);
         let mut taken = |now| {
             let mut count = 0;
-            while let Some(next) = rate.take(bucket, now) {
+            while let Some(next) = rate.after_taking(bucket, now) {
                 (bucket, count) = (Some(next), count + 1);
             }
             count
@@ -171,7 +171,8 @@ mod tests {
         let mut of_all = None;
         let mut take_all = || {
             let (mut bucket, mut count) = (None, 0);
-            while let (Some(next), Some(all_next)) = (own.take(bucket, now), all.take(of_all, now))
+            while let (Some(next), Some(all_next)) =
+                (own.after_taking(bucket, now), all.after_taking(of_all, now))
                 && has_share((&own, bucket), (&all, of_all), now)
             {
                 (bucket, of_all, count) = (Some(next), Some(all_next), count + 1);

@@ -90,7 +90,7 @@ pub fn read(path: &Path, max_bytes: u64) -> io::Result<Vec<u8>> {
 /// Appends to a file and syncs it. After a failure, the file may end with a part of the bytes.
 pub fn append(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut file = fs::OpenOptions::new().append(true).open(path)?;
-    // The lock covers only the write. It keeps `between_appends` from seeing a part of the bytes.
+    // The lock covers only the write. It keeps `metadata_between_appends` from seeing a part of the bytes.
     wait_for_lock(&file, FlockOperation::LockExclusive);
     let written = file.write_all(bytes);
     wait_for_lock(&file, FlockOperation::Unlock);
@@ -99,7 +99,7 @@ pub fn append(path: &Path, bytes: &[u8]) -> io::Result<()> {
 
 /// Returns a file's metadata while no [`append`] is in progress, so that its length does not end inside a
 /// record.
-pub fn between_appends(file: &fs::File) -> io::Result<fs::Metadata> {
+pub fn metadata_between_appends(file: &fs::File) -> io::Result<fs::Metadata> {
     // A lock that outlasts this wait is not that of an append. It has another purpose, such as the lock on
     // the node's key, or on a file in which a reader records its position.
     try_lock(file, FlockOperation::NonBlockingLockShared, APPEND_PATIENCE);
@@ -125,7 +125,7 @@ pub fn has_broken_link(path: &Path) -> bool {
 }
 
 /// Whether the first line of a file names a version after 1, as `warren private rooms 2` does.
-pub fn is_later(bytes: &[u8]) -> bool {
+pub fn is_later_version(bytes: &[u8]) -> bool {
     let start = text_input::decode(&bytes[..bytes.len().min(VERSION_LINE_BYTES)]);
     let line = start.as_bytes().split(|byte| *byte == b'\n').next().unwrap_or_default();
     let version = line.rsplit(|byte| *byte == b' ').next().unwrap_or_default();

@@ -225,8 +225,8 @@ impl Side {
 
     /// Returns the reports on *strained* QUIC connections, which have much data to carry but deliver little.
     #[doc(hidden)]
-    pub fn strains(&self) -> gauge::PathReports {
-        self.stun.strains()
+    pub fn path_reports(&self) -> gauge::PathReports {
+        self.stun.path_reports()
     }
 
     /// Returns the handles for the datagrams of STUN and of hole punching, in this order.

@@ -93,7 +93,7 @@ pub(super) fn set_contacts(mut options: NodeOptions, list: &ContactList, config:
 /// Reads the stored contacts. The list is empty if the file is unreadable or from a later version.
 fn read_contacts(kept: Option<&Kept>) -> ContactList {
     let bytes = kept.and_then(|kept| store::read(&kept.contacts(), limits::CONTACTS_FILE_BYTES).ok());
-    ContactList::parse(&bytes.filter(|bytes| !store::is_later(bytes)).unwrap_or_default()).0
+    ContactList::parse(&bytes.filter(|bytes| !store::is_later_version(bytes)).unwrap_or_default()).0
 }
 
 /// Replaces names by peer IDs, and returns an error for the first name that `contact_list` does not know.

@@ -99,7 +99,7 @@ async fn own_metrics(handle: &Handle) -> Option<String> {
     let Counters { lost, reaches, mainline } =
         timeout(limits::SNAPSHOT_TIMEOUT, handle.counters()).await?.ok()?;
     // The faults are the problems that the node currently reports.
-    let faults = handle.faults.standing(Instant::now());
+    let faults = handle.faults.active(Instant::now());
     let monitoring = timeout(limits::SNAPSHOT_TIMEOUT, handle.monitoring()).await?.ok()?;
     encode::encode(
         snapshot(handle).await?,

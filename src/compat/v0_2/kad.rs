@@ -341,7 +341,9 @@ impl Behaviour {
             return;
         }
         let may_refresh = self.queries.is_empty()
-            && DIALS[REFRESH_BUDGET].take(self.dial_budgets[REFRESH_BUDGET], Instant::now()).is_some();
+            && DIALS[REFRESH_BUDGET]
+                .after_taking(self.dial_budgets[REFRESH_BUDGET], Instant::now())
+                .is_some();
         if !may_refresh {
             for mut query in refreshes {
                 query.finish();
@@ -358,7 +360,7 @@ impl Behaviour {
         };
         // While any room query runs, all dials are charged to the budget for queries.
         let budget = if self.queries.is_empty() { REFRESH_BUDGET } else { QUERY_BUDGET };
-        let Some(bucket) = DIALS[budget].take(self.dial_budgets[budget], now) else { return false };
+        let Some(bucket) = DIALS[budget].after_taking(self.dial_budgets[budget], now) else { return false };
         if peer.is_some_and(is_futile) {
             return false;
         }
@@ -560,7 +562,7 @@ impl NetworkBehaviour for Behaviour {
     }
 
     fn on_connection_handler_event(&mut self, peer: PeerId, id: ConnectionId, event: THandlerOutEvent<Self>) {
-        match PACE.take(self.rate_limits.get(&id).copied(), Instant::now()) {
+        match PACE.after_taking(self.rate_limits.get(&id).copied(), Instant::now()) {
             Some(bucket) => self.rate_limits.insert(id, bucket),
             None => return self.connections_to_close.push((peer, id)),
         }

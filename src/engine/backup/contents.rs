@@ -84,7 +84,7 @@ impl Contents {
         let name = text.rsplit('/').next().unwrap_or_default();
         let is_received = text.starts_with("state/files/");
         // A file cannot be checked for damage if only its beginning is buffered, or if its format is newer.
-        let can_check = bytes.len() < SUMMARIZED_BYTES && !store::is_later(&bytes);
+        let can_check = bytes.len() < SUMMARIZED_BYTES && !store::is_later_version(&bytes);
         // Peers choose the names of received files, so those names mean nothing here.
         if !is_received {
             if names::indicates_data_loss(name) || can_check && is_damaged(path, &bytes) {

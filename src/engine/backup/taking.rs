@@ -248,7 +248,7 @@ impl BackupJob<'_> {
         let mut bytes = vec![0; metadata.len().min(MAX_CHECKED_BYTES) as usize];
         file.read_exact_at(&mut bytes, 0).ok()?;
         // A file in the format of a later release cannot be checked.
-        (!store::is_later(&bytes) && !is_intact(&self.identity, &bytes)).then_some(name)
+        (!store::is_later_version(&bytes) && !is_intact(&self.identity, &bytes)).then_some(name)
     }
 
     /// Adds the entries of a directory whose names `is_wanted` selects.
@@ -365,7 +365,7 @@ impl Snapshot {
                 return Ok(metadata.is_dir().then(|| Snapshot { path: path.into(), file: None, metadata }));
             }
             let file = files::open(path)?;
-            let metadata = if is_state { store::between_appends(&file) } else { file.metadata() }?;
+            let metadata = if is_state { store::metadata_between_appends(&file) } else { file.metadata() }?;
             io::Result::Ok(Some(Snapshot { path: path.into(), file: Some(file), metadata }))
         };
         match open() {

@@ -29,7 +29,7 @@ impl Blobs {
         let held = || {
             if self.folder.is_some() { self.cache.memory_bytes() } else { self.cache.used_bytes() as usize }
         };
-        let Some(allowed) = self.share.follow(usage, LARGE_VALUES, &held) else { return };
+        let Some(allowed) = self.share.allowed_bytes(usage, LARGE_VALUES, &held) else { return };
         self.memory_allowed = allowed.min(self.memory_budget);
 
         // With a folder on disk, there is too much if bodies could be written and take more than half of the

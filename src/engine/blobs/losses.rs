@@ -44,7 +44,7 @@ impl Losses {
                 let message = format!("{count} large values were {text}");
                 // A budget that is too small is reported as a fault, which `warren status` shows.
                 if kind == BodyLoss::Skipped as usize || kind == BodyLoss::Evicted as usize {
-                    faults!(faults, Kind::OverBudget).occur(&"large values", message);
+                    faults!(faults, Kind::OverBudget).report_intermittent(&"large values", message);
                 } else {
                     logs::warn!("{message}");
                 }

@@ -297,7 +297,8 @@ impl Blobs {
             let message = format!(
                 "queued large values of '{room}' were dropped before a member got them; raise {bound}"
             );
-            faults!(self.faults, Kind::OverBudget).occur(&format_args!("large values of {room}"), message);
+            faults!(self.faults, Kind::OverBudget)
+                .report_intermittent(&format_args!("large values of {room}"), message);
         }
         self.release(at);
     }

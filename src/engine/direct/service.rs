@@ -285,7 +285,7 @@ impl Mail {
                         self.store.local
                     );
                     faults!(self.faults, Kind::Configuration)
-                        .shown(self.is_attended)
+                        .shown_in_chat(self.is_attended)
                         .begin(&"--mailbox", why.clone());
                     self.event_bus.emit(Event::Problem(why));
                 }

@@ -136,7 +136,7 @@ impl Hub {
             "two boards run as the leaf '{name}' with the same key, at {first} and {second}, and their messages get lost or \
              repeated; stop the copy, remove its whole state directory, and enrol it under a name of its own"
         );
-        faults!(self.faults, Kind::Identity).occur(&fault_subject(name.as_str()), message);
+        faults!(self.faults, Kind::Identity).report_intermittent(&fault_subject(name.as_str()), message);
     }
 
     /// Fails while the file of leaves cannot be read. A change would be lost when the file is readable again.
@@ -480,7 +480,7 @@ impl Hub {
         let retained = subject.and_then(|subject| {
             Some((subject, rooms.log().history().retained_value(room, subject.hash())?.offsets().end))
         });
-        let hub_faults = self.faults.standing(Instant::now());
+        let hub_faults = self.faults.active(Instant::now());
         let device = |peer: &PeerId, enrolment: &Enrolment, state| {
             let crossing = crossings.and_then(|all| all.get(author_of(peer))).cloned().unwrap_or_default();
             let retained_for_leaf = retained.filter(|(subject, _)| {

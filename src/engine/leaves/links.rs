@@ -520,7 +520,7 @@ fn limit_retained(lines: &mut [Arrival], far_end: &FarEnd, bridge: &mut Bridge<'
                 "the leaf '{}' has {} bytes of retained values, so further ones are not retained; delete some",
                 far_end.name, RETAINED_BYTES
             );
-            faults!(faults, Kind::OverBudget).occur(&fault_subject(&far_end.name), why);
+            faults!(faults, Kind::OverBudget).report_intermittent(&fault_subject(&far_end.name), why);
         }
     }
 }

@@ -263,7 +263,7 @@ mod tests {
             &mut rooms,
             &config,
         );
-        assert!(!choices.is_mainline_wanted && meeting.hosts().is_empty());
+        assert!(!choices.is_mainline_wanted && meeting.invitation_targets().is_empty());
     }
 
     #[test]

@@ -420,7 +420,7 @@ impl Node {
         self.connections.check_named(&self.swarm, now);
         self.review_faults(now);
         self.api.today.update(SystemTime::now());
-        let faults = self.api.faults.standing(now);
+        let faults = self.api.faults.active(now);
         let stats = Box::new(self.stats());
         let budget = Some(self.rooms.log().keep().bytes);
         let leaves = self.devices().leaf_alerts();

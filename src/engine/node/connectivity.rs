@@ -124,7 +124,7 @@ impl<'a> Connectivity<'a> {
     /// Whether this node relies on a named host. It does not rely on a member that has invited it (one of the
     /// `friends`), since members may be offline.
     pub(super) fn relies_on(&self, host: &NamedHost) -> bool {
-        !host.addr.parse().is_ok_and(|addr| self.connections.bootstraps.friends.contains(&addr))
+        !host.addr.parse().is_ok_and(|addr| self.connections.bootstraps.from_invitations.contains(&addr))
     }
 
     /// If this node is a relay that outside peers cannot dial, describes the port that its router has to

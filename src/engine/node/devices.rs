@@ -152,7 +152,7 @@ impl<'a> DeviceView<'a> {
         device.is_local = true;
         device.version = Some(env!("CARGO_PKG_VERSION").into());
         device.backlog = Some(self.rooms.log().extent(room).queued);
-        for fault in self.faults.standing(Instant::now()) {
+        for fault in self.faults.active(Instant::now()) {
             device.faults.push(DeviceFault { kind: fault.kind.word().into(), text: fault.message });
         }
         device

@@ -357,7 +357,7 @@ impl Network for KademliaIo<'_> {
                 // request, that end is an error.
                 match answer {
                     Some(message) => Ok(message),
-                    None if ticket.is_record => Ok(Message::default()),
+                    None if ticket.is_announcement => Ok(Message::default()),
                     None => Err(io::ErrorKind::UnexpectedEof.into()),
                 }
             });

@@ -98,15 +98,15 @@ pub(super) fn poll(meeting: &mut Meeting, cx: &mut Context<'_>, now: Instant) ->
         dial_and_punch(request, meeting.nat(), cx, now);
     }
     let trouble = trouble(meeting, cx.rooms, &cx.connectivity(), now);
-    Some(describe(meeting.record_if_new(trouble)?, cx.rooms))
+    Some(describe(meeting.take_if_unreported(trouble)?, cx.rooms))
 }
 
 /// Returns the state of the DHT client, or `None` while the DHT is off.
 pub(super) fn status(meeting: &Meeting) -> Option<Box<MainlineStatus>> {
     let mainline = meeting.mainline()?;
     let Counts { nodes, queries, answers, bytes } = mainline.counts();
-    let ipv4 = mainline.seen(false);
-    let ipv6 = mainline.seen(true);
+    let ipv4 = mainline.external_address(false);
+    let ipv6 = mainline.external_address(true);
     Some(Box::new(MainlineStatus {
         is_silent: mainline.is_silent(Instant::now()),
         nodes,
@@ -262,7 +262,8 @@ fn targets(meeting: &Meeting, cx: &Context<'_>) -> Vec<MeetingTarget> {
 
     let local = membership.local();
     let has_no_neighbour = |room| membership.members(room).is_some_and(|members| !members.has_neighbour());
-    let inviters = meeting.hosts().iter().filter(|(room, _)| has_no_neighbour(room)).map(|(_, peer)| *peer);
+    let inviters =
+        meeting.invitation_targets().iter().filter(|(room, _)| has_no_neighbour(room)).map(|(_, peer)| *peer);
     let relays = cx.swarm.behaviour().relay_client.reservations().named_peers();
     let known_by_id = inviters.chain(connections.bootstraps.peers()).chain(relays);
     let is_guest = room_relations.iter().any(|(_, relation)| relation.with == With::Host);
@@ -277,7 +278,7 @@ fn targets(meeting: &Meeting, cx: &Context<'_>) -> Vec<MeetingTarget> {
     // Others may look for this node by its ID. Any public room counts, because an invitation to it outlasts a
     // restart, and nothing records that one was made.
     let is_public = |room: &Room| !membership.is_private(room) && room.as_str() != DEFAULT_ROOM;
-    let has_invited = meeting.hosts().iter().any(|(_, peer)| *peer == local);
+    let has_invited = meeting.invitation_targets().iter().any(|(_, peer)| *peer == local);
     if cx.exposure.is_relay() || has_invited || membership.room_names().iter().any(is_public) {
         list.add_by_peer_id(&local, With::Guests, Want::No);
     }

@@ -136,7 +136,7 @@ impl Node {
         // reported as a problem. That does not hold if this node is a *leaf*, a device that reaches its room
         // only through one member, its *hub*.
         if config.secrets.iter().all(|(_, secret)| !secret.is_leaf) {
-            self.connections.bootstraps.friends.clone_from(&config.invited);
+            self.connections.bootstraps.from_invitations.clone_from(&config.invitation_addrs);
         }
         let result = match config.secrets.iter().find(|(other, _)| other == room) {
             Some((_, secret)) if features::LEAVES.is_built && secret.is_leaf => {
@@ -291,8 +291,8 @@ impl Node {
                 let is_decisive = inviter.is_none() && is_circuit(addr);
                 !is_from_invitation || is_decisive
             };
-            // `asked` has the dials whose failure a frontend is told of.
-            self.connections.table.asked.retain(|_, addr| is_failure_reported(addr));
+            // A frontend is told of the failure of each requested dial.
+            self.connections.table.requested_dials.retain(|_, addr| is_failure_reported(addr));
         }
         Ok(room)
     }

@@ -34,6 +34,6 @@ pub(super) fn review_fault(now: Instant, faults: &FaultList) {
              if the machine has more to spare, raise the service's memory limit or --keep-bytes",
             usage.budget >> 20
         );
-        faults!(faults, Kind::OverBudget).occur(&"memory", message);
+        faults!(faults, Kind::OverBudget).report_intermittent(&"memory", message);
     }
 }

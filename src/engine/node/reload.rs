@@ -195,7 +195,7 @@ fn report_skipped(before: &[String], config: &Config) {
     if !features::CONTROL.is_built {
         return;
     }
-    let faults = faults!(config.faults, Kind::Configuration).shown(true);
+    let faults = faults!(config.faults, Kind::Configuration).shown_in_chat(true);
     let skipped = &config.source.skipped;
     for sentence in before.iter().chain(skipped) {
         faults.set(sentence, skipped.contains(sentence).then(|| sentence.clone()));
@@ -315,7 +315,7 @@ mod tests {
     use crate::engine::node::tests::config;
 
     fn fault_subjects(reloads: &Reloads) -> Vec<String> {
-        reloads.config().faults.standing(Instant::now()).into_iter().map(|fault| fault.subject).collect()
+        reloads.config().faults.active(Instant::now()).into_iter().map(|fault| fault.subject).collect()
     }
 
     #[test]

@@ -42,8 +42,9 @@ impl Connections {
         let id = opts.connection_id();
         match network.dial(opts) {
             Ok(()) => {
-                // The insertion cannot fail: the swarm has no more dials under way than `asked` has room for.
-                let _ = self.table.asked.insert(id, addr);
+                // The insertion cannot fail: the swarm has no more dials under way than `requested_dials` has
+                // room for.
+                let _ = self.table.requested_dials.insert(id, addr);
                 Ok(())
             }
             // The peer is connected already.
@@ -69,7 +70,7 @@ impl Connections {
                 pending.push(PendingPeer {
                     peer,
                     is_online: false,
-                    hurried: self.expected.hurried_at(&peer),
+                    hurried_at: self.expected.hurried_at(&peer),
                 });
             }
         }
@@ -78,11 +79,11 @@ impl Connections {
             .with_reason(ExpectedBecause::FailedHandshake, now)
             .filter(|peer| !self.table.has(peer))
         {
-            pending.push(PendingPeer { peer, is_online: true, hurried: None });
+            pending.push(PendingPeer { peer, is_online: true, hurried_at: None });
         }
         // A peer without an agent version has not identified itself yet.
         for (&peer, _) in self.table.peers.iter().filter(|(_, entry)| entry.agent.is_none()) {
-            pending.push(PendingPeer { peer, is_online: true, hurried: None });
+            pending.push(PendingPeer { peer, is_online: true, hurried_at: None });
         }
         pending
     }
@@ -279,7 +280,7 @@ impl Connections {
             let addrs_text = format_addrs(addrs);
             let delay = delay.as_secs_f64();
             logs::at!(level, "no connection to {addrs_text}, next try in {delay:.0} s: {reason}");
-        } else if let Some(addr) = self.table.asked.remove(&id) {
+        } else if let Some(addr) = self.table.requested_dials.remove(&id) {
             return Some((addr, reason));
         } else {
             logs::debug!("a dial failed: {reason}");

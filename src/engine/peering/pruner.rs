@@ -167,15 +167,17 @@ impl Connections {
             });
             // A better connection that died unnoticed must not replace one that works. So wait until the
             // newest connection has lasted a while, and all are known to work.
-            let is_settled = now >= entry.latest + limits::SURPLUS_GRACE && entry.is_checked();
-            // `recalls`: the peer keeps a history, so messages that are lost by closing can be recovered.
-            let risks_no_messages = is_quiet || entry.recalls;
+            let is_settled = now >= entry.last_established_at + limits::SURPLUS_GRACE && entry.is_checked();
+            // If the peer keeps a history, messages that are lost by closing can be recovered.
+            let risks_no_messages = is_quiet || entry.keeps_history;
             if !is_settled || !risks_no_messages {
                 has_surplus_left |= !redundant.is_empty();
                 continue;
             }
             for id in redundant {
-                if now < entry.latest + SURPLUS_EXCHANGE_GRACE && self.streams.has_exchange_on(id) {
+                if now < entry.last_established_at + SURPLUS_EXCHANGE_GRACE
+                    && self.streams.has_exchange_on(id)
+                {
                     has_surplus_left = true;
                     continue;
                 }

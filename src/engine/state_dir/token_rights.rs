@@ -56,7 +56,7 @@ pub(super) fn store_if_missing(kept: &Kept, has_page: bool, faults: &FaultList) 
         logs::info!("'{}' cannot be written: {e}; the next start tries again", rights_file(kept).display());
     }
     // A file in the format of a later version does not count as damaged.
-    let is_damaged = |bytes: Vec<u8>| bytes != load(kept).text() && !store::is_later(&bytes);
+    let is_damaged = |bytes: Vec<u8>| bytes != load(kept).text() && !store::is_later_version(&bytes);
     if has_page
         && !needs_write
         && store::read(&rights_file(kept), limits::WEB_TOKEN_FILE_BYTES).is_ok_and(is_damaged)

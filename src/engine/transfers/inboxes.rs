@@ -42,7 +42,7 @@ impl Inboxes {
             let is_missing = move || inboxes.find_disk(&owned).is_err();
             // The fault lasts while `is_missing` returns true. `shown(true)` logs it as information, not as a
             // warning.
-            faults!(self.faults, Kind::Unavailable).shown(true).begin_while(
+            faults!(self.faults, Kind::Unavailable).shown_in_chat(true).begin_while(
                 &fault_subject(dir),
                 message,
                 is_missing,

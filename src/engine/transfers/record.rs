@@ -222,7 +222,7 @@ impl Record {
             return None;
         };
         let why = format!("cannot save the transfer in '{name}', so a restart forgets it: {e}");
-        faults.occur(&name, why.clone());
+        faults.report_intermittent(&name, why.clone());
         Some(why)
     }
 

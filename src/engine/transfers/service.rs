@@ -371,7 +371,7 @@ impl Transfers {
             State::Waiting => None,
             _ => Some(
                 OFFER_RATE
-                    .take(self.offer_buckets.get(&peer).copied(), Instant::now())
+                    .after_taking(self.offer_buckets.get(&peer).copied(), Instant::now())
                     .ok_or(OfferStatus::Busy)?,
             ),
         };

@@ -18,7 +18,7 @@ use super::open_in;
 /// Gives a new directory, or a new file that is still empty, the owner of its parent. Opens and closes the
 /// file.
 pub fn inherit(path: &Path) {
-    succeed(path, None);
+    inherit_from_replaced(path, None);
 }
 
 /// Like [`inherit`], for a name in an open directory.
@@ -29,7 +29,7 @@ pub fn inherit_in(folder: &File, name: &[u8]) {
 
 /// Like [`inherit`], for a file that will replace another one. If `former`, the metadata of the replaced
 /// file, is given, the new file gets that file's owner.
-pub fn succeed(path: &Path, former: Option<Metadata>) {
+pub fn inherit_from_replaced(path: &Path, former: Option<Metadata>) {
     let name = path.file_name().unwrap_or_default().as_bytes();
     // Some file systems keep no owners.
     let _ = super::open_any(&path.with_file_name(".")).and_then(|folder| hand_over(&folder, name, former));

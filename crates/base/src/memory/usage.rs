@@ -113,7 +113,12 @@ impl Pressure {
 impl Share {
     /// Returns how many bytes the store may hold, or `None` if this measurement was already applied.
     /// `store_size` returns how many bytes it holds at present.
-    pub fn follow(&mut self, usage: &Usage, terms: Terms, store_size: &dyn Fn() -> usize) -> Option<usize> {
+    pub fn allowed_bytes(
+        &mut self,
+        usage: &Usage,
+        terms: Terms,
+        store_size: &dyn Fn() -> usize,
+    ) -> Option<usize> {
         if self.serial == usage.serial {
             return None;
         }
@@ -149,7 +154,8 @@ mod tests {
         for serial in 1..200 {
             let usage = router(fixed + held.iter().sum::<usize>(), serial);
             for (at, terms) in [MESSAGES, LARGE_VALUES, SESSIONS].into_iter().enumerate() {
-                let allowed = shares[at].follow(&usage, terms, &|| held[at]).expect("a new measurement");
+                let allowed =
+                    shares[at].allowed_bytes(&usage, terms, &|| held[at]).expect("a new measurement");
                 held[at] = (held[at] + MIB / 8).min(allowed).min(wishes[at]);
             }
         }
@@ -188,8 +194,8 @@ mod tests {
     #[test]
     fn a_store_shrinks_once_for_each_measurement() {
         let (mut share, usage) = (Share::default(), router(20 * MIB, 1));
-        assert_eq!(share.follow(&usage, MESSAGES, &|| 8 * MIB), Some(7 * MIB));
-        assert_eq!(share.follow(&usage, MESSAGES, &|| 7 * MIB), None);
+        assert_eq!(share.allowed_bytes(&usage, MESSAGES, &|| 8 * MIB), Some(7 * MIB));
+        assert_eq!(share.allowed_bytes(&usage, MESSAGES, &|| 7 * MIB), None);
     }
 
     #[test]

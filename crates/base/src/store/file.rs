@@ -310,7 +310,7 @@ impl StateFile {
 fn read(path: &Path, max_bytes: u64) -> Result<Option<Vec<u8>>, String> {
     let name = path.display();
     match super::read(path, max_bytes + 1) {
-        Ok(bytes) if super::is_later(&bytes) => Err(format!("'{name}' {IS_LATER}")),
+        Ok(bytes) if super::is_later_version(&bytes) => Err(format!("'{name}' {IS_LATER}")),
         Ok(bytes) => Ok(Some(bytes)),
         Err(e) if is_missing(path, &e) => Ok(None),
         Err(e) => Err(format!("'{name}' cannot be read, and is left alone until it can: {e}")),
@@ -473,8 +473,7 @@ mod tests {
         holder.lock().expect("a lock");
         let (sender, between) = std::sync::mpsc::channel();
         let list = faults.clone();
-        let count =
-            move |_: Option<&str>| sender.send(list.standing(Instant::now()).len()).expect("the test");
+        let count = move |_: Option<&str>| sender.send(list.active(Instant::now()).len()).expect("the test");
         file.enqueue(Some((vec![1], WriteMode::Append)), Some(Box::new(count)));
         while writer.queue.lock().bytes.is_some() {
             std::thread::yield_now();
@@ -485,7 +484,7 @@ mod tests {
         holder.unlock().expect("a lock");
 
         future::block_on(file.flush());
-        assert_eq!((between.recv(), faults.standing(Instant::now()).len()), (Ok(1), 0));
+        assert_eq!((between.recv(), faults.active(Instant::now()).len()), (Ok(1), 0));
         assert_eq!(std::fs::read(&path).expect("a file"), [1, 2]);
     }
 }

@@ -128,7 +128,7 @@ impl MountNote {
 
     /// Like [`Self::update`], but a directory on the note's own disk gets an entry with an empty mount point,
     /// so that `has` finds it.
-    pub fn enter(&mut self, dir: &Path, faults: &FaultList) {
+    pub fn record_always(&mut self, dir: &Path, faults: &FaultList) {
         self.set(dir, Some(self.foreign_mount_point(dir).unwrap_or_default()), faults);
     }
 
@@ -151,7 +151,7 @@ impl MountNote {
                 "'{name}' is damaged; check that the disk of '{}' is mounted, and remove that file",
                 dir.display()
             );
-            faults!(faults, Kind::Damaged).occur(&name, message);
+            faults!(faults, Kind::Damaged).report_intermittent(&name, message);
         }
 
         // Scripts may use a new directory each time, so a note that is half full drops those that are gone.
@@ -169,7 +169,8 @@ impl MountNote {
             && let Err(e) = files::write_atomically(path, &encode(&self.entries))
         {
             let name = path.display();
-            faults!(faults, Kind::NotCached).occur(&name, format!("'{name}' cannot be written: {e}"));
+            faults!(faults, Kind::NotCached)
+                .report_intermittent(&name, format!("'{name}' cannot be written: {e}"));
         }
     }
 }

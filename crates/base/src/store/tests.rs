@@ -86,7 +86,7 @@ fn a_later_version_is_left_alone() {
         assert_eq!(fs::read_to_string(&path).expect("a file"), text);
     }
     for text in ["", "warren ", "warren private rooms 1\n2", "# warren clock 0", "warren clock x", "a 2"] {
-        assert!(!is_later(text.as_bytes()), "{text}");
+        assert!(!is_later_version(text.as_bytes()), "{text}");
     }
 }
 
@@ -141,7 +141,7 @@ fn an_unreadable_note_of_disks_is_not_taken_for_an_empty_one() {
     std::os::unix::fs::symlink("note", &path).expect("a link to itself");
     let mut note = MountNote::read(Some(path.clone()));
     assert!(note.missing_disk(place).is_err());
-    note.enter(dir, &FaultList::default());
+    note.record_always(dir, &FaultList::default());
     assert!(path.is_symlink());
     fs::rename(dir.join("good"), &path).expect("a file");
     assert_eq!(note.missing_disk(place).expect("a note").expect("a disk"), Path::new("/stick"));

@@ -233,7 +233,7 @@ impl NetworkBehaviour for Admission {
         remote: &Multiaddr,
     ) -> Result<(), ConnectionDenied> {
         // Take the handle that can abort this connection's handshake.
-        let abort = self.handshakes.latest();
+        let abort = self.handshakes.take_abort_handle();
         // Through a relay, the remote address is only a peer ID, and the local one is the relay's, whose IP
         // address is used instead. Relays that have only a DNS name all get 0.0.0.0, and so share a network.
         let direct = scope::ip_of(remote);

@@ -24,7 +24,7 @@ pub struct BootstrapPeers {
     /// The bootstrap addresses that come from invitations to rooms. They lead to ordinary members, which may
     /// be offline, so failing to reach them is not worth a warning.
     #[doc(hidden)]
-    pub friends: Vec<Multiaddr>,
+    pub from_invitations: Vec<Multiaddr>,
 }
 
 /// A peer, or an address of an unknown one, and the state of its dials.
@@ -72,7 +72,7 @@ impl BootstrapPeers {
                 }),
             }
         }
-        Self { targets, is_steady: false, friends: Vec::new() }
+        Self { targets, is_steady: false, from_invitations: Vec::new() }
     }
 
     /// Replaces the bootstrap addresses. Unchanged targets keep their state, and a new one is not dialled if
@@ -188,7 +188,7 @@ impl BootstrapPeers {
         let target = self.targets.iter_mut().find(|target| target.state == DialState::Dialing(id));
         let Some(target) = target else { return log::Level::Warn };
         let was_reported = std::mem::replace(&mut target.is_reported, true);
-        let is_from_invitation = target.addrs.iter().all(|addr| self.friends.contains(addr));
+        let is_from_invitation = target.addrs.iter().all(|addr| self.from_invitations.contains(addr));
         if was_reported || is_from_invitation { log::Level::Info } else { log::Level::Warn }
     }
 

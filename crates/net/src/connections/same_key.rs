@@ -144,7 +144,7 @@ impl SameKey {
                     "another running node has the same key as this one, and so the same peer ID: {from} sees it at {addr}. \
                      Each of the two misses messages. {REMEDY}"
                 );
-                faults!(self.faults, Kind::Identity).occur(&"shared key", message);
+                faults!(self.faults, Kind::Identity).report_intermittent(&"shared key", message);
             }
             _ => {}
         }

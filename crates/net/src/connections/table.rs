@@ -38,7 +38,7 @@ pub struct ConnectionTable {
     pub peers: HashMap<PeerId, ConnectedPeer>,
     /// Dials that a frontend requested: it receives an error if they fail.
     #[doc(hidden)]
-    pub asked: LinearMap<ConnectionId, Multiaddr, { PENDING_OUTBOUND as usize }>,
+    pub requested_dials: LinearMap<ConnectionId, Multiaddr, { PENDING_OUTBOUND as usize }>,
     /// The next check for redundant connections, if one is scheduled.
     #[doc(hidden)]
     pub surplus: Option<Surplus>,
@@ -61,9 +61,9 @@ pub struct ConnectedPeer {
     pub inbound: bool,
     pub(crate) since: Instant,
     /// When the latest of its connections was established.
-    pub latest: Instant,
+    pub last_established_at: Instant,
     /// Whether the peer keeps the history of its topics, so that messages lost on a connection arrive later.
-    pub recalls: bool,
+    pub keeps_history: bool,
     /// Whether the peer offers to relay circuits.
     pub is_relay: bool,
     /// The limit that the peer has announced for its circuits.
@@ -110,7 +110,7 @@ pub struct PendingPeer {
     pub is_online: bool,
     /// When the dial began, if the peer's back-off was cut short for it because this node waits for the key
     /// of a private room.
-    pub hurried: Option<Instant>,
+    pub hurried_at: Option<Instant>,
 }
 
 impl ConnectionTable {
@@ -282,8 +282,8 @@ impl ConnectedPeer {
             connections: LinearMap::new(),
             inbound,
             since: now,
-            latest: now,
-            recalls: false,
+            last_established_at: now,
+            keeps_history: false,
             is_relay: false,
             circuit_limit: None,
             dialled: None,

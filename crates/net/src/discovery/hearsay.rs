@@ -83,7 +83,7 @@ impl Hearsay {
     pub(crate) fn allows(&self, ip: IpAddr, now: Instant) -> bool {
         let dials = self.0.lock();
         dials.is_unlimited(ip)
-            || DIALS.take(dials.unanswered.get(&Prefix::of_owner(ip)).copied(), now).is_some()
+            || DIALS.after_taking(dials.unanswered.get(&Prefix::of_owner(ip)).copied(), now).is_some()
     }
 
     pub(crate) fn on_sent(&self, ip: IpAddr, now: Instant) {

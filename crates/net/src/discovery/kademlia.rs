@@ -102,7 +102,7 @@ pub trait Network {
 pub struct Ticket {
     pub peer: PeerId,
     /// Whether the request is an announcement, whose only response is the end of the stream.
-    pub is_record: bool,
+    pub is_announcement: bool,
     /// The ID of the query that sent the request.
     query: u32,
     /// What the query is for, or `None` if it refreshes the routing table.
@@ -286,7 +286,7 @@ impl Kademlia {
             return;
         };
         if let Some(query) = query {
-            closer.retain(|(peer, _)| *peer != self.local_peer && !ticket.is_record);
+            closer.retain(|(peer, _)| *peer != self.local_peer && !ticket.is_announcement);
             query.learn(closer, Some(&ticket.peer));
         }
         // Report providers even if the lookup has finished.
@@ -304,7 +304,9 @@ impl Kademlia {
         now: Instant,
     ) -> Result<Vec<u8>, Refusal> {
         self.request_buckets.retain(|_, full_at| *full_at > now);
-        let pace = PACE.take(self.request_buckets.get(&caller.peer).copied(), now).ok_or(Refusal::TooFast)?;
+        let pace = PACE
+            .after_taking(self.request_buckets.get(&caller.peer).copied(), now)
+            .ok_or(Refusal::TooFast)?;
         self.request_buckets.insert(caller.peer, pace);
         // The request is turned into the response, which has the same type and key.
         let record = request.providers.pop();
@@ -411,14 +413,15 @@ impl Kademlia {
     /// Dials the chosen nodes, and sends the request to those that are connected. Returns `false` if one
     /// failed at once, so that another has to be chosen.
     fn ask(&mut self, query: &mut Query, network: &mut dyn Network, now: Instant) -> bool {
-        let is_record = query.is_announcing();
+        let is_announcement = query.is_announcing();
         let mut has_none_failed = true;
         let key = query.purpose.map(|(DhtQuery::Lookup(key) | DhtQuery::Provide(key))| key);
         // Fellows are left undialled only if the query has a connected node to ask instead.
         let has_connected_node = query.nodes.iter().any(|node| network.is_connected(&node.peer()));
         for node in query.nodes.iter_mut().filter(|node| matches!(node.state, State::Chosen | State::Dialled))
         {
-            let ticket = Ticket { peer: node.peer(), is_record, query: query.id, purpose: query.purpose };
+            let ticket =
+                Ticket { peer: node.peer(), is_announcement, query: query.id, purpose: query.purpose };
             if network.is_connected(&ticket.peer) {
                 // If too many requests are in progress, this is retried when one of them finishes.
                 let is_sent = network.send(ticket, query.request.encode(), &self.networks);
@@ -458,7 +461,7 @@ impl Kademlia {
             return false;
         }
         let budget = usize::from(is_for_room);
-        if let Some(bucket) = DIALS[budget].take(self.dial_buckets[budget], now) {
+        if let Some(bucket) = DIALS[budget].after_taking(self.dial_buckets[budget], now) {
             self.hearsay.limit(&mut addrs, |_| false, now);
             if !addrs.is_empty() {
                 self.dial_buckets[budget] = Some(bucket);

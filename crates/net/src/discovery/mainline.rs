@@ -36,7 +36,7 @@ use libp2p::identity::Keypair;
 use warren_base::{delay::Delay, faults::FaultList, logs, random};
 
 pub use self::item::Slot;
-pub(crate) use self::votes::Seen;
+pub(crate) use self::votes::ExternalAddress;
 use self::{client::Client, saved::NodeCache};
 use crate::{
     server_name::ServerName,
@@ -53,7 +53,7 @@ pub enum Event {
     Value(Slot, Vec<u8>),
     /// The gets and puts of one slot have ended.
     Done(Outcome),
-    /// This node's external address, which [`Mainline::seen`] returns, has changed.
+    /// This node's external address, which [`Mainline::external_address`] returns, has changed.
     ExternalAddressChanged,
 }
 
@@ -174,8 +174,8 @@ impl Mainline {
 
     /// Returns the external address of the QUIC socket of an IP family, according to the majority of recent
     /// answers.
-    pub fn seen(&self, is_ipv6: bool) -> Option<Seen> {
-        self.client.seen(is_ipv6)
+    pub fn external_address(&self, is_ipv6: bool) -> Option<ExternalAddress> {
+        self.client.external_address(is_ipv6)
     }
 
     pub fn counts(&self) -> Counts {

@@ -102,12 +102,12 @@ impl Peers {
     /// Notes a dial that the program has requested.
     pub(super) fn on_dial(&mut self, id: ConnectionId, address: Multiaddr) {
         // This cannot fail: the endpoint's limits refuse any dial for which the table has no room.
-        let _ = self.table.asked.insert(id, address);
+        let _ = self.table.requested_dials.insert(id, address);
     }
 
     /// Returns the address of a failed dial, if the program requested it.
     pub(super) fn on_dial_failure(&mut self, id: ConnectionId) -> Option<Multiaddr> {
-        self.table.asked.remove(&id)
+        self.table.requested_dials.remove(&id)
     }
 
     pub(super) fn on_established(
@@ -133,7 +133,7 @@ impl Peers {
         };
         let entry =
             self.table.peers.entry(peer).or_insert_with(|| ConnectedPeer::new(endpoint.is_listener(), now));
-        entry.is_wanted |= self.table.asked.remove(&id).is_some();
+        entry.is_wanted |= self.table.requested_dials.remove(&id).is_some();
         if endpoint.is_relayed() {
             self.circuits.entry(peer).or_default().was_unused = false;
             // A new circuit suggests that the peer has restarted or moved, which the transports take half a

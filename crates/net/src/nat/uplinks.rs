@@ -206,7 +206,7 @@ impl Uplinks {
             return Poll::Ready(self.select_egress());
         }
         // The sockets have noticed that packets go out and none comes back.
-        if self.table.take_suspicion(cx) {
+        if self.table.take_has_gone_silent(cx) {
             self.needs_examination = true;
         }
         // An examination is of use only if there are several uplinks, or a NAT64 is needed.

@@ -125,7 +125,7 @@ impl Silence {
 struct EgressState {
     table: Table,
     silence: Silence,
-    /// Whether the silence has lasted too long since the last [`UplinkTable::take_suspicion`].
+    /// Whether the silence has lasted too long since the last [`UplinkTable::take_has_gone_silent`].
     is_suspect: bool,
     /// Whether the active uplink has received a packet since the last [`UplinkTable::take_received`].
     has_received: bool,
@@ -195,8 +195,8 @@ impl UplinkTable {
         scope::is_public(ip).then_some(SocketAddr::new(ip, from.port()))
     }
 
-    /// Records a sent packet. Wakes the task of [`Self::take_suspicion`] if nothing has come back for too
-    /// long.
+    /// Records a sent packet. Wakes the task of [`Self::take_has_gone_silent`] if nothing has come back for
+    /// too long.
     pub(super) fn on_sent(&self, to: IpAddr) {
         if let Some(mut state) = self.lock_if_used()
             && state.table.is_internet(to)
@@ -224,7 +224,7 @@ impl UplinkTable {
     }
 
     /// Whether the default egress has gone silent since the last call. The task is woken when it does.
-    pub(crate) fn take_suspicion(&self, cx: &Context<'_>) -> bool {
+    pub(crate) fn take_has_gone_silent(&self, cx: &Context<'_>) -> bool {
         self.lock_if_used().is_some_and(|mut state| {
             state.waker = Some(cx.waker().clone());
             std::mem::take(&mut state.is_suspect)

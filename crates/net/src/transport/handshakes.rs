@@ -101,20 +101,20 @@ impl Handshakes {
 
     /// Sets whether QUIC dials of `peer` offer rare keep-alives. If the list is full, the oldest peer is
     /// forgotten.
-    pub(crate) fn set_offers_rare_keep_alives(&self, peer: PeerId, is_patient: bool) {
+    pub(crate) fn set_offers_rare_keep_alives(&self, peer: PeerId, offers_rare_keep_alives: bool) {
         let patient_peers = &mut self.0.lock().patient_peers;
         if let Some(index) = patient_peers.iter().position(|other| *other == peer) {
             patient_peers.remove(index);
-        } else if is_patient && patient_peers.len() == PATIENT_PEERS {
+        } else if offers_rare_keep_alives && patient_peers.len() == PATIENT_PEERS {
             patient_peers.remove(0);
         }
-        if is_patient {
+        if offers_rare_keep_alives {
             patient_peers.push(peer);
         }
     }
 
     /// Whether QUIC dials of `peer` offer rare keep-alives.
-    pub(crate) fn is_patient(&self, peer: &PeerId) -> bool {
+    pub(crate) fn offers_rare_keep_alives(&self, peer: &PeerId) -> bool {
         self.0.lock().patient_peers.contains(peer)
     }
 
@@ -190,11 +190,11 @@ impl Handshakes {
     }
 
     /// Takes the handle that aborts the handshake which the swarm has reported last.
-    pub fn latest(&self) -> Option<AbortHandle> {
+    pub fn take_abort_handle(&self) -> Option<AbortHandle> {
         self.0.lock().latest_abort_handle.take()
     }
 
-    /// Wraps an inbound handshake so that it can be aborted with the handle from [`Self::latest`].
+    /// Wraps an inbound handshake so that it can be aborted with the handle from [`Self::take_abort_handle`].
     pub(super) fn abortable<O: 'static>(
         &self,
         upgrade: BoxFuture<'static, io::Result<O>>,
@@ -218,7 +218,7 @@ struct RateLimiter {
 
 impl RateLimiter {
     fn is_reached(&self, now: Instant) -> bool {
-        TOTAL_RATE.take(self.total, now).is_none()
+        TOTAL_RATE.after_taking(self.total, now).is_none()
     }
 
     /// Counts one handshake, and returns whether it may begin.
@@ -261,8 +261,8 @@ mod tests {
     fn a_handshake_can_be_ended() {
         let handshakes = Handshakes::default();
         let never = handshakes.abortable(futures::future::pending::<io::Result<()>>().boxed());
-        handshakes.latest().expect("it has begun").abort();
-        assert!(handshakes.latest().is_none(), "one handle for each");
+        handshakes.take_abort_handle().expect("it has begun").abort();
+        assert!(handshakes.take_abort_handle().is_none(), "one handle for each");
         assert_eq!(smol::block_on(never).map_err(|e| e.kind()), Err(io::ErrorKind::ConnectionAborted));
         assert!(
             smol::block_on(handshakes.abortable(async { Ok(7) }.boxed())).is_ok_and(|result| result == 7)

@@ -99,14 +99,14 @@ struct Shared {
 
 impl Shared {
     /// Runs `act` on the locked core. Beforehand, it tells the core whether the budget is scarce, and how
-    /// large the window of a bulk stream may be (`bulk_room`). Afterwards, it charges the core's unread bytes
+    /// large the window of a bulk stream may be. Afterwards, it charges the core's unread bytes
     /// to the budget. `act` must call neither this function nor `Budget::enforce`, because both would lock
     /// the core again.
     fn with<R>(&self, act: impl FnOnce(&mut Core) -> R) -> R {
         let mut core = self.core.lock();
         core.is_crowded = self.unread.budget().is_tight();
         if bulk::IS_BUILT {
-            core.bulk_room = self.unread.bulk_room();
+            core.max_bulk_window = self.unread.max_bulk_window();
         }
         let result = act(&mut core);
         self.unread.set(core.unread());

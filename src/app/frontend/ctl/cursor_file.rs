@@ -142,7 +142,7 @@ impl CursorFile {
         let _ = fs::remove_file(&temporary);
         let mut file = open_locked(&temporary)?;
         // Give the new file the owner of the one that it replaces.
-        owner::succeed(&temporary, self.file.metadata().ok());
+        owner::inherit_from_replaced(&temporary, self.file.metadata().ok());
         file.write_all(format!("{}{}", self.header, self.cursor_lines).as_bytes())?;
         durable::sync(&file)?;
         durable::rename(&temporary, &self.path)?;

@@ -440,8 +440,8 @@ impl RoomLog {
     pub(super) fn on_memory(&mut self, usage: &Usage) {
         self.is_low_on_memory = usage.pressure() == Pressure::Full;
         let RoomLog { history, share, .. } = self;
-        if let Some(bytes) = share.follow(usage, MESSAGES, &|| history.message_cost()) {
-            history.allow(bytes);
+        if let Some(bytes) = share.allowed_bytes(usage, MESSAGES, &|| history.message_cost()) {
+            history.limit_message_cost(bytes);
         }
     }
 
@@ -456,7 +456,7 @@ impl RoomLog {
             let message = format!(
                 "{count} retained values were evicted to make room for later ones; raise --keep-bytes"
             );
-            faults!(self.faults, Kind::OverBudget).occur(&"retained values", message);
+            faults!(self.faults, Kind::OverBudget).report_intermittent(&"retained values", message);
         }
     }
 
@@ -470,7 +470,8 @@ impl RoomLog {
         for (room, _) in self.expiring_queues().filter(|(_, since)| *since < cutoff) {
             let message =
                 format!("queued messages of '{room}' have expired before a member got them; raise --keep");
-            faults!(self.faults, Kind::OverBudget).occur(&format_args!("queue of {room}"), message);
+            faults!(self.faults, Kind::OverBudget)
+                .report_intermittent(&format_args!("queue of {room}"), message);
         }
         if let Some(Some(store)) = self.store.get_mut() {
             let confirmed_ms = confirmed.map(Timestamp::ms);

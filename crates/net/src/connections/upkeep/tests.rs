@@ -346,7 +346,8 @@ fn a_metered_peer_says_so_and_is_offered_rare_keep_alives() {
         let mut theirs = swarm(|key| Behaviour::new(&key, "theirs", handshakes));
         let mut ours = dial(&mut theirs);
         assert_eq!(until(&mut ours, &mut theirs, introduction).is_metered, is_metered);
-        let is_patient = ours.behaviour().upkeep.handshakes.is_patient(theirs.local_peer_id());
-        assert_eq!(is_patient, is_metered && features::QUIC);
+        let offers_rare_keep_alives =
+            ours.behaviour().upkeep.handshakes.offers_rare_keep_alives(theirs.local_peer_id());
+        assert_eq!(offers_rare_keep_alives, is_metered && features::QUIC);
     }
 }

@@ -195,7 +195,7 @@ fn an_announcement_that_no_server_takes_has_failed() {
     let mut scene = Scene::new(&[contact(1), contact(2)]);
     let answer = |_, request: Message| naming(&[], &[]).filter(|_| request.kind == wire::FIND_NODE);
     assert!(!scene.run(DhtQuery::Provide(key()), answer).1);
-    assert_eq!(scene.ignored.iter().filter(|ticket| ticket.is_record).count(), 2);
+    assert_eq!(scene.ignored.iter().filter(|ticket| ticket.is_announcement).count(), 2);
     assert!(!scene.run(DhtQuery::Provide(key()), |_, _| None).1);
 }
 

@@ -15,7 +15,7 @@ use std::{
 use libp2p::identity::Keypair;
 
 use super::{
-    Event, Outcome, Seen, Slot, Urgency,
+    Event, ExternalAddress, Outcome, Slot, Urgency,
     contacts::{Contacts, SendDatagram},
     krpc::Answer,
     limits,
@@ -131,7 +131,7 @@ impl Client {
     }
 
     /// Returns this node's external address in one IP family, as the DHT's nodes see it.
-    pub(super) fn seen(&self, is_ipv6: bool) -> Option<Seen> {
+    pub(super) fn external_address(&self, is_ipv6: bool) -> Option<ExternalAddress> {
         self.votes[usize::from(is_ipv6)].result
     }
 

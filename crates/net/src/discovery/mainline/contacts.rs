@@ -383,7 +383,7 @@ impl Contacts {
     /// is reached.
     fn buckets_after_query(&self, to: SocketAddr, now: Instant) -> Option<(Bucket, Bucket)> {
         let ip_bucket = self.buckets_by_ip.get(&Prefix::of(to.ip(), 128)).copied();
-        RATE_PER_IP.take(ip_bucket, now).zip(TOTAL_RATE.take(self.total_bucket, now))
+        RATE_PER_IP.after_taking(ip_bucket, now).zip(TOTAL_RATE.after_taking(self.total_bucket, now))
     }
 
     /// Stores a contact. Nodes that never answered evict only each other, so that invented nodes cannot empty

@@ -11,7 +11,7 @@ use warren_base::testing::TestDir;
 
 use self::dht::{Dht, Kind};
 use super::{
-    Event, Outcome, Seen, Slot, Urgency,
+    Event, ExternalAddress, Outcome, Slot, Urgency,
     bencode::{Value, put_string},
     contacts::Contacts,
     limits, node_id,
@@ -294,7 +294,7 @@ fn the_external_address_follows_the_majority_of_the_latest_answers() {
     let liar = dht.nodes[dht.closest(1)].addr;
     dht.lie =
         Box::new(move |node, query| (node.addr == liar).then(|| node.response(query, liar, b"5:token1:t")));
-    let seen = |dht: &Dht| dht.homes[0].client.seen(false);
+    let seen = |dht: &Dht| dht.homes[0].client.external_address(false);
     assert_eq!(seen(&dht), None);
     for (addr, has_random_ports) in [
         ("198.51.100.1:1", false),
@@ -305,12 +305,12 @@ fn the_external_address_follows_the_majority_of_the_latest_answers() {
         let addr: SocketAddr = addr.parse().expect("an address");
         (dht.homes[0].addr, dht.homes[0].has_random_ports) = (addr, has_random_ports);
         (0..3).for_each(|_| drop(dht.get(0, 1)));
-        let Seen { addr: found, is_stable } = seen(&dht).expect("an address");
+        let ExternalAddress { addr: found, is_stable } = seen(&dht).expect("an address");
         assert_eq!((found.ip(), is_stable, found == addr), (addr.ip(), !has_random_ports, !has_random_ports));
     }
     let before = seen(&dht);
     (0..6).for_each(|_| drop(dht.get(0, 1)));
-    assert_eq!((seen(&dht), dht.homes[0].client.seen(true)), (before, None));
+    assert_eq!((seen(&dht), dht.homes[0].client.external_address(true)), (before, None));
 }
 
 #[test]

@@ -17,7 +17,7 @@ const MAINLINE_VOTE_AGE: Duration = Duration::from_secs(5 * 60);
 /// The external address of the QUIC socket, as other machines see it.
 #[derive(Clone, Copy, PartialEq)]
 #[cfg_attr(test, derive(Debug))]
-pub struct Seen {
+pub struct ExternalAddress {
     pub addr: SocketAddr,
     /// Whether the port is the same for all destinations. If not, the port of `addr` is just one of those
     /// observed.
@@ -29,7 +29,7 @@ pub(super) struct Votes {
     /// One for each voter, the oldest first.
     votes: Vec<Vote>,
     /// The current result. It is kept until a vote decides otherwise.
-    pub(super) result: Option<Seen>,
+    pub(super) result: Option<ExternalAddress>,
 }
 
 struct Vote {
@@ -69,7 +69,7 @@ impl Votes {
             2 => return false,
             _ => true,
         };
-        let new = Seen { addr: leader, is_stable };
+        let new = ExternalAddress { addr: leader, is_stable };
         if let Some(old) = self.result {
             // While the ports are random, another port is no change.
             let is_still_unstable = !old.is_stable && !is_stable && old.addr.ip() == addr.ip();

@@ -39,15 +39,15 @@ impl Server {
         let owner = Prefix::of_owner(ip);
         // `take` changes nothing: it returns the bucket as it would be without one token. The buckets are
         // stored only if all three limits allow the request.
-        let charged_peer = PEER.take(self.peers.get(&peer).copied(), now);
+        let charged_peer = PEER.after_taking(self.peers.get(&peer).copied(), now);
         let owner_bucket = self.owners.get(&owner).copied();
         // When few shared tokens are left, they are kept for the owners that have used the fewest.
         if !rate_limit::has_share((&OWNER, owner_bucket), (&ALL, self.all), now) {
             return false;
         }
-        let charged_owner = OWNER.take(owner_bucket, now);
+        let charged_owner = OWNER.after_taking(owner_bucket, now);
         let (Some(charged_peer), Some(charged_owner), Some(all)) =
-            (charged_peer, charged_owner, ALL.take(self.all, now))
+            (charged_peer, charged_owner, ALL.after_taking(self.all, now))
         else {
             return false;
         };

@@ -86,13 +86,15 @@ impl RateLimiter {
     pub(super) fn take(&mut self, ip: IpAddr, now: Instant) -> bool {
         let owner = Prefix::of_owner(ip);
         let owner_bucket = self.owners.get(&owner).copied();
-        let Some(charged_owner) = OWNER.take(owner_bucket, now) else { return self.take_for_survey(ip, now) };
+        let Some(charged_owner) = OWNER.after_taking(owner_bucket, now) else {
+            return self.take_for_survey(ip, now);
+        };
         // `has_share` keeps the last global tokens for the owners that have used the fewest.
-        if let Some(all) = ALL.take(Some(self.all), now)
+        if let Some(all) = ALL.after_taking(Some(self.all), now)
             && rate_limit::has_share((&OWNER, owner_bucket), (&ALL, Some(self.all)), now)
         {
             self.all = all;
-        } else if let Some(reserved) = ALL.take(Some(self.reserved), now)
+        } else if let Some(reserved) = ALL.after_taking(Some(self.reserved), now)
             && self.connected.has(ip)
         {
             self.reserved = reserved;
@@ -106,8 +108,8 @@ impl RateLimiter {
     /// Takes a token from the survey allowance, which only connected hosts have.
     fn take_for_survey(&mut self, ip: IpAddr, now: Instant) -> bool {
         let host = Prefix::of_host(ip);
-        if let Some(charged_host) = SURVEY.take(self.surveys.get(&host).copied(), now)
-            && let Some(all) = SURVEYS.take(Some(self.all_surveys), now)
+        if let Some(charged_host) = SURVEY.after_taking(self.surveys.get(&host).copied(), now)
+            && let Some(all) = SURVEYS.after_taking(Some(self.all_surveys), now)
             && self.connected.has(ip)
         {
             self.all_surveys = all;

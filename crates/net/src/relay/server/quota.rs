@@ -161,7 +161,7 @@ impl Quota {
 
     /// Takes a token from the peer's `bucket` and from its network's. Returns `false` if either is empty.
     fn allows_request(&mut self, bucket: &mut Option<Bucket>, origin: Origin, now: Instant) -> bool {
-        let Some(charged) = PEER.take(*bucket, now) else { return false };
+        let Some(charged) = PEER.after_taking(*bucket, now) else { return false };
         if let Some(ip) = origin
             && !OWNER.admit_key(&mut self.buckets, limits::RELAY_OWNERS, Prefix::of_owner(ip), now)
         {

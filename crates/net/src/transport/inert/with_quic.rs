@@ -16,7 +16,7 @@ pub enum Datagrams {}
 
 impl Datagrams {
     /// The real method returns the handle through which connections report that their path delivers poorly.
-    pub(crate) fn strains(&self) -> super::gauge::PathReports {
+    pub(crate) fn path_reports(&self) -> super::gauge::PathReports {
         match *self {}
     }
 

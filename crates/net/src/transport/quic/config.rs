@@ -122,7 +122,7 @@ impl Setup {
         let offer = match expected {
             _ if self.handshakes.is_metered() => Rhythm::Metered,
             // The node has chosen to offer this peer rare keep-alives.
-            Some(peer) if self.handshakes.is_patient(&peer) => Rhythm::Punched,
+            Some(peer) if self.handshakes.offers_rare_keep_alives(&peer) => Rhythm::Punched,
             _ => Rhythm::Usual,
         };
         config.transport_config(Arc::new(transport_config(offer, &self.congestion, tls::has_aes())));

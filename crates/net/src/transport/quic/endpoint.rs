@@ -333,7 +333,7 @@ impl ConnectionGuard {
 
     /// Starts reporting symptoms of a poor path for this connection.
     pub(super) fn monitor_path(&self, peer: libp2p::PeerId) {
-        self.with(|state| state.monitor_path(peer, self.endpoint.sockets.strains.clone()));
+        self.with(|state| state.monitor_path(peer, self.endpoint.sockets.path_reports.clone()));
     }
 
     /// Returns a reference that does not own the connection, for streams, which may outlive it.

@@ -58,7 +58,7 @@ pub(super) struct Core {
     /// Whether the budget of unread bytes is scarce. Streams then have smaller windows and send queues.
     pub(super) is_crowded: bool,
     /// The bytes that the budget allows for the windows of all bulk streams together.
-    pub(super) bulk_room: usize,
+    pub(super) max_bulk_window: usize,
     /// When bytes were last received.
     last_received_at: Option<Instant>,
     round_trip: RoundTrip,
@@ -115,7 +115,7 @@ impl Core {
             is_closed: false,
             must_send_go_away: false,
             is_crowded: false,
-            bulk_room: 0,
+            max_bulk_window: 0,
             last_received_at: None,
             round_trip: RoundTrip::Unneeded,
             driver: None,
@@ -242,7 +242,7 @@ impl Core {
         if !is_peers_id || self.streams.contains_key(&id) {
             return Err(Error::Stream(id));
         }
-        self.stream_rate = Some(STREAM_PACE.take(self.stream_rate, now).ok_or(Error::Pace)?);
+        self.stream_rate = Some(STREAM_PACE.after_taking(self.stream_rate, now).ok_or(Error::Pace)?);
         if self.streams.len() < limits::YAMUX_STREAMS {
             self.streams.insert(id, StreamState::inbound());
             self.arrivals.push_back(id);
@@ -419,7 +419,7 @@ impl Core {
         // What the other streams' windows have grown by is not available to this stream.
         let other_streams = self.streams.iter().filter(|(other, _)| bulk::IS_BUILT && **other != id);
         let max_window =
-            self.bulk_room.saturating_sub(other_streams.map(|(_, other)| other.excess_window()).sum());
+            self.max_bulk_window.saturating_sub(other_streams.map(|(_, other)| other.excess_window()).sum());
         let Some(stream) = self.streams.get_mut(&id) else { return Poll::Ready(Ok(0)) };
         let count = stream.read(buf);
         if count > 0 {

@@ -33,7 +33,7 @@ impl Broker {
     /// larger retained payloads, which can be fetched from the room again.
     pub(in crate::app::frontend::mqtt) fn on_memory(&mut self, usage: &Usage) {
         let held = || self.sessions.iter().map(backlog).sum();
-        if let Some(bytes) = self.allowance.share.follow(usage, SESSIONS, &held) {
+        if let Some(bytes) = self.allowance.share.allowed_bytes(usage, SESSIONS, &held) {
             self.allowance.backlog_bytes = Some(bytes).filter(|bytes| *bytes < limits::MQTT_QUEUE_BYTES_ALL);
             self.allowance.floor_bytes = Some(usage.floor(SESSIONS));
             self.allowance.is_memory_short = usage.pressure() != Pressure::None;

@@ -206,7 +206,7 @@ impl Opener {
 
     fn on_opened(&mut self) {
         self.has_opened = true;
-        self.mount_note.enter(&self.dir, &self.faults);
+        self.mount_note.record_always(&self.dir, &self.faults);
     }
 
     fn needs_rebuild(&self, error: &io::Error) -> bool {

@@ -171,7 +171,7 @@ impl Worker {
         // The database is opened again at most once for each job.
         if self.was_reopened || !self.must_reopen() {
             faults!(self.opener.faults, Kind::Unreadable)
-                .occur(&self.opener.dir.display(), error.to_string());
+                .report_intermittent(&self.opener.dir.display(), error.to_string());
             return None;
         }
         // The open transaction is lost in any case.

@@ -183,7 +183,7 @@ impl File {
             let message = format!(
                 "'{name}' was damaged, and the history has lost its latest messages, unless a member has them; check the disk"
             );
-            faults!(self.faults, Kind::Damaged).occur(&name, message);
+            faults!(self.faults, Kind::Damaged).report_intermittent(&name, message);
         }
         if lost_commits > 0 {
             // The log is emptied, so that no later start finds the same commits.

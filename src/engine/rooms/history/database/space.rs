@@ -164,7 +164,7 @@ impl Space {
             };
             let message =
                 format!("the history '{name}' is full, and drops old messages before their age; {remedy}");
-            faults!(file.faults, Kind::OverBudget).occur(&name, message);
+            faults!(file.faults, Kind::OverBudget).report_intermittent(&name, message);
         }
         self.reset_transaction_state();
     }

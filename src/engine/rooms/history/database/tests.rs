@@ -94,7 +94,7 @@ fn open(dir: &TestDir) -> (Database, Opened) {
 }
 
 fn fault_kinds(database: &Database) -> Vec<Kind> {
-    database.file.faults.standing(std::time::Instant::now()).iter().map(|fault| fault.kind).collect()
+    database.file.faults.active(std::time::Instant::now()).iter().map(|fault| fault.kind).collect()
 }
 
 fn contents(dir: &TestDir) -> Vec<(PathBuf, Vec<u8>)> {

@@ -120,8 +120,8 @@ impl Pool {
         if !rate_limit::has_share((rate, network_bucket), (&TOTAL_RATE, self.all), now) {
             return false;
         }
-        let Some(used) = rate.take(network_bucket, now) else { return false };
-        let Some(all) = TOTAL_RATE.take(self.all, now) else { return false };
+        let Some(used) = rate.after_taking(network_bucket, now) else { return false };
+        let Some(all) = TOTAL_RATE.after_taking(self.all, now) else { return false };
         self.all = Some(all);
         rate_limit::store(&mut self.networks, CONNECTIONS as usize, network, used);
         true

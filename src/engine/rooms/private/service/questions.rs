@@ -165,9 +165,10 @@ impl Questions {
             }
         }
         for pending in self.pending_peers.iter().filter(|pending| known.may_have_notice(&pending.peer)) {
-            // `hurried` is when a dial began whose back-off was cut short for the sake of a key. If that was
-            // after the proof, the short wait counts from then.
-            let delay = pending.hurried.map_or(Duration::ZERO, |at| at.saturating_duration_since(proven.at));
+            // `hurried_at` is when a dial began whose back-off was cut short for the sake of a key. If that
+            // was after the proof, the short wait counts from then.
+            let delay =
+                pending.hurried_at.map_or(Duration::ZERO, |at| at.saturating_duration_since(proven.at));
             max_wait = max_wait.max(if pending.is_online { NOTICE_TIMEOUT } else { delay + NOTICE_SETTLE });
         }
         Some(proven.at + max_wait.min(NOTICE_TIMEOUT))
@@ -189,7 +190,7 @@ impl Questions {
         })?;
         let room = queue.waiting.pop_front()?;
         queue.urgent_count = queue.urgent_count.saturating_sub(1);
-        queue.bucket = QUESTION_RATE.take(queue.bucket, now);
+        queue.bucket = QUESTION_RATE.after_taking(queue.bucket, now);
         queue.running.push(room.clone());
         Some((*peer, room))
     }

@@ -207,7 +207,7 @@ impl Membership {
                 full.push((room.to_string(), why));
             }
         }
-        faults!(faults, Kind::RoomClosed).shown(self.outlet.is_read_by_person()).set_all(closed);
+        faults!(faults, Kind::RoomClosed).shown_in_chat(self.outlet.is_read_by_person()).set_all(closed);
         faults!(faults, Kind::RoomFull).set_all(full);
         faults!(faults, Kind::RecoveryKey).set_all(unverified_keys);
         let advice = |what| {

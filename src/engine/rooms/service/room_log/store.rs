@@ -622,7 +622,7 @@ impl RoomLog {
         let message = format!(
             "old messages of '{room}' are left out, since the history no longer knows whether it has had them; if it is full, raise --keep-disk"
         );
-        faults!(self.faults, Kind::OverBudget).occur(room, message);
+        faults!(self.faults, Kind::OverBudget).report_intermittent(room, message);
     }
 }
 

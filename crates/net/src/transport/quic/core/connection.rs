@@ -209,7 +209,7 @@ impl ConnectionState {
     ) -> Poll<Result<StreamId, ConnectionError>> {
         if let Some(stream) = self.quic.streams().accept(Dir::Bi) {
             // `take` returns `None` if the peer has no token left for another stream.
-            self.stream_rate = STREAM_PACE.take(self.stream_rate, self.last_received_at);
+            self.stream_rate = STREAM_PACE.after_taking(self.stream_rate, self.last_received_at);
             if self.stream_rate.is_some() {
                 return Poll::Ready(Ok(stream));
             }

@@ -137,8 +137,8 @@ impl Datagrams {
     }
 
     /// Returns the handle through which connections report that their path delivers poorly.
-    pub(crate) fn strains(&self) -> PathReports {
-        self.sockets.strains.clone()
+    pub(crate) fn path_reports(&self) -> PathReports {
+        self.sockets.path_reports.clone()
     }
 
     /// Returns the uplink table of these sockets, for further sockets of the same node.
@@ -165,7 +165,7 @@ pub(crate) struct Sockets {
     /// The registry through which forwarded UDP ports send and receive their packets as QUIC datagrams.
     pub(super) carriers: Arc<crate::transport::quic::Carriers>,
     /// Where connections report that their path delivers poorly.
-    pub(super) strains: PathReports,
+    pub(super) path_reports: PathReports,
     /// Chooses the network interface or NAT64 by which a packet leaves, where the kernel's choice does not
     /// work.
     pub(crate) uplinks: UplinkTable,

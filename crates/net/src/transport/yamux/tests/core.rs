@@ -232,7 +232,7 @@ mod bulk {
             [(false, 9 * usual, usual), (true, 0, usual), (true, 4 * usual, 4 * usual)]
         {
             let (mut server, mut window) = (Server::new(), usual);
-            server.core.bulk_room = room;
+            server.core.max_bulk_window = room;
             server.receive(Kind::Data, SYN, 1, &[]).expect("valid");
             if is_bulk {
                 server.core.mark_bulk(1);

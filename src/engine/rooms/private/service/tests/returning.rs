@@ -26,7 +26,7 @@ impl Return {
     }
 
     fn expect(&mut self, peer: PeerId, is_online: bool) {
-        self.family.nodes[BOB].set_pending_peers(vec![PendingPeer { peer, is_online, hurried: None }]);
+        self.family.nodes[BOB].set_pending_peers(vec![PendingPeer { peer, is_online, hurried_at: None }]);
     }
 
     fn identify(&mut self, other: usize) {
@@ -89,7 +89,7 @@ fn a_dial_that_begins_late_gets_its_time_within_the_limit_of_the_whole_wait() {
         let pending = PendingPeer {
             peer: scene.family.peer(PI),
             is_online: false,
-            hurried: Some(scene.proven + delay),
+            hurried_at: Some(scene.proven + delay),
         };
         scene.family.nodes[BOB].set_pending_peers(vec![pending]);
         scene.assert_waits(wait);

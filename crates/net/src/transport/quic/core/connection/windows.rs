@@ -193,7 +193,7 @@ impl ConnectionState {
         }
         if count > 0 && self.windows.bulk_streams.contains(&stream) {
             self.windows.demand.on_read(count, self.quic.rtt(), self.last_received_at);
-            let allowed_window = self.share.as_ref().map_or(0, Share::bulk_room);
+            let allowed_window = self.share.as_ref().map_or(0, Share::max_bulk_window);
             let bulk_extra = self.windows.bulk_extra;
             let usual_window = self.usual_window();
             let wanted_extra = self.windows.demand.window().min(allowed_window).saturating_sub(usual_window);
