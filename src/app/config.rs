@@ -207,10 +207,11 @@ fn check_node(
     let (mqtt, mqtt_files) = check_mqtt(&options)?;
     let default_rooms = if mqtt.is_some() { &[] } else { default_rooms };
     options.room.extend(options.room_file.as_deref().map(file::room_file).transpose()?.unwrap_or_default());
-    let NamedRooms { rooms, invited, inviters, secrets } = named_rooms(&options.room, default_rooms)?;
+    let NamedRooms { rooms, invitation_addrs, inviters, secrets } =
+        named_rooms(&options.room, default_rooms)?;
     let default_listen = everywhere(relay_port.unwrap_or(0), udp_port, !options.no_ipv6, transports);
     let keep = keep::keep(options.keep.as_deref(), options.keep_bytes.as_deref())?;
-    let common = common(&options).check(transports, default_listen, invited, keep)?;
+    let common = common(&options).check(transports, default_listen, invitation_addrs, keep)?;
     check_publish(&options.publish)?;
     let (allow, deny) = access::lists(&options.allow, &options.deny)?;
     let state_dir = path("state-dir", options.state_dir.take())?;
@@ -259,7 +260,7 @@ fn check_node(
         plain: options.plain,
         history: path("history", options.history.take())?,
         disk: disk(&options, keep)?,
-        is_sync_named: options.sync.is_some(),
+        has_explicit_sync: options.sync.is_some(),
         metrics,
         web,
         mqtt,

@@ -297,7 +297,7 @@ impl Builder {
             is_lazy: self.history_sync == Some(false),
             ..DiskKeep::default()
         };
-        let mut config = Config { history, disk, is_sync_named: self.history_sync.is_some(), ..common };
+        let mut config = Config { history, disk, has_explicit_sync: self.history_sync.is_some(), ..common };
         if let Some(dir) = state_dir {
             // The paths of the state files.
             let kept = Kept::in_dir(&dir);

@@ -148,7 +148,7 @@ impl Subscription {
 
     fn advance(&mut self, step: Option<cursor::Step>) {
         if let Some(step) = step {
-            self.cursor.take(&step, Timestamp::from_wall(SystemTime::now()));
+            self.cursor.apply_step(&step, Timestamp::from_wall(SystemTime::now()));
         }
     }
 

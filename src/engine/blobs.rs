@@ -215,7 +215,7 @@ impl Blobs {
     }
 
     /// Returns the size of the largest body that a client may publish. Such a body has to fit in memory.
-    pub(crate) fn largest(&self) -> usize {
+    pub(crate) fn max_body_bytes(&self) -> usize {
         (self.memory_budget / limits::BODY_BUDGET_DIVISOR).min(LARGE_BYTES)
     }
 
@@ -367,7 +367,7 @@ impl Blobs {
         }
     }
 
-    /// Counts a client's value that was refused for being larger than [`Self::largest`].
+    /// Counts a client's value that was refused for being larger than [`Self::max_body_bytes`].
     pub(crate) fn on_refused(&mut self, now: Instant) {
         self.losses.add(crate::base::metrics::BodyLoss::Refused);
         self.due = Some(now);

@@ -291,7 +291,7 @@ impl<'a> Directory<'a> {
 
     /// Resolves the remote peer for a file, a port or a service. A peer that is found by its nickname becomes
     /// addressed, so that it keeps that name from now on.
-    pub(crate) fn address(&mut self, name: &PeerName) -> Result<PeerId, Refusal> {
+    pub(crate) fn resolve_and_address(&mut self, name: &PeerName) -> Result<PeerId, Refusal> {
         let peer = self.recipient(name)?;
         if peer == self.rooms.membership().local() {
             return Err(Refusal::Itself(peer));
@@ -299,7 +299,7 @@ impl<'a> Directory<'a> {
         let is_nickname = matches!(name, PeerName::Word(_))
             && self.rooms.membership().contact_name(&peer).is_none()
             && self.leaf_name(&peer).is_none();
-        if is_nickname && self.seen.address(peer, self.rooms.membership().nick_of(&peer)) {
+        if is_nickname && self.seen.mark_addressed(peer, self.rooms.membership().nick_of(&peer)) {
             self.seen.is_unsaved = true;
         }
         Ok(peer)
@@ -564,18 +564,21 @@ mod tests {
     fn a_peer_that_was_addressed_by_its_name_keeps_it() {
         let (rooms, mut seen) = (rooms(), Seen::default());
         let bob = see(&mut seen, "bob");
-        assert_eq!(Directory::new(&rooms, &NoLeaves, &mut seen).address(&name("bob")), Ok(bob));
+        assert_eq!(Directory::new(&rooms, &NoLeaves, &mut seen).resolve_and_address(&name("bob")), Ok(bob));
         assert!(seen.is_unsaved);
         for nick in ["bob", "eve", "eve"] {
             see(&mut seen, nick);
         }
         let mut directory = Directory::new(&rooms, &NoLeaves, &mut seen);
-        assert_eq!(directory.address(&name("bob")), Ok(bob));
+        assert_eq!(directory.resolve_and_address(&name("bob")), Ok(bob));
         assert!(matches!(
-            directory.address(&name("eve")),
+            directory.resolve_and_address(&name("eve")),
             Err(Refusal::PeerName(PeerNameError::Several(..)))
         ));
-        assert!(matches!(directory.address(&name("pi")), Err(Refusal::PeerName(PeerNameError::Unknown(_)))));
+        assert!(matches!(
+            directory.resolve_and_address(&name("pi")),
+            Err(Refusal::PeerName(PeerNameError::Unknown(_)))
+        ));
     }
 
     #[test]
@@ -583,8 +586,8 @@ mod tests {
         let (rooms, mut seen, peer) = (rooms(), Seen::default(), PeerId::random());
         let (mut directory, local) =
             (Directory::new(&rooms, &NoLeaves, &mut seen), rooms.membership().local());
-        assert_eq!(directory.address(&PeerName::Id(peer)), Ok(peer));
-        assert_eq!(directory.address(&PeerName::Id(local)), Err(Refusal::Itself(local)));
+        assert_eq!(directory.resolve_and_address(&PeerName::Id(peer)), Ok(peer));
+        assert_eq!(directory.resolve_and_address(&PeerName::Id(local)), Err(Refusal::Itself(local)));
         assert_eq!(directory.peer_to_mute(&PeerName::Id(local)), Err(MuteError::Itself(local).into()));
         assert!(seen.all.is_empty());
     }

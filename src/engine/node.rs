@@ -619,7 +619,7 @@ impl Node {
     /// Whether a peer or a room has a permission here, from the configuration, the stored list or a running
     /// client.
     fn has_rights(&self, grantee: &Grantee) -> bool {
-        self.tunnels.get().is_some_and(|tunnels| tunnels.names(grantee))
+        self.tunnels.get().is_some_and(|tunnels| tunnels.has_grants_to(grantee))
             || self.reloads.config().file_rules.iter().any(|rule| rule.from == *grantee)
             || self.contacts.stored().has_grants(grantee)
     }

@@ -74,7 +74,7 @@ pub(crate) struct Pairing {
     streams: Streams,
     /// The protocol, which is offered only while this node hosts a pairing.
     protocol: Protocol<TaskResult>,
-    open: Vec<Open>,
+    open: Vec<OpenPairing>,
     /// The number of the pairing that was opened last. It wraps around.
     latest_number: u32,
     /// When a build without Kademlia next asks its relays and bootstrap peers.
@@ -82,7 +82,7 @@ pub(crate) struct Pairing {
 }
 
 /// A pairing that waits for its other end.
-pub(crate) struct Open {
+pub(crate) struct OpenPairing {
     pub(crate) number: u32,
     /// The client that has opened the pairing. The pairing is closed when this client disconnects.
     pub(crate) client: u32,
@@ -195,11 +195,11 @@ impl Pairing {
         request: PairRequest,
         greeting: String,
         client: u32,
-    ) -> &mut Open {
+    ) -> &mut OpenPairing {
         let end = LocalEnd::new(code, greeting + "\n" + wire::RECEIPT);
         let with = if request.code.is_some() { With::Host } else { With::Guests };
         self.latest_number = self.latest_number.wrapping_add(1);
-        self.open.push(Open {
+        self.open.push(OpenPairing {
             number: self.latest_number,
             client,
             meeting_point: Room::of_key(&end.derive("kademlia", &[])),
@@ -219,7 +219,7 @@ impl Pairing {
 
     /// Closes the first pairing for which `predicate` holds. Its code becomes invalid when the result is
     /// dropped.
-    pub(crate) fn close(&mut self, predicate: &dyn Fn(&Open) -> bool) -> Option<Open> {
+    pub(crate) fn close(&mut self, predicate: &dyn Fn(&OpenPairing) -> bool) -> Option<OpenPairing> {
         let open = self.open.remove(self.open.iter().position(predicate)?);
         self.update_protocol_offer();
         Some(open)
@@ -233,12 +233,12 @@ impl Pairing {
 
     /// Offers the protocol to peers while this node hosts a pairing, and otherwise withdraws it.
     fn update_protocol_offer(&mut self) {
-        self.protocol.offer(self.open.iter().any(Open::is_host));
+        self.protocol.offer(self.open.iter().any(OpenPairing::is_host));
     }
 
     /// Whether this node is the guest of some pairing, so that [`Self::add_possible_host`] has an effect.
     pub(crate) fn is_seeking(&self) -> bool {
-        !self.open.iter().all(Open::is_host)
+        !self.open.iter().all(OpenPairing::is_host)
     }
 
     /// Adds a peer to those that may be the host. A peer that was found under the meeting point `point` is
@@ -257,7 +257,7 @@ impl Pairing {
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
         let has_capacity = self.protocol.has_room();
         let ask = if has_capacity {
-            self.open.iter().filter_map(Open::next_ask).map(|(due, _)| due).min()
+            self.open.iter().filter_map(OpenPairing::next_ask).map(|(due, _)| due).min()
         } else {
             None
         };
@@ -371,12 +371,12 @@ impl Pairing {
         }));
     }
 
-    fn find(&mut self, end: &Weak<LocalEnd>) -> Option<&mut Open> {
+    fn find(&mut self, end: &Weak<LocalEnd>) -> Option<&mut OpenPairing> {
         self.open.iter_mut().find(|open| Arc::as_ptr(&open.end) == end.as_ptr())
     }
 }
 
-impl Open {
+impl OpenPairing {
     pub(crate) fn is_host(&self) -> bool {
         self.request.code.is_none()
     }

@@ -125,7 +125,7 @@ pub(crate) struct Config {
     /// found in BitTorrent's mainline DHT.
     pub(crate) inviters: Vec<(Room, PeerId)>,
     /// The addresses among `bootstrap` that come only from invitations.
-    pub(crate) invited: Vec<Multiaddr>,
+    pub(crate) invitation_addrs: Vec<Multiaddr>,
     /// Whether the nickname, the rooms and their history are remembered across a restart.
     pub(crate) remembers: bool,
     /// Whether a person reads the chat at a terminal, and types there.
@@ -206,7 +206,7 @@ pub(crate) struct Config {
     pub(crate) disk: DiskKeep,
     /// Whether the user has set `--sync`, which says when the history is flushed to the disk. Otherwise the
     /// default depends on the file system.
-    pub(crate) is_sync_named: bool,
+    pub(crate) has_explicit_sync: bool,
     /// Use mDNS, in a build that has it.
     pub(crate) mdns: bool,
     /// If not empty, mDNS runs only on the interfaces with these names.

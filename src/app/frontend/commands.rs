@@ -82,10 +82,13 @@ pub(crate) fn parse_line(line: &str) -> Result<Parsed, BadLine> {
             |line: &str| chat::parse(line.strip_prefix('/').unwrap_or(line), fields.optional("room")?);
         return match fields.text("slash").and_then(parse_slash_command) {
             Ok(UserCommand { command, answer_context }) => {
-                // If the program has asked for it, `kept` makes the node's outbox keep a message until
+                // If the program has asked for it, `via_outbox` makes the node's outbox keep a message until
                 // another member has it.
-                let command =
-                    if features::OUTBOX.is_built && fields.mode().is_kept { command.kept() } else { command };
+                let command = if features::OUTBOX.is_built && fields.mode().uses_outbox {
+                    command.via_outbox()
+                } else {
+                    command
+                };
                 Ok(Parsed {
                     command,
                     name: answer_context.row.name,

@@ -219,9 +219,9 @@ fn answer_object(name: &str, id: Option<&str>, answer: &Answer) -> Object {
         Answer::Fleet(nodes) => ok.array("nodes", nodes.iter().map(named_peer)),
         Answer::Holders(holders) => ok.array("peers", holders.iter().map(contacts::holder)),
         Answer::Muted(peers) => ok.array("muted", peers.iter().map(named_peer)),
-        Answer::Invitation { invitation, is_local, is_old, issue } => {
+        Answer::Invitation { invitation, is_local, room_existed, issue } => {
             let ok = roster::issue(ok, issue.as_ref());
-            self::invitation(ok.flag_if("existing", *is_old), invitation, *is_local)
+            self::invitation(ok.flag_if("existing", *room_existed), invitation, *is_local)
         }
         Answer::Mainline { .. } if !features::MAINLINE.is_built => ok,
         Answer::Mainline { choice, is_wanted, is_local } => ok

@@ -337,7 +337,7 @@ impl RoomChange {
 async fn first_recovery_code(room_change: &RoomChange, answer: &Answer, style: Style<'_>) -> Option<String> {
     let room = match (room_change, answer) {
         _ if !style.is_terminal => return None,
-        (RoomChange::InvitePrivate(Some(room)), Answer::Invitation { is_old: false, .. }) => room,
+        (RoomChange::InvitePrivate(Some(room)), Answer::Invitation { room_existed: false, .. }) => room,
         // Do not show the code yet: the user might read it out instead of the pairing code.
         (_, Answer::Pairing { founded: Some(room), .. }) => {
             return Some(format!("\n* the room is new; after the pairing, type /recovery-code {room}"));

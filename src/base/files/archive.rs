@@ -30,8 +30,8 @@ pub(crate) const FIXED_BYTES: usize = 19;
 
 /// Added to a [`Reason`] to form the kind of an [`Entry::LeftOut`].
 const LEFT_OUT: u8 = 128;
-/// Added to a [`Reason`] to form the kind of an [`Entry::TakenBack`].
-const TAKEN_BACK: u8 = 192;
+/// Added to a [`Reason`] to form the kind of an [`Entry::Retracted`].
+const RETRACTED: u8 = 192;
 
 /// The header of an entry: everything but the contents.
 pub(crate) struct Head {
@@ -49,7 +49,7 @@ pub(crate) enum Entry {
     /// A file or folder that the sender omits.
     LeftOut(Reason),
     /// Retracts the preceding file, which the receiver must discard.
-    TakenBack(Reason),
+    Retracted(Reason),
 }
 
 impl Head {
@@ -59,7 +59,7 @@ impl Head {
         match self.entry {
             Entry::Present(traits) => start = traits.encode(),
             Entry::LeftOut(reason) => start[0] = LEFT_OUT + reason as u8,
-            Entry::TakenBack(reason) => start[0] = TAKEN_BACK + reason as u8,
+            Entry::Retracted(reason) => start[0] = RETRACTED + reason as u8,
         }
         [&start[..], &self.size.to_be_bytes(), &(self.path.len() as u16).to_be_bytes(), &self.path].concat()
     }
@@ -76,7 +76,7 @@ impl Head {
             input.read_exact(field)?;
         }
         let entry = match start[0] {
-            kind @ TAKEN_BACK.. => Reason::decode(kind - TAKEN_BACK).map(Entry::TakenBack),
+            kind @ RETRACTED.. => Reason::decode(kind - RETRACTED).map(Entry::Retracted),
             kind @ LEFT_OUT.. => Reason::decode(kind - LEFT_OUT).map(Entry::LeftOut),
             _ => FileMetadata::decode(start).map(Entry::Present),
         };

@@ -117,7 +117,7 @@ impl Packer {
                 return Ok(Some(current));
             }
             (Some(CurrentEntry { head, spoiled: Some(reason), .. }), Heads::Walk(_)) => {
-                Some(Head { entry: Entry::TakenBack(reason), size: 0, ..head })
+                Some(Head { entry: Entry::Retracted(reason), size: 0, ..head })
             }
             (_, Heads::Walk(walk)) => walk.next_head()?,
             (_, Heads::Listed(heads)) => Head::read(heads)?,

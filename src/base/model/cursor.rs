@@ -177,7 +177,7 @@ impl Cursor {
                     cursor.is_partial = next.number != 0;
                 }
                 RANGE_TAG => cursor.skipped.insert(SkippedRange::from_word(position)),
-                _ => cursor.take(&Step { position, ..Step::default() }, now),
+                _ => cursor.apply_step(&Step { position, ..Step::default() }, now),
             }
         }
         Ok(cursor)
@@ -271,7 +271,7 @@ impl Cursor {
     }
 
     /// Applies the update of an event that the client has handled.
-    pub(crate) fn take(&mut self, step: &Step, now: Timestamp) {
+    pub(crate) fn apply_step(&mut self, step: &Step, now: Timestamp) {
         self.advance(step.position, now);
         self.skipped.set(step.position.author, &step.skipped);
     }

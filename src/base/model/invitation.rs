@@ -114,13 +114,13 @@ impl Invitation {
     }
 
     /// Removes the mark (the address that is only a peer ID) from `addrs`, and returns its peer.
-    pub(crate) fn take_mark(addrs: &mut Vec<Multiaddr>) -> Option<PeerId> {
+    pub(crate) fn take_mainline_inviter(addrs: &mut Vec<Multiaddr>) -> Option<PeerId> {
         let at = addrs.iter().position(|addr| peer_of_mark(addr).is_some())?;
         peer_of_mark(&addrs.remove(at))
     }
 
     /// Whether the inviting node can be found in the mainline DHT.
-    pub(crate) fn has_mark(&self) -> bool {
+    pub(crate) fn has_mainline_inviter(&self) -> bool {
         self.addrs.iter().any(|addr| peer_of_mark(addr).is_some())
     }
 }
@@ -325,9 +325,9 @@ mod tests {
         let line = invitation.to_string();
         assert!(line.starts_with("warren:den?m=") && line.matches("a=").count() == 1, "{line}");
         let mut read: Invitation = line.parse().expect("valid");
-        assert!(read == invitation && read.has_mark());
-        assert_eq!(Invitation::take_mark(&mut read.addrs), Some(peer));
-        assert_eq!((Invitation::take_mark(&mut read.addrs), read.addrs), (None, vec![addr]));
+        assert!(read == invitation && read.has_mainline_inviter());
+        assert_eq!(Invitation::take_mainline_inviter(&mut read.addrs), Some(peer));
+        assert_eq!((Invitation::take_mainline_inviter(&mut read.addrs), read.addrs), (None, vec![addr]));
     }
 
     #[test]

@@ -309,7 +309,7 @@ pub(super) const LATER_COMMAND: &str = "the program that embeds warren is too ol
 twins! {
     enum Command, live::Command {
         Send { room, content }, Join(a), Accept(a), Invite { room, role; name: None, terms: Default::default() }, Revoke { room, keepers },
-        Remove { room, peer; is_forced: false }, Leave(a), Listen { own; live: None, keep: false }, Connect(a), Disconnect(a),
+        Remove { room, peer; is_forced: false }, Leave(a), Listen { own; live: None, is_own_receiver: false }, Connect(a), Disconnect(a),
         Mute(a), Unmute(a), Muted, Mail(a), File(a; Default::default()), Tunnel(a), Nick(a), Peers, Rooms,
         History { room, before, limit, wanted; page: Default::default() }, WhoAmI, Stats, Status, Nat, Reload, Quit,
     }
@@ -325,7 +325,7 @@ twins! {
     }
     [
         Peers(peers; traffic: Vec::new()), Rooms(rooms; roles: Vec::new(), links: Vec::new()), Removed(peer, companions),
-        Invitation(invitation; is_local: false, is_old: false, issue: None),
+        Invitation(invitation; is_local: false, room_existed: false, issue: None),
         Stats(stats; traffic: [0; 2], lost: Vec::new(), reaches: Vec::new(), mainline: None),
         Status(
             me, stats, diagnosis;

@@ -165,8 +165,8 @@ twins! {
         plain, keep, history, mdns, log, control, source, metrics, web, web_origins, mqtt;
         live: false, mainline: Default::default(), relays_for_members: true, is_metered: false,
         offline_after: None, has_output: true,
-        name_notes: Default::default(), disk: Default::default(), is_sync_named: false,
-        mdns_interfaces: Vec::new(), invited: Vec::new(), web_hosts: Vec::new(),
+        name_notes: Default::default(), disk: Default::default(), has_explicit_sync: false,
+        mdns_interfaces: Vec::new(), invitation_addrs: Vec::new(), web_hosts: Vec::new(),
         inviters: Vec::new(), remembers: false, is_interactive: false, mqtt_files: Default::default(),
         mqtt_late: false, mqtt_site: false, proxy: Default::default(), faults: Default::default(),
         forwards: Vec::new(), batch_texts: Vec::new(), mesh_sizes: MESH,

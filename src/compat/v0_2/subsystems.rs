@@ -204,7 +204,7 @@ impl Rooms {
 
     /// Returns the ID of the other peer that a name refers to.
     pub fn resolve(&self, name: &PeerName) -> Result<PeerId, Refusal> {
-        convert(Directory::new(self, &NoLeaves, &mut Seen::default()).address(name))
+        convert(Directory::new(self, &NoLeaves, &mut Seen::default()).resolve_and_address(name))
     }
 
     /// Returns the latest messages of a room.

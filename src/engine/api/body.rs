@@ -132,11 +132,11 @@ impl Pieces {
             io::ErrorKind::TimedOut => e,
             _ => io::Error::new(io::ErrorKind::InvalidData, e),
         })?;
-        if self.has(number, &piece) { Ok(piece) } else { Err(io::ErrorKind::InvalidData.into()) }
+        if self.verify_piece(number, &piece) { Ok(piece) } else { Err(io::ErrorKind::InvalidData.into()) }
     }
 
     /// Whether `piece` has the hash and the length of the piece with this number.
-    pub(crate) fn has(&self, number: usize, piece: &[u8]) -> bool {
+    pub(crate) fn verify_piece(&self, number: usize, piece: &[u8]) -> bool {
         self.hashes.as_chunks().0.get(number) == Some(&sha256(piece)) && piece.len() == self.length(number)
     }
 

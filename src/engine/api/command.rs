@@ -128,9 +128,9 @@ pub(crate) enum Command {
     /// Register the client as a receiver, so that a message that reaches only this client counts as delivered.
     ///
     /// With `own`, the client also receives its own messages as `Event::Said`, in order with all others. With
-    /// `keep`, it counts as a receiver of its own messages. `live` sets whether it skips `Event::History`, and
-    /// `None` leaves that unchanged.
-    Listen { own: bool, live: Option<bool>, keep: bool },
+    /// `is_own_receiver`, it counts as a receiver of its own messages. `live` sets whether it skips
+    /// `Event::History`, and `None` leaves that unchanged.
+    Listen { own: bool, live: Option<bool>, is_own_receiver: bool },
     /// Dial an address once.
     Connect(Multiaddr),
     /// Close all connections to a peer.
@@ -372,7 +372,7 @@ pub(crate) enum Answer {
         /// Whether the invitation works only in the local network.
         is_local: bool,
         /// Whether the room that the command would have created existed already.
-        is_old: bool,
+        room_existed: bool,
         /// `None`: the room is public.
         issue: Option<IfPrivate<IssuedInvitation>>,
     },

@@ -100,11 +100,11 @@ impl Handle {
     ) -> BoxFuture<'_, Result<Prepared, Refusal>> {
         Box::pin(async move {
             let found = loop {
-                match (self.request_unprepared(Command::Revise(request.clone())).await, &request.name) {
+                match (self.request_unprepared(Command::Revise(request.clone())).await, &request.selector) {
                     (Ok(Answer::Found(found)), _) => break found,
                     // No message has the whole word, so search again for any part of a text.
                     (Err(Refusal::NoSuchMessage(..)), MessageSelector::Word(word, phrase)) => {
-                        request.name = MessageSelector::Part(word.clone(), phrase.clone());
+                        request.selector = MessageSelector::Part(word.clone(), phrase.clone());
                     }
                     // An error, or the message was still in the outbox and has been changed there.
                     (answer, _) => return Ok(Prepared::Answered(answer?.into())),

@@ -12,7 +12,7 @@ use crate::base::model::{Message, MessageId, Room, limits::NICK_BYTES, links::Li
 pub(crate) struct ReviseRequest {
     pub(crate) room: Option<Room>,
     /// Selects the message.
-    pub(crate) name: MessageSelector,
+    pub(crate) selector: MessageSelector,
     /// What to do with the message.
     pub(crate) action: ReviseAction,
     /// The node's answer to the first step, which the `Handle` fills in.
@@ -56,10 +56,10 @@ pub(crate) struct FoundLine {
 impl ReviseRequest {
     /// Describes the wanted message, for the text after "no message" in an error.
     pub(crate) fn describe(&self) -> String {
-        match (&self.name, &self.action) {
+        match (&self.selector, &self.action) {
             (MessageSelector::Latest, ReviseAction::Reply(_)) => "of another member".into(),
             (MessageSelector::Latest, _) => "of yours".into(),
-            (name, _) => format!("'{name}'"),
+            (selector, _) => format!("'{selector}'"),
         }
     }
 }

@@ -47,7 +47,7 @@ impl Search {
 
     /// Adds a message to the hits if its text or file name has the words. Returns whether the scan should go
     /// on: `false` only if the message matches but does not fit.
-    pub(crate) fn take(&mut self, line: Message) -> bool {
+    pub(crate) fn add_if_match(&mut self, line: Message) -> bool {
         let file = line.content.attachment();
         let text = file.as_ref().map_or(line.content.text().0, |file| &file.name);
         if line.is_deleted() || !self.words.are_in(text.as_bytes()) {

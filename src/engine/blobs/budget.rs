@@ -99,7 +99,7 @@ impl Blobs {
             None => self.surveys.usable_bytes().max(stored_bytes),
         };
         // Even without disk space, the largest value must be able to pass through memory.
-        let largest_body = self.largest() as u64;
+        let largest_body = self.max_body_bytes() as u64;
         let available_bytes = available_bytes.max(largest_body);
         // The cache admits a body only up to a part of its budget. So the budget stays large enough for the
         // largest body, and the part for which there is no space at present is withheld.

@@ -354,7 +354,7 @@ pub(crate) fn is_intact_file(file: &fs::File) -> bool {
         let mut is_intact = true;
         for number in 0..pieces.count() {
             let piece = read(start + pieces.hashes.len() + number * BODY_PIECE_BYTES, pieces.length(number))?;
-            is_intact = is_intact && pieces.has(number, &piece);
+            is_intact = is_intact && pieces.verify_piece(number, &piece);
         }
         Ok(is_intact)
     };

@@ -181,7 +181,7 @@ pub(super) async fn pull(stream: &mut dyn Duplex, draft: &mut Draft) -> io::Resu
         }
         let piece = receive(stream).await?;
         window.on_piece(Instant::now());
-        if !draft.pieces.has(draft.piece_count, &piece) {
+        if !draft.pieces.verify_piece(draft.piece_count, &piece) {
             return Err(io::ErrorKind::InvalidData.into());
         }
         draft.add(&piece).await.map_err(|e| io::Error::new(io::ErrorKind::StorageFull, e))?;

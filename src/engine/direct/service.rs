@@ -334,7 +334,11 @@ impl Mail {
     }
 
     /// Expires this node's undelivered letters to the peers that `is_selected` selects.
-    pub(crate) fn give_up(&mut self, is_selected: &dyn Fn(&PeerId) -> bool, directory: &Directory<'_>) {
+    pub(crate) fn expire_letters_to(
+        &mut self,
+        is_selected: &dyn Fn(&PeerId) -> bool,
+        directory: &Directory<'_>,
+    ) {
         for at in 0..self.store.letters.len() {
             let letter = &mut self.store.letters[at];
             if letter.is_pending() && letter.from == self.store.local && is_selected(&letter.to) {
@@ -412,7 +416,7 @@ impl Mail {
             let expired = self.store.expire_for(&letter, time).ok_or_else(full)?;
             self.save_and_show(expired, &directory);
         }
-        directory.seen.address(to, rooms.membership().nick_of(&to));
+        directory.seen.mark_addressed(to, rooms.membership().nick_of(&to));
         let direct = self.to_direct(&letter, &directory).ok_or_else(invalid)?;
         self.store.letters.push(letter);
         self.retry_routes_to(&to, now);

@@ -237,7 +237,7 @@ mod tests {
     fn the_owner_of_another_room_takes_no_name() {
         let (family, mut seen) = (roster("ada/phone bob"), Seen::default());
         assert_eq!(meant(&[family.clone(), family.clone()], &seen, "ada"), Some(vec![0]));
-        seen.address(PeerId::random(), "pi".parse().ok());
+        seen.mark_addressed(PeerId::random(), "pi".parse().ok());
         let mut club = roster("ada/pc bob/pc eve/pi");
         for _ in 0..2 {
             for word in ["ada", "bob", "pi"] {

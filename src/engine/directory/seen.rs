@@ -48,7 +48,7 @@ impl Seen {
     }
 
     /// Marks a peer as addressed, and returns whether its entry needs to be written to the journal.
-    pub(crate) fn address(&mut self, peer: PeerId, nick: Option<Nick>) -> bool {
+    pub(crate) fn mark_addressed(&mut self, peer: PeerId, nick: Option<Nick>) -> bool {
         let entry = self.see(peer, nick);
         if !entry.is_addressed {
             entry.is_addressed = true;

@@ -63,7 +63,7 @@ impl LargeValues {
 
     /// Returns the maximum size of a body, in bytes.
     pub(super) fn max_body_bytes(&self) -> usize {
-        self.bodies.get().map_or(0, Blobs::largest)
+        self.bodies.get().map_or(0, Blobs::max_body_bytes)
     }
 
     pub(super) fn has(&self, room: &Room, id: BodyId) -> bool {

@@ -83,7 +83,9 @@ impl Node {
             Command::Part(_) | Command::InMode(..) | Command::ClientTask(_) | Command::Qr(_) => {
                 Err(Refusal::LocalOnly)
             }
-            Command::Listen { own, live, keep } => Ok(self.add_listener(request.client, own, live, keep)),
+            Command::Listen { own, live, is_own_receiver } => {
+                Ok(self.add_listener(request.client, own, live, is_own_receiver))
+            }
             Command::Peers => Ok(self.peers_answer()),
             Command::Devices(room) => self.list_devices(room),
             Command::WhoAmI => Ok(Answer::WhoAmI(self.who_am_i())),

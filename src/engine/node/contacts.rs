@@ -506,7 +506,7 @@ mod tests {
     #[test]
     fn a_permission_reaches_the_tunnels_and_ends_with_its_contact() {
         let pi = PeerId::random();
-        let is_served = |cx: &Context<'_>| cx.tunnels.get().expect("built").names(&Grantee::Peer(pi));
+        let is_served = |cx: &Context<'_>| cx.tunnels.get().expect("built").has_grants_to(&Grantee::Peer(pi));
         node(&config()).with_contacts(|contacts, cx| {
             contacts.add(nick("pi"), pi, [1; 32]).expect("a free name");
             assert_eq!(contacts.allow("pi", &[Right::Operator], cx), Ok(Grantee::Peer(pi)));

@@ -378,10 +378,9 @@ impl Node {
                 let keeps_invitation = true;
                 self.remove_leaf(name, room, keeps_invitation)
             }
-            RosterCommand::Approve { board, is_forced } => {
-                // `board` is the name or the peer ID of the device that waits for approval.
+            RosterCommand::Approve { device, is_forced } => {
                 let Approval { room, peer, replaced: removed, dropped_commands } =
-                    leaves.hub.approve(board, room, *is_forced, rooms, &mut leaves.links)?;
+                    leaves.hub.approve(device, room, *is_forced, rooms, &mut leaves.links)?;
                 let mut access = self.revoke_access(&removed);
                 access.dropped_commands = dropped_commands;
                 let change = RosterChange::Leaves { approved: Some(peer), removed, closed: None, access };
@@ -463,7 +462,7 @@ impl Node {
         if let Some((_, why)) = obstacles.into_iter().find(|(applies, _)| *applies) {
             return Err(Refusal::Private(why.into()));
         }
-        let is_old = membership.knows_private_room(&room);
+        let room_existed = membership.knows_private_room(&room);
         self.in_rooms(|rooms, cx| rooms.join_or_create_private(&room, cx))?;
         self.choices.on_chosen(&room, &mut self.rooms, self.reloads.config());
         self.rooms.membership_mut().introduce_self(&room);
@@ -478,7 +477,7 @@ impl Node {
         Ok(Answer::Invitation {
             invitation: Invitation { room, addrs, secret: Some(secret) },
             is_local: self.connectivity().is_local_only(&self.meeting),
-            is_old,
+            room_existed,
             issue,
         })
     }
@@ -510,7 +509,7 @@ impl Node {
         for &peer in removed {
             self.with_contacts(|contacts, cx| contacts.revoke_leaf(peer, &mut access, cx));
             let directory = Directory::new(&self.rooms, &self.leaves, &mut self.seen);
-            self.mail.with(|mail| mail.give_up(&|recipient| *recipient == peer, &directory));
+            self.mail.with(|mail| mail.expire_letters_to(&|recipient| *recipient == peer, &directory));
             access.holders.extend(self.with_contacts(|contacts, cx| contacts.remaining_access(peer, cx)));
             // The leaf may not be connected.
             let _ = self.swarm.disconnect_peer_id(peer);

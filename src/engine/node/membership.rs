@@ -196,13 +196,13 @@ impl Node {
             Command::Invite { room, role, name: guest, terms } => {
                 let name = room.as_ref().or(self.rooms.membership().room_names().first());
                 // The command would have created a private room, but that room exists already.
-                let is_old = role.is_some()
+                let room_existed = role.is_some()
                     && name.is_some_and(|name| self.rooms.membership().knows_private_room(name));
                 self.invite(room, role, guest.as_ref(), terms, client).map(|invitation| Answer::Invitation {
                     issue: describe_invitation(&self.rooms, &invitation, terms).map(if_private),
                     invitation,
                     is_local: self.connectivity().is_local_only(&self.meeting),
-                    is_old,
+                    room_existed,
                 })
             }
             Command::Revoke { room, keepers } => {
@@ -272,7 +272,7 @@ impl Node {
         self.choices.on_chosen(&room, &mut self.rooms, self.reloads.config());
         // The *mark* is an address that is only a peer ID. It says that the inviter can be found in the
         // mainline DHT, BitTorrent's public DHT.
-        let inviter = Invitation::take_mark(&mut addrs);
+        let inviter = Invitation::take_mainline_inviter(&mut addrs);
         if let Some(inviter) = inviter {
             self.on_mainline_inviter(&room, inviter);
         }

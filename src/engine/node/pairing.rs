@@ -6,7 +6,7 @@
 //!
 //! A *contact* is a peer that this node knows by a name. A *client* is a frontend that gives commands,
 //! identified by a number, and a `request` is its command to pair. The *meeting point* of a pairing is the
-//! name under which the two ends find each other in Kademlia. An [`Open`] is a pairing that is under way.
+//! name under which the two ends find each other in Kademlia.
 
 mod greeting;
 
@@ -25,7 +25,7 @@ use crate::{
     engine::{
         api::{Answer, Command, Event, PairOutcome, PairRequest, Refusal, directions::Directions, reply},
         meeting::Meeting,
-        pairing::{self, Open, Partner},
+        pairing::{self, OpenPairing, Partner},
         rooms::{AwaitedFile, Rooms},
         settings::{Config, MainlineConfig},
     },
@@ -64,7 +64,7 @@ impl Node {
     }
 
     /// Closes the first pairing for which `predicate` holds, and revokes its invitation if that is unused.
-    fn close_pairing(&mut self, predicate: &dyn Fn(&Open) -> bool) -> Option<Open> {
+    fn close_pairing(&mut self, predicate: &dyn Fn(&OpenPairing) -> bool) -> Option<OpenPairing> {
         let open = self.pairing.get_mut()?.close(predicate)?;
         self.dht.on_left(&open.meeting_point);
         if let Some((room, id)) = open.request.room.as_ref().zip(open.unused_invitation)
@@ -273,7 +273,7 @@ impl Node {
             {
                 // The roster does not list the guest yet, so it still needs the invitation. If this node's
                 // clock is wrong, the invitation is prolonged, or a power cut could lock the guest out.
-                self.rooms.edit_rosters().secure_paired_invitation(room, id);
+                self.rooms.edit_rosters().prolong_paired_invitation(room, id);
             }
 
             outcome.message += &format!("\n{name} is admitted to the private room {room}");
@@ -304,7 +304,7 @@ impl Node {
 }
 
 /// Explains to the user why a pairing has expired.
-fn expiry_message(open: &Open, now: Instant) -> String {
+fn expiry_message(open: &OpenPairing, now: Instant) -> String {
     let seconds = open.request.wait.as_secs();
     if open.expired_only_by_wall_clock(now) {
         "the code has expired, because this machine has slept or its clock was set; pair again".into()

@@ -130,7 +130,7 @@ impl Reloads {
             // were written for another address may leave the present address without passwords, and TLS must
             // not be switched on or off while clients are connected.
             if !changes.restart.iter().any(|option| option == "mqtt" || option == "mqtt-cert") {
-                files.follow(&new.mqtt_files, &mut changes.live);
+                files.adopt_reloaded(&new.mqtt_files, &mut changes.live);
             }
             std::mem::swap(files, &mut new.mqtt_files);
         }

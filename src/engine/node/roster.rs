@@ -148,7 +148,7 @@ impl Node {
         let Some(mail) = self.mail.get_mut() else { return };
         let rooms = &self.rooms;
         let is_removed = |peer: &PeerId| rooms.membership().is_removed_device(peer);
-        mail.give_up(&is_removed, &Directory::new(rooms, &self.leaves, &mut self.seen));
+        mail.expire_letters_to(&is_removed, &Directory::new(rooms, &self.leaves, &mut self.seen));
     }
 
     /// Carries out a command, and returns the resulting roster with a description of the change.
@@ -167,7 +167,7 @@ impl Node {
             RosterCommand::List => RosterChange::None,
             RosterCommand::Rollout(subject) => return self.devices().rollout(&room, subject),
             // `fleet.rs` handles these commands if the name means a leaf.
-            RosterCommand::Approve { board: name, .. } | RosterCommand::RemoveLeaf(name) => {
+            RosterCommand::Approve { device: name, .. } | RosterCommand::RemoveLeaf(name) => {
                 return Err(Refusal::Private(format!(
                     "'{name}' is no leaf of this node; 'warren members' lists those"
                 )));

@@ -71,7 +71,7 @@ pub(crate) fn disk(config: &Config) -> DiskKeep {
         bytes: config.disk.bytes,
         memory_bytes: config.keep.bytes as u64,
         // Unless `--sync` was set explicitly, syncs are lazy where they would wear out flash memory.
-        is_lazy: if config.is_sync_named { config.disk.is_lazy } else { sync::is_on_raw_flash(dir) },
+        is_lazy: if config.has_explicit_sync { config.disk.is_lazy } else { sync::is_on_raw_flash(dir) },
         is_of_leaf: config.secrets.iter().any(|(_, secret)| secret.is_leaf),
         keeps_conversations: config.remembers,
     }

@@ -57,13 +57,13 @@ impl CommonSettings {
     /// Checks the settings, and returns the configuration of a node without files, rooms and frontends.
     /// `keep` limits the age and the size of its history.
     ///
-    /// The node listens at `default_listen` unless `listen` is set. `invited` are the addresses from its
-    /// invitations, which are added to the bootstrap peers.
+    /// The node listens at `default_listen` unless `listen` is set. `invitation_addrs` are the addresses from
+    /// its invitations, which are added to the bootstrap peers.
     pub(crate) fn check(
         &self,
         transports: TransportSet,
         default_listen: Vec<Multiaddr>,
-        invited: Vec<Multiaddr>,
+        invitation_addrs: Vec<Multiaddr>,
         keep: Keep,
     ) -> Result<Config, ConfigError> {
         let mail = MailConfig::new(self.mailbox.as_slice(), &self.mailbox_for, self.no_typing)?;
@@ -71,12 +71,13 @@ impl CommonSettings {
         // Peers on the network cannot dial a node that listens on the loopback interface only.
         let is_on_network = !listen.iter().all(is_loopback);
         let bootstrap = addresses("bootstrap", &self.bootstrap, &dialable)?;
+        let not_in_bootstrap = invitation_addrs.iter().filter(|addr| !bootstrap.contains(addr));
         Ok(Config {
             listen,
             is_listen_named,
             transports,
-            invited: invited.iter().filter(|addr| !bootstrap.contains(addr)).cloned().collect(),
-            bootstrap: [bootstrap, invited, mail.mailbox.as_slice().to_vec()].concat(),
+            invitation_addrs: not_in_bootstrap.cloned().collect(),
+            bootstrap: [bootstrap, invitation_addrs, mail.mailbox.as_slice().to_vec()].concat(),
             relays: relays(&self.relay)?,
             external: addresses("external", &self.external, &external)?,
             batch_texts: named_rooms(&self.batch_texts, &[])?.rooms,
@@ -124,7 +125,7 @@ impl CommonSettings {
             plain: false,
             history: None,
             disk: Default::default(),
-            is_sync_named: false,
+            has_explicit_sync: false,
             log: Default::default(),
             control: ControlSocket::Off,
             source: Default::default(),

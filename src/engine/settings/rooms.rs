@@ -12,7 +12,7 @@ use crate::base::model::{Invitation, Room, Secret, limits};
 pub(crate) struct NamedRooms {
     pub(crate) rooms: Vec<Room>,
     /// The addresses of members, from the invitations.
-    pub(crate) invited: Vec<Multiaddr>,
+    pub(crate) invitation_addrs: Vec<Multiaddr>,
     /// The peers that have issued the invitations, if an invitation says that its issuer can be found in
     /// BitTorrent's mainline DHT.
     pub(crate) inviters: Vec<(Room, PeerId)>,
@@ -29,10 +29,10 @@ pub(crate) fn named_rooms(values: &[String], default: &[&str]) -> Result<NamedRo
         let room: Room = if Invitation::is_meant(name) {
             let mut invitation: Invitation = name.parse()?;
             // An address that is only a peer ID marks the inviter as findable in the mainline DHT.
-            if let Some(inviter) = Invitation::take_mark(&mut invitation.addrs) {
+            if let Some(inviter) = Invitation::take_mainline_inviter(&mut invitation.addrs) {
                 named.inviters.push((invitation.room.clone(), inviter));
             }
-            named.invited.extend(invitation.addrs.into_iter().filter(|addr| dialable(addr).is_ok()));
+            named.invitation_addrs.extend(invitation.addrs.into_iter().filter(|addr| dialable(addr).is_ok()));
             if let Some(secret) = invitation.secret {
                 named.secrets.push((invitation.room.clone(), secret));
             }

@@ -519,7 +519,7 @@ impl Transfers {
         let name = name::safe(&name);
         let traits = Some(details.traits);
         let offer = Offer { is_withdrawn: false, token: fastrand::u64(..), size, name, traits };
-        let index = self.add(directory.address(&peer)?, false, offer, path);
+        let index = self.add(directory.resolve_and_address(&peer)?, false, offer, path);
         let index = index.ok_or_else(|| refuse(obstacle::TOO_MANY))?;
         self.set_leaf_nicks(directory);
         let slot = &mut self.slots[index];

@@ -118,7 +118,7 @@ impl Unpacker {
                     apply_traits(&self.placer.open(root, &path, true, Created::Yes)?.file, traits, group_mode)
                 }
                 Entry::LeftOut(reason) => self.exceptions.on_left_out(&path, reason),
-                Entry::TakenBack(reason) => {
+                Entry::Retracted(reason) => {
                     // The sender retracts the preceding file.
                     self.placer.forget_listings();
                     self.placer.open(root, &path, false, Created::Perhaps)?.remove_file()?;

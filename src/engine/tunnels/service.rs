@@ -148,7 +148,7 @@ impl Tunnels {
     }
 
     /// Whether the configuration or a frontend has granted anything to exactly this grantee.
-    pub(crate) fn names(&self, grantee: &Grantee) -> bool {
+    pub(crate) fn has_grants_to(&self, grantee: &Grantee) -> bool {
         self.config.grants.iter().any(|(_, named)| named == grantee)
             || self.served.iter().any(|served| served.calls.is_used() && served.from.contains(grantee))
     }
@@ -173,7 +173,7 @@ impl Tunnels {
                 self.serve(service, from, Vec::new(), Arc::new(calls), rooms)
             }
             TunnelCommand::Resolve(name) => {
-                directory.address(&name).map(|peer| Answer::Peer(peer, directory.name_of(&peer)))
+                directory.resolve_and_address(&name).map(|peer| Answer::Peer(peer, directory.name_of(&peer)))
             }
             TunnelCommand::Fleet { or_members } => self.fleet(or_members, rooms).map(Answer::Fleet),
         };

@@ -58,9 +58,9 @@ pub(super) fn remove(fields: &Fields) -> Result<Command, BadLine> {
     in_room(fields, RosterCommand::RemoveLeaf(fields.peer()?))
 }
 
-/// Builds `approve`, which admits a waiting device (`board`) as a leaf.
+/// Builds `approve`, which admits a waiting device as a leaf.
 fn approve(fields: &Fields) -> Result<Command, BadLine> {
-    in_room(fields, RosterCommand::Approve { board: fields.peer()?, is_forced: fields.is_true("force") })
+    in_room(fields, RosterCommand::Approve { device: fields.peer()?, is_forced: fields.is_true("force") })
 }
 
 /// Builds `rollout`. Without the field `room`, the value has the form `ROOM/SUBJECT`.

@@ -118,7 +118,7 @@ fn revise_command(
 ) -> Result<Command, BadLine> {
     Ok(fields.mode().apply(Command::Revise(Box::new(ReviseRequest {
         room: fields.room()?,
-        name: selector,
+        selector,
         action,
         found: None,
     }))))

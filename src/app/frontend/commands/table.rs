@@ -194,8 +194,8 @@ pub(super) static TABLE: &[Row] = &[
     })
     .only_with(QR),
     command("listen", |f| {
-        let keep = f.is_true("keep");
-        Ok(Command::Listen { own: f.flag("own")?, live: f.flag_if_any("live"), keep })
+        let is_own_receiver = f.is_true("keep");
+        Ok(Command::Listen { own: f.flag("own")?, live: f.flag_if_any("live"), is_own_receiver })
     })
         .takes(&[
             option("room", "name", "room whose messages to print; may be repeated (default: all that the node is in)")

@@ -126,7 +126,9 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
     }
     job.show(&answer_context, answer)?;
     // An invitation has a *mark* if its inviter can be found in BitTorrent's mainline DHT.
-    if matches!(&command, Command::Accept(invitation) if invitation.has_mark()) && job.node.is_local() {
+    if matches!(&command, Command::Accept(invitation) if invitation.has_mainline_inviter())
+        && job.node.is_local()
+    {
         offer_mainline(&mut client, job.is_json)?;
     }
     Ok(())

@@ -517,7 +517,9 @@ pub(super) fn target(room_option: Option<String>, words: Vec<String>) -> Result<
 /// Returns the command that enters a room. An invitation's addresses may include a *mark*, an address that is
 /// only the inviter's peer ID. The mark is moved from `addrs` into the command.
 pub(super) fn visit(room: &Room, addrs: &mut Vec<Multiaddr>) -> Object {
-    Object::command("visit").show("room", room).maybe("inviter", Invitation::take_mark(addrs).as_ref())
+    Object::command("visit")
+        .show("room", room)
+        .maybe("inviter", Invitation::take_mainline_inviter(addrs).as_ref())
 }
 
 /// Reads the message of `--file` from a file, or from standard input for `-`. Unless `is_data`, it must be

@@ -272,7 +272,7 @@ impl Fields {
             is_brief: false,
             is_impatient: self.is_true("impatient"),
             reply: None,
-            is_kept: self.is_true("outbox"),
+            uses_outbox: self.is_true("outbox"),
         }
     }
 

@@ -200,7 +200,7 @@ impl RoomLink {
         if let Some(cursor) = &mut self.cursor
             && let Some(position) = position
         {
-            cursor.take(position, Timestamp::from_ms(broker.wall_ms));
+            cursor.apply_step(position, Timestamp::from_ms(broker.wall_ms));
             self.has_cursor_advanced = true;
         }
     }

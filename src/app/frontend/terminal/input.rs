@@ -83,7 +83,7 @@ impl Input {
     /// has it. A message from standard input instead fails at once if no other member is there.
     pub(super) fn with_send_mode(&self, command: Command) -> Command {
         if features::OUTBOX.is_built && matches!(self.source, Source::Editor(_)) {
-            command.kept()
+            command.via_outbox()
         } else {
             command
         }

@@ -49,8 +49,7 @@ impl Occasion {
             Command::Invite { .. } => Some(Occasion::Invite(
                 answer_context.copy_for_resend().into_user_command().ok().map(Box::new),
             )),
-            // `has_mark`: the invitation says that the inviting node can be found in the DHT.
-            Command::Accept(invitation) if invitation.has_mark() => Some(Occasion::Join),
+            Command::Accept(invitation) if invitation.has_mainline_inviter() => Some(Occasion::Join),
             Command::Pair(Some(_)) => Some(Occasion::Pair),
             _ => None,
         }

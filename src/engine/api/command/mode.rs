@@ -7,7 +7,7 @@ use crate::base::model::links::LineRef;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SendMode {
     /// Whether the node accepts the messages even if no receiver is online. Members then fetch them later
-    /// from its history. For the outbox, see `is_kept`.
+    /// from its history. For the outbox, see `uses_outbox`.
     pub(crate) is_queued: bool,
     /// For [`Command::SendLines`]: whether to send nothing unless the client's previous `SendLines` has sent all
     /// its messages. This lets a client pipeline commands and still keep their order.
@@ -21,7 +21,7 @@ pub(crate) struct SendMode {
     pub(crate) reply: Option<LineRef>,
     /// Whether the messages wait in the node's outbox until another member has them. This is for text that a
     /// person typed.
-    pub(crate) is_kept: bool,
+    pub(crate) uses_outbox: bool,
 }
 
 impl SendMode {
@@ -32,10 +32,10 @@ impl SendMode {
 }
 
 impl Command {
-    /// Returns the command with [`SendMode::is_kept`] set.
-    pub(crate) fn kept(self) -> Command {
+    /// Returns the command with [`SendMode::uses_outbox`] set.
+    pub(crate) fn via_outbox(self) -> Command {
         let (command, mode) = self.take_mode();
-        SendMode { is_kept: true, ..mode }.apply(command)
+        SendMode { uses_outbox: true, ..mode }.apply(command)
     }
 
     /// The inverse of [`SendMode::apply`].

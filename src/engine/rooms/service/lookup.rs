@@ -67,7 +67,7 @@ pub(super) fn on_lookup(room: &Room, mut lookup: Box<Lookup>, found: &Found, sha
 
 /// Searches a page. Returns whether the lookup is answered.
 fn search_page(room: &Room, lookup: &mut Lookup, found: &Found, shared: &Shared) -> bool {
-    let ReviseRequest { name: selector, action, .. } = &lookup.request;
+    let ReviseRequest { selector, action, .. } = &lookup.request;
     for entry in &found.entries {
         lookup.before = entry.page_key();
         let Some(data) = &entry.data else { continue };

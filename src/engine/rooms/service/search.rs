@@ -65,7 +65,7 @@ pub(super) fn scan_page(
             lines.truncate(lines.len().saturating_sub(next.lines as usize));
             while let Some(line) = lines.pop() {
                 // `take` adds the line to the hits if it matches, and returns `false` if it does not fit.
-                if !search.take(line) {
+                if !search.add_if_match(line) {
                     return Some(next);
                 }
                 next.lines += 1;

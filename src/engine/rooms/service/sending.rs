@@ -137,7 +137,7 @@ impl Sending {
         }
         // `is_kept` marks text that a person has typed. The outbox keeps it until another member has it.
         if features::OUTBOX.is_built
-            && mode.is_kept
+            && mode.uses_outbox
             && refusal.is_none()
             && may_use_outbox(&room, &lines, shared)
         {

@@ -124,7 +124,7 @@ impl MqttFiles {
 
     /// Passes the content of `new`, which a reload has read, to the server. For each file that has changed,
     /// adds the name of its option, such as `mqtt-acl`, to `changed`.
-    pub(crate) fn follow(&mut self, new: &MqttFiles, changed: &mut Vec<String>) {
+    pub(crate) fn adopt_reloaded(&mut self, new: &MqttFiles, changed: &mut Vec<String>) {
         for file @ (option, _) in &new.hashes {
             if !self.hashes.contains(file) && !changed.iter().any(|other| other == option) {
                 changed.push((*option).into());

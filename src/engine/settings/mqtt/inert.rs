@@ -17,5 +17,5 @@ impl MqttFiles {
     }
 
     /// Would pass the files that a reload has read to the server.
-    pub(crate) fn follow(&mut self, _: &MqttFiles, _: &mut Vec<String>) {}
+    pub(crate) fn adopt_reloaded(&mut self, _: &MqttFiles, _: &mut Vec<String>) {}
 }

@@ -71,8 +71,8 @@ impl Sending {
             Err(refusal) => return reply(&answer, Err(refusal)),
         };
         self.drop_correction(found.line(), shared);
-        // `is_kept` asks that the correction wait in the outbox until another member has it.
-        if mode.is_kept && self.outbox.get().is_some() && shared.check_queue(&found.room).is_ok() {
+        // The correction waits in the outbox until another member has it.
+        if mode.uses_outbox && self.outbox.get().is_some() && shared.check_queue(&found.room).is_ok() {
             let mut line =
                 Line::new(Some(client), shared.clocks.time().ms(), Content::Action(correction_text));
             line.corrects = Some(found.line());
@@ -158,7 +158,7 @@ impl Sending {
     ) -> Option<()> {
         let room = shared.membership.resolve_room(request.room.clone()).ok()?;
         let outbox = self.outbox.get()?;
-        let fits = |line: &Line| request.name.fits_text(line.content.text().0);
+        let fits = |line: &Line| request.selector.fits_text(line.content.text().0);
         let mut lines = outbox.trays.iter().filter(|tray| tray.to.room == room).flat_map(|tray| &tray.lines);
         let line = lines.rfind(|line| line.envelope().is_none() && line.corrects.is_none() && fits(line))?;
         let id = line.id;
