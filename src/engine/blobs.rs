@@ -345,7 +345,7 @@ impl Blobs {
         self.keeper_offers.retain(|offers| offers.keeper != *peer);
         self.shunned.retain(|(other, _)| other != peer);
         for entry in &mut self.cache.entries {
-            if view.rooms.membership().subscription(&entry.room) == Some(topic) {
+            if view.rooms.membership().topic_of(&entry.room) == Some(topic) {
                 self.due = Some(view.now);
                 let has_searched_in_vain = entry.search.round > 0;
                 let is_wanted = has_searched_in_vain && (entry.is_important() || entry.is_young(view));
@@ -426,7 +426,7 @@ impl View<'_> {
     /// Returns the connected peers that have subscribed to a room: members, keepers, and strangers whose
     /// proof of access will fail.
     fn neighbours(&self, room: &Room) -> Vec<PeerId> {
-        let topic = self.rooms.membership().subscription(room);
+        let topic = self.rooms.membership().topic_of(room);
         topic.into_iter().flat_map(|topic| self.mesh.subscribers(topic).copied()).collect()
     }
 }

@@ -335,17 +335,16 @@ impl Leaves {
                                    'warren approve' those that you trust";
         const LOST_HUB: &str =
             "this leaf has lost its file 'hub', so its lines stay queued; join with an invitation of its hub";
-        // A *crossing* is a record in the history of how far messages were exchanged with one leaf, or with
-        // the hub.
-        let mut all = rooms.membership().room_names().iter().filter_map(|room| rooms.log().crossings(room));
-        all.find_map(|crossings| {
-            if crossings.has_leaves() {
+        // The history records the progress of the link to each leaf, or to the hub.
+        let mut all = rooms.membership().room_names().iter().filter_map(|room| rooms.log().leaf_links(room));
+        all.find_map(|leaf_links| {
+            if leaf_links.has_leaves() {
                 // A file that exists but cannot be read is not lost.
                 let is_lost = self.hub.registry.leaves.is_empty() && self.hub.check_file().is_ok();
                 return is_lost.then_some(LOST_LEAVES);
             }
             let is_lost = self.leaf.hub().is_none() && self.leaf.file().obstacle().is_none();
-            (!crossings.all.is_empty() && is_lost).then_some(LOST_HUB)
+            (!leaf_links.links.is_empty() && is_lost).then_some(LOST_HUB)
         })
     }
 

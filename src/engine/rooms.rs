@@ -33,7 +33,7 @@ mod weak_key;
 pub(crate) use self::service::large::{Claim, Reference, Referrer};
 pub use self::service::{Context, RoomEvent, Rooms, StreamResult};
 pub(crate) use self::{
-    history::ledger::crossings::LinkProgress,
+    history::ledger::link_progress::LinkProgress,
     service::{
         Arrival, AwaitedFile, Outcome, Progress,
         bridge::{Bridge, BridgedLine, FarEnd, Read},

@@ -16,7 +16,7 @@ pub(crate) struct Dating {
     pub(crate) is_exact: bool,
     /// Whether the message's displayed time is trusted: two clocks have agreed on it, or nothing else
     /// indicates the age.
-    pub(crate) is_dated: bool,
+    pub(crate) is_shown_time_trusted: bool,
 }
 
 /// The longest time that is counted: 35,000 years, so that sums cannot overflow.

@@ -139,6 +139,6 @@ impl Rooms {
     /// Returns the gossip topic of a room, or `None` if the node is not in the room, or the room is private
     /// and cannot be read yet.
     pub fn subscription(&self, room: &Room) -> Option<TopicId> {
-        self.membership().subscription(room)
+        self.membership().topic_of(room)
     }
 }

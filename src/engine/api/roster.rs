@@ -210,7 +210,7 @@ pub(crate) enum RosterCommand {
     /// Enrol a waiting device as a leaf. Only a forced approval replaces a leaf that is online.
     Approve {
         /// The name or the peer ID of the waiting device.
-        board: PeerName,
+        device: PeerName,
         is_forced: bool,
     },
     /// Remove a leaf, and leave its invitation open.

@@ -201,7 +201,7 @@ impl StartPoint {
                 // By its timestamp, the line precedes what the reader has read. It can be unread only if the
                 // author's clock has been set back since.
                 let is_set_back = self.author_time(end.time, written).ahead(CLOCK_SET_BACK) < read.time;
-                let has_usable_age = written.is_exact || !written.is_dated;
+                let has_usable_age = written.is_exact || !written.is_shown_time_trusted;
                 is_set_back && (may_be_new || (has_usable_age && self.is_since_start(line)))
             }
             (_, None) => {
@@ -242,8 +242,9 @@ impl StartPoint {
         let start = self.beginning.start;
         let shown = Timestamp::from_ms(*shown_ms);
         // The line's age counts if it is exact. An inexact age counts only if the line's displayed time is
-        // not trusted (`is_dated`), and either the reader has resumed or that time is implausible.
-        let may_use_inexact_age = !written.is_dated && (self.is_resumed || !shown.is_plausible());
+        // not trusted, and either the reader has resumed or that time is implausible.
+        let may_use_inexact_age =
+            !written.is_shown_time_trusted && (self.is_resumed || !shown.is_plausible());
         let has_usable_age = written.is_exact || may_use_inexact_age;
         // If the start is still in the future by the author's clock, that clock cannot show what preceded it.
         let is_author_clock_behind =

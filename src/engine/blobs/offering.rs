@@ -150,7 +150,7 @@ impl Blobs {
                 confirmation.due = now + limits::BODY_LOOK;
                 // Only peers that stay or read are asked. Another publisher may have the same body, but will
                 // leave with it.
-                let topic = view.rooms.membership().subscription(&confirmation.room);
+                let topic = view.rooms.membership().topic_of(&confirmation.room);
                 let mut peers: Vec<PeerId> =
                     topic.into_iter().flat_map(|topic| view.mesh.receivers(topic).copied()).collect();
                 fastrand::shuffle(&mut peers);

@@ -132,8 +132,8 @@ pub(super) fn sign_with_header(
     at: (Timestamp, &Header),
     text: String,
 ) -> Option<Vec<u8>> {
-    // `seal_at` only signs. The encryption for a mailbox is in `Card::deposit`.
-    envelope::seal_at(key, &to.to_base58().parse().ok()?, nick, at, &Body::Letter(text)).ok()
+    // `seal_with_header` only signs. The encryption for a mailbox is in `Card::deposit`.
+    envelope::seal_with_header(key, &to.to_base58().parse().ok()?, nick, at, &Body::Letter(text)).ok()
 }
 
 /// Returns the envelope of a letter, if its author signed it for this recipient.

@@ -53,9 +53,8 @@ pub(crate) struct Hub {
     pub(super) registry: Registry,
     /// This node's key, from which the seeds of invitations are derived.
     key: Keypair,
-    /// The IDs of the ledgers that already have a crossing for every leaf of their room. A room's *ledger*
-    /// records which messages have arrived, and is stored with the history. A *crossing* in it records how
-    /// far messages have been exchanged with one leaf.
+    /// The IDs of the ledgers that already have a `LinkProgress` for every leaf of their room. A room's
+    /// *ledger* records which messages have arrived, and is stored with the history.
     prepared_ledgers: Vec<u64>,
     faults: FaultList,
 }
@@ -104,9 +103,9 @@ impl Hub {
         }
     }
 
-    /// Opens a crossing for every leaf whenever a ledger has been loaded, so that commands are queued for the
-    /// leaf. The file of leaves and the history are written separately, so after a crash the history may lack
-    /// a leaf that was just approved, or have its former name.
+    /// Creates a `LinkProgress` for every leaf whenever a ledger has been loaded, so that commands are queued
+    /// for the leaf. The file of leaves and the history are written separately, so after a crash the history
+    /// may lack a leaf that was just approved, or have its former name.
     pub(super) fn prepare_ledgers(&mut self, rooms: &mut Rooms) {
         let ledgers = rooms.membership().room_names().iter().filter_map(|room| rooms.log().ledger_id(room));
         if !self.is_used() || !rooms.log().has_disk() {
@@ -330,9 +329,11 @@ impl Hub {
 
     /// Returns the commands that a leaf's removal would drop.
     fn waiting_commands(peer: &PeerId, room: &Room, rooms: &Rooms) -> DroppedCommands {
-        let crossing = rooms.log().crossings(room).and_then(|all| all.get(author_of(peer)));
-        // `due` is set while messages are queued for the leaf.
-        match crossing.filter(|crossing| crossing.due.is_some()).map(|crossing| crossing.commands) {
+        let progress = rooms.log().leaf_links(room).and_then(|links| links.get(author_of(peer)));
+        match progress
+            .filter(|progress| progress.first_unacknowledged_command.is_some())
+            .map(|progress| progress.commands)
+        {
             None => DroppedCommands::None,
             // Only retained messages are queued, or commands from version 0.5, which did not count them.
             Some(0) => DroppedCommands::Unknown,
@@ -374,7 +375,7 @@ impl Hub {
         links.close(&leaf.peer);
         let mut bridge = rooms.bridge();
         let dropped_commands = match bridge.as_mut().and_then(|bridge| bridge.open(&far_end)) {
-            Some(crossing) if crossing.has_dropped_commands => DroppedCommands::Unknown,
+            Some(progress) if progress.has_dropped_commands => DroppedCommands::Unknown,
             _ => DroppedCommands::None,
         };
         Ok(Renaming { is_changed, dropped_commands })
@@ -453,9 +454,9 @@ impl Hub {
         // Count the approval as a contact. Otherwise the leaf would be overdue until its next call.
         let now = unix_seconds(rooms);
         if let Some(mut bridge) = rooms.bridge()
-            && let Some(crossing) = bridge.open_in_advance(&far_end)
+            && let Some(progress) = bridge.open_in_advance(&far_end)
         {
-            crossing.seen = now;
+            progress.last_contact_secs = now;
         }
         // A leaf that is only replaced gives no reason to close its invitation.
         let keeps_invitation = true;
@@ -475,14 +476,15 @@ impl Hub {
         links: &Links,
     ) -> Fleet {
         let fleet = rooms.membership().meeting_point(room);
-        let crossings = rooms.log().crossings(room);
+        let leaf_links = rooms.log().leaf_links(room);
         // The subject, and the log's offset just after its retained message.
         let retained = subject.and_then(|subject| {
             Some((subject, rooms.log().history().retained_value(room, subject.hash())?.offsets().end))
         });
         let hub_faults = self.faults.active(Instant::now());
         let device = |peer: &PeerId, enrolment: &Enrolment, state| {
-            let crossing = crossings.and_then(|all| all.get(author_of(peer))).cloned().unwrap_or_default();
+            let progress =
+                leaf_links.and_then(|links| links.get(author_of(peer))).cloned().unwrap_or_default();
             let retained_for_leaf = retained.filter(|(subject, _)| {
                 FarEnd::leaf(room.clone(), 0, enrolment.name.as_str()).is_for_leaf(subject.as_str())
             });
@@ -493,12 +495,12 @@ impl Hub {
                 state,
                 version: enrolment.version.clone(),
                 is_online: links.has(peer),
-                last_seen: if links.has(peer) { unix_seconds(rooms) } else { crossing.seen },
-                backlog: crossing.backlog,
-                awaits_commands: crossing.due.is_some(),
+                last_seen: if links.has(peer) { unix_seconds(rooms) } else { progress.last_contact_secs },
+                backlog: progress.backlog,
+                awaits_commands: progress.first_unacknowledged_command.is_some(),
                 // `missed` has the end offsets of the large payloads that the leaf did not get.
                 has_value: retained_for_leaf
-                    .map(|(_, end)| crossing.acknowledged_offset >= end && !crossing.missed.contains(&end)),
+                    .map(|(_, end)| progress.acknowledged_offset >= end && !progress.missed.contains(&end)),
                 reason: match state {
                     LeafState::Waiting => self.registry.applicant(peer).map(|waiting| waiting.reason.clone()),
                     _ => None,

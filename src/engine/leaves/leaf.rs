@@ -218,7 +218,7 @@ impl Leaf {
         }));
         // The offset up to which the hub has acknowledged this leaf's messages.
         let hub_acknowledged =
-            rooms.bridge()?.open(far_end).map_or(0, |crossing| crossing.acknowledged_offset);
+            rooms.bridge()?.open(far_end).map_or(0, |progress| progress.acknowledged_offset);
         self.confirmations.retain_mut(|Confirmation { end, acknowledged, deadline, answer }| {
             if hub_acknowledged > *acknowledged {
                 *acknowledged = hub_acknowledged;

@@ -5,8 +5,8 @@
 //!
 //! A link reads messages (*lines* in the code) from the room's log, in which each has an *offset*, and sends
 //! them in frames as far as its window allows. It buffers received messages until `Links` stores them in one
-//! batch, a *round*, and then acknowledges them. The state that outlasts a stream is the *crossing*, which
-//! the rooms' [`Bridge`] stores with the history.
+//! batch, a *round*, and then acknowledges them. The state that outlasts a stream is the `LinkProgress`,
+//! which the rooms' [`Bridge`] stores with the history.
 //!
 //! `far_end.is_hub()` describes the other end, so it is true at a leaf and false at a hub.
 
@@ -104,8 +104,8 @@ struct InFlight {
     end: u64,
     /// The bytes that the message counts against the window.
     cost: u32,
-    /// Whether it is a command with a QoS above 0. Those wait for the leaf and count in the crossing's
-    /// `commands`, but a device that replaces the leaf would not get them.
+    /// Whether it is a command with a QoS above 0. Those wait for the leaf and count in
+    /// `LinkProgress::commands`, but a device that replaces the leaf would not get them.
     is_queued_command: bool,
 }
 
@@ -282,24 +282,24 @@ impl Link {
     ) -> Option<()> {
         let now = bridge.steady();
         let time_ms = bridge.time_ms();
-        let crossing = bridge.crossing(&self.far_end)?;
-        crossing.backlog = frame.backlog;
+        let progress = bridge.link_progress(&self.far_end)?;
+        progress.backlog = frame.backlog;
         // The frame acknowledges that many of the oldest messages in flight.
         if let Some(last_acknowledged) = (frame.acknowledged_count as usize).checked_sub(1) {
             if !self.far_end.is_hub() {
-                crossing.missed = frame.missed;
-                crossing.missed.truncate(limits::MISSED_PAYLOADS);
-                self.receiving.missed.clone_from(&crossing.missed);
+                progress.missed = frame.missed;
+                progress.missed.truncate(limits::MISSED_PAYLOADS);
+                self.receiving.missed.clone_from(&progress.missed);
             }
             let end = self.sending.in_flight.get(last_acknowledged)?.end;
-            crossing.on_gap_stored();
+            progress.on_gap_stored();
             let commands = self
                 .sending
                 .in_flight
                 .drain(..=last_acknowledged)
                 .filter(|line| line.is_queued_command)
                 .count();
-            crossing.commands = crossing.commands.saturating_sub(commands as u32);
+            progress.commands = progress.commands.saturating_sub(commands as u32);
             // Record that the far end has acknowledged this node's log up to `end`.
             bridge.record_stored_up_to(&self.far_end, end);
         }
@@ -338,8 +338,8 @@ impl Link {
         {
             let end = bridge.skip_commands(&self.far_end, self.sending.offset, COMMANDS_PER_PROBE);
             handover.release(end);
-            let crossing = bridge.crossing(&self.far_end)?;
-            crossing.maybe_delivered_offset = crossing.maybe_delivered_offset.max(end);
+            let progress = bridge.link_progress(&self.far_end)?;
+            progress.maybe_delivered_offset = progress.maybe_delivered_offset.max(end);
             // The hub must still know after a crash that it has released these commands. So the link sends
             // nothing until a commit has stored that.
             self.sending.awaits_commit = true;
@@ -433,9 +433,9 @@ impl Link {
             // read.
             bridge.record_stored_up_to(far_end, sending.offset);
             if sending.rename_search_range.take_if(|offsets| offsets.is_empty()).is_some()
-                && let Some(crossing) = bridge.crossing(far_end)
+                && let Some(progress) = bridge.link_progress(far_end)
             {
-                crossing.is_renamed = false;
+                progress.is_renamed = false;
             }
         }
         // A leaf answers a probe, and a hub begins one.
@@ -451,9 +451,9 @@ impl Link {
         if receiving.acknowledgement_due.take_if(|due| *due <= now || receiving.is_urgent).is_some() {
             frame.acknowledged_count = mem::take(&mut receiving.unacknowledged_count);
             if far_end.is_hub()
-                && let Some(crossing) = bridge.crossing(far_end)
+                && let Some(progress) = bridge.link_progress(far_end)
             {
-                frame.missed.clone_from(&crossing.missed);
+                frame.missed.clone_from(&progress.missed);
             }
         }
         if receiving.staged_count == 0 && receiving.lines.is_empty() {
@@ -486,8 +486,8 @@ impl Link {
     /// Records the present time as the latest contact with the far end.
     pub(super) fn note_contact(&self, bridge: &mut Bridge<'_>) {
         let seconds = (bridge.time_ms() / 1000) as u32;
-        if let Some(crossing) = bridge.crossing(&self.far_end) {
-            crossing.seen = seconds;
+        if let Some(progress) = bridge.link_progress(&self.far_end) {
+            progress.last_contact_secs = seconds;
         }
     }
 
@@ -524,7 +524,7 @@ impl Link {
             sending.read_at = bridge.steady();
             if let Some(offsets) = sending.rename_search_range.as_mut().filter(|offsets| !offsets.is_empty())
             {
-                let next = bridge.read_own_values(far_end, offsets.clone(), &mut sending.unsent);
+                let next = bridge.read_values_for_leaf_alone(far_end, offsets.clone(), &mut sending.unsent);
                 offsets.start = next.unwrap_or(offsets.end);
                 // The leaf's mark must not move back, or it would get the retained messages under `all/`
                 // again.

@@ -190,9 +190,9 @@ impl Links {
             log,
             stored_log: mark.log,
             stored_offset: mark.offset,
-            stored_gaps: bridge.crossing(far_end)?.stored_gaps,
+            stored_gaps: bridge.link_progress(far_end)?.stored_gaps,
             name: far_end.name.clone(),
-            missed: bridge.crossing(far_end)?.missed.clone(),
+            missed: bridge.link_progress(far_end)?.missed.clone(),
             clock_ms: (!far_end.is_hub()).then(|| bridge.steady()),
             ..Greeting::default()
         };
@@ -208,27 +208,26 @@ impl Links {
         bridge: &mut Bridge<'_>,
     ) -> Option<LinkOutput> {
         let log = bridge.ledger(&far_end.room)?.id;
-        // The *crossing* is the stored record of how far messages have been exchanged with this far end.
-        let crossing = bridge.crossing(&far_end)?;
+        let progress = bridge.link_progress(&far_end)?;
         if far_end.is_hub() {
-            crossing.set_hub(author_of(&peer));
+            progress.set_hub(author_of(&peer));
         }
-        crossing.on_linked(greeting.stored(), greeting.stored_gaps, log);
-        let LinkProgress { is_renamed, stored_gaps, .. } = *crossing;
+        progress.on_linked(greeting.stored(), greeting.stored_gaps, log);
+        let LinkProgress { is_renamed, stored_gaps, .. } = *progress;
         // The log ID 0 means that there is no mark yet.
-        if crossing.received().log == 0 {
-            crossing.set_received(Mark { log: greeting.log, offset: 0 });
+        if progress.received().log == 0 {
+            progress.set_received(Mark { log: greeting.log, offset: 0 });
         }
         if !far_end.is_hub() {
-            crossing.missed = greeting.missed.iter().take(limits::MISSED_PAYLOADS).copied().collect();
+            progress.missed = greeting.missed.iter().take(limits::MISSED_PAYLOADS).copied().collect();
         }
-        let missed = crossing.missed.clone();
+        let missed = progress.missed.clone();
         // The large payloads that the leaf has missed, and that the hub can send again.
         let resendable = bridge.missed_values(&far_end, &missed, greeting.max_payload_bytes);
         // Set if messages for the far end may have been lost, for example in a crash or by a restore. The far
         // end is then owed a *gap*, a placeholder for those messages.
         let gap = bridge.owed_gap(&far_end, greeting.stored());
-        let begins_with_gap = bridge.crossing(&far_end)?.report_gap(gap, greeting.stored_gaps);
+        let begins_with_gap = bridge.link_progress(&far_end)?.report_gap(gap, greeting.stored_gaps);
         let (output, frames) = async_channel::unbounded();
         let mut offset = bridge.resume_offset(&far_end, greeting.stored())?;
         let room = far_end.room.clone();
@@ -376,7 +375,8 @@ impl Links {
                 self.unrecorded.insert(*peer);
             }
         }
-        self.recording = room.map(|room| Recording { result: bridge.store(room), links, began_at: now });
+        self.recording =
+            room.map(|room| Recording { result: bridge.commit_ledger(room), links, began_at: now });
     }
 
     /// Allows the links of a commit to send once it has finished. They may also send if it has failed, so
@@ -505,7 +505,7 @@ fn limit_retained(lines: &mut [Arrival], far_end: &FarEnd, bridge: &mut Bridge<'
     let mut retained = None;
     // Once loaded, `retained` has the subject's hash and the size of each retained message of this leaf.
     for (line, _) in lines.iter_mut().filter(|(line, _)| line.is_retained) {
-        let retained = retained.get_or_insert_with(|| bridge.retained_of(far_end));
+        let retained = retained.get_or_insert_with(|| bridge.retained_value_sizes(far_end));
         let subject = line.subject.parse().map_or(0, |subject: Subject| subject.hash());
         let size = if line.bytes.is_empty() { 0 } else { line.bytes.len() + line.properties.len() };
         let others = retained.iter().filter(|(other, bytes)| *other != subject && *bytes > 0);

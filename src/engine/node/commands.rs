@@ -141,7 +141,12 @@ impl Node {
             Command::ConfirmQueued(room) => {
                 // Checks that the node still has all messages that the client has queued, and their large
                 // payloads.
-                return self.rooms.check_input(&room, client, &|id| self.large_values.has(&room, id), answer);
+                return self.rooms.check_queued_lines_kept(
+                    &room,
+                    client,
+                    &|id| self.large_values.has(&room, id),
+                    answer,
+                );
             }
             Command::Confirm { room, lines } => {
                 // This first waits for peers to fetch any large payloads, and then confirms the messages.

@@ -121,8 +121,8 @@ impl<'a> Connectivity<'a> {
         self.connections.bootstraps.named(now).chain(relays.named(now)).chain(stun).collect()
     }
 
-    /// Whether this node relies on a named host. It does not rely on a member that has invited it (one of the
-    /// `friends`), since members may be offline.
+    /// Whether this node relies on a named host. It does not rely on a member that has invited it, since
+    /// members may be offline.
     pub(super) fn relies_on(&self, host: &NamedHost) -> bool {
         !host.addr.parse().is_ok_and(|addr| self.connections.bootstraps.from_invitations.contains(&addr))
     }

@@ -168,13 +168,13 @@ impl<'a> DeviceView<'a> {
         if !leaf_room.is_linked {
             device.is_relayed = None;
         }
-        // A *crossing* records how far this node has exchanged messages over one link, and when it has last
-        // seen the other end. A leaf has only one, for its hub.
-        let crossing =
-            self.rooms.log().crossings(&leaf_room.room).and_then(|crossings| crossings.all.first());
+        // A leaf has only one link, to its hub.
+        let progress =
+            self.rooms.log().leaf_links(&leaf_room.room).and_then(|leaf_links| leaf_links.links.first());
         // A time of 0 means that the hub was never seen.
-        let last_crossing_time = crossing.map(|crossing| crossing.seen).filter(|seconds| *seconds > 0);
-        device.last_seen = device.last_seen.or(last_crossing_time);
+        let last_contact_secs =
+            progress.map(|progress| progress.last_contact_secs).filter(|seconds| *seconds > 0);
+        device.last_seen = device.last_seen.or(last_contact_secs);
         Some(device)
     }
 
@@ -291,13 +291,14 @@ impl<'a> DeviceView<'a> {
     /// Explains why no leaf receives the messages of a subject. Returns `None` if one does, or if this node
     /// is no hub in the room.
     pub(super) fn why_no_leaf(&self, room: &Room, subject: &Subject) -> Option<NoLeaf> {
-        let crossings = self.rooms.log().crossings(room);
-        if !features::LEAVES.is_built || crossings.is_some_and(|all| all.has_leaf_for(subject.as_str())) {
+        let leaf_links = self.rooms.log().leaf_links(room);
+        if !features::LEAVES.is_built || leaf_links.is_some_and(|links| links.has_leaf_for(subject.as_str()))
+        {
             return None;
         }
         // A subject under `to/NAME/` is addressed to the leaf of that name.
         let Some((leaf::TO, name)) = leaf::scope(subject.as_str()).split_once('/') else {
-            return crossings?.has_leaves().then_some(NoLeaf::OtherSubject);
+            return leaf_links?.has_leaves().then_some(NoLeaf::OtherSubject);
         };
         let mut leaves = self.leaves.all(self.rooms);
         leaves.retain(|leaf| leaf.room == room);

@@ -353,7 +353,7 @@ impl Network for KademliaIo<'_> {
         let exchange = async move { wire::exchange(&mut open.await?, frame, wanted).await };
         self.protocol.spawn(io_timeout(limits::DHT_QUERY_TIMEOUT, exchange).map(move |result| {
             let answer = result.and_then(|answer| {
-                // An announcement (`is_record`) has no answer but the end of the stream. For any other
+                // An announcement has no answer but the end of the stream. For any other
                 // request, that end is an error.
                 match answer {
                     Some(message) => Ok(message),

@@ -168,7 +168,7 @@ fn advice_on_closed_room(rooms: &Rooms) -> Option<String> {
         return None;
     }
     let membership = rooms.membership();
-    let is_closed = |room| membership.subscription(room).is_none() && membership.leaf(room).is_none();
+    let is_closed = |room| membership.topic_of(room).is_none() && membership.leaf(room).is_none();
     let room = membership.room_names().iter().find(|room| is_closed(room))?;
     Some(format!("room '{room}' opens when this node reaches a member: check that one is online"))
 }

@@ -415,7 +415,7 @@ impl Node {
             self.connections.on_room(event, &self.rooms, &mut self.swarm, now);
         }
         // The member list of a private room may have changed.
-        if self.rooms.membership_mut().take_list_change() {
+        if self.rooms.membership_mut().take_roster_changed() {
             self.tunnels.with(|tunnels| tunnels.review(&self.rooms));
             self.drop_mail_for_removed();
             relaying::update_members(&self.rooms, &mut self.swarm);

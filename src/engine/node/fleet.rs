@@ -146,10 +146,14 @@ impl Node {
             return self.in_rooms(|rooms, cx| rooms.join_or_create_private(room, cx));
         }
         match self.become_leaf(invitation) {
-            // The leaf has lost the file that recorded its move: its history has crossings, the records of
-            // messages exchanged with a hub. It must not return to the old hub.
+            // The leaf has lost the file that recorded its move: its history records a link to a hub. It must
+            // not return to the old hub.
             Err(Refusal::Contact(_))
-                if self.rooms.log().crossings(room).is_some_and(|crossings| !crossings.all.is_empty()) =>
+                if self
+                    .rooms
+                    .log()
+                    .leaf_links(room)
+                    .is_some_and(|leaf_links| !leaf_links.links.is_empty()) =>
             {
                 Ok(())
             }
@@ -196,12 +200,12 @@ impl Node {
         let is_adopted = membership.knows_private_room(room) && !leaves.leaf.is_in(room);
         self.in_rooms(|rooms, cx| rooms.join_or_create_private(room, cx))?;
         // The hub must not get the messages of a room that this node had for itself: one that has messages,
-        // and no crossings, the records of exchanges with a hub.
+        // and no record of a link to a hub.
         if is_adopted
             && let Some(bridge) = self.rooms.bridge()
             && let Some(ledger) = bridge.ledger(room)
             && ledger.counts.length > 0
-            && ledger.crossings.all.is_empty()
+            && ledger.leaf_links.links.is_empty()
         {
             return Err(Refusal::NameTaken(room.clone()));
         }

@@ -132,7 +132,7 @@ impl Node {
     /// Joins a room of the configuration. If its invitation is refused, the room is kept as a closed room and
     /// the node runs anyway.
     fn join_configured(&mut self, room: &Room, config: &Config) -> Result<(), Refusal> {
-        // `friends` are the members that have invited this node. They may be offline without that being
+        // The members that have invited this node may be offline without that being
         // reported as a problem. That does not hold if this node is a *leaf*, a device that reaches its room
         // only through one member, its *hub*.
         if config.secrets.iter().all(|(_, secret)| !secret.is_leaf) {

@@ -137,8 +137,8 @@ impl Readiness {
             let is_guest = membership.private().get(room).is_some_and(|access| access.awaits_listing());
             let is_alone = membership.receiving_neighbours(room) == 0;
             let is_first_member = is_alone && may_be_first && !is_guest;
-            let is_admitted = membership.subscription(room).is_some()
-                && membership.exclusion(room, rooms.clocks()).is_none();
+            let is_admitted =
+                membership.topic_of(room).is_some() && membership.exclusion(room, rooms.clocks()).is_none();
             let why = if !is_admitted {
                 "is not admitted to"
             } else if self.was_ready || is_first_member {

@@ -21,7 +21,7 @@ pub(super) fn answer(node: &Node, request: SnapshotRequest) {
 fn snapshot(node: &Node) -> Snapshot {
     let mesh = &node.swarm.behaviour().mesh;
     let received =
-        |room: &Room| node.rooms.membership().subscription(room).map_or((0, 0), |topic| mesh.received(topic));
+        |room: &Room| node.rooms.membership().topic_of(room).map_or((0, 0), |topic| mesh.received(topic));
     let room_snapshot = |RoomInfo { room, members, mesh, .. }: RoomInfo| RoomSnapshot {
         counts: node.api.metrics.room(&room, received(&room)),
         members: members.len() as u64,

@@ -97,7 +97,7 @@ impl Connections {
             return self.expected.end_wait();
         }
         let lost: Vec<PeerId> = self.expected.with_reason(ExpectedBecause::LostConnection, now).collect();
-        for (room, peer) in private.key_holders(&lost) {
+        for (room, peer) in private.peers_to_ask_for_keys(&lost) {
             if peer != self.local && !self.table.has(&peer) && self.expected.try_hurry(peer, now) {
                 self.bootstraps.end_back_off(&peer, now);
                 self.book.end_back_off(peer, now);

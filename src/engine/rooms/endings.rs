@@ -100,11 +100,11 @@ impl Endings {
         Endings { file, runs }
     }
 
-    /// Handles the opening of the history on disk. If the history `is_cut`, it no longer shows how many
-    /// lines a crashed run had. A later start could not tell that any more, so all runs lose their flag
+    /// Handles the opening of the history on disk. If the history `has_lost_commits`, it no longer shows how
+    /// many lines a crashed run had. A later start could not tell that any more, so all runs lose their flag
     /// `STORED` in the file.
-    pub(super) fn on_history_opened(&mut self, is_cut: bool, now: Steady) {
-        if is_cut {
+    pub(super) fn on_history_opened(&mut self, has_lost_commits: bool, now: Steady) {
+        if has_lost_commits {
             for ending in &mut self.runs {
                 ending.flags &= !STORED;
             }
@@ -178,7 +178,7 @@ impl Endings {
         if is_stored {
             flags |= STORED;
         }
-        if post.written.is_dated {
+        if post.written.is_shown_time_trusted {
             flags |= DATED;
         }
         let began = post.written.at;
@@ -250,12 +250,17 @@ pub(super) fn goodbyes(post: &Post, mut endings: &[u8]) -> Vec<Post> {
         && let Some([run, lines, flags, age]) = varints(&mut endings)
     {
         let began = Timestamp::from_bits(run);
-        let is_dated = flags & DATED != 0 && post.written.is_dated;
+        let is_shown_time_trusted = flags & DATED != 0 && post.written.is_shown_time_trusted;
         // `age` leaves out the time for which the author was off. If the author's clock was confirmed both
         // then and now, the difference of its readings includes that time, so the greater age is used.
-        let wall_age_ms = if is_dated { post.time.shown_ms(post.lead).saturating_sub(began.ms()) } else { 0 };
+        let wall_age_ms =
+            if is_shown_time_trusted { post.time.shown_ms(post.lead).saturating_sub(began.ms()) } else { 0 };
         goodbyes.push(Post {
-            written: Dating { at: time_of(age.max(wall_age_ms), post.written.at), is_exact: false, is_dated },
+            written: Dating {
+                at: time_of(age.max(wall_age_ms), post.written.at),
+                is_exact: false,
+                is_shown_time_trusted,
+            },
             is_goodbye: true,
             is_cut: flags & CUT != 0,
             ..Post::head(post.author, post.nick.clone(), began, SequenceNumber { run, number: lines as u32 })

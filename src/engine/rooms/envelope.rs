@@ -334,11 +334,11 @@ pub fn seal(
     time: Timestamp,
     body: &Body,
 ) -> Result<Vec<u8>, SigningError> {
-    seal_at(key, room, nick, (time, &Header::default()), body)
+    seal_with_header(key, room, nick, (time, &Header::default()), body)
 }
 
 /// Like [`seal`], but also encodes a header: line numbers, clock data and links.
-pub(crate) fn seal_at(
+pub(crate) fn seal_with_header(
     key: &Keypair,
     room: &Room,
     nick: &Nick,

@@ -91,7 +91,8 @@ fn check(Envelope { room, nick, time, body, .. }: &Envelope, place: SequenceNumb
             assert!(!name.contains(['/', '\0']) && !matches!(&*name, "" | "." | ".."), "{name:?}");
         }
     }
-    let data = envelope::seal_at(&AUTHOR, room, nick, (*time, &place.into()), body).unwrap_or_default();
+    let data =
+        envelope::seal_with_header(&AUTHOR, room, nick, (*time, &place.into()), body).unwrap_or_default();
     match envelope::read(&data) {
         Ok(again) => assert_eq!((again.header().place, &again.trust().body), (place, body)),
         Err(e) => assert!(data.len() > TEXT_BYTES, "{e}"),
@@ -114,7 +115,7 @@ pub(crate) fn samples() -> Vec<Vec<u8>> {
     let bodies = said.into_iter().map(Body::Said).chain([here, Body::Gone]);
     let sealed = (0..).step_by(2).zip(bodies).map(|(number, body)| {
         let place = SequenceNumber { run: (START_MS + 5) << 16, number };
-        envelope::seal_at(
+        envelope::seal_with_header(
             &AUTHOR,
             room,
             nick,
@@ -137,7 +138,7 @@ pub(crate) fn samples() -> Vec<Vec<u8>> {
 /// A reply, its edit and its deletion, each followed by the replacements that it carries.
 fn linked_samples(time: Timestamp) -> Vec<Vec<u8>> {
     let seal = |line: &Envelope, header: &Header| {
-        envelope::seal_at(&AUTHOR, &line.room, &line.nick, (line.time, header), &line.body)
+        envelope::seal_with_header(&AUTHOR, &line.room, &line.nick, (line.time, header), &line.body)
     };
     let first =
         Envelope { author: peer(1), room: parsed("den"), nick: parsed("ada"), time, body: Body::text("hi") };

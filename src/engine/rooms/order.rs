@@ -94,7 +94,7 @@ pub(crate) struct Question {
     /// The missing lines were written after this time.
     pub(crate) from: Timestamp,
     /// Readers wait for the lines written after this time, so those are wanted even if the history is full.
-    pub(crate) needed: Timestamp,
+    pub(crate) needed_after: Timestamp,
 }
 
 impl Order {
@@ -191,13 +191,16 @@ impl Order {
             // The run ended before its first line. `is_cut` would mean that its author crashed, and does not
             // know whether the run had more lines.
             _ if goodbye.place.number == 0 && !goodbye.is_cut => false,
-            Some(run) => run.end == End::Open || run.next < goodbye.place.number,
+            Some(run) => run.end == End::Open || run.next_number < goodbye.place.number,
             // The ledger has forgotten runs from before its `floor`, so this node may have had all lines of
             // this run.
             None if goodbye.written.at < self.ledger.floor(id, 0) => false,
             // In a large room, old runs would push the runs that matter out of the ledger. So once the ledger
             // is half full, a goodbye counts only if this node or a reader would miss lines of its run.
-            None => self.ledger.len() < RUNS / 2 || self.needed(&LineInfo::first_of(goodbye)) < u32::MAX,
+            None => {
+                self.ledger.len() < RUNS / 2
+                    || self.first_needed_number(&LineInfo::first_of(goodbye)) < u32::MAX
+            }
         }
     }
 
@@ -347,7 +350,7 @@ impl Order {
 
     /// Returns the lowest line number of a run that this node or a reader would miss, or `u32::MAX` if there
     /// is none. `first` describes the run's first line.
-    pub(crate) fn needed(&self, first: &LineInfo) -> u32 {
+    pub(crate) fn first_needed_number(&self, first: &LineInfo) -> u32 {
         let author = first.end.author;
         let run = first.end.next.run;
         let follows_heard =
@@ -377,7 +380,7 @@ impl Order {
 
     /// Combines the needs of all waiting authors into one request. Returns `None` if no request is due.
     fn next_question(&self, neighbours: &Neighbours, now: Instant) -> Option<Question> {
-        let mut question = Question { peers: Vec::new(), from: Timestamp::END, needed: Timestamp::END };
+        let mut question = Question { peers: Vec::new(), from: Timestamp::END, needed_after: Timestamp::END };
         let mut authors = Vec::new();
         for sequence in self.sequences.values() {
             let Some((from, is_gap)) = sequence.question(self.is_settled, now) else {
@@ -385,7 +388,7 @@ impl Order {
             };
             question.from = question.from.min(from);
             if is_gap {
-                question.needed = question.needed.min(from);
+                question.needed_after = question.needed_after.min(from);
             }
             authors.push(sequence.author);
         }

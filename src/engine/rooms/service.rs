@@ -237,7 +237,8 @@ impl Rooms {
 
     /// Passes received lines from gossip to the readers:
     ///
-    /// 1. [`Intake::take_gossip`] validates a message, and gives it to the log as a *post*: a validated
+    /// 1. [`Intake::validate_next_gossip`] validates a message, and gives it to the log as a *post*: a
+    /// validated
     ///    message on its way to the readers.
     /// 2. [`RoomLog::push`] puts the post in order, and queues a [`LogEvent::Appended`] for each post that is
     ///    ready.
@@ -245,7 +246,7 @@ impl Rooms {
     fn on_received(&mut self, cx: &mut Context<'_>) {
         // The number of messages is bounded, so that the node also gets to its other events.
         for _ in 0..limits::VALIDATED_PER_TURN {
-            if !self.intake.take_gossip(&mut self.shared, cx) {
+            if !self.intake.validate_next_gossip(&mut self.shared, cx) {
                 break;
             }
             self.route(cx);
@@ -409,8 +410,8 @@ impl Rooms {
 
     /// Completes an exchange whose envelopes have all been validated.
     fn on_validated(&mut self, fetched: &Fetched) {
-        if let Some(has_served) = self.recovery.on_validated(fetched, &mut self.shared) {
-            self.sending.apply_exchange_as_receipt(&fetched.ended, has_served, &self.shared);
+        if let Some(has_sent_all_wanted) = self.recovery.on_validated(fetched, &mut self.shared) {
+            self.sending.apply_exchange_as_receipt(&fetched.ended, has_sent_all_wanted, &self.shared);
         }
     }
 
@@ -506,7 +507,7 @@ impl Rooms {
             self.sending.poll_missing_members(room, &mut self.shared, cx);
             // Republishes the values that this node retained without a neighbour, if older values have
             // displaced them.
-            self.sending.repeat_lone(room, &mut self.shared, cx);
+            self.sending.republish_lone_values(room, &mut self.shared, cx);
         }
         self.sending.poll(now, &mut self.shared, cx);
         self.route(cx);

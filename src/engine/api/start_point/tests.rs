@@ -14,7 +14,7 @@ fn present(log: u64, steady: Steady, error: i64) -> Present {
 
 /// The first line of a run, recovered. Its author's clock was wrong by `error`.
 fn line(at: Steady, error: i64) -> LineInfo {
-    let said = Dating { at, is_exact: true, is_dated: false };
+    let said = Dating { at, is_exact: true, is_shown_time_trusted: false };
     LineInfo::first(4, Timestamp::from_ms((NOON + at + error).max(1) as u64).bits(), said)
 }
 

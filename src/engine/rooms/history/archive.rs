@@ -35,7 +35,7 @@ use super::{
     ledger::{Counts, Ledger},
     limits,
     query::{Found, Query},
-    record::{Extent, Opened, StoredRoom, Tidy, Write},
+    record::{ExpiryContext, Extent, Opened, StoredRoom, Write},
 };
 use crate::base::{
     backoff::Backoff,
@@ -100,7 +100,7 @@ pub(crate) struct Archive<A, W> {
     last_commit_or_failure: Instant,
     /// Messages that arrived before this time are on the disk. A *steady time* is this node's count of the
     /// milliseconds for which it has been running.
-    pub(crate) committed: Steady,
+    pub(crate) committed_until: Steady,
     /// Set from a failure until the next successful commit.
     failure: Option<DiskFailure>,
     /// Whether the thread has found the disk usable again after a failure, so that [`Self::resume`] can
@@ -117,7 +117,7 @@ pub(crate) struct Archive<A, W> {
     /// Whether writes are sent to the thread. After a failure they are sent only during an attempt.
     is_writing: bool,
     /// An unfinished job of expiry, which continues after the next commit.
-    unfinished_tidy: Option<Tidy>,
+    unfinished_tidy: Option<ExpiryContext>,
     /// The callers of the queries that the thread has yet to answer, in order.
     askers: VecDeque<A>,
     /// The results that the caller has yet to fetch with `next_event`.
@@ -197,7 +197,7 @@ impl<A, W> Archive<A, W> {
             waiters: Vec::new(),
             running_commit: None,
             last_commit_or_failure: now,
-            committed: opened.steady,
+            committed_until: opened.steady,
             failure: None,
             can_resume: false,
             other_database: None,
@@ -287,7 +287,7 @@ impl<A, W> Archive<A, W> {
                 self.undeferred_commit_due.get_or_insert(now + COMMIT_DELAY);
                 now + COMMIT_DEFERRED
             } else {
-                now + self.delay()
+                now + self.commit_delay()
             };
             self.schedule_commit(due);
         }
@@ -301,12 +301,12 @@ impl<A, W> Archive<A, W> {
     }
 
     /// Returns how long a change for which nobody waits stays uncommitted.
-    pub(crate) fn delay(&self) -> Duration {
+    pub(crate) fn commit_delay(&self) -> Duration {
         if self.keep.is_lazy { limits::HISTORY_SAVE } else { COMMIT_DELAY }
     }
 
     /// Schedules a commit of a room's ledger for the time `at`, after a change that its counts do not show.
-    pub(crate) fn touch(&mut self, room: &Room, at: Instant) {
+    pub(crate) fn mark_ledger_dirty(&mut self, room: &Room, at: Instant) {
         self.rooms.get_or_insert(room.clone(), RoomWrites::default()).is_ledger_dirty = true;
         self.schedule_commit(at);
     }
@@ -363,7 +363,7 @@ impl<A, W> Archive<A, W> {
     }
 
     /// Starts to remove expired messages.
-    pub(crate) fn tidy(&mut self, tidy: Tidy) {
+    pub(crate) fn tidy(&mut self, tidy: ExpiryContext) {
         self.thread.send(Job::Tidy(tidy));
     }
 
@@ -424,7 +424,7 @@ impl<A, W> Archive<A, W> {
             for writes in self.rooms.values_mut() {
                 *writes = RoomWrites::default();
             }
-            self.committed = Steady::MIN;
+            self.committed_until = Steady::MIN;
             self.init_counts(opened);
         }
         Some(other)
@@ -555,7 +555,7 @@ impl<A, W> Archive<A, W> {
 
     fn on_committed(&mut self) {
         let Some(RunningCommit { steady, waiters }) = self.running_commit.take() else { return };
-        self.committed = steady;
+        self.committed_until = steady;
         self.events.extend(waiters.into_iter().map(|waiter| ArchiveEvent::Stored(waiter, None)));
         self.rooms.retain(|_, writes| {
             writes.is_ledger_id_committed = writes.is_ledger_id_committing;

@@ -1,8 +1,8 @@
 //! The history on disk: one SQLite database for all rooms. Every call blocks, so the archive runs it on a
 //! thread of its own. `database/schema.sql` describes the file.
 //!
-//! A query borrows a [`View`], and a change borrows a [`Work`]. The submodules add their methods to those two
-//! types. Nothing in memory grows with the number of messages, and no statement has to sort.
+//! A query borrows a [`View`], and a change borrows a [`Writer`]. The submodules add their methods to those
+//! two types. Nothing in memory grows with the number of messages, and no statement has to sort.
 //!
 //! The *archive* (`archive.rs`) is the interface of the node's event loop to the history on disk.
 
@@ -35,7 +35,7 @@ mod writing;
 use std::{io, path::Path};
 
 use self::{
-    books::Books,
+    books::Metadata,
     cutoffs::Cutoffs,
     failure::{Failure, Result},
     file::File,
@@ -45,7 +45,7 @@ use self::{
 pub(crate) use self::{checking::is_sound, shortening::check_keep};
 use super::{
     query::{Found, Query},
-    record::{Extent, Import, Opened, Tidy, Trace, Write},
+    record::{ExpiryContext, Extent, Import, Opened, Trace, Write},
 };
 use crate::base::{
     faults::FaultList,
@@ -57,7 +57,7 @@ use crate::base::{
 pub(crate) struct Database {
     file: File,
     /// The options and counters.
-    books: Books,
+    metadata: Metadata,
     /// The limits on the size of the files.
     space: Space,
     /// A cache of which messages fit into the space that a peer has for its history, and so are compared with
@@ -73,7 +73,7 @@ pub(crate) struct Database {
 /// Read access to the tables during one call. A view sees the open transaction, too.
 struct View<'a, 'sql> {
     sql: &'a Sql<'sql>,
-    books: &'a Books,
+    metadata: &'a Metadata,
     /// The file's path, for reports of damage.
     path: &'a Path,
     faults: &'a FaultList,
@@ -81,10 +81,10 @@ struct View<'a, 'sql> {
 
 /// Write access to the tables during one call, within the open transaction. Its methods keep the counters
 /// consistent with the rows.
-struct Work<'a> {
+struct Writer<'a> {
     sql: Sql<'a>,
     file: &'a File,
-    books: &'a mut Books,
+    metadata: &'a mut Metadata,
     space: &'a mut Space,
     cutoffs: &'a mut Cutoffs,
 }
@@ -111,9 +111,9 @@ impl Database {
         // Reading comes first, so that nothing is written to a damaged file.
         let mut opened = database.read(|view, _| view.load_rooms())?;
         database.file.is_sound = true;
-        database.books.warn_of_options(&path);
+        database.metadata.warn_of_options(&path);
         if let Some(warning) =
-            shortening::warning(&Sql::new(&database.file.connection), &database.books, &path, now)
+            shortening::warning(&Sql::new(&database.file.connection), &database.metadata, &path, now)
         {
             logs::warn!("{warning}");
         }
@@ -126,16 +126,16 @@ impl Database {
         }
         // On a full disk the history can still be read, and a later commit stores the options.
         let _ = database.commit(opened.steady);
-        Ok((database, Opened { is_cut: has_lost_commits, ..opened }))
+        Ok((database, Opened { has_lost_commits, ..opened }))
     }
 
     fn load(path: &Path, keep: DiskKeep, faults: &FaultList) -> Result<Self> {
         let file = File::open(path, keep.is_of_leaf, faults)?;
-        let books = Books::load(&Sql::new(&file.connection), keep, path)?;
-        let space = Space::new(&file, books.size_limit())?;
+        let metadata = Metadata::load(&Sql::new(&file.connection), keep, path)?;
+        let space = Space::new(&file, metadata.size_limit())?;
         Ok(Database {
             file,
-            books,
+            metadata,
             space,
             cutoffs: Cutoffs::default(),
             rollback_error: None,
@@ -145,7 +145,7 @@ impl Database {
 
     /// Adds changes to the open transaction. An error discards the whole transaction.
     pub(crate) fn write(&mut self, room: &Room, writes: Vec<Write>) -> io::Result<()> {
-        self.change(|work| work.write(room, writes))
+        self.change(|writer| writer.write(room, writes))
     }
 
     /// Whether the open transaction is so large that it should be committed. The bound on the size of the
@@ -162,15 +162,15 @@ impl Database {
     /// Commits the open transaction, together with `steady`: this node's count of the milliseconds for which
     /// it has been running. An error discards the transaction.
     pub(crate) fn commit(&mut self, steady: Steady) -> io::Result<()> {
-        let has_changes = self.file.is_in_transaction() || self.books.are_options_new;
+        let has_changes = self.file.is_in_transaction() || self.metadata.are_options_new;
         if !has_changes && self.rollback_error.is_none() {
             return Ok(());
         }
-        self.change(|work| {
-            work.books.save(&work.sql, steady)?;
-            work.file.commit()
+        self.change(|writer| {
+            writer.metadata.save(&writer.sql, steady)?;
+            writer.file.commit()
         })?;
-        self.books.on_committed();
+        self.metadata.on_committed();
         self.space.on_committed(&self.file);
         Ok(())
     }
@@ -183,13 +183,13 @@ impl Database {
     /// Removes a limited number of rows that have expired, belong to a forgotten room or a denied author, or
     /// exceed the size limit. Returns whether there may be more. It works within the open transaction, and an
     /// error discards all of that.
-    pub(crate) fn tidy(&mut self, now: &Tidy) -> io::Result<bool> {
-        self.change(|work| work.tidy(now))
+    pub(crate) fn tidy(&mut self, now: &ExpiryContext) -> io::Result<bool> {
+        self.change(|writer| writer.tidy(now))
     }
 
     /// Returns how much of each room's history is stored.
     pub(crate) fn extents(&self) -> Vec<(Room, Extent)> {
-        self.books.unforgotten_rooms().map(|(_, room, tally)| (room, tally.extent())).collect()
+        self.metadata.unforgotten_rooms().map(|(_, room, tally)| (room, tally.extent())).collect()
     }
 
     pub(crate) fn is_damaged(&self) -> bool {
@@ -205,13 +205,13 @@ impl Database {
         // Marking the file as not sound keeps SQLite from removing the write-ahead log. It would do that by
         // the log's path, which may now lead to a file on another disk.
         self.file.is_sound = false;
-        self.books.trace()
+        self.metadata.trace()
     }
 
     /// Makes a reopened database continue as if it had stayed open: the reopening does not count as a new
     /// start of the node. It does so only if `trace` is from this same database, and returns whether it is.
     pub(crate) fn resume(&mut self, trace: Trace) -> bool {
-        self.books.resume(trace)
+        self.metadata.resume(trace)
     }
 
     /// Records whether a failure has left the file damaged or detached, and returns its true cause.
@@ -224,18 +224,18 @@ impl Database {
         failure
     }
 
-    fn work(&mut self) -> Work<'_> {
+    fn writer(&mut self) -> Writer<'_> {
         debug_assert!(self.file.is_in_transaction(), "a change outside a transaction cannot be rolled back");
-        let Database { file, books, space, cutoffs, .. } = self;
-        Work { sql: Sql::new(&file.connection), file, books, space, cutoffs }
+        let Database { file, metadata, space, cutoffs, .. } = self;
+        Writer { sql: Sql::new(&file.connection), file, metadata, space, cutoffs }
     }
 
     /// Runs a query, and converts its failure to an error for users.
     fn read<T>(&mut self, read: impl FnOnce(&View<'_, '_>, &mut Cutoffs) -> Result<T>) -> io::Result<T> {
         let was_open = self.file.is_in_transaction();
-        let Database { file, books, cutoffs, .. } = self;
+        let Database { file, metadata, cutoffs, .. } = self;
         let result = read(
-            &View { sql: &Sql::new(&file.connection), books, path: &file.path, faults: &file.faults },
+            &View { sql: &Sql::new(&file.connection), metadata, path: &file.path, faults: &file.faults },
             cutoffs,
         );
         result.map_err(|failure| {
@@ -251,14 +251,14 @@ impl Database {
 
     /// Runs a change within the open transaction, which it begins if necessary. A failure rolls the
     /// transaction back.
-    fn change<T>(&mut self, change: impl FnOnce(&mut Work<'_>) -> Result<T>) -> io::Result<T> {
+    fn change<T>(&mut self, change: impl FnOnce(&mut Writer<'_>) -> Result<T>) -> io::Result<T> {
         if let Some(error) = self.rollback_error.take() {
             return Err(error);
         }
         let result = self.begin().and_then(|()| {
-            let mut work = self.work();
-            let result = change(&mut work);
-            work.books.is_changed |= work.sql.has_changed();
+            let mut writer = self.writer();
+            let result = change(&mut writer);
+            writer.metadata.is_changed |= writer.sql.has_changed();
             result
         });
         result.map_err(|failure| {
@@ -277,14 +277,14 @@ impl Database {
                 return Err(Failure::Gone);
             }
             self.file.connection.execute_batch("BEGIN")?;
-            self.space.on_begun(&self.file, self.books.size_limit())?;
+            self.space.on_begun(&self.file, self.metadata.size_limit())?;
         }
         Ok(())
     }
 
     fn roll_back(&mut self) {
         self.file.roll_back();
-        self.books.roll_back();
+        self.metadata.roll_back();
         self.space.on_rolled_back(&self.file);
         self.cutoffs.clear();
     }

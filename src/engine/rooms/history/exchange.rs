@@ -65,8 +65,8 @@ pub struct Ended {
     /// Whether the peer began the exchange, and its window covered all that both sides keep.
     pub(super) covers_everything: bool,
     /// Whether this node has reached the limit of what it sends in one exchange, so that the peer may still
-    /// lack messages. It is `false` if this node has sent messages, but all that the peer lacked.
-    pub(crate) has_pushed: bool,
+    /// lack messages.
+    pub(crate) has_reached_send_limit: bool,
     /// Whether the peer wants *retained values*: for each subject, such as `kitchen/temp`, the message that
     /// members keep as the current one. A node that only visits the room does not want them.
     pub(crate) wants_retained: bool,
@@ -86,7 +86,7 @@ impl Ended {
             window: Window::default(),
             until: Timestamp::default(),
             covers_everything: false,
-            has_pushed: false,
+            has_reached_send_limit: false,
             wants_retained: false,
             by_numbers: None,
         }
@@ -102,11 +102,11 @@ impl Ended {
         let max_bytes = if self.sweep.is_some() { HISTORY_SYNC_BYTES } else { limits::HISTORY_PUSH_BYTES };
         // Each envelope has a length prefix of two bytes.
         self.envelopes.iter().map(|envelope| 2 + envelope.len()).sum::<usize>() >= max_bytes
-            || self.has_more_lines()
+            || self.has_more_by_numbers()
     }
 
     /// Whether the peer has reported that it has more to compare by numbers.
-    pub(crate) fn has_more_lines(&self) -> bool {
+    pub(crate) fn has_more_by_numbers(&self) -> bool {
         self.by_numbers.as_ref().is_some_and(|outcome| outcome.has_more)
     }
 }
@@ -131,18 +131,19 @@ pub(super) async fn ask(
     // The IDs of the retained values that were sent by numbers. `Some` once that comparison is over.
     let mut sent_retained_ids: Option<Vec<MessageId>> = None;
     let (hello, answer) = loop {
-        let is_rest = sent_retained_ids.is_some();
+        let only_unnumbered = sent_retained_ids.is_some();
         // The window's messages are not needed for a greeting that is known to lead to a comparison by
         // numbers.
         if let Some(link) = &link
-            && (is_rest || !link.has_compared_by_numbers)
+            && (only_unnumbered || !link.has_compared_by_numbers)
         {
-            let need = Need::Window { window, most: link.most, has_retained, is_rest };
-            own = link.get(&ended.room, ended.peer, need).await?.own;
+            let max_window_bytes = link.max_window_bytes;
+            let need = Need::Window { window, max_window_bytes, has_retained, only_unnumbered };
+            own = link.get(&ended.room, ended.peer, need).await?.selection;
         }
         let mut hello = Hello::new(&topic, since, has_retained, &pass).with_selection(&own);
         // Only the first greeting requests a comparison by numbers.
-        let numbers_link = if is_rest { None } else { link.as_ref() };
+        let numbers_link = if only_unnumbered { None } else { link.as_ref() };
         hello.request = numbers_link.map(|link| link.request.clone()).unwrap_or_default();
         write(&mut stream, hello.clone()).await?;
         let answer: Hello = read_with_timeout(&mut stream).await?;
@@ -156,7 +157,7 @@ pub(super) async fn ask(
                 own = Remembered::default();
                 sent_retained_ids =
                     Some(by_numbers::compare(&mut stream, link, (answer.request, window), ended).await?);
-                if ended.has_more_lines() {
+                if ended.has_more_by_numbers() {
                     if !sweep.is_first_exchange() {
                         return stream.close().await;
                     }
@@ -188,7 +189,7 @@ pub(super) async fn ask(
     }
     let entries = entries_to_compare(own, hello, &answer, ended);
     if let Some(mut side) = Initiator::new(hello, &answer, entries)? {
-        if sweep.has_pushed || ended.has_pushed {
+        if sweep.only_fetches || ended.has_reached_send_limit {
             side.push_nothing();
         }
         run_steps(&mut stream, &mut side, ended).await?;
@@ -229,7 +230,7 @@ async fn run_steps(
         let response = read_with_timeout(stream).await?;
         ended.envelopes.extend(side.receive(response)?);
     }
-    ended.has_pushed |= side.has_reached_push_limit();
+    ended.has_reached_send_limit |= side.has_reached_push_limit();
     Ok(())
 }
 
@@ -257,7 +258,7 @@ pub(super) async fn respond(
                 by_numbers::compare(&mut stream, &link, (hello.request, ended.window), ended).await?;
             hello = match read_with_timeout(&mut stream).await {
                 // The peer fetches the rest of the lines in another exchange.
-                Err(_) if ended.has_pushed => return stream.close().await,
+                Err(_) if ended.has_reached_send_limit => return stream.close().await,
                 read => read?,
             };
         }
@@ -266,12 +267,12 @@ pub(super) async fn respond(
         let own_terms = own.window.terms;
         let need = Need::Window {
             window: Window { until: peer_window.until, terms: peer_window.terms, ..own.window },
-            most: peer_window.bytes + peer_window.step(),
+            max_window_bytes: peer_window.bytes + peer_window.max_surplus_bytes(),
             // Retained values that the peer does not want would only shorten the window.
             has_retained: has_retained && hello.wants_retained,
-            is_rest: compares_by_numbers,
+            only_unnumbered: compares_by_numbers,
         };
-        own = link.get(&ended.room, ended.peer, need).await?.own;
+        own = link.get(&ended.room, ended.peer, need).await?.selection;
         own.window.terms = own_terms;
         if compares_by_numbers {
             own.leave_out_sent(&sent_retained_ids, link.began);

@@ -91,7 +91,7 @@ pub(crate) fn stream(input: &[u8]) -> bool {
     let mut stream = script(input);
     let Ok(hello) = block_on(exchange::read::<Hello>(&mut stream)) else { return false };
     let window = hello.window();
-    let offer = offer(&history, window, window.bytes + window.step());
+    let offer = offer(&history, window, window.bytes + window.max_surplus_bytes());
     let result = block_on(exchange::respond(&mut stream, &hello, offer, None, &mut answered));
     assert!([asked, answered].iter().all(|ended| ended.envelopes.concat().len() < input.len()));
     result.is_ok() && hello.room().is_some() && window.terms.is_some()

@@ -10,8 +10,8 @@
 //! The ledger does no I/O. Its owner is the room's `Order`, the *ordering stage*, which holds each *post* (a
 //! validated message) until its author's earlier lines have arrived or are given up.
 
-pub(crate) mod crossings;
 mod late_commands;
+pub(crate) mod link_progress;
 pub(crate) mod prefixes;
 mod stored;
 #[cfg(test)]
@@ -79,9 +79,9 @@ pub(crate) struct Ledger {
     floors: Floors,
     /// Set while the history has yet to be searched for edits of deleted lines. It is the time at which that
     /// search has to begin, in the milliseconds that readers are shown as a message's time.
-    pub(crate) unsearched_ms: Option<u64>,
+    pub(crate) edit_search_from_ms: Option<u64>,
     /// The state of the links between a hub and its leaves, the devices that reach the room only through it.
-    pub(crate) crossings: crossings::Crossings,
+    pub(crate) leaf_links: link_progress::LeafLinkStates,
     /// How many runs remained after the latest [`Self::prune`].
     runs_after_prune: usize,
     /// Whether the node is leaving the room. Posts that are released meanwhile get no offset, and are
@@ -121,7 +121,8 @@ impl Ledger {
     /// all of them before `offset`. No line after `late_offset` came late.
     pub(crate) fn was_overtaken(&self, (author, run): RunId, offset: u64) -> bool {
         let was_appended_before = |later_run| {
-            self.get((author, later_run)).is_some_and(|later| later.end_offset <= offset && later.next > 0)
+            self.get((author, later_run))
+                .is_some_and(|later| later.end_offset <= offset && later.next_number > 0)
         };
         offset <= self.late_offset && self.run_order.after((author, run)).any(was_appended_before)
     }
@@ -203,7 +204,7 @@ impl Ledger {
             // missing lines of it count as lost.
             let has_taken_offsets = length > first_offset;
             if has_taken_offsets && (appended.was_listening || !post.is_earlier()) {
-                let number = post.place.before(appended.gap).number.max(run.next);
+                let number = post.place.before(appended.gap).number.max(run.next_number);
                 let part = run.since_join.get_or_insert(PartSinceJoin {
                     offset: first_offset,
                     number,
@@ -212,12 +213,12 @@ impl Ledger {
                 part.written_until = part.written_until.max(appended.written_by);
             }
             run.note_unseen_start(&appended, first_offset);
-            run.next = run.next.max(next.number);
+            run.next_number = run.next_number.max(next.number);
             run.end_offset = length;
             run.nick = post.nick.clone();
             run.time = run.time.max(post.time);
             run.last_written_at = run.last_written_at.max(post.written.at);
-            run.received_lines.close_holes(run.next);
+            run.received_lines.close_holes(run.next_number);
             if post.is_goodbye {
                 run.end = if post.is_cut { End::Unknown } else { End::Known };
             }
@@ -260,7 +261,7 @@ impl Ledger {
 
     /// Answers [`Query::Changed`](super::query::Query::Changed): returns a page of the runs that have changed
     /// after the count `after`, and were last written at or after `since`. If more runs remain, the result's
-    /// `next` is `Some`, with a timestamp that has no meaning.
+    /// `continues_at` is `Some`, with a timestamp that has no meaning.
     pub(crate) fn changed(&self, after: u64, since: Steady) -> Found {
         let changed = || self.runs().filter(|run| run.last_change > after && run.last_written_at >= since);
         let mut change_counts: Vec<u64> = changed().map(|run| run.last_change).collect();
@@ -272,12 +273,12 @@ impl Ledger {
             u64::MAX
         };
         let runs = changed().filter(|run| run.last_change < first_change_of_next_page).cloned().collect();
-        Found { runs, next: has_more.then(Timestamp::default), ..Found::default() }
+        Found { runs, continues_at: has_more.then(Timestamp::default), ..Found::default() }
     }
 
     /// Whether there are enough runs to justify [`Self::prune`], which scans all runs and all messages. They
     /// have to exceed the limit, or what remained the last time, by an eighth.
-    pub(crate) fn is_crowded(&self) -> bool {
+    pub(crate) fn should_prune(&self) -> bool {
         self.runs.len() > self.runs_after_prune.max(limits::RUNS) / 8 * 9
     }
 

@@ -25,9 +25,9 @@ pub(crate) enum Need {
     /// The lines for the peer's encoded wants, up to a number of bytes.
     Lines(Vec<u8>, usize),
     /// The stored messages in the exchange's window, as for [`Query::Window`](super::query::Query::Window).
-    /// `has_retained` adds the retained values, the current value of each subject. `is_rest` selects only the
-    /// messages without a number.
-    Window { window: Window, most: usize, has_retained: bool, is_rest: bool },
+    /// `has_retained` adds the retained values, the current value of each subject. `only_unnumbered` selects
+    /// only the messages without a number.
+    Window { window: Window, max_window_bytes: usize, has_retained: bool, only_unnumbered: bool },
 }
 
 /// The answer to a [`Need`]. Each kind of need fills only some of the fields.
@@ -35,10 +35,11 @@ pub(crate) enum Need {
 pub(crate) struct DataResponse {
     /// The encoded runs or wants.
     pub(crate) bytes: Vec<u8>,
-    /// The wanted lines. For `Need::Runs`, only `found.next` is set, which says that the list was cut short.
+    /// The wanted lines. For `Need::Runs`, only `found.continues_at` is set, which says that the list was cut
+    /// short.
     pub(crate) found: Found,
     /// This node's stored messages in the window.
-    pub(crate) own: Remembered,
+    pub(crate) selection: Remembered,
     /// When the answer was made.
     pub(crate) now: Steady,
 }
@@ -54,14 +55,14 @@ pub(crate) struct DataRequest {
 /// The task's end of the channel, with the parameters of its exchange.
 pub(crate) struct Link {
     /// Sends the requests to the node's loop.
-    pub(crate) errands: Sender<DataRequest>,
+    pub(crate) requests: Sender<DataRequest>,
     /// This node's encoded request to compare by numbers. Empty if this node compares by time only.
     pub(crate) request: Vec<u8>,
     /// Whether the peer has compared by numbers before. The greeting that opens the exchange then needs no
     /// entries of the window, since the sides compare by time only after a second greeting.
     pub(crate) has_compared_by_numbers: bool,
     /// Maximum bytes of messages in a window that this node proposes.
-    pub(crate) most: usize,
+    pub(crate) max_window_bytes: usize,
     /// When the exchange began.
     pub(crate) began: Steady,
 }
@@ -74,7 +75,7 @@ impl Link {
     pub(super) async fn get(&self, room: &Room, peer: PeerId, need: Need) -> io::Result<DataResponse> {
         let (answer, response) = oneshot::channel();
         // If the node has stopped, `answer` is dropped with the request, and the wait below fails.
-        let _ = self.errands.try_send(DataRequest { room: room.clone(), peer, need, answer });
+        let _ = self.requests.try_send(DataRequest { room: room.clone(), peer, need, answer });
         response.await.map_err(|_| io::ErrorKind::ConnectionAborted.into())
     }
 }

@@ -189,7 +189,7 @@ impl History {
     }
 
     /// Limits the messages to `bytes`, and evicts the excess.
-    pub(crate) fn allow(&mut self, bytes: usize) {
+    pub(crate) fn limit_message_cost(&mut self, bytes: usize) {
         self.max_message_cost = bytes;
         if self.message_cost() > bytes {
             self.evict_excess();

@@ -89,7 +89,7 @@ pub(crate) fn decode_request(mut bytes: &[u8], ledger: &Ledger, now: Steady) -> 
 pub(crate) fn encode_runs(found: &Found, end: Checkpoint, peer: Author, now: Steady) -> Vec<u8> {
     // If the list is cut short, its checkpoint is that of its last change.
     let last_listed_change =
-        if found.next.is_some() { found.runs.iter().map(|run| run.last_change).max() } else { None };
+        if found.continues_at.is_some() { found.runs.iter().map(|run| run.last_change).max() } else { None };
     let has_more_runs = last_listed_change.is_some();
     let mut bytes = Vec::new();
     write_varints(&mut bytes, &[end.id, last_listed_change.unwrap_or(end.changes), has_more_runs.into()]);
@@ -181,9 +181,9 @@ pub(crate) fn wants<'a>(
         // The run is divided into three parts: where only chat fits the budget, where all lines fit, and the
         // needed lines. A run without chat skips the first.
         let parts = [
-            Want { run: run.id, numbers: chat_fits_from..all_fit_from, is_chat: true, since },
-            Want { run: run.id, numbers: all_fit_from..needed_from_number, is_chat: false, since },
-            Want { run: run.id, numbers: needed_from_number..u32::MAX, is_chat: false, since: Steady::MIN },
+            Want { run: run.id, numbers: chat_fits_from..all_fit_from, only_chat: true, since },
+            Want { run: run.id, numbers: all_fit_from..needed_from_number, only_chat: false, since },
+            Want { run: run.id, numbers: needed_from_number..u32::MAX, only_chat: false, since: Steady::MIN },
         ];
         let [chat_bytes, _] = run.bytes;
         for part in parts.into_iter().skip(usize::from(chat_bytes == 0)) {
@@ -230,10 +230,10 @@ fn push_missing(wants: &mut Vec<Want>, part: &Want, offered_lines: &Spans, own_l
 pub(crate) fn encode_wants(wants: &[Want], after: Timestamp, now: Steady) -> Vec<u8> {
     let mut bytes = Vec::new();
     write_varints(&mut bytes, &[after.bits()]);
-    for Want { run, numbers, is_chat, since } in wants.iter().take(MAX_WANTS) {
+    for Want { run, numbers, only_chat, since } in wants.iter().take(MAX_WANTS) {
         let first = numbers.start.into();
         let lines = numbers.len() as u64;
-        write_varints(&mut bytes, &[run.0, run.1, first, lines, (*is_chat).into(), age(*since, now)]);
+        write_varints(&mut bytes, &[run.0, run.1, first, lines, (*only_chat).into(), age(*since, now)]);
     }
     bytes
 }
@@ -243,23 +243,23 @@ pub(crate) fn encode_wants(wants: &[Want], after: Timestamp, now: Steady) -> Vec
 pub(crate) fn decode_wants(mut bytes: &[u8], max_bytes: usize, now: Steady) -> Option<Query> {
     let [after] = varints(&mut bytes)?;
     let mut wants = Vec::<Want>::new();
-    while let Some([author, run, first, lines, is_chat, age]) = varints(&mut bytes)
+    while let Some([author, run, first, lines, only_chat, age]) = varints(&mut bytes)
         && wants.last().is_none_or(|last| (last.run, last.numbers.end) <= ((author, run), first as u32))
         && wants.len() < MAX_WANTS
     {
         let numbers = first as u32..(first as u32).saturating_add(lines as u32);
-        wants.push(Want { run: (author, run), numbers, is_chat: is_chat != 0, since: time_of(age, now) });
+        wants.push(Want { run: (author, run), numbers, only_chat: only_chat != 0, since: time_of(age, now) });
     }
     Some(Query::Lines { wants, after: Timestamp::from_bits(after), max_bytes })
 }
 
 /// Encodes when a message was written, as its age and two flags.
 pub(super) fn encode_dating(dating: Dating, now: Steady) -> u64 {
-    age(dating.at, now) << 2 | u64::from(dating.is_exact) | u64::from(dating.is_dated) << 1
+    age(dating.at, now) << 2 | u64::from(dating.is_exact) | u64::from(dating.is_shown_time_trusted) << 1
 }
 
 pub(crate) fn decode_dating(word: u64, now: Steady) -> Dating {
-    Dating { at: time_of(word >> 2, now), is_exact: word & 1 != 0, is_dated: word & 2 != 0 }
+    Dating { at: time_of(word >> 2, now), is_exact: word & 1 != 0, is_shown_time_trusted: word & 2 != 0 }
 }
 
 impl Offered {

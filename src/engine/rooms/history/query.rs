@@ -25,10 +25,10 @@ pub(crate) enum Query {
     /// A page of the entries that have a line with this offset or a later one, in the order of their offsets.
     /// An *offset* is a position in the room's log, which has the messages in the order of their delivery.
     FromOffset(u64),
-    /// A page of the entries before this shown time, timestamp and ID, the latest first. `is_chat` restricts
-    /// it to [`Class::Chat`](super::Class::Chat).
-    /// The *shown time* is the time that readers see. The timestamp may be ahead of it.
-    Page { before: (u64, Timestamp, MessageId), is_chat: bool },
+    /// A page of the entries before this shown time, timestamp and ID, the latest first. `only_chat`
+    /// restricts it to [`Class::Chat`](super::Class::Chat). The *shown time* is the time that readers see.
+    /// The timestamp may be ahead of it.
+    Page { before: (u64, Timestamp, MessageId), only_chat: bool },
     /// A page of the runs with `last_change > after` and `last_written_at >= since`. A run's `last_change` is
     /// how many numbered messages had arrived in the room with the run's latest one. If more runs match than
     /// fit, the page has those with the lowest `last_change`.
@@ -55,7 +55,7 @@ pub(crate) struct Want {
     pub(crate) run: RunId,
     pub(crate) numbers: Range<u32>,
     /// Whether only lines of [`Class::Chat`](super::Class::Chat) are wanted.
-    pub(crate) is_chat: bool,
+    pub(crate) only_chat: bool,
     /// Only lines that were written at or after this time are wanted.
     pub(crate) since: Steady,
 }
@@ -69,7 +69,7 @@ pub(crate) struct Found {
     pub(crate) floors: Floors,
     /// `Some` if the result was cut short. It holds the timestamp of the next entry, or 0 in a result with
     /// runs.
-    pub(crate) next: Option<Timestamp>,
+    pub(crate) continues_at: Option<Timestamp>,
     /// Whether entries of a window were left out because they do not fit its terms.
     pub(crate) has_omissions: bool,
 }

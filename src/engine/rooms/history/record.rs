@@ -73,7 +73,7 @@ pub(crate) struct Opened {
     pub(crate) bytes: u64,
     pub(crate) rooms: Vec<StoredRoom>,
     /// Whether damage has cut off the latest commits, which may have been acknowledged.
-    pub(crate) is_cut: bool,
+    pub(crate) has_lost_commits: bool,
 }
 
 /// The part of a stored room that the node loads into memory.
@@ -122,11 +122,11 @@ impl Extent {
 
 /// The present time and the joined rooms, by which the database decides what has expired.
 #[derive(Clone, Debug)]
-pub(crate) struct Tidy {
+pub(crate) struct ExpiryContext {
     pub(crate) steady: Steady,
     /// Milliseconds since 1970, if another clock confirms them. Only then does the time between two starts
     /// count towards expiry, and only for messages that are
-    /// [dated](crate::base::model::dating::Dating::is_dated).
+    /// [dated](crate::base::model::dating::Dating::is_shown_time_trusted).
     pub(crate) confirmed_ms: Option<u64>,
     /// The joined rooms, whose retained values do not expire.
     pub(crate) joined: Vec<Room>,

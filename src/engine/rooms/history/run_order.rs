@@ -289,7 +289,7 @@ impl RunTimes {
             active_until: if post.written.is_exact && has_lines { post.written.at } else { Steady::MIN },
             began_by_author_ms: post
                 .written
-                .is_dated
+                .is_shown_time_trusted
                 .then(|| post.time.shown_ms(post.lead).cast_signed() - post.run_age),
             is_exact: post.written.is_exact,
             is_stored: false,

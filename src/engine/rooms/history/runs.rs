@@ -39,7 +39,7 @@ pub(crate) struct Run {
     /// ledger calls this its count of *changes*.
     pub(crate) last_change: u64,
     /// The lines before this number have been appended to the log, or given up as lost.
-    pub(crate) next: u32,
+    pub(crate) next_number: u32,
     /// The timestamp of the run's latest appended *post*, a validated message on its way to the readers.
     pub(crate) time: Timestamp,
     /// The offset in the log just after that post.
@@ -101,7 +101,7 @@ impl Run {
             began: written_at,
             last_written_at: written_at,
             last_change: 0,
-            next: 0,
+            next_number: 0,
             // A run's ID is the timestamp at which it began.
             time: Timestamp::from_bits(run),
             end_offset: 0,
@@ -117,7 +117,7 @@ impl Run {
 
     /// Returns the run and number of the next line to append.
     pub(crate) fn place(&self) -> SequenceNumber {
-        SequenceNumber { run: self.received_lines.run(), number: self.next }
+        SequenceNumber { run: self.received_lines.run(), number: self.next_number }
     }
 
     /// Returns a *head*: a post without lines, which reports that the run has reached [`Self::place`].
@@ -130,7 +130,7 @@ impl Run {
             Timestamp::before_run(self.place().run).ahead(Duration::from_millis(run_age.unsigned_abs())),
         );
         Post {
-            written: Dating { at: self.last_written_at, is_exact: true, is_dated: false },
+            written: Dating { at: self.last_written_at, is_exact: true, is_shown_time_trusted: false },
             run_age,
             ..Post::head(self.author, self.nick.clone(), time, self.place())
         }
@@ -138,7 +138,7 @@ impl Run {
 
     /// Records the arrival of a message. `last_change` is the ledger's new count of changes.
     pub(crate) fn add(&mut self, entry: &Entry, last_change: u64) {
-        self.received_lines.cover(entry.span(), self.next);
+        self.received_lines.cover(entry.span(), self.next_number);
         self.bytes[usize::from(!entry.is_chat())] += (limits::HISTORY_ENTRY_BYTES + entry.size()) as u64;
         self.began = self.began.min(entry.said.at);
         self.last_written_at = self.last_written_at.max(entry.said.at);
@@ -170,7 +170,7 @@ impl Run {
         self.last_written_at = self.last_written_at.max(other.last_written_at);
         self.last_change = self.last_change.max(other.last_change);
         self.end_offset = self.end_offset.max(other.end_offset);
-        self.next = self.next.max(other.next);
+        self.next_number = self.next_number.max(other.next_number);
         self.time = self.time.max(other.time);
         self.end = self.end.max(other.end);
         self.unseen = self.unseen.into_iter().chain(other.unseen).min_by_key(|unseen| unseen.lines);
@@ -186,7 +186,7 @@ impl Run {
         };
         self.received_lines.mark_inexact_below(other.received_lines.exact_from());
         for span in other.received_lines.iter() {
-            self.received_lines.cover(span, self.next);
+            self.received_lines.cover(span, self.next_number);
         }
     }
 }

@@ -256,7 +256,7 @@ impl Schedule {
         let key = (ended.room.clone(), ended.peer);
         let from = ended.window.from;
         // The neighbour has more than it could send, so this node fetches the rest in a sweep of its own.
-        if (ended.is_cut() && has_new_messages) || ended.has_more_lines() {
+        if (ended.is_cut() && has_new_messages) || ended.has_more_by_numbers() {
             self.request(
                 &ended.room,
                 ended.peer,
@@ -299,7 +299,7 @@ fn plan_next_window(
     now: Instant,
 ) -> Option<PlannedExchange> {
     let has_new_messages = latest_if_none_new.is_none();
-    let from = if ended.has_more_lines() {
+    let from = if ended.has_more_by_numbers() {
         // The comparison by numbers continues, so the window stays.
         sweep.from
     } else if !ended.is_cut() {
@@ -319,14 +319,14 @@ fn plan_next_window(
     // A sweep without progress ends or pauses. Otherwise a neighbour could keep this node busy with one
     // window. The first exchange is exempt, since it may only have served to learn the neighbour's terms.
     let is_stuck = from <= sweep.from && !has_new_messages && !sweep.is_first_exchange();
-    if from == Timestamp::END || (is_stuck && !ended.has_more_lines()) {
+    if from == Timestamp::END || (is_stuck && !ended.has_more_by_numbers()) {
         return None;
     }
     let was_quick = now < ended.began + QUICK_EXCHANGE_TIME;
     let next_sweep = Sweep {
         from,
         terms: Some(ended.window.terms),
-        has_pushed: sweep.has_pushed || ended.has_pushed,
+        only_fetches: sweep.only_fetches || ended.has_reached_send_limit,
         halvings: sweep.halvings.saturating_sub(u8::from(was_quick)),
         is_fetching: has_new_messages,
         failures: 0,

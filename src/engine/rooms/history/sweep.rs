@@ -16,15 +16,14 @@ pub(crate) struct Sweep {
     /// The timestamp at which the next window begins.
     pub(crate) from: Timestamp,
     /// Messages after this timestamp are compared even if they exceed what a side can keep. See
-    /// [`Window::needed`](super::window::Window::needed).
-    pub(crate) needed: Timestamp,
+    /// [`Window::needed_after`](super::window::Window::needed_after).
+    pub(crate) needed_after: Timestamp,
     /// The neighbour's terms, which say how much history it can keep. `None` until it has answered, and
     /// `Some(None)` if it runs warren 0.2, which has no terms.
     pub(crate) terms: Option<Option<Terms>>,
-    /// Whether this node is done with *pushing*, that is, with sending messages unasked. It then only
-    /// fetches, and the neighbour has to fetch what it lacks. That is so once the neighbour was sent as much
-    /// as it accepts unasked, or if the link is slow.
-    pub(crate) has_pushed: bool,
+    /// Whether this node sends no more messages unasked, so that the neighbour has to fetch what it lacks.
+    /// That is so once the neighbour was sent as much as it accepts unasked, or if the link is slow.
+    pub(crate) only_fetches: bool,
     /// How often the size of a window is halved for a slow link. See
     /// [`Window::halvings`](super::window::Window::halvings).
     pub(crate) halvings: u8,
@@ -49,9 +48,9 @@ impl Sweep {
     pub(crate) const fn since(from: Timestamp) -> Self {
         Sweep {
             from,
-            needed: Timestamp::END,
+            needed_after: Timestamp::END,
             terms: None,
-            has_pushed: false,
+            only_fetches: false,
             halvings: 0,
             is_optional: false,
             requested_at: None,
@@ -62,8 +61,8 @@ impl Sweep {
     }
 
     /// Creates a sweep that looks for missing messages, while the messages after them are held back.
-    pub(crate) fn awaited(from: Timestamp, needed: Timestamp) -> Self {
-        Sweep { needed, is_awaited: true, ..Sweep::since(from) }
+    pub(crate) fn awaited(from: Timestamp, needed_after: Timestamp) -> Self {
+        Sweep { needed_after, is_awaited: true, ..Sweep::since(from) }
     }
 
     /// Whether the neighbour has not answered any exchange of this sweep yet.
@@ -78,9 +77,9 @@ impl Sweep {
         let is_link_slow = halvings > 0;
         Sweep {
             from: self.from.min(other.from),
-            needed: self.needed.min(other.needed),
+            needed_after: self.needed_after.min(other.needed_after),
             terms: self.terms.or(other.terms),
-            has_pushed: (self.has_pushed && other.has_pushed) || is_link_slow,
+            only_fetches: (self.only_fetches && other.only_fetches) || is_link_slow,
             halvings,
             is_optional: self.is_optional && other.is_optional,
             requested_at: self.requested_at.zip(other.requested_at).map(|(one, other)| one.max(other)),

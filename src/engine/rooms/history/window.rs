@@ -7,7 +7,7 @@
 //! (the bytes of messages that it can keep):
 //!
 //! ```text
-//! Hello::window = from, until, needed, budget, bytes, flags, run, next << 32 | gap_end       8 bytes each, big-endian
+//! Hello::window = from, until, needed_after, budget, bytes, flags, run, next << 32 | gap_end   8 bytes each, big-endian
 //! flags         = 1 the side is a keeper, 2 it is still fetching from others, 4 it sends no messages,
 //!                 8 it waits for messages of a neighbour, 16 its disk has failed, halvings << 8
 //! ```
@@ -36,13 +36,13 @@ pub(crate) struct Window {
     /// The first timestamp after the window. The responder may answer with an earlier one.
     pub(crate) until: Timestamp,
     /// Messages after this timestamp are compared even if they do not fit into the budget.
-    pub(crate) needed: Timestamp,
+    pub(crate) needed_after: Timestamp,
     /// `None` if the side runs warren 0.2, which compares all of its messages at once.
     pub(crate) terms: Option<Terms>,
     /// Bytes of the initiator's messages in the window. The responder shortens the window until its own
-    /// messages in it take at most `bytes + step()` bytes.
+    /// messages in it take at most `bytes + max_surplus_bytes()` bytes.
     pub(crate) bytes: usize,
-    /// How often [`Self::step`] is halved, so that an exchange finishes in time on a slow link.
+    /// How often [`Self::max_surplus_bytes`] is halved, so that an exchange finishes in time on a slow link.
     pub(crate) halvings: u8,
     /// Whether the initiator sends no messages, so that the responder may still lack some afterwards.
     pub(crate) only_fetches: bool,
@@ -70,7 +70,7 @@ pub(crate) struct Terms {
 
 impl Terms {
     /// Returns the terms that satisfy both members.
-    pub(crate) fn and(self, other: Terms) -> Terms {
+    pub(crate) fn common_with(self, other: Terms) -> Terms {
         let budget = self.budget.min(other.budget);
         let since = self.since.max(other.since);
         Terms { budget, is_keeper: self.is_keeper || other.is_keeper, since }
@@ -80,7 +80,7 @@ impl Terms {
 impl Window {
     /// Returns by how many bytes the responder's messages in the window may exceed the initiator's. That
     /// many bytes fit into one exchange, after 2 bytes are set aside for each message's length prefix.
-    pub(crate) fn step(&self) -> usize {
+    pub(crate) fn max_surplus_bytes(&self) -> usize {
         (HISTORY_SYNC_BYTES - 2 * limits::HISTORY_ENTRIES) >> self.halvings
     }
 
@@ -96,9 +96,9 @@ impl Window {
             | u64::from(self.halvings) << 8;
         let from = self.from.bits();
         let until = self.until.bits();
-        let needed = self.needed.bits();
+        let needed_after = self.needed_after.bits();
         let numbers = u64::from(next.number) << 32 | u64::from(gap_end);
-        let words = [from, until, needed, budget as u64, self.bytes as u64, flags, next.run, numbers];
+        let words = [from, until, needed_after, budget as u64, self.bytes as u64, flags, next.run, numbers];
         words.map(u64::to_be_bytes).as_flattened().to_vec()
     }
 
@@ -106,16 +106,16 @@ impl Window {
     /// window of 0.2.
     pub(super) fn decode(bytes: &[u8], since: Timestamp) -> Window {
         let Some(words) = bytes.as_chunks().0.first_chunk() else {
-            return Window { until: Timestamp::END, needed: Timestamp::END, ..Window::default() };
+            return Window { until: Timestamp::END, needed_after: Timestamp::END, ..Window::default() };
         };
-        let [from, until, needed, budget, bytes, flags, run, numbers] = words.map(u64::from_be_bytes);
+        let [from, until, needed_after, budget, bytes, flags, run, numbers] = words.map(u64::from_be_bytes);
         let has = |flag: Flag| flags & flag as u64 != 0;
         // Sizes are capped at 1 GiB, so that their sums cannot overflow.
         let size = |bytes: u64| bytes.min(1 << 30) as usize;
         Window {
             from: Timestamp::from_bits(from),
             until: Timestamp::from_bits(until),
-            needed: Timestamp::from_bits(needed),
+            needed_after: Timestamp::from_bits(needed_after),
             terms: Some(Terms { budget: size(budget), is_keeper: has(Flag::IsKeeper), since }),
             bytes: size(bytes),
             halvings: ((flags >> 8) as u8).min(limits::HISTORY_HALVINGS),

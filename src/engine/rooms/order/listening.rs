@@ -93,12 +93,13 @@ impl Listening {
         run: Option<&Run>,
         follows_heard: bool,
     ) -> Option<u32> {
-        // `run.next` is the first line that was neither appended to the room's log nor given up as lost.
+        // `run.next_number` is the first line that was neither appended to the room's log nor given up as
+        // lost.
         let began_while_listening = first.written.at >= self.start && first.written.at > self.forgotten_until;
         let continued_while_listening =
-            run.is_some_and(|run| run.next > 0 && run.last_written_at >= self.start);
+            run.is_some_and(|run| run.next_number > 0 && run.last_written_at >= self.start);
         if follows_heard || began_while_listening || continued_while_listening {
-            Some(run.map_or(0, |run| run.next))
+            Some(run.map_or(0, |run| run.next_number))
         } else {
             None
         }
@@ -108,7 +109,7 @@ impl Listening {
     /// run to the room's log. No neighbour had further lines when this node caught up, so their author may
     /// have queued them while this node listened.
     pub(super) fn continuation_number(&self, run: &Run) -> Option<u32> {
-        (self.caught_up_at.is_some() && run.next > 0).then_some(run.next)
+        (self.caught_up_at.is_some() && run.next_number > 0).then_some(run.next_number)
     }
 
     /// Returns the lowest line number of a run that a reader would miss, or `u32::MAX` if there is none.

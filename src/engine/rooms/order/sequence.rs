@@ -405,7 +405,8 @@ impl Sequence {
 
     /// Returns the next number to append in the run of `place`, or `None` if none of that run was appended.
     fn expected(&self, place: SequenceNumber, ledger: &Ledger) -> Option<u32> {
-        let by_ledger = ledger.get((self.key(), place.run)).map(|run| run.next).filter(|next| *next > 0);
+        let by_ledger =
+            ledger.get((self.key(), place.run)).map(|run| run.next_number).filter(|next| *next > 0);
         let by_sequence = self.next.filter(|next| next.shares_run(place)).map(|next| next.number);
         by_sequence.max(by_ledger)
     }

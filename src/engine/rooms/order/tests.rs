@@ -67,7 +67,11 @@ impl Test {
         let time = Timestamp::from_ms(run_ms + u64::from(number));
         let envelope = Envelope { author: self.author, room, nick, time, body };
         let post = Post::new(envelope, &SequenceNumber { run: run_ms << 16, number }.into(), [0; 32], origin);
-        let said = Dating { at: (time.ms() + self.lag_ms).cast_signed(), is_exact: true, is_dated: true };
+        let said = Dating {
+            at: (time.ms() + self.lag_ms).cast_signed(),
+            is_exact: true,
+            is_shown_time_trusted: true,
+        };
         self.order.push(Post { written: said, ..post }, true, self.now);
     }
 
@@ -169,11 +173,11 @@ fn the_tail_of_a_run_from_before_the_join_is_needed_once_this_node_has_caught_up
     let began = Timestamp::from_ms(START - 9);
     test.push(START - 9, 0, Body::text("0"), Origin::Earlier);
     test.order.on_compared(Timestamp::END, test.now);
-    let said = Dating { at: began.ms().cast_signed(), is_exact: true, is_dated: true };
+    let said = Dating { at: began.ms().cast_signed(), is_exact: true, is_shown_time_trusted: true };
     let first = LineInfo::first(author_of(&test.author), began.bits(), said);
-    assert_eq!(test.order.needed(&first), u32::MAX, "history is fetched only as far as it fits");
+    assert_eq!(test.order.first_needed_number(&first), u32::MAX, "history is fetched only as far as it fits");
     test.order.listening.on_caught_up(test.now);
-    assert_eq!(test.order.needed(&first), 1);
+    assert_eq!(test.order.first_needed_number(&first), 1);
 }
 
 #[test]
@@ -243,7 +247,10 @@ fn lines_from_before_the_start_are_needed_if_a_reader_would_miss_them() {
     test.say(START - 9, &[2]);
     test.now += limits::ORDER_TICK;
     let neighbours = Neighbours { peers: vec![test.author, test.other], is_exchanging: false, holders: None };
-    assert_eq!(test.order.poll(&neighbours, test.now).map(|question| question.needed), Some(time.previous()));
+    assert_eq!(
+        test.order.poll(&neighbours, test.now).map(|question| question.needed_after),
+        Some(time.previous())
+    );
     test.asked = Some(test.now);
     test.answer(false);
     assert_eq!(test.appended(), "");

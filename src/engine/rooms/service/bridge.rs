@@ -5,8 +5,8 @@
 //! A *line* is one message, and the *log* has a room's lines in order. An *offset* is a position in this
 //! node's log. A *command* is a line that goes from the hub to a leaf.
 //!
-//! For each far end, the room's ledger stores a *crossing* ([`LinkProgress`]): how far that end has
-//! acknowledged this node's log, and where its first waiting command is (`due`). When a link opens, the far
+//! For each far end, the room's ledger stores a [`LinkProgress`]: how far that end has
+//! acknowledged this node's log, and where its first waiting command is. When a link opens, the far
 //! end sends its *mark*, the ID of this node's log and the offset up to which it has the lines. This node
 //! continues from there, and sends a *gap*, a line that stands for lost lines, if some may be lost.
 
@@ -38,7 +38,7 @@ use crate::{
         rooms::{
             history::ledger::{
                 Ledger,
-                crossings::{LinkProgress, scope_hash},
+                link_progress::{LinkProgress, scope_hash},
             },
             limits,
         },
@@ -147,7 +147,7 @@ impl Bridge<'_> {
     /// started.
     pub(crate) fn obstacle(&mut self, room: &Room) -> Option<&'static str> {
         let Shared { membership, log, clocks, .. } = &*self.shared;
-        let can_write = membership.subscription(room).is_some()
+        let can_write = membership.topic_of(room).is_some()
             && membership.knows_private_room(room)
             && !membership.is_keeper_of(room)
             && membership.exclusion(room, clocks).is_none();
@@ -176,17 +176,17 @@ impl Bridge<'_> {
         Some(&self.shared.log.logged(room)?.order.ledger)
     }
 
-    /// Returns the *crossing* of a far end: this node's positions towards it. Changes to them are stored with
+    /// Returns this node's positions towards a far end. Changes to them are stored with
     /// the next commit, but do not cause a commit.
-    pub(crate) fn crossing(&mut self, far: &FarEnd) -> Option<&mut LinkProgress> {
-        self.shared.log.ledger_mut(&far.room)?.crossings.get_mut(far.peer)
+    pub(crate) fn link_progress(&mut self, far: &FarEnd) -> Option<&mut LinkProgress> {
+        self.shared.log.ledger_mut(&far.room)?.leaf_links.get_mut(far.peer)
     }
 
     /// Begins to keep positions towards a far end, unless they exist already. A leaf is owed the commands
     /// from now on.
     pub(crate) fn open(&mut self, far: &FarEnd) -> Option<&mut LinkProgress> {
         let room = &far.room;
-        let is_first_link = self.ledger(room)?.crossings.all.is_empty();
+        let is_first_link = self.ledger(room)?.leaf_links.links.is_empty();
         if is_first_link {
             // A retained value that has outlasted the messages around it is placed at the end of the log
             // without lengthening the log. Lengthen the log now, so that a far end can pass such values.
@@ -197,50 +197,51 @@ impl Bridge<'_> {
             // Drop the room's index, so that it is built again below.
             self.outbound.on_left(room);
         }
-        let LinkProgress { scope: stored_scope, due, .. } =
-            *self.shared.log.ledger_mut(room)?.crossings.entry(far.peer);
+        let LinkProgress { scope: stored_scope, first_unacknowledged_command, .. } =
+            *self.shared.log.ledger_mut(room)?.leaf_links.entry(far.peer);
         let index = self.outbound.index(room, self.ledger(room)?.counts.length, self.shared)?;
-        // The crossing is new, or the leaf has been renamed. Commands that wait for the former name are
+        // The link is new, or the leaf has been renamed. Commands that wait for the former name are
         // dropped.
         if stored_scope != far.own_scope() {
-            let is_new_crossing = stored_scope == 0;
-            let has_waiting_commands = due.is_some_and(|due| index.next_command(stored_scope, due).is_some());
-            let crossing = self.crossing(far)?;
-            crossing.scope = far.own_scope();
-            if !is_new_crossing && !far.is_hub() {
-                crossing.is_renamed = true;
+            let is_new_link = stored_scope == 0;
+            let has_waiting_commands = first_unacknowledged_command
+                .is_some_and(|offset| index.next_command(stored_scope, offset).is_some());
+            let progress = self.link_progress(far)?;
+            progress.scope = far.own_scope();
+            if !is_new_link && !far.is_hub() {
+                progress.is_renamed = true;
                 if has_waiting_commands {
-                    crossing.drop_commands();
+                    progress.drop_commands();
                 }
             }
             self.schedule_commit(room);
         }
-        self.crossing(far)
+        self.link_progress(far)
     }
 
     /// Like [`Self::open`], for a leaf that is enrolled but may not connect for a long time.
     pub(crate) fn open_in_advance(&mut self, far: &FarEnd) -> Option<&mut LinkProgress> {
-        let crossings = &self.ledger(&far.room)?.crossings;
-        let is_new = crossings.get(far.peer).is_none();
-        let restore_run = crossings.restore_run;
-        let crossing = self.open(far)?;
+        let leaf_links = &self.ledger(&far.room)?.leaf_links;
+        let is_new = leaf_links.get(far.peer).is_none();
+        let restore_run = leaf_links.restore_run;
+        let progress = self.open(far)?;
         if is_new {
-            crossing.is_expected = true;
+            progress.is_expected = true;
             // The new leaf has lost nothing by an earlier restore of this hub, and is owed no gap for it.
-            crossing.cut_run = restore_run;
+            progress.cut_run = restore_run;
         }
-        Some(crossing)
+        Some(progress)
     }
 
     /// Commits the ledger of a room at once. The receiver gets the result.
-    pub(crate) fn store(&mut self, room: &Room) -> Receiver<Result<Answer, Refusal>> {
+    pub(crate) fn commit_ledger(&mut self, room: &Room) -> Receiver<Result<Answer, Refusal>> {
         self.shared.log.commit_ledger_now(room, self.shared.clocks.now())
     }
 
     /// Forgets the positions towards a removed leaf.
     pub(crate) fn close(&mut self, room: &Room, peer: Author) {
         if let Some(ledger) = self.shared.log.ledger_mut(room) {
-            ledger.crossings.all.retain(|crossing| crossing.peer != peer);
+            ledger.leaf_links.links.retain(|progress| progress.peer != peer);
         }
     }
 
@@ -248,18 +249,19 @@ impl Bridge<'_> {
     /// is an offset with the ID of its log.
     pub(crate) fn resume_offset(&self, far: &FarEnd, mark: Mark) -> Option<u64> {
         let ledger = self.ledger(&far.room)?;
-        let LinkProgress { first, acknowledged_offset, .. } = *ledger.crossings.get(far.peer)?;
+        let LinkProgress { first_offset_for_hub, acknowledged_offset, .. } =
+            *ledger.leaf_links.get(far.peer)?;
         let offset = match ledger.counts_of(mark.log) {
             // The mark is in a log that this node knows. A crash may have shortened that log since.
             Some(counts) => counts.length.min(mark.offset),
-            // The leaf needs the retained values, and gets the other lines only from `due` on, which is the
-            // offset of its first waiting command.
+            // The leaf needs the retained values, and gets the other lines only from its first unacknowledged
+            // command on.
             None if !far.is_hub() => 0,
             None if is_of_other_history(mark, ledger) => acknowledged_offset,
             // A restored hub lacks lines that it has acknowledged.
             None => acknowledged_offset.min(mark.offset),
         };
-        Some(offset.max(first))
+        Some(offset.max(first_offset_for_hub))
     }
 
     /// Checks whether a far end has to be sent a gap. Lines for it may have been lost if its mark is from
@@ -273,14 +275,14 @@ impl Bridge<'_> {
         let ledger = self.ledger(&far.room)?;
         let is_of_other_history = is_of_other_history(mark, ledger);
         // A hub stores commands before it sends them, so only its restore counts.
-        let gap_run = if far.is_hub() { ledger.crossings.cut_run } else { ledger.crossings.restore_run };
-        let crossing = self.crossing(far)?;
+        let gap_run = if far.is_hub() { ledger.leaf_links.cut_run } else { ledger.leaf_links.restore_run };
+        let progress = self.link_progress(far)?;
         // A new leaf, whose mark names no log, has missed nothing, unless commands were kept for it in
         // advance.
-        if mark.log == 0 && !far.is_hub() && !crossing.is_expected {
-            crossing.cut_run = gap_run;
+        if mark.log == 0 && !far.is_hub() && !progress.is_expected {
+            progress.cut_run = gap_run;
         }
-        let has_unreported_loss = gap_run != 0 && gap_run != crossing.cut_run;
+        let has_unreported_loss = gap_run != 0 && gap_run != progress.cut_run;
         (is_of_other_history || has_unreported_loss).then_some(gap_run)
     }
 
@@ -319,7 +321,7 @@ impl Bridge<'_> {
 
     /// Adds to `lines` the first retained values within `offsets` that are for this leaf alone. Returns the
     /// offset at which to continue.
-    pub(crate) fn read_own_values(
+    pub(crate) fn read_values_for_leaf_alone(
         &self,
         far: &FarEnd,
         offsets: Range<u64>,
@@ -351,27 +353,27 @@ impl Bridge<'_> {
 
     /// Records that the far end has stored its lines up to an offset.
     pub(crate) fn record_stored_up_to(&mut self, far: &FarEnd, offset: u64) -> Option<()> {
-        let due = self.outbound.next_wanted(far, offset, self.shared);
+        let first_wanted = self.outbound.next_wanted(far, offset, self.shared);
         let ledger = self.shared.log.ledger_mut(&far.room)?;
         let length = ledger.counts.length;
-        let crossing = ledger.crossings.get_mut(far.peer)?;
-        crossing.acknowledged_offset = offset;
-        if due.is_none() {
-            crossing.commands = 0;
+        let progress = ledger.leaf_links.get_mut(far.peer)?;
+        progress.acknowledged_offset = offset;
+        if first_wanted.is_none() {
+            progress.commands = 0;
         }
         if far.is_hub() {
             // A leaf's lines count as queued until its hub has them.
             ledger.queued = ledger.queued.min(length.saturating_sub(offset));
             self.shared.log.reset_queue_if_empty(&far.room);
-        } else if crossing.due != due {
-            crossing.due = due;
+        } else if progress.first_unacknowledged_command != first_wanted {
+            progress.first_unacknowledged_command = first_wanted;
             self.schedule_commit(&far.room);
         }
         Some(())
     }
 
     /// Returns the subject hashes of the retained values under a leaf's name, each with its size in bytes.
-    pub(crate) fn retained_of(&mut self, far: &FarEnd) -> Vec<(u64, usize)> {
+    pub(crate) fn retained_value_sizes(&mut self, far: &FarEnd) -> Vec<(u64, usize)> {
         let length = self.ledger(&far.room).map_or(0, |ledger| ledger.counts.length);
         self.outbound
             .index(&far.room, length, self.shared)

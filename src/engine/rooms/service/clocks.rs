@@ -6,7 +6,7 @@
 //! time* of a message is the time that readers see.
 //!
 //! A `Dating` has the latest steady time at which a message can have been written (`at`), whether that time
-//! is exact (`is_exact`), and whether the message's shown time is trusted (`is_dated`).
+//! is exact (`is_exact`), and whether the message's shown time is trusted (`is_shown_time_trusted`).
 
 use std::time::{Duration, Instant, SystemTime};
 
@@ -107,14 +107,18 @@ impl Clocks {
         let at = self.steady();
         let post = Post::new(envelope, header, id, origin);
         // This node's own clock always agrees with its own posts, so those need a confirmed clock.
-        let is_dated = self.is_shown_time_near(post.time.shown_ms(post.lead), at)
+        let is_shown_time_trusted = self.is_shown_time_near(post.time.shown_ms(post.lead), at)
             && (!post.is_own() || self.hybrid.is_confirmed());
-        Post { written: Dating { at, is_exact: true, is_dated }, ..post }
+        Post { written: Dating { at, is_exact: true, is_shown_time_trusted }, ..post }
     }
 
     /// Dates a message by its shown time, for when no neighbour has reported its age.
     pub(super) fn date_by_time(&self, shown_ms: u64) -> Dating {
-        Dating { at: self.steady_at(shown_ms).min(self.steady()), is_exact: false, is_dated: true }
+        Dating {
+            at: self.steady_at(shown_ms).min(self.steady()),
+            is_exact: false,
+            is_shown_time_trusted: true,
+        }
     }
 
     /// Dates a message whose age a neighbour (a connected member) has reported when it passed the message on
@@ -123,13 +127,14 @@ impl Clocks {
     pub(super) fn date_by_age(&self, mut dating: Dating, shown_ms: u64, travel_ms: Steady) -> Dating {
         let at_by_shown_time = self.steady_at(shown_ms);
         if dating.is_exact && self.is_shown_time_near(shown_ms, dating.at) {
-            dating.is_dated = true;
+            dating.is_shown_time_trusted = true;
         }
         // If the shown time is earlier than the reported one, it replaces that in two cases: the travel time
         // explains the difference, or the report is inexact while the shown time and this node's clock are
         // both trusted.
         let is_within_travel_time = at_by_shown_time >= dating.at - travel_ms;
-        let is_shown_time_better = dating.is_dated && !dating.is_exact && self.hybrid.is_confirmed();
+        let is_shown_time_better =
+            dating.is_shown_time_trusted && !dating.is_exact && self.hybrid.is_confirmed();
         if is_within_travel_time || is_shown_time_better {
             dating.at = dating.at.min(at_by_shown_time);
         }

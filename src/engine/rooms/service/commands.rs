@@ -219,15 +219,15 @@ impl Rooms {
     }
 
     /// Answers whether the node still has all lines that a client has queued and that no member has fetched.
-    /// See [`RoomLog::check_input`].
-    pub(crate) fn check_input(
+    /// See [`RoomLog::check_queued_lines_kept`].
+    pub(crate) fn check_queued_lines_kept(
         &mut self,
         room: &Room,
         client: u32,
         has_body: &dyn Fn(BodyId) -> bool,
         answer: Sender<Result<Answer, Refusal>>,
     ) {
-        self.shared.log.check_input(room, client, has_body, answer);
+        self.shared.log.check_queued_lines_kept(room, client, has_body, answer);
         self.route_answers();
     }
 

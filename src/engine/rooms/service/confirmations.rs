@@ -137,8 +137,7 @@ impl Confirmations {
     }
 
     /// Updates a lagging neighbour after an exchange. A node with warren 0.2 reports no progress, so it
-    /// counts as caught up when an exchange ends without `has_pushed`, the flag that it may still lack
-    /// messages.
+    /// counts as caught up when an exchange ends before this node has reached its send limit.
     pub(super) fn on_progress(&mut self, ended: &Ended, sending: &Sending, shared: &Shared) {
         let is_match = |other: &&mut Lagging| other.room == ended.room && other.peer == ended.peer;
         let Some(lagging) = self.lagging.iter_mut().find(is_match) else { return };
@@ -146,13 +145,14 @@ impl Confirmations {
         let State::Behind(lacking_end) = lagging.state else { return };
         let passed_lines =
             if progress.next.shares_run(sending.next_place(&ended.room)) { progress.next.number } else { 0 };
-        if passed_lines > lagging.passed_lines || ended.has_pushed {
+        if passed_lines > lagging.passed_lines || ended.has_reached_send_limit {
             lagging.passed_lines = passed_lines;
             lagging.last_progress_at = shared.clocks.now();
         }
         // Only a neighbour with 0.2 sends no terms, which say how much history it can keep.
         let reports_progress = ended.window.terms.is_some();
-        let is_done = if reports_progress { passed_lines >= lacking_end } else { !ended.has_pushed };
+        let is_done =
+            if reports_progress { passed_lines >= lacking_end } else { !ended.has_reached_send_limit };
         let is_own_exchange = ended.sweep.is_some();
         if is_done && ended.result.is_ok() && is_own_exchange {
             lagging.state = State::Passed { gap_end: progress.gap_end };

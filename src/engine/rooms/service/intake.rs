@@ -60,7 +60,7 @@ struct Delivery {
 impl Intake {
     /// Validates the next message that gossipsub has received, and reports the result to gossipsub. Returns
     /// whether there was a message.
-    pub(super) fn take_gossip(&mut self, shared: &mut Shared, cx: &mut Context<'_>) -> bool {
+    pub(super) fn validate_next_gossip(&mut self, shared: &mut Shared, cx: &mut Context<'_>) -> bool {
         let Some(received) = cx.mesh.next_received() else { return false };
         let Some((room, source)) = shared.membership.joined().source_of(received.topic) else { return true };
         let from = received.from;

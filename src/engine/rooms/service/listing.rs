@@ -139,7 +139,7 @@ fn add_entries(room: &Room, listing: &mut Listing, found: &Found, shared: &Share
             }
         }
     }
-    if !is_full && found.next.is_some() {
+    if !is_full && found.continues_at.is_some() {
         return None;
     }
     // Drop the uncounted lines that are older than the end of the page. The next page has them.
@@ -193,6 +193,6 @@ impl Listing {
     }
 
     fn query(&self) -> Query {
-        Query::Page { before: self.before, is_chat: matches!(self.wanted, Earlier::Conversation) }
+        Query::Page { before: self.before, only_chat: matches!(self.wanted, Earlier::Conversation) }
     }
 }

@@ -98,7 +98,7 @@ fn search_page(room: &Room, lookup: &mut Lookup, found: &Found, shared: &Shared)
         }
         lookup.has_matched_other_author = *selector != MessageSelector::Latest;
     }
-    if found.next.is_none() {
+    if found.continues_at.is_none() {
         let why = if lookup.has_matched_other_author {
             Refusal::NotAuthor(selector.to_string())
         } else {
@@ -106,11 +106,11 @@ fn search_page(room: &Room, lookup: &mut Lookup, found: &Found, shared: &Shared)
         };
         reply(&lookup.answer, Err(why));
     }
-    found.next.is_none()
+    found.continues_at.is_none()
 }
 
 impl Lookup {
     fn query(&self) -> Query {
-        Query::Page { before: self.before, is_chat: true }
+        Query::Page { before: self.before, only_chat: true }
     }
 }

@@ -304,14 +304,14 @@ impl Membership {
     }
 
     /// Returns the gossip topic of a room, or `None` if the room is not joined or is closed.
-    pub(crate) fn subscription(&self, room: &Room) -> Option<TopicId> {
+    pub(crate) fn topic_of(&self, room: &Room) -> Option<TopicId> {
         self.joined.get(room)?.topic()
     }
 
     /// Returns the name of a room on the wire, or `None` if this node is not in the room or has no key for
     /// it.
     pub(crate) fn wire_name(&self, room: &Room) -> Option<Room> {
-        self.subscription(room).and_then(|_| self.privacy.topic(room))
+        self.topic_of(room).and_then(|_| self.privacy.topic(room))
     }
 
     /// Whether this node is in a room only for as long as some clients are connected.

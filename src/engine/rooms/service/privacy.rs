@@ -43,7 +43,7 @@ use crate::{
 pub(crate) struct Privacy {
     /// The keys and members of the private rooms.
     pub(super) private_rooms: PrivateRooms,
-    /// Whether a private room has had an event since the last [`Self::take_list_change`].
+    /// Whether a private room has had an event since the last [`Self::take_roster_changed`].
     has_list_change: bool,
     /// Whether the faults of the rooms may have changed since the last [`Self::take_needs_fault_review`].
     needs_fault_review: bool,
@@ -145,7 +145,7 @@ impl Privacy {
     }
 
     /// Returns whether a private room has had an event since the last call.
-    pub(super) fn take_list_change(&mut self) -> bool {
+    pub(super) fn take_roster_changed(&mut self) -> bool {
         std::mem::take(&mut self.has_list_change)
     }
 

@@ -33,7 +33,7 @@ use crate::{
             Settings,
             clock::PersistentClock,
             endings::Endings,
-            envelope::{self, Body, Header, links::Draft},
+            envelope::{self, Body, Header, links::Draft, seal_with_header},
             history::version::Version,
             limits,
             plain::Signer,
@@ -445,13 +445,13 @@ impl Publisher {
             && let Some(draft) = draft
         {
             header.links = draft.encode(time, &header, &|line, header| {
-                let data = envelope::seal_at(&self.key, &topic, &line.nick, (line.time, header), &line.body)?;
+                let data = seal_with_header(&self.key, &topic, &line.nick, (line.time, header), &line.body)?;
                 target.encrypt(&line.body, line.time, data)
             })?;
         }
         let data = match body {
             Body::Said(Content::Text(text)) if self.plain_signer.is_some() => text.as_bytes().to_vec(),
-            _ => envelope::seal_at(&self.key, &topic, target.membership.nick(), (time, &header), body)?,
+            _ => seal_with_header(&self.key, &topic, target.membership.nick(), (time, &header), body)?,
         };
         Ok(Some(SealedMessage { data: target.encrypt(body, time, data)?, time, header }))
     }

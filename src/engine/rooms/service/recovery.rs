@@ -237,7 +237,7 @@ impl Recovery {
             // An optional sweep only passes on messages that gossip was still spreading. It is skipped if the
             // peer has them by now.
             if sweep.is_optional
-                && let Some(topic) = shared.membership.subscription(&room)
+                && let Some(topic) = shared.membership.topic_of(&room)
                 && !cx.mesh.take_unconfirmed(&peer, topic)
             {
                 shared.exchanges.on_gone(&room, &peer);
@@ -246,7 +246,7 @@ impl Recovery {
             let window = next_window(&room, &sweep, shared);
             // A reduced window also bounds what is fetched. The window limits only this node's own messages,
             // and the neighbour may have as many bytes again that this node lacks.
-            let max_bytes = if window.halvings > 0 { window.step() } else { usize::MAX };
+            let max_bytes = if window.halvings > 0 { window.max_surplus_bytes() } else { usize::MAX };
             if is_peer_in_room
                 && let Some(offer) =
                     self.offer(&room, &peer, window, shared.membership.pass(&room, &peer), shared)
@@ -455,15 +455,15 @@ fn next_window(room: &Room, sweep: &Sweep, shared: &Shared) -> Window {
         None => Some(own),
         // The neighbour runs warren 0.2, which has no terms.
         Some(None) => None,
-        Some(Some(theirs)) => Some(theirs.and(own)),
+        Some(Some(theirs)) => Some(theirs.common_with(own)),
     };
     Window {
         from: sweep.from,
         until: Timestamp::END,
-        needed: sweep.needed,
+        needed_after: sweep.needed_after,
         terms,
         halvings: sweep.halvings.max(min_halvings),
-        only_fetches: sweep.has_pushed,
+        only_fetches: sweep.only_fetches,
         ..Window::default()
     }
 }
@@ -499,7 +499,7 @@ pub(super) fn poll_order(room: &Room, mesh: &Router, shared: &mut Shared) {
     }
     let peers = shared
         .membership
-        .subscription(room)
+        .topic_of(room)
         .into_iter()
         .flat_map(|topic| mesh.subscribers(topic).copied())
         .collect();
@@ -527,7 +527,7 @@ pub(super) fn has_just_caught_up(room: &Room, mesh: &Router, shared: &Shared) ->
     let Some(state) = shared.log.logged(room).filter(|state| !state.has_caught_up) else { return false };
     let schedule = &shared.exchanges.schedule;
     let has_receiver =
-        || shared.membership.subscription(room).is_some_and(|topic| mesh.receivers(topic).next().is_some());
+        || shared.membership.topic_of(room).is_some_and(|topic| mesh.receivers(topic).next().is_some());
     // The ordering stage is *settled* once this node has compared its history with a neighbour's.
     let has_fetched_all = state.order.is_settled() && !schedule.has_work(room) && has_receiver();
     let has_waited_enough = shared.clocks.now() >= state.joined_at + limits::ORDER_MAX_WAIT;
@@ -535,9 +535,9 @@ pub(super) fn has_just_caught_up(room: &Room, mesh: &Router, shared: &Shared) ->
 }
 
 /// Schedules exchanges with the neighbours that the ordering stage wants to ask for missing lines.
-fn ask_for_missing_lines(room: &Room, Question { peers, from, needed }: Question, shared: &mut Shared) {
+fn ask_for_missing_lines(room: &Room, Question { peers, from, needed_after }: Question, shared: &mut Shared) {
     logs::debug!("asks {} neighbours for what was said in '{room}' since {from}", peers.len());
-    let sweep = Sweep::awaited(from, needed);
+    let sweep = Sweep::awaited(from, needed_after);
     for (position, peer) in (0..).zip(peers) {
         // The times are staggered, so that the peers are asked in the given order.
         shared.exchanges.sweep(room, peer, shared.clocks.now() + limits::ORDER_TICK / 100 * position, sweep);
@@ -579,7 +579,7 @@ fn update_order(order: &mut Order, fetched: &Fetched, is_sweep_finished: bool, n
     }
     if is_complete {
         order.on_compared(ended.until, now);
-    } else if ended.has_more_lines() && is_own_exchange {
+    } else if ended.has_more_by_numbers() && is_own_exchange {
         // This needs an exchange of this node's own: a neighbour that sends lines unasked leaves out the
         // unnumbered ones before them.
         order.on_fetched(latest, now);

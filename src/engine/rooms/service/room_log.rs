@@ -48,7 +48,7 @@ use crate::{
             Entry, History, Key,
             limits::{CACHE_BYTES, RETAINED_REPORT, RUN_BYTES, RUNS},
             query::Found,
-            record::{Tidy, Write},
+            record::{ExpiryContext, Write},
         },
         limits,
         order::Order,
@@ -264,7 +264,7 @@ impl RoomLog {
             links: None,
             taken_ms: None,
         };
-        let said = Dating { at: clocks.steady(), is_exact: true, is_dated: true };
+        let said = Dating { at: clocks.steady(), is_exact: true, is_shown_time_trusted: true };
         let head = Post::head(author, None, time, SequenceNumber::default());
         let post = Post { lines: 1, message: Some(Box::new(message)), origin, written: said, ..head };
         if let Some(state) = self.rooms.get_mut(room) {
@@ -475,7 +475,11 @@ impl RoomLog {
         }
         if let Some(Some(store)) = self.store.get_mut() {
             let confirmed_ms = confirmed.map(Timestamp::ms);
-            store.archive.tidy(Tidy { steady, confirmed_ms, joined: self.rooms.keys().cloned().collect() });
+            store.archive.tidy(ExpiryContext {
+                steady,
+                confirmed_ms,
+                joined: self.rooms.keys().cloned().collect(),
+            });
         }
     }
 
@@ -491,7 +495,7 @@ impl RoomLog {
             .filter(|archive| !archive.has_failed());
         for (room, state) in rooms.iter_mut() {
             let order = &mut state.order;
-            if order.ledger.is_crowded() {
+            if order.ledger.should_prune() {
                 if let Some(archive) = &mut archive {
                     archive.flush(room, Some(&order.ledger));
                 }

@@ -40,7 +40,7 @@ pub(super) fn scan(mut search: Box<Search>, answer: Sender<Result<Answer, Refusa
     };
     search.room = Some(room.clone());
     let before = search.next.unwrap_or(Bookmark::before(0)).before;
-    shared.log.query(&room, Query::Page { before, is_chat: true }, Requester::Search(search, answer));
+    shared.log.query(&room, Query::Page { before, only_chat: true }, Requester::Search(search, answer));
 }
 
 /// Adds the hits of a page to the search. Returns where the search continues, or `None` at the end of the
@@ -73,7 +73,7 @@ pub(super) fn scan_page(
         }
         next = Bookmark { before: entry.page_key(), lines: 0 };
     }
-    found.next.map(|_| next)
+    found.continues_at.map(|_| next)
 }
 
 /// Whether an entry may contain the words. This rules out most envelopes without decoding their author's key,

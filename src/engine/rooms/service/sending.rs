@@ -33,7 +33,7 @@ use super::{
     publisher::{Batch, Outgoing, OwnRun, Publisher, SealedMessage, SendError, Target},
     recovered::accept_replacements,
     shared::Shared,
-    writers::Writers,
+    writers::VersionLookups,
 };
 use crate::{
     base::{
@@ -73,7 +73,7 @@ pub(super) struct Sending {
     /// The typed lines that wait until a member has them.
     outbox: Optional<Outbox, { features::OUTBOX.is_built as usize }>,
     /// Finds the version that a new retained value has to exceed to replace the room's current value.
-    writers: Writers,
+    version_lookups: VersionLookups,
     /// The *staged* lines: those from a hub or a leaf, which have to be committed to the disk before they are
     /// published.
     staging: Optional<Staging, { features::LEAVES.is_built as usize }>,
@@ -90,7 +90,7 @@ impl Sending {
             staging: Optional::new(Staging::default),
             endings,
             outbox: Optional::new(|| Outbox::open(settings.outbox_file.as_deref(), key, &settings.faults)),
-            writers: Writers::new(Inquiries::new(streams, shared.log.history().is_on())),
+            version_lookups: VersionLookups::new(Inquiries::new(streams, shared.log.history().is_on())),
         }
     }
 
@@ -135,7 +135,7 @@ impl Sending {
         if features::PRIVATE.is_built && !is_dropped {
             refusal = self.refuse_codes(&room, &mut lines, answer.is_some(), shared);
         }
-        // `is_kept` marks text that a person has typed. The outbox keeps it until another member has it.
+        // The outbox keeps text that a person has typed until another member has it.
         if features::OUTBOX.is_built
             && mode.uses_outbox
             && refusal.is_none()
@@ -286,7 +286,7 @@ impl Sending {
         }
         // The reason why this node may not write in the private room, if there is one.
         let exclusion = shared.membership.exclusion(room, &shared.clocks);
-        let awaits_version = self.writers.awaits_version(room, &lines[0].0, shared);
+        let awaits_version = self.version_lookups.awaits_version(room, &lines[0].0, shared);
         let may_resolve_soon = awaits_version
             || exclusion.is_some_and(|why| shared.membership.may_end_soon(room, why, &shared.clocks));
         let (publisher, mut target) =
@@ -427,10 +427,10 @@ impl Sending {
                 self.endings.end(run.place, post.written.at);
             }
         }
-        // A retained value that is written without a neighbour is noted for `repeat_lone`. `taken` is empty
-        // unless the lines have come from a hub or a leaf.
-        let is_alone = self.writers.is_alone(room) && sealed.header.taken.is_empty();
-        let version_to_exceed = self.writers.version_to_exceed(room);
+        // A retained value that is written without a neighbour is noted for `republish_lone_values`. `taken`
+        // is empty unless the lines have come from a hub or a leaf.
+        let is_alone = self.version_lookups.is_alone(room) && sealed.header.taken.is_empty();
+        let version_to_exceed = self.version_lookups.version_to_exceed(room);
         shared.log.track_lone_value(room, &post, is_alone, version_to_exceed, &shared.clocks);
         expect_acknowledgement(room, &post, shared, cx);
         let is_new = true;
@@ -459,7 +459,7 @@ impl Sending {
             echoes,
             run: self.runs.get_mut(room)?,
             endings: &mut self.endings,
-            version_to_exceed: self.writers.version_to_exceed(room),
+            version_to_exceed: self.version_lookups.version_to_exceed(room),
             taken_ms: Vec::new(),
             backlog: log.logged(room).map_or(0, |state| state.order.ledger.queued),
             steady: clocks.steady(),
@@ -491,20 +491,23 @@ impl Sending {
 
     /// Waits until a neighbour has sent a question or an answer about a version, or the outbox is written.
     pub(super) async fn wait_for_event(&mut self) {
-        future::or(self.writers.inquiry_arrived(), self.outbox.next(Outbox::written)).await;
+        future::or(self.version_lookups.inquiry_arrived(), self.outbox.next(Outbox::written)).await;
     }
 
     /// Handles a neighbour's question or answer about the version of a retained value, if one has come.
     pub(super) fn on_inquiry(&mut self, shared: &mut Shared, cx: &mut Context<'_>) {
-        if self.writers.handle_inquiry_event(self.publisher.batch.as_ref().map(|batch| &batch.room), shared) {
+        if self
+            .version_lookups
+            .handle_inquiry_event(self.publisher.batch.as_ref().map(|batch| &batch.room), shared)
+        {
             self.send_next_envelope(shared, cx);
         }
     }
 
     /// Republishes the *lone* values, which this node retained while it had no neighbour, if they have lost
     /// to values that were written earlier but have a greater version.
-    pub(super) fn repeat_lone(&mut self, room: &Room, shared: &mut Shared, cx: &mut Context<'_>) {
-        if !self.writers.review(room, cx.mesh, shared) {
+    pub(super) fn republish_lone_values(&mut self, room: &Room, shared: &mut Shared, cx: &mut Context<'_>) {
+        if !self.version_lookups.review(room, cx.mesh, shared) {
             return;
         }
         // The count bounds the loop, since a value that is repeated while the node is alone returns to the
@@ -522,7 +525,7 @@ impl Sending {
     /// Sends the staged lines, the waiting batch and the outbox's lines, as far as they are due.
     pub(super) fn poll(&mut self, now: Instant, shared: &mut Shared, cx: &mut Context<'_>) {
         self.poll_staged(shared, cx);
-        if self.writers.expire(shared.clocks.now())
+        if self.version_lookups.expire(shared.clocks.now())
             || self.publisher.next_timeout(now).is_some_and(|due| due <= now)
         {
             self.send_next_envelope(shared, cx);
@@ -535,7 +538,7 @@ impl Sending {
         let outbox = self.outbox.get().and_then(Outbox::next_timeout);
         let batch = if self.is_staging() { None } else { self.publisher.next_timeout(now) };
         let staged = self.staging.get().is_some_and(Staging::is_due).then_some(now);
-        [batch, staged, self.writers.next_timeout(), outbox].into_iter().flatten().min()
+        [batch, staged, self.version_lookups.next_timeout(), outbox].into_iter().flatten().min()
     }
 }
 
@@ -611,10 +614,11 @@ fn is_for_leaves(room: &Room, body: &Body, shared: &Shared) -> bool {
     if !features::LEAVES.is_built {
         return false;
     }
-    // `crossings` is the record of the lines that pass between this node and its leaves or its hub.
-    let Some(crossings) = shared.log.crossings(room).filter(|all| all.has_leaves()) else { return false };
+    let Some(leaf_links) = shared.log.leaf_links(room).filter(|links| links.has_leaves()) else {
+        return false;
+    };
     let Body::Said(Content::Data(data)) = body else { return false };
-    data.values().all(|value| crossings.has_leaf_for(value.subject))
+    data.values().all(|value| leaf_links.has_leaf_for(value.subject))
 }
 
 /// Whether a message that gossip has refused waits for another try: if the peers are busy, or if a member has
@@ -642,7 +646,7 @@ fn may_queue(
     if !is_queued && !is_of_series {
         return false;
     }
-    let Some(topic) = shared.membership.subscription(room) else { return false };
+    let Some(topic) = shared.membership.topic_of(room) else { return false };
     match error {
         SendError::Busy => {
             let has_waited_enough = is_queued && shared.clocks.now() >= outgoing.give_up_at;
@@ -656,8 +660,7 @@ fn may_queue(
 /// Makes gossip track the acknowledgements for a sent post. They matter only to a node that visits the room
 /// just to send. At any other node, the post counts as acknowledged at once.
 fn expect_acknowledgement(room: &Room, post: &Post, shared: &Shared, cx: &mut Context<'_>) {
-    let Some(spans) = shared.membership.subscription(room).and_then(|topic| cx.mesh.acknowledged(topic))
-    else {
+    let Some(spans) = shared.membership.topic_of(room).and_then(|topic| cx.mesh.acknowledged(topic)) else {
         return;
     };
     spans.set_run(post.place.run);

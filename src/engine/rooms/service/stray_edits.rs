@@ -88,7 +88,7 @@ impl StrayEdits {
         self.awaits_page = true;
         self.search
             .as_ref()
-            .map(|search| (search.room.clone(), Query::Page { before: search.before, is_chat: true }))
+            .map(|search| (search.room.clone(), Query::Page { before: search.before, only_chat: true }))
     }
 
     /// Examines a message of this node. The search runs backwards, so it meets edits before their line, and
@@ -120,7 +120,7 @@ impl StrayEdits {
     /// Moves the search past a page, or finishes the search.
     fn on_page_end(&mut self, page: &Found) {
         self.awaits_page = false;
-        match (&mut self.search, page.next.and(page.entries.last())) {
+        match (&mut self.search, page.continues_at.and(page.entries.last())) {
             (Some(search), Some(last)) if last.shown_ms() >= search.since_ms => {
                 search.before = last.page_key()
             }

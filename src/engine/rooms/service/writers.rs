@@ -25,15 +25,15 @@ use crate::{
 };
 
 /// This node's knowledge of the versions of retained values, for each joined room.
-pub(super) struct Writers {
-    rooms: FlatMap<Room, Box<Writer>>,
+pub(super) struct VersionLookups {
+    rooms: FlatMap<Room, Box<VersionLookup>>,
     /// The streams on which versions are asked for.
     inquiries: Inquiries,
 }
 
-/// This node's state as a writer of retained values in one room.
+/// Finds the version that a retained value of this node has to exceed, in one room.
 #[derive(Default)]
-struct Writer {
+struct VersionLookup {
     /// The version that the value which is being sent has to exceed.
     version_to_exceed: Version,
     /// Since when this node has had neighbours in the room. `None` while it is alone.
@@ -59,9 +59,9 @@ struct Inquiry {
     version: Version,
 }
 
-impl Writers {
+impl VersionLookups {
     pub(super) fn new(inquiries: Inquiries) -> Self {
-        Writers { rooms: FlatMap::default(), inquiries }
+        VersionLookups { rooms: FlatMap::default(), inquiries }
     }
 
     pub(super) fn on_joined(&mut self, room: &Room) {
@@ -74,12 +74,12 @@ impl Writers {
 
     /// Returns the version that the value which is being sent has to exceed.
     pub(super) fn version_to_exceed(&self, room: &Room) -> Version {
-        self.rooms.get(room).map_or_else(Version::default, |writer| writer.version_to_exceed)
+        self.rooms.get(room).map_or_else(Version::default, |lookup| lookup.version_to_exceed)
     }
 
     /// Whether this node had no neighbour to learn values from at the latest [`Self::review`].
     pub(super) fn is_alone(&self, room: &Room) -> bool {
-        self.rooms.get(room).is_none_or(|writer| writer.connected_since.is_none())
+        self.rooms.get(room).is_none_or(|lookup| lookup.connected_since.is_none())
     }
 
     /// Updates [`Self::version_to_exceed`] for a message. Returns whether the message has to wait for the
@@ -88,12 +88,12 @@ impl Writers {
         let Some(data) = content.data().filter(|data| data.is_retained) else { return false };
         let subject = data.subject.hash();
         self.inquire(room, subject, shared);
-        let Some(writer) = self.rooms.get_mut(room) else { return false };
-        writer.version_to_exceed = shared.log.history().version(room, subject);
-        let Some(inquiry) = writer.inquiry.as_ref().filter(|inquiry| inquiry.subject == subject) else {
+        let Some(lookup) = self.rooms.get_mut(room) else { return false };
+        lookup.version_to_exceed = shared.log.history().version(room, subject);
+        let Some(inquiry) = lookup.inquiry.as_ref().filter(|inquiry| inquiry.subject == subject) else {
             return false;
         };
-        writer.version_to_exceed = writer.version_to_exceed.max(inquiry.version);
+        lookup.version_to_exceed = lookup.version_to_exceed.max(inquiry.version);
         !inquiry.awaited.is_empty()
     }
 
@@ -101,17 +101,17 @@ impl Writers {
     /// asked.
     fn inquire(&mut self, room: &Room, subject: u64, shared: &Shared) {
         let Some(state) = shared.membership.joined().get(room) else { return };
-        let Some(writer) = self.rooms.get_mut(room) else { return };
+        let Some(lookup) = self.rooms.get_mut(room) else { return };
         let now = shared.clocks.now();
         let until = now + limits::INQUIRY_PATIENCE;
         let is_recent =
             |inquiry: &Inquiry| inquiry.subject == subject && now < inquiry.began + limits::INQUIRY_VALID;
-        if writer.has_fetched_values || writer.inquiry.as_ref().is_some_and(is_recent) {
+        if lookup.has_fetched_values || lookup.inquiry.as_ref().is_some_and(is_recent) {
             return;
         }
-        writer.silent_peers.retain(|(_, until)| now < *until);
+        lookup.silent_peers.retain(|(_, until)| now < *until);
         let may_know = |peer: &PeerId| {
-            !state.is_sender(peer) && writer.silent_peers.iter().all(|(other, _)| other != peer)
+            !state.is_sender(peer) && lookup.silent_peers.iter().all(|(other, _)| other != peer)
         };
         let peers: Vec<_> =
             state.members().iter_neighbours().copied().filter(may_know).take(limits::INQUIRY_PEERS).collect();
@@ -119,7 +119,7 @@ impl Writers {
             return;
         }
         let Some(topic) = shared.membership.privacy().topic(room) else { return };
-        writer.inquiry =
+        lookup.inquiry =
             Some(Inquiry { subject, began: now, awaited: peers.clone(), until, version: Version(0) });
         for peer in peers {
             // The proof shows the neighbour that this node may share the room's messages.
@@ -148,8 +148,8 @@ impl Writers {
             Some(Step::Answered(peer, subject, answer)) => {
                 // A version that is impossibly far ahead of the clock is void, and counts as 0.
                 let answer = answer.map(|version| version.unless_void(shared.log.history().now));
-                if let Some(writer) = waiting.and_then(|room| self.rooms.get_mut(room)) {
-                    writer.on_answer(peer, subject, answer, shared.clocks.now());
+                if let Some(lookup) = waiting.and_then(|room| self.rooms.get_mut(room)) {
+                    lookup.on_answer(peer, subject, answer, shared.clocks.now());
                     return true;
                 }
             }
@@ -161,50 +161,49 @@ impl Writers {
     /// Updates whether this node has fetched its neighbours' values. Returns whether the values that it wrote
     /// while alone have to be checked, because the fetch is done or the last neighbour has just left.
     pub(super) fn review(&mut self, room: &Room, mesh: &Router, shared: &Shared) -> bool {
-        let Some(writer) = self.rooms.get_mut(room) else { return false };
+        let Some(lookup) = self.rooms.get_mut(room) else { return false };
         let Some(state) = shared.log.logged(room) else { return false };
-        let has_receiver = || {
-            shared.membership.subscription(room).is_some_and(|topic| mesh.receivers(topic).next().is_some())
-        };
+        let has_receiver =
+            || shared.membership.topic_of(room).is_some_and(|topic| mesh.receivers(topic).next().is_some());
         // Values can be learnt from a neighbour that does more than send, or from a *keeper*, which stores
         // the room's messages without being able to read them. In a room with a keeper, any peer that
         // receives the room's topic counts.
         let has_peer = shared.membership.receiving_neighbours(room) > 0
             || (shared.membership.has_keeper(room) && has_receiver());
-        let has_lost_peers = !has_peer && writer.connected_since.is_some();
+        let has_lost_peers = !has_peer && lookup.connected_since.is_some();
         let now = shared.clocks.now();
         if !has_peer {
-            writer.connected_since = None;
-            writer.has_fetched_values = false;
+            lookup.connected_since = None;
+            lookup.has_fetched_values = false;
             return has_lost_peers;
         }
-        let connected_since = *writer.connected_since.get_or_insert(now);
+        let connected_since = *lookup.connected_since.get_or_insert(now);
         // The values count as fetched once this node has compared its history with a neighbour's, and either
         // no further comparison is running or planned, or `HISTORY_TIMEOUT` has passed. They stay so until
         // the node is alone again.
-        if !writer.has_fetched_values {
+        if !lookup.has_fetched_values {
             let has_compared =
                 state.wants_history && shared.log.history().is_on() && state.order.is_settled();
             let has_waited_enough = now >= connected_since + limits::HISTORY_TIMEOUT;
-            writer.has_fetched_values =
+            lookup.has_fetched_values =
                 has_compared && (!shared.exchanges.schedule.has_work(room) || has_waited_enough);
         }
-        writer.has_fetched_values
+        lookup.has_fetched_values
     }
 
     /// Gives up an inquiry whose time is over. Returns whether there was one.
     pub(super) fn expire(&mut self, now: Instant) -> bool {
-        self.rooms.values_mut().any(|writer| writer.expire(now))
+        self.rooms.values_mut().any(|lookup| lookup.expire(now))
     }
 
     /// Returns when [`Self::expire`] has something to do.
     pub(super) fn next_timeout(&self) -> Option<Instant> {
-        let inquiries = self.rooms.values().filter_map(|writer| writer.inquiry.as_ref());
+        let inquiries = self.rooms.values().filter_map(|lookup| lookup.inquiry.as_ref());
         inquiries.filter(|inquiry| !inquiry.awaited.is_empty()).map(|inquiry| inquiry.until).min()
     }
 }
 
-impl Writer {
+impl VersionLookup {
     fn on_answer(&mut self, peer: PeerId, subject: u64, answer: io::Result<Version>, now: Instant) {
         let is_match = |inquiry: &&mut Inquiry| inquiry.subject == subject && inquiry.awaited.contains(&peer);
         let Some(inquiry) = self.inquiry.as_mut().filter(is_match) else { return };

@@ -19,7 +19,7 @@ use crate::{
     engine::rooms::history::{
         database::Database,
         query::{Found, Query},
-        record::{Extent, Import, Opened, Tidy, Trace, Write},
+        record::{ExpiryContext, Extent, Import, Opened, Trace, Write},
     },
 };
 
@@ -32,7 +32,7 @@ pub(super) enum Job {
     /// Runs a query. A query by offset may skip messages that arrived before the given time.
     Query(Room, Query, Steady),
     /// Removes some expired messages.
-    Tidy(Tidy),
+    Tidy(ExpiryContext),
     /// Tries to clear a failure. If that succeeds, the event loop sends again all that was rolled back.
     /// `is_urgent`: a caller is waiting, so the attempt is made even on a full disk.
     Resume { is_urgent: bool },
@@ -59,7 +59,7 @@ pub(super) enum Outcome {
     /// `None` if the query has failed.
     Found(Option<Found>),
     /// `Some` if more may have expired than one job removes. The job should then be repeated.
-    Tidied(Option<Tidy>),
+    Tidied(Option<ExpiryContext>),
     /// `Some` if opening again has yielded a different database, such as a rebuilt one, for which the node's
     /// offsets are not valid. It holds the contents of that database.
     Resumed(Option<Opened>),
@@ -133,7 +133,7 @@ impl Worker {
                 )
             }
             Job::Tidy(tidy) => {
-                let converted = Tidy { steady: skew.convert_time(tidy.steady), ..tidy.clone() };
+                let converted = ExpiryContext { steady: skew.convert_time(tidy.steady), ..tidy.clone() };
                 let has_more = self.change(|database| database.tidy(&converted)) == Some(true);
                 Outcome::Tidied(has_more.then_some(tidy))
             }
@@ -238,7 +238,7 @@ fn first_page_since(database: &mut Database, room: &Room, mut from: u64, since: 
     loop {
         let found = database.query(room, &Query::FromOffset(from + step))?;
         let is_before_target =
-            found.next.is_some() && found.entries.iter().all(|entry| entry.arrived < since);
+            found.continues_at.is_some() && found.entries.iter().all(|entry| entry.arrived < since);
         let page_end = found.entries.last().and_then(|last| {
             let (offset, _) = last.offset?;
             Some(offset + u64::from(last.lines))

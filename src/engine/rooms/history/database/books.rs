@@ -1,4 +1,4 @@
-//! The options and counters of the database, which it calls its *books*. They are kept in memory, and a
+//! The options and counters of the database: its `Metadata`. They are kept in memory, and a
 //! commit writes those that have changed to the table `books`.
 //!
 //! The [`Globals`] apply to all rooms, and each room has a [`Tally`]. A [`Share`] counts the messages of one
@@ -37,7 +37,7 @@ type CommitStamp = (i64, Steady);
 
 /// The options and counters, and their state before the open transaction.
 #[derive(Default)]
-pub(super) struct Books {
+pub(super) struct Metadata {
     pub(super) globals: Globals,
     /// The globals as they were before the open transaction.
     committed_globals: Globals,
@@ -172,42 +172,46 @@ pub(super) struct Denial {
     pub(super) removed_before: i64,
 }
 
-impl Books {
-    /// Reads the books, applies the options of this start, and gives the start its number.
+impl Metadata {
+    /// Reads the metadata, applies the options of this start, and gives the start its number.
     pub(super) fn load(sql: &Sql<'_>, keep: DiskKeep, path: &Path) -> Result<Self> {
         let default_size_limit = super::file::default_size_limit(path);
-        let mut books = Books { is_age_given: keep.age.is_some(), default_size_limit, ..Books::default() };
+        let mut metadata =
+            Metadata { is_age_given: keep.age.is_some(), default_size_limit, ..Metadata::default() };
         sql.each("SELECT room, record FROM books", &[], &mut |row| {
             // The row with room ID 0 has the globals.
             match row.get(0)? {
-                0 => books.globals = decode_record(row, 1).ok_or(Failure::Damaged)?,
-                room => books.rooms.insert(room, decode_record(row, 1).ok_or(Failure::Damaged)?),
+                0 => metadata.globals = decode_record(row, 1).ok_or(Failure::Damaged)?,
+                room => metadata.rooms.insert(room, decode_record(row, 1).ok_or(Failure::Damaged)?),
             }
             Ok(true)
         })?;
-        let previous_age_limit = books.age_limit();
-        let previous_size_limit = books.size_limit();
-        let stored = books.globals.clone();
+        let previous_age_limit = metadata.age_limit();
+        let previous_size_limit = metadata.size_limit();
+        let stored = metadata.globals.clone();
         // An option that this start does not give keeps its stored value.
         let age_ms = keep.age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
-        books.globals.age_ms = age_ms.or(stored.age_ms);
-        books.globals.size_limit = keep.bytes.or(stored.size_limit);
-        books.are_options_new = books.globals != stored;
+        metadata.globals.age_ms = age_ms.or(stored.age_ms);
+        metadata.globals.size_limit = keep.bytes.or(stored.size_limit);
+        metadata.are_options_new = metadata.globals != stored;
 
         // `--keep` also applies to chat that was exempt from expiry, so for that chat any new limit is lower.
-        let has_new_age_limit = books.globals.age_ms != stored.age_ms && books.age_limit() != Duration::MAX;
-        let ends_exemptions = has_new_age_limit && books.rooms.values().any(|tally| tally.keeps_conversation);
-        let has_rooms = !books.rooms.is_empty();
-        books.is_age_limit_lowered = (has_rooms && books.age_limit() < previous_age_limit) || ends_exemptions;
-        books.is_size_limit_lowered = has_rooms && books.size_limit() < previous_size_limit;
+        let has_new_age_limit =
+            metadata.globals.age_ms != stored.age_ms && metadata.age_limit() != Duration::MAX;
+        let ends_exemptions =
+            has_new_age_limit && metadata.rooms.values().any(|tally| tally.keeps_conversation);
+        let has_rooms = !metadata.rooms.is_empty();
+        metadata.is_age_limit_lowered =
+            (has_rooms && metadata.age_limit() < previous_age_limit) || ends_exemptions;
+        metadata.is_size_limit_lowered = has_rooms && metadata.size_limit() < previous_size_limit;
 
         let stamp = (stored.start_number, stored.steady);
-        books.loaded_stamp = stamp;
-        books.committed_stamp = stamp;
-        books.attempted_stamp = stamp;
-        books.globals.start_number += 1;
-        books.committed_globals = books.globals.clone();
-        Ok(books)
+        metadata.loaded_stamp = stamp;
+        metadata.committed_stamp = stamp;
+        metadata.attempted_stamp = stamp;
+        metadata.globals.start_number += 1;
+        metadata.committed_globals = metadata.globals.clone();
+        Ok(metadata)
     }
 
     pub(super) fn warn_of_options(&self, path: &Path) {
@@ -312,7 +316,7 @@ impl Books {
         })
     }
 
-    /// Returns the tally of a room. Panics unless the ID comes from these books.
+    /// Returns the tally of a room. Panics unless the ID comes from this metadata.
     pub(super) fn tally(&self, room: RoomId) -> &Tally {
         self.rooms.get(&room).unwrap_or_else(|| unreachable!("the ID is from these books"))
     }

@@ -91,7 +91,7 @@ impl Cutoffs {
     /// 0.2 sends no terms. A *keeper*, which stores a private room's history but cannot read it, gets one
     /// cutoff for all shares.
     pub(super) fn cut(&mut self, view: &View<'_, '_>, room: RoomId, terms: Option<Terms>) -> Result<Cut> {
-        let tally = view.books.tally(room);
+        let tally = view.metadata.tally(room);
         let messages_added = tally.messages_added;
         let total = tally.total;
         let mut budget = Budget {
@@ -152,7 +152,7 @@ impl Budget {
     /// Returns the cut that limits the largest shares, and [`CachedCut::rows_read`].
     fn cut_by_share(self, view: &View<'_, '_>) -> Result<(Cut, u64)> {
         let Budget { room, capacity, .. } = self;
-        let shares = view.books.largest_shares(view.sql, room, MAX_FITTED_SHARES as usize)?;
+        let shares = view.metadata.largest_shares(view.sql, room, MAX_FITTED_SHARES as usize)?;
         let share_cap = self.share_cap(&shares);
         let mut cutoffs = Vec::new();
         // For each share that exceeds the cap: the position just after its latest message that does not fit.

@@ -2,12 +2,12 @@
 //! of its largest *share* (the messages of one class of one author), so that a flooder evicts nobody else's
 //! messages.
 //!
-//! The *books* are the database's options and counters, with a *tally* for each room. `seq` is the primary
+//! The database's metadata has a *tally* for each room. `seq` is the primary
 //! key of a message's row. A *run* is the series of messages (*lines*) that an author numbers from 0 after a
 //! start. The *shown time* of a message is the time that readers see. Its timestamp may be ahead of that.
 
 use super::{
-    Work,
+    Writer,
     books::Share,
     expiring::Removal,
     failure::{Failure, Result},
@@ -20,13 +20,13 @@ use crate::{base::model::dating::Steady, engine::rooms::history::limits::EVICTIO
 /// Maximum number of messages that are evicted before the largest room and share are chosen again.
 const MAX_EVICTED_ROWS: usize = 32;
 
-impl Work<'_> {
+impl Writer<'_> {
     /// Evicts messages until a row with `data_bytes` bytes fits.
     pub(super) fn make_space(&mut self, data_bytes: usize) -> Result<()> {
         while !self.space.reserve(&self.sql, data_bytes)? {
             // `has_queue`: a room has messages of this node that no other member has. Evicting could lose
             // those, so the database first takes more of the disk if it can.
-            if self.books.all_rooms().any(|(_, tally)| tally.has_queue)
+            if self.metadata.all_rooms().any(|(_, tally)| tally.has_queue)
                 && self.space.raise_ceiling_for_queue()
             {
                 continue;
@@ -52,9 +52,9 @@ impl Work<'_> {
         if self.remove_unwanted()? || self.prune_runs(Steady::MIN)? {
             return Ok(true);
         }
-        let rooms = self.books.all_rooms().filter(|(_, tally)| tally.total.count > 0);
+        let rooms = self.metadata.all_rooms().filter(|(_, tally)| tally.total.count > 0);
         let Some((room, _)) = rooms.max_by_key(|(_, tally)| tally.total.cost) else { return Ok(false) };
-        let shares = self.books.largest_shares(&self.sql, room, 2)?;
+        let shares = self.metadata.largest_shares(&self.sql, room, 2)?;
         let Some(largest) = shares.first() else { return Ok(false) };
         let (mut victims, mut shown_ms_limit) = self.future_dated_lines(room, largest, max_rows)?;
         if victims.is_empty() {
@@ -104,7 +104,7 @@ impl Work<'_> {
         second: Option<&Share>,
         max_rows: usize,
     ) -> Result<Vec<[i64; 1]>> {
-        let tally = self.books.tally(room);
+        let tally = self.metadata.tally(room);
         let mut victims = Vec::new();
         // If even the largest share is below 1/32 of the room, there are many authors with a message or two,
         // and no flooder. Then the room's oldest messages are evicted, except those of shares below half of
@@ -114,7 +114,9 @@ impl Work<'_> {
             let mut visited_count = 0;
             self.view().walk_kinds(room, ANY_KIND, i64::MIN, Direction::Forward, &mut |key| {
                 let share = self.sql.number("SELECT share FROM messages WHERE seq = ?", &[&key.seq])?;
-                if self.books.share(&self.sql, room, share.unwrap_or_default())?.cost >= mean_share_cost / 2 {
+                if self.metadata.share(&self.sql, room, share.unwrap_or_default())?.cost
+                    >= mean_share_cost / 2
+                {
                     victims.push([key.seq]);
                 }
                 visited_count += 1;

@@ -2,13 +2,13 @@
 //! steps, since everything that a transaction removes passes through the write-ahead log.
 //!
 //! A room is *forgotten* once all of it is to be removed, as when the user has left it. A *denied* author is
-//! one whose messages this node refuses, and an *envelope* is the signed data of a message. The *books* are
-//! the database's options and counters, with a *tally* for each room.
+//! one whose messages this node refuses, and an *envelope* is the signed data of a message. The database's
+//! metadata has a *tally* for each room.
 
 use std::time::Duration;
 
 use super::{
-    Work,
+    Writer,
     books::{Denial, Share},
     failure::{Failure, Result},
     rows::{LANES, NOT_CHAT, RoomId, author_of_share, cost_of, lane_start, signed},
@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     base::model::dating::{Steady, millis},
-    engine::rooms::history::record::Tidy,
+    engine::rooms::history::record::ExpiryContext,
 };
 
 /// How long the record of a run outlives its messages: three times as long as warren 0.3 can keep them. A
@@ -44,11 +44,11 @@ pub(super) enum Removal {
     Eviction { shown_ms_limit: i64 },
 }
 
-impl Work<'_> {
+impl Writer<'_> {
     /// Performs one step. Returns `false` if there was nothing to do.
-    pub(super) fn tidy(&mut self, now: &Tidy) -> Result<bool> {
-        self.books.advance_steady_time(now.steady);
-        let age_limit = millis(self.books.age_limit());
+    pub(super) fn tidy(&mut self, now: &ExpiryContext) -> Result<bool> {
+        self.metadata.advance_steady_time(now.steady);
+        let age_limit = millis(self.metadata.age_limit());
         let wall_ms = now.confirmed_ms.map_or(i64::MIN, |ms| signed(ms) - age_limit);
         let horizon = ExpiryHorizon { steady: now.steady.saturating_sub(age_limit), wall_ms };
         let empty_run_horizon = now.steady.saturating_sub(millis(EMPTY_RUN_AGE));
@@ -56,9 +56,9 @@ impl Work<'_> {
             return Ok(true);
         }
         let rooms: Vec<_> =
-            self.books.unforgotten_rooms().map(|(id, room, _)| (id, now.joined.contains(&room))).collect();
+            self.metadata.unforgotten_rooms().map(|(id, room, _)| (id, now.joined.contains(&room))).collect();
         for (room, is_joined) in rooms {
-            let tally = self.books.tally_mut(room);
+            let tally = self.metadata.tally_mut(room);
             // An evicted message may have had a timestamp in the future, but it was written no later than
             // now.
             tally.evicted_ms = tally.evicted_ms.map(|ms| ms.min(now.confirmed_ms.unwrap_or(u64::MAX)));
@@ -88,8 +88,8 @@ impl Work<'_> {
     /// Removes some expired messages of a room. Returns whether there were any.
     fn expire_messages(&mut self, room: RoomId, horizon: ExpiryHorizon) -> Result<bool> {
         // Some rooms keep their chat beyond the age limit, unless the user has set that limit with `--keep`.
-        let keeps_chat = self.books.tally(room).keeps_conversation && !self.books.is_age_given;
-        let tally = self.books.tally_mut(room);
+        let keeps_chat = self.metadata.tally(room).keeps_conversation && !self.metadata.is_age_given;
+        let tally = self.metadata.tally_mut(room);
         // Forget the evictions once all evicted messages would have expired anyway.
         if !keeps_chat && tally.evicted_arrival < horizon.steady {
             tally.evicted_ms = None;
@@ -136,7 +136,7 @@ impl Work<'_> {
 
     /// Whether a room has nothing left that has to be kept.
     fn is_empty(&self, room: RoomId) -> Result<bool> {
-        let tally = self.books.tally(room);
+        let tally = self.metadata.tally(room);
         Ok(tally.total.count == 0 && !tally.keeps_conversation && !self.has_values_or_runs(room)?)
     }
 
@@ -149,9 +149,9 @@ impl Work<'_> {
     /// is neither.
     pub(super) fn remove_unwanted(&mut self) -> Result<bool> {
         let room_with_denials =
-            self.books.all_rooms().find(|(_, tally)| !tally.denials.is_empty()).map(|(room, _)| room);
+            self.metadata.all_rooms().find(|(_, tally)| !tally.denials.is_empty()).map(|(room, _)| room);
         // A forgotten room has an empty name.
-        if let Some(room) = self.books.find("") {
+        if let Some(room) = self.metadata.find("") {
             self.purge(room)?;
         } else if let Some(room) = room_with_denials {
             self.remove_denied_data(room)?;
@@ -179,7 +179,7 @@ impl Work<'_> {
             self.remove_run_if_empty(run)?;
         }
         if !self.has_values_or_runs(room)? {
-            self.books.remove(room);
+            self.metadata.remove(room);
             self.cutoffs.clear();
             self.space.wants_checkpoint = true;
         }
@@ -189,7 +189,7 @@ impl Work<'_> {
     /// Removes some envelopes of the share that was denied last. A *share* is the messages of one class
     /// (chat, data or deletions) of one author.
     pub(super) fn remove_denied_data(&mut self, room: RoomId) -> Result<()> {
-        let Some(Denial { share, removed_before }) = self.books.tally_mut(room).denials.pop() else {
+        let Some(Denial { share, removed_before }) = self.metadata.tally_mut(room).denials.pop() else {
             return Ok(());
         };
         let text = "SELECT seq, time, size, run FROM messages INDEXED BY by_share \
@@ -200,7 +200,7 @@ impl Work<'_> {
             self.sql.numbers(text, &[&room, &share, &removed_before], max_rows)?.into_iter().zip(1..)
         {
             self.sql.change("UPDATE messages SET data = NULL, size = NULL WHERE seq = ?", &[&seq])?;
-            self.books.add_to_share(
+            self.metadata.add_to_share(
                 &self.sql,
                 room,
                 Share { id: share, count: 0, cost: cost_of(0) - cost_of(size) },
@@ -208,7 +208,7 @@ impl Work<'_> {
             self.update_emptied([room, author_of_share(share), run])?;
             if !self.count_against_step(&mut bytes_left, size) || nth == max_rows {
                 // The next step continues from this message.
-                self.books.tally_mut(room).denials.push(Denial { share, removed_before: time });
+                self.metadata.tally_mut(room).denials.push(Denial { share, removed_before: time });
                 return Ok(());
             }
         }
@@ -225,12 +225,12 @@ impl Work<'_> {
             let [id, run, size, shown, arrived] =
                 self.sql.first(text, &[seq], numbers_of)?.ok_or(Failure::Damaged)?;
             self.sql.change("DELETE FROM messages WHERE seq = ?", &[seq])?;
-            self.books.add_to_share(&self.sql, room, Share { id, count: -1, cost: -cost_of(size) })?;
+            self.metadata.add_to_share(&self.sql, room, Share { id, count: -1, cost: -cost_of(size) })?;
             let author = author_of_share(id);
             runs.push([room, author, run]);
             if let Removal::Eviction { shown_ms_limit } = removal {
                 let shown = shown.min(shown_ms_limit);
-                let tally = self.books.tally_mut(room);
+                let tally = self.metadata.tally_mut(room);
                 // An author's *floor* is the time of its latest evicted message that has no run (`run == 0`).
                 let floors = tally.unnumbered_floors.get_or_insert(tally.shared_floor());
                 if run == 0 {
@@ -244,7 +244,7 @@ impl Work<'_> {
             }
         }
         if !messages.is_empty() {
-            self.books.tally_mut(room).oldest_ms = self.view().oldest_ms(room)?;
+            self.metadata.tally_mut(room).oldest_ms = self.view().oldest_ms(room)?;
         }
         runs.dedup();
         for run in runs {

@@ -3,7 +3,7 @@
 
 use std::{fs, io, path::Path, sync::LazyLock};
 
-use super::{Database, DiskKeep, Import, Query, Tidy, Timestamp, Write, file};
+use super::{Database, DiskKeep, ExpiryContext, Import, Query, Timestamp, Write, file};
 use crate::{
     base::{
         faults::FaultList,
@@ -44,7 +44,7 @@ pub(crate) fn damaged(input: &[u8]) -> bool {
         let entries = database.query(&parsed("den"), &Query::FromOffset(0))?.entries;
         assert!(entries.iter().all(|entry| entry.data.as_ref().is_none_or(|data| sha256(data) == entry.id)));
         add(&mut database, 8)?;
-        database.tidy(&Tidy { steady: YEAR, confirmed_ms: None, joined: Vec::new() })?;
+        database.tidy(&ExpiryContext { steady: YEAR, confirmed_ms: None, joined: Vec::new() })?;
         io::Result::Ok(entries)
     });
     read.is_ok_and(|entries| !entries.is_empty())

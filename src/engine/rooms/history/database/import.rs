@@ -14,7 +14,7 @@ use std::{cmp::Reverse, fs, io, path::Path};
 
 use libp2p::PeerId;
 
-use super::{Database, Work, failure::Result, rows::time_column, space::Space};
+use super::{Database, Writer, failure::Result, rows::time_column, space::Space};
 use crate::{
     base::{
         faults::{Kind, faults},
@@ -128,13 +128,14 @@ impl Database {
                 break;
             }
         }
-        let may_raise_limit = self.books.globals.size_limit.is_none();
+        let may_raise_limit = self.metadata.globals.size_limit.is_none();
         // Without `--keep-disk`, a new database (start number 1) derives its size limit from `--keep-bytes`.
         // One that an earlier start has written keeps its limit.
-        let derives_limit = may_raise_limit && self.books.globals.start_number == 1 && !paths.is_empty();
+        let derives_limit = may_raise_limit && self.metadata.globals.start_number == 1 && !paths.is_empty();
         if derives_limit {
-            self.books.set_size_limit(self.books.size_limit().min(keep.memory_bytes * IMPORTED_LIMIT_FACTOR));
-            self.space = Space::new(&self.file, self.books.size_limit()).map_err(|e| e.explain(dir))?;
+            self.metadata
+                .set_size_limit(self.metadata.size_limit().min(keep.memory_bytes * IMPORTED_LIMIT_FACTOR));
+            self.space = Space::new(&self.file, self.metadata.size_limit()).map_err(|e| e.explain(dir))?;
         }
         let mut read_ahead = ReadAhead::default();
         for (number, path) in paths.iter().enumerate() {
@@ -160,7 +161,7 @@ impl Database {
         }
         if derives_limit {
             let name = dir.display();
-            let bytes = self.books.size_limit();
+            let bytes = self.metadata.size_limit();
             logs::warn!("the imported history '{name}' keeps up to {bytes} bytes; --keep-disk changes that");
         }
         Ok(!paths.is_empty())
@@ -177,7 +178,7 @@ impl Database {
     ) -> io::Result<()> {
         let Some(bytes) = disk::read(path, &self.file.faults) else { return Ok(()) };
         let hash = sha256(&bytes);
-        let steady = self.books.globals.steady;
+        let steady = self.metadata.globals.steady;
         let text = "SELECT open FROM imports WHERE hash = ?";
         let stored_postponed: Option<Vec<u8>> =
             self.read(|view, _| view.sql.first(text, &[&hash], |row| Ok(row.get(0)?)))?;
@@ -198,7 +199,7 @@ impl Database {
                 Import::Message(mut entry, author, nick) => {
                     // The message's age is converted to steady time, this node's count of its running time.
                     let at = steady - reference_time.ms().saturating_sub(entry.time.ms()) as Steady;
-                    entry.said = Dating { at, is_exact: false, is_dated: true };
+                    entry.said = Dating { at, is_exact: false, is_shown_time_trusted: true };
                     entry.arrived = steady;
                     let message = OldMessage { source: number, room, entry, author, nick };
                     read_ahead.bytes += message.bytes();
@@ -240,9 +241,9 @@ impl Database {
             if read_ahead.bytes <= max_bytes {
                 return Ok(());
             }
-            self.commit(self.books.globals.steady)?;
-            self.change(|work| {
-                work.import_some(&mut || read_ahead.take_oldest_beyond(max_bytes), may_raise_limit)
+            self.commit(self.metadata.globals.steady)?;
+            self.change(|writer| {
+                writer.import_some(&mut || read_ahead.take_oldest_beyond(max_bytes), may_raise_limit)
             })?;
         }
     }
@@ -253,14 +254,16 @@ impl Database {
         Source { path, hash, postponed, is_postponed_stored, is_damaged, .. }: Source<'_>,
     ) -> io::Result<()> {
         if !is_postponed_stored {
-            self.change(|work| work.sql.change("REPLACE INTO imports VALUES(?, ?)", &[&hash, &postponed]))?;
+            self.change(|writer| {
+                writer.sql.change("REPLACE INTO imports VALUES(?, ?)", &[&hash, &postponed])
+            })?;
         }
-        self.commit(self.books.globals.steady)?;
+        self.commit(self.metadata.globals.steady)?;
         if postponed.is_empty() {
             let removed = if is_damaged { store::set_aside(path) } else { fs::remove_file(path) };
             match removed.and_then(|()| durable::sync_path(durable::dir_of(path))) {
                 Ok(()) => {
-                    self.change(|work| work.sql.change("DELETE FROM imports WHERE hash = ?", &[&hash]))?;
+                    self.change(|writer| writer.sql.change("DELETE FROM imports WHERE hash = ?", &[&hash]))?;
                 }
                 Err(e) => logs::warn!("cannot remove '{}', which is imported: {e}", path.display()),
             }
@@ -269,7 +272,7 @@ impl Database {
     }
 }
 
-impl Work<'_> {
+impl Writer<'_> {
     /// Imports as many messages as fit into a transaction, and evicts nothing. `may_raise_limit`: the user
     /// has set no size limit, so the limit is raised if necessary.
     fn import_some(
@@ -285,7 +288,7 @@ impl Work<'_> {
         // Double the limit if the used pages exceed it: 0.3 may have run with a larger `--keep-bytes` than
         // this start has.
         if may_raise_limit && self.space.is_over_limit(&self.sql)? {
-            self.books.globals.size_limit = Some(2 * self.books.size_limit());
+            self.metadata.globals.size_limit = Some(2 * self.metadata.size_limit());
         }
         Ok(())
     }
@@ -293,12 +296,12 @@ impl Work<'_> {
     /// Appends a message to its room's *log*, which has the messages in the order of their delivery. Skips a
     /// duplicate, and merges another version of a stored message with that message.
     fn import(&mut self, OldMessage { room, mut entry, author, nick, .. }: OldMessage) -> Result<()> {
-        let room = self.books.find_or_add(&room);
+        let room = self.metadata.find_or_add(&room);
 
         if self.find(room, entry.time, &entry.id)?.is_some() || self.replace(room, &entry)? {
             return Ok(());
         }
-        let tally = self.books.tally_mut(room);
+        let tally = self.metadata.tally_mut(room);
         entry.offset = Some((tally.log_length, Origin::Earlier));
         let length = tally.log_length + u64::from(entry.lines);
         let changes = tally.changes + 1;
@@ -324,7 +327,7 @@ impl Work<'_> {
         let mut run = stored.clone().unwrap_or_else(|| Run::new(author, entry.place.run, entry.said.at));
         run.add(&entry, changes);
         run.nick = nick;
-        run.next = entry.span().numbers().end;
+        run.next_number = entry.span().numbers().end;
         run.time = entry.time;
         run.end_offset = length;
         self.merge_run(room, run, stored.as_ref())

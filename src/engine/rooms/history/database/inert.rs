@@ -5,7 +5,7 @@ use std::{io, path::Path};
 
 use super::{
     query::{Found, Query},
-    record::{Extent, Identify, Import, Opened, Tidy, Trace, Write},
+    record::{ExpiryContext, Extent, Identify, Import, Opened, Trace, Write},
 };
 use crate::base::{
     faults::FaultList,
@@ -69,7 +69,7 @@ impl Database {
         match *self {}
     }
 
-    pub(crate) fn tidy(&mut self, _: &Tidy) -> io::Result<bool> {
+    pub(crate) fn tidy(&mut self, _: &ExpiryContext) -> io::Result<bool> {
         match *self {}
     }
 

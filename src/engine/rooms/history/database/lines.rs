@@ -37,9 +37,9 @@ impl View<'_, '_> {
             // A *share* is the messages of one class (chat, data or deletions) of one author, and has a
             // stretch of its own. An author's first share is that of chat.
             let (author, _) = want.run;
-            let max_shares = if want.is_chat { 1 } else { usize::MAX };
+            let max_shares = if want.only_chat { 1 } else { usize::MAX };
             for share in shares_of(author).into_iter().take(max_shares) {
-                if !self.books.tally(room).is_denied(share)
+                if !self.metadata.tally(room).is_denied(share)
                     && let Some(first) = self.first_wanted_number(room, share, want, after)?
                 {
                     // A walk begins after its start key.
@@ -80,14 +80,14 @@ impl View<'_, '_> {
             // The first message is returned even if it alone exceeds the limit.
             let is_too_large = bytes_left < 0 && !found.entries.is_empty();
             if is_too_large || found.entries.len() >= HISTORY_WINDOW {
-                found.next = Some(timestamp_of_column(key.time));
+                found.continues_at = Some(timestamp_of_column(key.time));
                 return Ok(false);
             }
             found.entries.extend(self.message(room, key.seq)?);
             Ok(true)
         })?;
         // Messages with equal timestamps stay together in one answer, unless it has no others.
-        if let Some(last) = found.entries.iter().rposition(|entry| Some(entry.time) != found.next) {
+        if let Some(last) = found.entries.iter().rposition(|entry| Some(entry.time) != found.continues_at) {
             found.entries.truncate(last + 1);
         }
         Ok(found)

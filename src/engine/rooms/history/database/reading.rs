@@ -45,7 +45,7 @@ impl View<'_, '_> {
         const LARGE: &str = "SELECT * FROM messages INDEXED BY large \
                              WHERE room = ? AND large AND size IS NOT NULL AND turn >= 0 ORDER BY turn DESC";
         let mut rooms = Vec::new();
-        for (id, room, tally) in self.books.unforgotten_rooms() {
+        for (id, room, tally) in self.metadata.unforgotten_rooms() {
             let read = |text, max_entries, max_bytes| -> Result<Vec<Entry>> {
                 let mut page = Page::new(max_entries, max_bytes);
                 self.sql.each(text, &[&id], &mut |row| Ok(page.push(self.entry(id, row))))?;
@@ -70,24 +70,24 @@ impl View<'_, '_> {
             });
         }
         // The node's steady clock, which counts its running time, continues just after the latest commit.
-        let steady = self.books.globals.steady.saturating_add(1);
+        let steady = self.metadata.globals.steady.saturating_add(1);
         Ok(Opened {
             steady,
-            age: self.books.age_limit(),
-            bytes: self.books.size_limit(),
+            age: self.metadata.age_limit(),
+            bytes: self.metadata.size_limit(),
             rooms,
-            is_cut: false,
+            has_lost_commits: false,
         })
     }
 
     pub(super) fn query(&self, room: &Room, query: &Query, cutoffs: &mut Cutoffs) -> Result<Found> {
-        let Some(room) = self.books.find(room.as_str()) else { return Ok(Found::default()) };
+        let Some(room) = self.metadata.find(room.as_str()) else { return Ok(Found::default()) };
         match query {
             Query::FromOffset(from) => self.page_at_offset(room, *from),
-            Query::Page { before, is_chat } => self.page(room, *before, *is_chat),
+            Query::Page { before, only_chat } => self.page(room, *before, *only_chat),
             Query::Changed { after, since } => self.changed_runs(room, *after, *since),
             Query::Runs(ids) => {
-                let floors = self.books.tally(room).floors.clone();
+                let floors = self.metadata.tally(room).floors.clone();
                 Ok(Found { runs: self.runs(room, &mut ids.iter().copied())?, floors, ..Found::default() })
             }
             Query::Lines { wants, after, max_bytes } => self.lines(room, wants, *after, *max_bytes),
@@ -119,11 +119,11 @@ impl View<'_, '_> {
         &self,
         room: RoomId,
         (shown, time, id): (u64, Timestamp, MessageId),
-        is_chat: bool,
+        only_chat: bool,
     ) -> Result<Found> {
         let before = IndexKey { shown: signed(shown), time: time_column(time), id, ..IndexKey::default() };
         let before_by_timestamp = position_in_time_index(before, shown, time);
-        let kinds = self.books.tally(room).kinds().filter(|kind| !is_chat || kind & NOT_CHAT == 0);
+        let kinds = self.metadata.tally(room).kinds().filter(|kind| !only_chat || kind & NOT_CHAT == 0);
         let starts = kinds.map(|kind| {
             let start = if kind & AHEAD == 0 { before_by_timestamp } else { before };
             IndexKey { stretch: kind, ..start }
@@ -151,7 +151,7 @@ impl View<'_, '_> {
     /// Returns the earliest shown time of a message in the room.
     pub(super) fn oldest_ms(&self, room: RoomId) -> Result<Option<u64>> {
         let mut oldest = None;
-        for kind in self.books.tally(room).kinds() {
+        for kind in self.metadata.tally(room).kinds() {
             let text = match kind & AHEAD {
                 0 => {
                     "SELECT shown FROM messages INDEXED BY by_time WHERE room = ? AND kind = ? ORDER BY time"
@@ -198,7 +198,7 @@ impl Page {
         match entry {
             None => {}
             Some(entry) if self.entries_left == 0 || self.bytes_left == 0 => {
-                self.found.next = Some(entry.time)
+                self.found.continues_at = Some(entry.time)
             }
             Some(entry) => {
                 self.entries_left -= 1;
@@ -206,6 +206,6 @@ impl Page {
                 self.found.entries.push(entry);
             }
         }
-        self.found.next.is_none()
+        self.found.continues_at.is_none()
     }
 }

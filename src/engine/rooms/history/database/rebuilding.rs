@@ -4,9 +4,8 @@
 //! The new file is named `history.db.part` until it is complete. Only then is the old one set aside, so an
 //! interruption at any point loses nothing.
 //!
-//! A *run* is the series of messages (*lines*) that an author numbers from 0 after a start. The *books* are
-//! the database's options and counters. They have a *tally* for each room, and *globals* (row 0) that apply
-//! to all rooms.
+//! A *run* is the series of messages (*lines*) that an author numbers from 0 after a start. The database's
+//! metadata has a *tally* for each room, and *globals* (row 0) that apply to all rooms.
 
 use std::{
     fs, io,
@@ -21,8 +20,8 @@ use rusqlite::{
 };
 
 use super::{
-    Database, Work,
-    books::{Books, Share},
+    Database, Writer,
+    books::{Metadata, Share},
     failure::{Failure, Result},
     file, limits,
     pages::{Pages, read_big_endian},
@@ -154,13 +153,13 @@ fn copy_intact_rows(
     let twice_old_size = 2 * file::length(path);
     let bytes = if twice_old_size > file::default_size_limit(path) { Some(twice_old_size) } else { None };
     let cautious = DiskKeep { age: Some(Duration::MAX), bytes, ..DiskKeep::default() };
-    new.books = Books::load(&sql, if has_globals { DiskKeep::default() } else { cautious }, new_path)?;
+    new.metadata = Metadata::load(&sql, if has_globals { DiskKeep::default() } else { cautious }, new_path)?;
     drop(sql);
-    let old_count = new.books.message_count();
-    recount(&mut new.work(), identify)?;
+    let old_count = new.metadata.message_count();
+    recount(&mut new.writer(), identify)?;
     new.file.connection.execute_batch("COMMIT")?;
     durable::sync_path(new_path)?;
-    Ok((new.books.message_count(), old_count))
+    Ok((new.metadata.message_count(), old_count))
 }
 
 /// Returns the statement that inserts a recovered row into its table, or `None` if the row is damaged or not
@@ -215,33 +214,34 @@ fn insert_statement_for(row: &[Value]) -> Option<&'static str> {
 }
 
 /// Recomputes the counters, and restores the records of runs, from the copied messages.
-fn recount(work: &mut Work<'_>, identify: Option<Identify<'_>>) -> Result<()> {
-    let reader = Sql::new(&work.file.connection);
-    let rooms_with_tally = work.books.clear_counts();
+fn recount(writer: &mut Writer<'_>, identify: Option<Identify<'_>>) -> Result<()> {
+    let reader = Sql::new(&writer.file.connection);
+    let rooms_with_tally = writer.metadata.clear_counts();
     reader.each("SELECT room, author, run, changed FROM runs NOT INDEXED", &[], &mut |row| {
         let [room, author, run, changed] = numbers_of(row)?;
-        let tally = work.books.tally_mut(room);
+        let tally = writer.metadata.tally_mut(room);
         tally.changes = tally.changes.max(changed as u64);
-        work.update_emptied([room, author, run])?;
+        writer.update_emptied([room, author, run])?;
         Ok(true)
     })?;
     for (text, is_message) in [("SELECT * FROM messages", true), ("SELECT * FROM retained", false)] {
         reader.each(text, &[], &mut |row| {
             let [seq, room, kind] = numbers_of(row)?;
-            let is_nameless = work.books.tally_mut(room).name.is_empty() && !rooms_with_tally.contains(&room);
-            let Some(entry) = work.view().entry(room, row) else { return Ok(true) };
+            let is_nameless =
+                writer.metadata.tally_mut(room).name.is_empty() && !rooms_with_tally.contains(&room);
+            let Some(entry) = writer.view().entry(room, row) else { return Ok(true) };
             // If the room's tally is lost, its name is read from a message. A room that stays without a name
             // counts as forgotten.
             if is_nameless
                 && let Some(data) = &entry.data
                 && let Some((name, _)) = identify.ok_or(Failure::Nameless)?(data)
-                && work.books.find(name.as_str()).is_none()
+                && writer.metadata.find(name.as_str()).is_none()
             {
-                work.books.tally_mut(room).name = name.as_str().into();
+                writer.metadata.tally_mut(room).name = name.as_str().into();
             }
-            work.books.advance_steady_time(entry.arrived);
+            writer.metadata.advance_steady_time(entry.arrived);
             if is_message {
-                let tally = work.books.tally_mut(room);
+                let tally = writer.metadata.tally_mut(room);
                 // The low bits of `seq` count the arrivals.
                 tally.messages_added = tally.messages_added.max(seq % rows::lane_start(0, 1));
                 tally.kinds |= 1 << kind;
@@ -249,30 +249,30 @@ fn recount(work: &mut Work<'_>, identify: Option<Identify<'_>>) -> Result<()> {
                 tally.oldest_ms = Some(tally.oldest_ms.unwrap_or(u64::MAX).min(entry.shown_ms()));
                 let size: Option<i64> = row.get(rows::Column::Size as usize)?;
                 let cost = rows::cost_of(size.unwrap_or(0));
-                work.books.add_to_share(
-                    &work.sql,
+                writer.metadata.add_to_share(
+                    &writer.sql,
                     room,
                     Share { id: entry.author as i64, count: 1, cost },
                 )?;
-                restore_run(work, room, &entry, identify)?;
+                restore_run(writer, room, &entry, identify)?;
             }
             Ok(true)
         })?;
     }
     // The globals keep the start number of the latest commit, so that a running node recognises its database.
-    work.books.globals.start_number -= 1;
-    work.books.save(&work.sql, work.books.globals.steady)
+    writer.metadata.globals.start_number -= 1;
+    writer.metadata.save(&writer.sql, writer.metadata.globals.steady)
 }
 
 /// Adds a message to the record of its run if it is missing there. Members learn of a message only from that
 /// record.
 fn restore_run(
-    work: &mut Work<'_>,
+    writer: &mut Writer<'_>,
     room: RoomId,
     entry: &Entry,
     identify: Option<Identify<'_>>,
 ) -> Result<()> {
-    let stored = work.view().run(room, entry.run())?;
+    let stored = writer.view().run(room, entry.run())?;
     let is_unnumbered = entry.place.run == 0;
     let has_entry = |run: &Run| run.received_lines.missing(entry.span()) == 0;
     if is_unnumbered || stored.as_ref().is_some_and(has_entry) {
@@ -285,15 +285,15 @@ fn restore_run(
         Some(Run::new(author, entry.place.run, entry.said.at))
     };
     let Some(mut run) = stored.clone().or_else(new_record) else { return Ok(()) };
-    let tally = work.books.tally_mut(room);
+    let tally = writer.metadata.tally_mut(room);
     tally.changes += 1;
     run.add(entry, tally.changes);
     if entry.offset.is_some() {
-        run.next = entry.span().numbers().end;
+        run.next_number = entry.span().numbers().end;
         run.time = entry.time;
         run.end_offset = end_offset_of(entry);
     }
-    work.merge_run(room, run, stored.as_ref())
+    writer.merge_run(room, run, stored.as_ref())
 }
 
 /// Returns the offset (the position in the room's order of delivery) after the entry's last line, or 0 if the

@@ -8,7 +8,7 @@
 //! message's row.
 
 use super::{
-    Work,
+    Writer,
     books::Share,
     failure::Result,
     rows::{RoomId, ShareId, time_column, version_column},
@@ -23,7 +23,7 @@ struct CurrentVersion {
     version_count: usize,
 }
 
-impl Work<'_> {
+impl Writer<'_> {
     /// Stores a message that the room does not have yet, if it is another version of a stored line. Returns
     /// whether it is.
     pub(super) fn replace(&mut self, room: RoomId, entry: &Entry) -> Result<bool> {
@@ -40,7 +40,7 @@ impl Work<'_> {
             let data = entry.data.as_deref();
             self.sql.change(text, &[&entry.id, &version_column(entry), &data.map(|_| size), &data, &seq])?;
             let share = Share { id: entry.author as ShareId, count: 0, cost: size - current.size() as i64 };
-            self.books.add_to_share(&self.sql, room, share)?;
+            self.metadata.add_to_share(&self.sql, room, share)?;
             self.space.count_changed_row((entry.size() + current.size()) as u64);
             // SQLite's write-ahead log should not keep the replaced text.
             self.space.wants_checkpoint = true;

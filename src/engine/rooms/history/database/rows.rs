@@ -6,7 +6,7 @@
 //! |---|---|
 //! | `seq` | The room, a [lane](LANES), and a count of arrivals. A lane expires in this order, without an index. |
 //! | `kind` | Flags that partition the index `by_time`, so that it also finds chat and unnumbered messages. |
-//! | `wall` | The arrival in milliseconds since 1970, if the message is [dated](Dating::is_dated). |
+//! | `wall` | The arrival in milliseconds since 1970, if the message is [dated](Dating::is_shown_time_trusted). |
 //! | `size` | Bytes of `data`, or null. |
 //! | `exact` | The start for which `said` is exact, or 0. A restart makes it inexact. |
 //! | `version` | The version of a retained value. For an edited or deleted line, the negative of its revision. |
@@ -131,7 +131,7 @@ pub(super) fn kind_of(entry: &Entry) -> i64 {
 }
 
 pub(super) fn lane_of(entry: &Entry) -> i64 {
-    i64::from(!entry.is_chat()) * NOT_CHAT + i64::from(entry.said.is_dated) * DATED
+    i64::from(!entry.is_chat()) * NOT_CHAT + i64::from(entry.said.is_shown_time_trusted) * DATED
 }
 
 pub(super) fn version_column(entry: &Entry) -> i64 {
@@ -199,8 +199,8 @@ impl View<'_, '_> {
     /// Decodes a whole row, and leaves out the envelope of a denied author. Returns `None` if the row is
     /// damaged.
     pub(super) fn entry(&self, room: RoomId, row: &Row<'_>) -> Option<Entry> {
-        let mut entry = self.report_if_damaged(decode(row, self.books.globals.start_number))?;
-        if entry.data.is_some() && self.books.tally(room).is_denied(entry.author as ShareId) {
+        let mut entry = self.report_if_damaged(decode(row, self.metadata.globals.start_number))?;
+        if entry.data.is_some() && self.metadata.tally(room).is_denied(entry.author as ShareId) {
             entry.data = None;
         }
         Some(entry)
@@ -248,7 +248,7 @@ fn decode(row: &Row<'_>, current_start: i64) -> Option<Entry> {
         said: Dating {
             at: integer(Column::Said)?,
             is_exact: integer(Column::Exact)? == current_start,
-            is_dated: integer(Column::Dated)? != 0,
+            is_shown_time_trusted: integer(Column::Dated)? != 0,
         },
         arrived: integer(Column::Arrived)?,
         offset: integer(Column::Turn).map(|offset| (offset as u64, origin)),

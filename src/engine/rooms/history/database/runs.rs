@@ -15,7 +15,7 @@ use std::collections::BinaryHeap;
 use libp2p::PeerId;
 
 use super::{
-    View, Work,
+    View, Writer,
     failure::{Failure, Result},
     rows::{RoomId, decode_record, encode_record, shares_of, signed},
     sql::numbers_of,
@@ -59,7 +59,7 @@ struct Record {
     #[prost(uint64, tag = "8")]
     last_change: u64,
     #[prost(uint32, tag = "9")]
-    next: u32,
+    next_number: u32,
     #[prost(uint64, tag = "10")]
     time: u64,
     #[prost(uint64, tag = "11")]
@@ -137,15 +137,16 @@ impl View<'_, '_> {
             row_limit *= 2;
             uses_change_index = !uses_change_index;
         }
-        // A surplus row shows that more runs follow. `next` then only has to be `Some`; its value is 0.
-        let next = (page.len() > QUERY_RUNS).then(Timestamp::default);
+        // A surplus row shows that more runs follow. `continues_at` then only has to be `Some`; its value is
+        // 0.
+        let continues_at = (page.len() > QUERY_RUNS).then(Timestamp::default);
         let page = page.into_sorted_vec();
         let mut ids = page.into_iter().take(QUERY_RUNS).map(|[_, author, run]| (author as u64, run as u64));
-        Ok(Found { runs: self.runs(room, &mut ids)?, next, ..Found::default() })
+        Ok(Found { runs: self.runs(room, &mut ids)?, continues_at, ..Found::default() })
     }
 }
 
-impl Work<'_> {
+impl Writer<'_> {
     /// Writes a run, merged with `stored`, the record that the room has of that run already.
     pub(super) fn merge_run(&mut self, room: RoomId, mut new: Run, stored: Option<&Run>) -> Result<()> {
         if let Some(stored) = stored {
@@ -197,7 +198,7 @@ impl Work<'_> {
         // The row changes only if the run has become empty, or has stopped being empty.
         let text = "UPDATE runs SET emptied = ?4 \
                     WHERE room = ?1 AND author = ?2 AND run = ?3 AND (emptied IS NULL) != (?4 IS NULL)";
-        let globals = &mut self.books.globals;
+        let globals = &mut self.metadata.globals;
         let emptied_at = is_empty.then_some(globals.steady);
         if self.sql.change(text, &[&room, &author, &run, &emptied_at])? {
             globals.empty_runs = globals.empty_runs.saturating_add_signed(if is_empty { 1 } else { -1 });
@@ -209,7 +210,7 @@ impl Work<'_> {
     /// many. Returns whether it has found any.
     pub(super) fn prune_runs(&mut self, before: Steady) -> Result<bool> {
         let surplus =
-            self.books.globals.empty_runs.saturating_sub(self.space.ceiling / LIMIT_BYTES_PER_EMPTY_RUN);
+            self.metadata.globals.empty_runs.saturating_sub(self.space.ceiling / LIMIT_BYTES_PER_EMPTY_RUN);
         let (before, max_rows) = if surplus > 0 { (Steady::MAX, surplus) } else { (before, u64::MAX) };
         let text =
             "SELECT room, author, run, said FROM runs INDEXED BY emptied WHERE emptied < ? ORDER BY emptied";
@@ -217,7 +218,7 @@ impl Work<'_> {
             self.sql.numbers(text, &[&before], max_rows.min(self.space.step_rows() as u64) as usize)?;
         for &[room, author, run, last_written_at] in &runs {
             if self.remove_run_if_empty([room, author, run])? {
-                self.books.tally_mut(room).floors.raise((author as u64, run as u64), last_written_at);
+                self.metadata.tally_mut(room).floors.raise((author as u64, run as u64), last_written_at);
             }
         }
         Ok(!runs.is_empty())
@@ -231,7 +232,7 @@ impl Work<'_> {
             if !self.sql.change(text, &[&room, &author, &run])? {
                 return Err(Failure::Damaged);
             }
-            self.books.globals.empty_runs = self.books.globals.empty_runs.saturating_sub(1);
+            self.metadata.globals.empty_runs = self.metadata.globals.empty_runs.saturating_sub(1);
             self.space.count_changed_row(0);
         }
         Ok(is_empty)
@@ -251,7 +252,7 @@ fn encode(run: &Run) -> Record {
         began,
         last_written_at,
         last_change,
-        next,
+        next_number,
         time,
         end_offset,
         end,
@@ -267,7 +268,7 @@ fn encode(run: &Run) -> Record {
         began,
         last_written_at,
         last_change,
-        next,
+        next_number,
         time: time.bits(),
         end_offset,
         end: end as u32,
@@ -278,13 +279,13 @@ fn encode(run: &Run) -> Record {
 }
 
 fn decode(run: u64, record: &Record) -> Option<Run> {
-    let Record { began, last_written_at, last_change, next, end_offset, .. } = *record;
+    let Record { began, last_written_at, last_change, next_number, end_offset, .. } = *record;
     let mut decoded = Run {
         nick: record.nick.parse().ok(),
         bytes: [record.chat_bytes, record.other_bytes],
         began,
         last_change,
-        next,
+        next_number,
         time: Timestamp::from_bits(record.time),
         end_offset,
         end: *[End::Open, End::Unknown, End::Known].get(record.end as usize)?,
@@ -293,7 +294,7 @@ fn decode(run: u64, record: &Record) -> Option<Run> {
         ..Run::new(PeerId::from_bytes(&record.author).ok()?, run, last_written_at)
     };
     for &[number, lines] in record.received_lines.as_chunks().0 {
-        decoded.received_lines.cover(Span { first: SequenceNumber { run, number }, lines }, next);
+        decoded.received_lines.cover(Span { first: SequenceNumber { run, number }, lines }, next_number);
     }
     match record.exact_from {
         Some(number) => decoded.received_lines.mark_inexact_below(number),

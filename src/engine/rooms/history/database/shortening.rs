@@ -1,11 +1,11 @@
 //! Warns of a new `--keep` that deletes most of a history, as when `6m` was meant as six months.
 //!
-//! `--keep` is the age at which messages expire. The *books* are the options and counters that the database
-//! stores, so they know the `--keep` of the previous start.
+//! `--keep` is the age at which messages expire. The database's metadata has the `--keep` of the previous
+//! start.
 
 use std::path::Path;
 
-use super::{books::Books, file, rows::time_column, sql::Sql};
+use super::{books::Metadata, file, rows::time_column, sql::Sql};
 use crate::base::model::{DiskKeep, Timestamp};
 
 /// Returns the warning that a start with these options would give. It changes no file, and also works beside
@@ -14,20 +14,20 @@ pub(crate) fn check_keep(dir: &Path, keep: DiskKeep, now: Timestamp) -> Option<S
     let path = dir.join(file::NAME);
     let connection = file::open_read_only(&path).ok()?;
     let sql = Sql::new(&connection);
-    warning(&sql, &Books::load(&sql, keep, &path).ok()?, &path, now)
+    warning(&sql, &Metadata::load(&sql, keep, &path).ok()?, &path, now)
 }
 
 /// Returns a warning if the age limit was shortened, and more than half of the messages exceed it. The count
 /// goes by the messages' timestamps and not by their arrival times, on which the database has no index.
-pub(super) fn warning(sql: &Sql<'_>, books: &Books, path: &Path, now: Timestamp) -> Option<String> {
-    if !books.is_age_limit_lowered {
+pub(super) fn warning(sql: &Sql<'_>, metadata: &Metadata, path: &Path, now: Timestamp) -> Option<String> {
+    if !metadata.is_age_limit_lowered {
         return None;
     }
     let text = "SELECT count(*) FROM messages INDEXED BY by_time WHERE time < ?";
-    let old = sql.number(text, &[&time_column(now.back(books.age_limit()))]).ok()??;
-    let all = books.message_count();
+    let old = sql.number(text, &[&time_column(now.back(metadata.age_limit()))]).ok()??;
+    let all = metadata.message_count();
     let name = path.display();
-    let seconds = books.age_limit().as_secs();
+    let seconds = metadata.age_limit().as_secs();
     let deleted = format!("{old} of the {all} messages in '{name}'");
     let remedy = "if you did not mean that, give a longer time, as 180d";
     (old > all / 2).then(|| {

@@ -129,7 +129,7 @@ impl Database {
     fn all(&mut self, room: &Room) -> Vec<Entry> {
         let (mut all, mut before) = (Vec::new(), (u64::MAX, Timestamp::END, [0; 32]));
         loop {
-            let page = self.query(room, &Query::Page { before, is_chat: false }).expect("a page").entries;
+            let page = self.query(room, &Query::Page { before, only_chat: false }).expect("a page").entries;
             let Some(last) = page.last() else { return all.into_iter().rev().collect() };
             before = (last.shown_ms(), last.time, last.id);
             all.extend(page);
@@ -143,7 +143,8 @@ impl Database {
     /// The node is in the den.
     fn tidy_all(&mut self, steady: Steady, confirmed_ms: Option<u64>) {
         for _ in 0..10_000 {
-            let has_more = self.tidy(&Tidy { steady, confirmed_ms, joined: vec![den()] }).expect("it tidies");
+            let has_more =
+                self.tidy(&ExpiryContext { steady, confirmed_ms, joined: vec![den()] }).expect("it tidies");
             self.commit(steady).expect("it commits");
             if !has_more {
                 return;

@@ -123,7 +123,7 @@ impl View<'_, '_> {
     ) -> Result<()> {
         let start = if direction == Direction::Forward { IndexKey::before } else { IndexKey::after };
         // The room's tally knows which kinds occur in it. Each matching kind is one stretch.
-        let kinds = self.books.tally(room).kinds().filter(|kind| kind & mask == mask);
+        let kinds = self.metadata.tally(room).kinds().filter(|kind| kind & mask == mask);
         let starts = kinds.map(|kind| start(from, kind)).collect();
         walk(starts, direction, &|key| self.next_of_kind(room, key, direction), visit)
     }

@@ -37,7 +37,8 @@ impl View<'_, '_> {
         cutoffs: &mut Cutoffs,
     ) -> Result<Found> {
         let since = window.terms.map_or(window.from, |terms| terms.since.max(window.from));
-        let [from, since, until, needed] = [window.from, since, window.until, window.needed].map(time_column);
+        let [from, since, until, needed_after] =
+            [window.from, since, window.until, window.needed_after].map(time_column);
         // warren 0.2 has no terms, and compares all its messages in one window.
         let (max_count, mut bytes_left) = match window.terms {
             Some(_) => (HISTORY_WINDOW, max_bytes.min(limits::ANSWER_BYTES) as i64),
@@ -66,8 +67,8 @@ impl View<'_, '_> {
         match cut {
             None => self.walk_kinds(room, UNNUMBERED, since, Forward, &mut select_key)?,
             Some(Cut::Common(cutoff)) => {
-                // Messages after `needed` are compared even if they do not fit into the budget.
-                let first_selected_time = cutoff.min(needed).saturating_add(1).max(since);
+                // Messages after `needed_after` are compared even if they do not fit into the budget.
+                let first_selected_time = cutoff.min(needed_after).saturating_add(1).max(since);
                 self.walk_kinds(room, ANY_KIND, first_selected_time, Forward, &mut select_key)?;
                 // Look at only the oldest message from `since` on, to find out whether any was left out.
                 self.walk_kinds(room, ANY_KIND, since, Forward, &mut |key| {
@@ -81,9 +82,9 @@ impl View<'_, '_> {
                 let step = |key: &IndexKey| self.next_of_share(room, key, Forward);
                 let just_before_since = since.saturating_sub(1);
                 for start in &mut starts {
-                    // The walk of a share begins after its cutoff, or after `needed` if that is earlier, but
-                    // not before `since`.
-                    start.time = start.time.min(needed).max(just_before_since);
+                    // The walk of a share begins after its cutoff, or after `needed_after` if that is
+                    // earlier, but not before `since`.
+                    start.time = start.time.min(needed_after).max(just_before_since);
                     // If the share's oldest message from `since` on is not after that start, it is left out.
                     if start.time > just_before_since
                         && let Some(oldest) = step(&IndexKey { time: just_before_since, ..*start })?
@@ -98,7 +99,7 @@ impl View<'_, '_> {
         let until = shortened_until.unwrap_or(until);
         Ok(Found {
             entries: self.read_selected(room, &keys, until)?,
-            next: shortened_until.map(timestamp_of_column),
+            continues_at: shortened_until.map(timestamp_of_column),
             has_omissions: first_omitted_time < until,
             ..Found::default()
         })

@@ -8,7 +8,7 @@
 use std::collections::HashMap;
 
 use super::{
-    View, Work,
+    View, Writer,
     books::{Denial, Share},
     failure::Result,
     rows::{
@@ -22,15 +22,15 @@ use crate::{
     engine::rooms::history::{Entry, record::Write},
 };
 
-impl<'sql> Work<'sql> {
+impl<'sql> Writer<'sql> {
     pub(super) fn view(&self) -> View<'_, 'sql> {
-        View { sql: &self.sql, books: self.books, path: &self.file.path, faults: &self.file.faults }
+        View { sql: &self.sql, metadata: self.metadata, path: &self.file.path, faults: &self.file.faults }
     }
 
     pub(super) fn write(&mut self, name: &Room, mut writes: Vec<Write>) -> Result<()> {
         anticipate_offsets(&mut writes);
         for write in writes {
-            let room = self.books.find_or_add(name);
+            let room = self.metadata.find_or_add(name);
             match write {
                 Write::Add(entry) => {
                     let is_new = self.find(room, entry.time, &entry.id)?.is_none();
@@ -70,17 +70,17 @@ impl<'sql> Work<'sql> {
                     self.merge_run(room, *run, stored.as_ref())?;
                 }
                 Write::Counts { length, changes, state } => {
-                    let tally = self.books.tally_mut(room);
+                    let tally = self.metadata.tally_mut(room);
                     tally.log_length = length;
                     tally.changes = changes;
                     tally.ledger_state = state;
                 }
-                Write::HasQueue(has_queue) => self.books.tally_mut(room).has_queue = has_queue,
+                Write::HasQueue(has_queue) => self.metadata.tally_mut(room).has_queue = has_queue,
                 Write::Deny(author) => self.deny(room, author)?,
-                Write::KeepConversation => self.books.tally_mut(room).keeps_conversation = true,
+                Write::KeepConversation => self.metadata.tally_mut(room).keeps_conversation = true,
                 Write::Forget => {
                     // An empty name marks the room as forgotten. Later steps of `tidy` remove what remains.
-                    let tally = self.books.tally_mut(room);
+                    let tally = self.metadata.tally_mut(room);
                     tally.name = String::new();
                     tally.ledger_state = Vec::new();
                     self.purge(room)?;
@@ -94,7 +94,7 @@ impl<'sql> Work<'sql> {
     /// column `kind` are searched, because a message's kind depends on whether the node could read it.
     pub(super) fn find(&self, room: RoomId, time: Timestamp, id: &MessageId) -> Result<Option<[i64; 2]>> {
         let text = "SELECT seq, subject FROM messages INDEXED BY by_time WHERE room = ? AND kind = ? AND time = ? AND id = ?";
-        for kind in self.books.tally(room).kinds() {
+        for kind in self.metadata.tally(room).kinds() {
             let found = self.sql.first(text, &[&room, &kind, &time_column(time), id], numbers_of)?;
             if found.is_some() {
                 return Ok(found);
@@ -105,7 +105,7 @@ impl<'sql> Work<'sql> {
 
     /// Adds a message that the room does not have.
     pub(super) fn add(&mut self, room: RoomId, entry: &Entry) -> Result<()> {
-        let tally = self.books.tally_mut(room);
+        let tally = self.metadata.tally_mut(room);
         // A *share* is the messages of one class (chat, data or deletions) of one author.
         let id = entry.author as ShareId;
         tally.messages_added += 1;
@@ -123,10 +123,14 @@ impl<'sql> Work<'sql> {
         )?;
         // The cached *cutoffs* say for each share what fits into a peer's history. They do not list a new
         // share, and so would hide its messages.
-        if self.cutoffs.is_cached() && self.books.share(&self.sql, room, id)?.count == 0 {
+        if self.cutoffs.is_cached() && self.metadata.share(&self.sql, room, id)?.count == 0 {
             self.cutoffs.clear();
         }
-        self.books.add_to_share(&self.sql, room, Share { id, count: 1, cost: cost_of(entry.size() as i64) })
+        self.metadata.add_to_share(
+            &self.sql,
+            room,
+            Share { id, count: 1, cost: cost_of(entry.size() as i64) },
+        )
     }
 
     /// Stores a *retained value*: the message that members keep as the current one of its *subject*, a label
@@ -140,10 +144,11 @@ impl<'sql> Work<'sql> {
     /// `imported`.
     fn insert(&mut self, text: &'static str, first_column: i64, room: RoomId, entry: &Entry) -> Result<()> {
         let Entry { place, said, arrived, .. } = entry;
-        let start = self.books.globals.start_number;
+        let start = self.metadata.globals.start_number;
         let shown = signed(entry.shown_ms());
         // The arrival by the wall clock is the time of writing, plus the message's age when it arrived.
-        let arrived_wall_ms = said.is_dated.then(|| shown.saturating_add(arrived.saturating_sub(said.at)));
+        let arrived_wall_ms =
+            said.is_shown_time_trusted.then(|| shown.saturating_add(arrived.saturating_sub(said.at)));
         // The values are in the order of the columns in `schema.sql`.
         let values = rusqlite::params![
             first_column,
@@ -163,7 +168,7 @@ impl<'sql> Work<'sql> {
             entry.is_large,
             said.at,
             if said.is_exact { start } else { 0 },
-            said.is_dated,
+            said.is_shown_time_trusted,
             arrived,
             entry.offset.map(|(offset, _)| signed(offset)),
             entry.offset.map_or(0, |(_, origin)| origin_column(origin)),
@@ -172,7 +177,7 @@ impl<'sql> Work<'sql> {
             entry.data.as_deref(),
         ];
         self.sql.change(text, values)?;
-        self.books.advance_steady_time(*arrived);
+        self.metadata.advance_steady_time(*arrived);
         self.space.count_changed_row(entry.size() as u64);
         Ok(())
     }
@@ -195,7 +200,7 @@ impl<'sql> Work<'sql> {
         let Some([seq, subject]) = self.find(room, time, id)? else { return Ok(()) };
         let offset = signed(offset);
         let origin = origin_column(origin);
-        let start = self.books.globals.start_number;
+        let start = self.metadata.globals.start_number;
         let text = "SELECT ifnull(size, 0) FROM messages WHERE seq = ? AND turn IS NULL";
         if let Some(size) = self.sql.number(text, &[&seq])? {
             self.space.count_changed_row(size as u64);
@@ -217,10 +222,10 @@ impl<'sql> Work<'sql> {
             if self.sql.change(text, &[&room, &share])? {
                 self.space.wants_checkpoint = true;
             }
-            let Share { count, cost, .. } = self.books.share(&self.sql, room, share)?;
+            let Share { count, cost, .. } = self.metadata.share(&self.sql, room, share)?;
             // A message without an envelope costs `cost_of(0)`, so a higher total means that some remain.
-            if cost > count.saturating_mul(cost_of(0)) && !self.books.tally(room).is_denied(share) {
-                self.books.tally_mut(room).denials.push(Denial { share, removed_before: i64::MIN });
+            if cost > count.saturating_mul(cost_of(0)) && !self.metadata.tally(room).is_denied(share) {
+                self.metadata.tally_mut(room).denials.push(Denial { share, removed_before: i64::MIN });
                 self.remove_denied_data(room)?;
             }
         }

@@ -57,7 +57,7 @@ pub(crate) struct ByNumbers {
     /// Whether the peer has more runs or lines.
     pub(crate) has_more: bool,
     /// Whether the peer was sent all that it wants.
-    pub(crate) has_served: bool,
+    pub(crate) has_sent_all_wanted: bool,
 }
 
 /// Exchanges runs, wants and lines. `request` is the peer's, and `window` is the initiator's. Returns the IDs
@@ -83,8 +83,9 @@ pub(super) async fn compare(
     let peer_header = numbers::decode_runs_header(&mut &peer_runs[..]);
     let peer_wants = trade_ranges(stream, link.get(room, peer, Need::Wants(peer_runs)).await?.bytes).await?;
     // The initiator's lines have a fixed limit. The window limits the responder's.
-    let max_bytes =
-        |is_from_initiator| if is_from_initiator { limits::HISTORY_PUSH_BYTES } else { window.step() };
+    let max_bytes = |is_from_initiator| {
+        if is_from_initiator { limits::HISTORY_PUSH_BYTES } else { window.max_surplus_bytes() }
+    };
     let lines = link.get(room, peer, Need::Lines(peer_wants, max_bytes(is_initiator))).await?;
     // The responder sends and then receives. The initiator does it the other way round.
     for is_sending in [!is_initiator, is_initiator] {
@@ -100,9 +101,9 @@ pub(super) async fn compare(
             if has_more_lines { None } else { peer_header.map(|(checkpoint, _)| checkpoint) };
     }
     // If this node's runs or lines were cut short, the peer may still lack some.
-    let was_cut_short = own_runs.found.next.is_some() || lines.found.next.is_some();
-    ended.has_pushed = was_cut_short;
-    outcome.has_served = offers_runs && !was_cut_short;
+    let was_cut_short = own_runs.found.continues_at.is_some() || lines.found.continues_at.is_some();
+    ended.has_reached_send_limit = was_cut_short;
+    outcome.has_sent_all_wanted = offers_runs && !was_cut_short;
     // Only a retained value, the current message of its subject, has a `subject` other than 0.
     Ok(lines.found.entries.iter().filter(|entry| entry.subject != 0).map(|entry| entry.id).collect())
 }
@@ -129,7 +130,7 @@ async fn send(stream: &mut (impl AsyncWrite + Unpin), lines: &DataResponse) -> i
         }
         step.handled = if entries.len() > 0 {
             ANOTHER_STEP
-        } else if lines.found.next.is_some() {
+        } else if lines.found.continues_at.is_some() {
             ANOTHER_EXCHANGE
         } else {
             NO_MORE_LINES

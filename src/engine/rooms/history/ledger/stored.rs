@@ -49,11 +49,11 @@ struct State {
     #[prost(fixed64, repeated, tag = "9")]
     run_order: Vec<u64>,
     #[prost(uint64, optional, tag = "10")]
-    unsearched_ms: Option<u64>,
+    edit_search_from_ms: Option<u64>,
     #[prost(sint64, optional, tag = "11")]
     queued_since: Option<i64>,
     #[prost(message, required, tag = "12")]
-    crossings: super::crossings::Crossings,
+    leaf_links: super::link_progress::LeafLinkStates,
     /// The length of the log for which `late_offset` is valid. An import extends the log without a ledger, in
     /// the order of its files, so any of its lines may be late. 0.4 did not record that.
     #[prost(uint64, tag = "13")]
@@ -69,7 +69,7 @@ impl Ledger {
         let (starts, _) = state.starts.as_chunks::<3>();
         let (older_starts, recent_starts) = starts.split_at(starts.len().saturating_sub(REMEMBERED_STARTS));
         // An older start is kept only while the progress of a link between a hub and a leaf refers to it.
-        let needed = older_starts.iter().filter(|[id, ..]| state.crossings.needs_start(*id));
+        let needed = older_starts.iter().filter(|[id, ..]| state.leaf_links.needs_start(*id));
         for [id, length, changes] in needed.chain(recent_starts) {
             ledger.earlier_starts.push((*id, Counts { length: *length, changes: *changes }));
             // All starts share the upper 32 bits of their IDs. The lower half of the new ID stays random.
@@ -100,11 +100,11 @@ impl Ledger {
 
         Ledger {
             run_order: RunOrder::restore(&state.run_order, &ledger.beginnings()),
-            unsearched_ms: state.unsearched_ms,
+            edit_search_from_ms: state.edit_search_from_ms,
             counts,
             joined,
             queued: state.queued,
-            crossings: state.crossings,
+            leaf_links: state.leaf_links,
             queued_since: state.queued_since,
             late_offset,
             is_public: state.is_public,
@@ -153,22 +153,23 @@ impl Ledger {
         }
         self.floors.clone_from(&later.floors);
         self.queued += later.queued;
-        // `crossings` tracks the links to leaves, the devices that reach the room through this node. No such
+        // `leaf_links` tracks the links to leaves, the devices that reach the room through this node. No such
         // link runs without the disk, so the later lines were never searched for commands, the messages that
         // go to leaves. Assume a command for all leaves at the first such line.
         let all_leaves = None;
         let is_counted = false;
-        self.crossings.on_command(length, all_leaves, is_counted);
-        if let Some(late) = &mut self.crossings.late {
+        self.leaf_links.on_command(length, all_leaves, is_counted);
+        if let Some(late) = &mut self.leaf_links.late {
             late.on_timely();
         }
-        self.crossings.note_cuts(later.crossings.cut_run, later.crossings.restore_run);
-        if let Some(prefixes) = &mut self.crossings.prefixes {
+        self.leaf_links.note_cuts(later.leaf_links.cut_run, later.leaf_links.restore_run);
+        if let Some(prefixes) = &mut self.leaf_links.prefixes {
             prefixes.require_search(length..self.counts.length);
         }
         self.queued_since = self.queued_since.or(later.queued_since);
         self.joined = self.joined.or(later.joined);
-        self.unsearched_ms = self.unsearched_ms.into_iter().chain(later.unsearched_ms).min();
+        self.edit_search_from_ms =
+            self.edit_search_from_ms.into_iter().chain(later.edit_search_from_ms).min();
         self.is_ending = later.is_ending;
     }
 
@@ -196,14 +197,14 @@ impl Ledger {
             joined: self.joined.map(|(steady, _)| steady),
             joined_ms: self.joined.map_or(0, |(_, ms)| ms),
             queued: self.queued,
-            crossings: self.crossings.clone(),
+            leaf_links: self.leaf_links.clone(),
             queued_since: self.queued_since,
             late_offset: self.late_offset,
             length: self.counts.length,
             is_public: self.is_public,
             has_left: self.is_ending,
             run_order: self.run_order.encode(&self.beginnings()),
-            unsearched_ms: self.unsearched_ms,
+            edit_search_from_ms: self.edit_search_from_ms,
         };
         let Counts { length, changes } = self.counts;
         // A goodbye, which reports the end of a run, changes the run without taking an offset.

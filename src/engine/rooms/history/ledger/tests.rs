@@ -25,7 +25,7 @@ fn crowded() -> (Ledger, PeerId) {
     for run in 1..=MANY {
         add_run(&mut ledger, author, run, 0);
     }
-    assert!(ledger.is_crowded());
+    assert!(ledger.should_prune());
     (ledger, author)
 }
 

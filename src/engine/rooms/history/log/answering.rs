@@ -44,8 +44,8 @@ impl History {
                 });
                 collect_page(&mut entries, since, PAGE_LIMITS)
             }
-            Query::Page { before, is_chat } => {
-                collect_page(&mut log.page_before(*before, *is_chat), since, PAGE_LIMITS)
+            Query::Page { before, only_chat } => {
+                collect_page(&mut log.page_before(*before, *only_chat), since, PAGE_LIMITS)
             }
             Query::Lines { wants, after, max_bytes } => {
                 // A run's ID is the timestamp of its beginning, so no wanted line is earlier than the lowest
@@ -109,7 +109,7 @@ fn is_wanted(wants: &[Want], entry: &Entry) -> bool {
     let mut overlapping = wants[first_candidate..]
         .iter()
         .take_while(|want| want.run == run && want.numbers.start < numbers.end);
-    overlapping.any(|want| entry.said.at >= want.since && (entry.is_chat() || !want.is_chat))
+    overlapping.any(|want| entry.said.at >= want.since && (entry.is_chat() || !want.only_chat))
 }
 
 /// Collects the first entries that arrived at or after `since`, up to `max_entries` entries and `max_bytes` bytes.
@@ -125,7 +125,7 @@ fn collect_page(
         // The first entry is returned even if it alone exceeds the limit.
         let is_too_large = bytes > max_bytes && !found.entries.is_empty();
         if found.entries.len() >= max_entries || is_too_large {
-            found.next = Some(entry.time);
+            found.continues_at = Some(entry.time);
             break;
         }
         found.entries.push(entry.clone());

@@ -109,7 +109,7 @@ impl History {
         with_retained: bool,
     ) -> Remembered {
         // If the query was cut short at `next`, the window ends there, but covers at least one timestamp.
-        if let Some(next) = found.next
+        if let Some(next) = found.continues_at
             && window.terms.is_some()
         {
             window.until =
@@ -120,7 +120,7 @@ impl History {
         let log = Log { entries: found.entries.into(), ..Log::default() };
         let selection = self.select_window(room, &log, window, max_bytes, with_retained);
         Remembered {
-            matches_v0_2: selection.matches_v0_2 && found.next.is_none() && !found.has_omissions,
+            matches_v0_2: selection.matches_v0_2 && found.continues_at.is_none() && !found.has_omissions,
             ..selection
         }
     }
@@ -169,7 +169,7 @@ impl History {
             let cutoff = if is_retained {
                 rules.retained_cutoffs.of(entry.author)
             } else {
-                rules.message_cutoffs.of(entry.author).min(window.needed)
+                rules.message_cutoffs.of(entry.author).min(window.needed_after)
             };
             if entry.time <= cutoff {
                 matches_v0_2 = false;

@@ -138,7 +138,7 @@ fn swept_with(history: &History, terms: Option<Terms>, evicted: Option<&[u8]>) -
     let (mut ids, mut windows, mut from) = (Vec::new(), 0, Timestamp::default());
     while from != Timestamp::END {
         let window =
-            Window { from, until: Timestamp::END, needed: Timestamp::END, terms, ..Window::default() };
+            Window { from, until: Timestamp::END, needed_after: Timestamp::END, terms, ..Window::default() };
         let mut remembered = history.window(&room(), window, usize::MAX, evicted.is_some());
         remembered.leave_out_evicted(evicted.unwrap_or_default());
         (from, windows) = (remembered.window.until, windows + 1);

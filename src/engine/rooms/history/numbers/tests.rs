@@ -19,7 +19,7 @@ fn offered(had: &[(u32, u32)], bytes: [u64; 2]) -> Vec<Offered> {
 }
 
 fn ranges(wants: &[Want]) -> Vec<(u32, u32, bool)> {
-    wants.iter().map(|want| (want.numbers.start, want.numbers.end, want.is_chat)).collect()
+    wants.iter().map(|want| (want.numbers.start, want.numbers.end, want.only_chat)).collect()
 }
 
 #[test]

@@ -127,8 +127,10 @@ fn a_later_value_of_an_older_node_wins_after_a_clock_was_ahead() {
     let history = &mut member(at(100));
     let (ahead, right, old) = (write(history, at(YEAR)), write(history, at(0)), older(at(50)));
     assert_beats(&old, &right, at(100));
-    let aged =
-        |value: &Entry, at| Entry { said: Dating { at, is_exact: true, is_dated: false }, ..value.clone() };
+    let aged = |value: &Entry, at| Entry {
+        said: Dating { at, is_exact: true, is_shown_time_trusted: false },
+        ..value.clone()
+    };
     assert_beats(&aged(&old, 50_000), &aged(&right, 0), at(YEAR));
     assert_beats(&aged(&old, 50_000), &aged(&ahead, 0), at(100));
     assert_beats(&right, &older(at(-50)), at(100));

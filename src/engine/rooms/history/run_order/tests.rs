@@ -5,7 +5,7 @@ use crate::base::model::{cursor::SequenceNumber, dating::Dating};
 
 /// The first post of a run, said at a second of the steady clock.
 fn post(author: PeerId, run: u64, second: Steady, is_exact: bool) -> Post {
-    let said = Dating { at: 1000 * second, is_exact, is_dated: false };
+    let said = Dating { at: 1000 * second, is_exact, is_shown_time_trusted: false };
     Post {
         written: said,
         lines: 1,
@@ -74,7 +74,7 @@ fn with_a_right_clock_a_post_that_was_long_under_way_keeps_its_place() {
     let runs = [99_000, 100_000].map(|ms| Timestamp::from_ms(ms).bits());
     for (run, second) in [(runs[1], 100), (runs[0], 120)] {
         let mut post = post(ada, run, second, true);
-        post.written.is_dated = true;
+        post.written.is_shown_time_trusted = true;
         order.note_post(&post);
     }
     assert_eq!(sorted(&order, ada, runs), runs);

@@ -60,7 +60,7 @@ pub(super) fn reading(number: u32, value: &[u8]) -> Body {
 /// The envelope of an author's line with this number.
 pub(super) fn signed(author: &Keypair, number: u32, body: &Body) -> Vec<u8> {
     let header = Header { place: SequenceNumber { run: time(0).bits(), number }, ..Header::default() };
-    envelope::seal_at(author, EPOCH.topic(), &parsed("ada"), (time(number), &header), body)
+    envelope::seal_with_header(author, EPOCH.topic(), &parsed("ada"), (time(number), &header), body)
         .unwrap_or_default()
 }
 

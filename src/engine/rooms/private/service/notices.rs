@@ -144,7 +144,7 @@ impl PrivateRooms {
 
     /// Returns the peers that should be asked before a proven key is confirmed, each with its room. These are
     /// the room's owners, and its members among `others`.
-    pub(crate) fn key_holders(&self, others: &[PeerId]) -> Vec<(&Room, PeerId)> {
+    pub(crate) fn peers_to_ask_for_keys(&self, others: &[PeerId]) -> Vec<(&Room, PeerId)> {
         let mut holders = Vec::new();
         for (name, known) in self.rooms.iter().filter(|(_, known)| known.proven.is_some()) {
             let owners = known.access().into_iter().flat_map(Access::owners);

@@ -26,7 +26,7 @@ use crate::{
     engine::rooms::{
         history::{
             Entry,
-            ledger::crossings::{Crossings, LinkProgress, scope_hash},
+            ledger::link_progress::{LeafLinkStates, LinkProgress, scope_hash},
             query::{Found, Query},
         },
         service::{Requester, privacy::decode_post, shared::Shared},
@@ -49,7 +49,7 @@ pub(crate) struct Outbound {
 /// All *entries* (stored envelopes) that a log has at some offsets.
 pub(crate) struct BridgePage {
     /// The ID of the log whose offsets these are. It is kept in the room's *ledger*, with the log's length
-    /// and the *crossings*, which are this node's positions towards each far end.
+    /// and this node's positions towards each far end.
     log_id: u64,
     offsets: Range<u64>,
     entries: Vec<Entry>,
@@ -71,7 +71,7 @@ impl Outbound {
     /// `offset` on.
     pub(super) fn index(&mut self, room: &Room, offset: u64, shared: &Shared) -> Option<&mut Index> {
         let ledger = &shared.log.logged(room)?.order.ledger;
-        if ledger.crossings.all.is_empty() {
+        if ledger.leaf_links.links.is_empty() {
             return None;
         }
         let index = self.indexes.get_or_insert(room.clone(), Index::default());
@@ -100,7 +100,7 @@ impl Outbound {
         note_delay(index, room, post, offset, shared);
         let Some(ledger) = shared.log.ledger_mut(room) else { return };
         // A node that has a position towards a hub is a leaf, and sends no commands.
-        if ledger.is_ending || ledger.crossings.get(LinkProgress::HUB).is_some() {
+        if ledger.is_ending || ledger.leaf_links.get(LinkProgress::HUB).is_some() {
             return;
         }
         // A subject's *scope* is the part that selects the leaves: `all` or `to/NAME`. `is_counted` is
@@ -109,7 +109,7 @@ impl Outbound {
             let scope = scope_hash(subject);
             index.add_command(scope, offset, lines);
             let leaf_scope = (leaf::scope(subject) != leaf::ALL).then_some(scope);
-            ledger.crossings.on_command(offset, leaf_scope, is_counted);
+            ledger.leaf_links.on_command(offset, leaf_scope, is_counted);
             // A retained value that was fetched without the messages around it does not lengthen the log.
             // Make the log reach beyond `offset` anyway, or a leaf could not report that it has passed the
             // value.
@@ -128,7 +128,7 @@ impl Outbound {
                 has_command = true;
             }
             if has_command && !data.is_retained {
-                note_lateness(&mut ledger.crossings, appended, offset);
+                note_lateness(&mut ledger.leaf_links, appended, offset);
             }
         }
         if lost > 0 || has_command {
@@ -141,8 +141,14 @@ impl Outbound {
         if far.is_hub() {
             return Some(offset);
         }
-        // `due` is the offset of the leaf's first waiting command, or `None` if no command waits.
-        let due = shared.log.logged(&far.room)?.order.ledger.crossings.get(far.peer)?.due?;
+        let due = shared
+            .log
+            .logged(&far.room)?
+            .order
+            .ledger
+            .leaf_links
+            .get(far.peer)?
+            .first_unacknowledged_command?;
         let index = self.indexes.get(&far.room)?;
         far.scopes.iter().filter_map(|scope| index.next_command(*scope, offset.max(due))).min()
     }
@@ -240,7 +246,7 @@ impl Outbound {
     /// the leaf's next retained value, or to `limit`.
     fn end_of_late_commands(&self, far: &FarEnd, entry: &Entry, limit: u64, shared: &Shared) -> Option<u64> {
         let Range { start, end } = entry.offsets();
-        let late_end = shared.log.crossings(&far.room)?.late.as_ref()?.end_of_span(start)?;
+        let late_end = shared.log.leaf_links(&far.room)?.late.as_ref()?.end_of_span(start)?;
         let rest = end..late_end.min(limit).max(end);
         let retained = self.first_retained(far, rest.clone(), shared);
         Some(retained.first().map_or(rest.end, |entry| entry.offsets().start))
@@ -317,7 +323,7 @@ impl Outbound {
     /// Handles the log's answer to [`Self::request_page`].
     pub(crate) fn on_page(&mut self, mut page: BridgePage, found: Found) {
         // If the log has more entries than the answer, the page covers only the offsets up to its last entry.
-        if found.next.is_some()
+        if found.continues_at.is_some()
             && let Some(last) = found.entries.last()
         {
             page.offsets.end = last.offsets().end;
@@ -343,7 +349,7 @@ fn add_value(index: &mut Index, room: &Room, post: &Post, shared: &Shared) {
     index.add_value(scope, subject, bytes);
 
     let is_leaf =
-        shared.log.crossings(room).is_some_and(|crossings| crossings.get(LinkProgress::HUB).is_some());
+        shared.log.leaf_links(room).is_some_and(|leaf_links| leaf_links.get(LinkProgress::HUB).is_some());
     // A hub sends the subjects that are addressed to leaves (*downward*), and a leaf sends all others.
     let is_outgoing = leaf::is_downward(data.subject.as_str()) != is_leaf;
     if is_outgoing && let Some(offset) = retained_entry(subject).and_then(offset_of) {
@@ -356,13 +362,13 @@ fn offset_of(entry: &Entry) -> Option<u64> {
 }
 
 /// Records whether a post with unretained commands has arrived after later messages of its author.
-fn note_lateness(crossings: &mut Crossings, appended: &Appended, offset: u64) {
+fn note_lateness(leaf_links: &mut LeafLinkStates, appended: &Appended, offset: u64) {
     let post = &appended.post;
     // Version 0.2 does not number its lines, so their order is not promised.
     let is_numbered = post.place.run != 0;
     if appended.is_late && is_numbered {
-        crossings.late.get_or_insert_default().on_late(offset, offset + u64::from(post.lines));
-    } else if let Some(late) = &mut crossings.late {
+        leaf_links.late.get_or_insert_default().on_late(offset, offset + u64::from(post.lines));
+    } else if let Some(late) = &mut leaf_links.late {
         late.on_timely();
     }
 }

@@ -43,7 +43,7 @@ impl PrefixTracker {
             // the search could miss it.
             let retained = self.keys_in(room, &mut shared.log.history().retained(room), shared);
             let ledger = shared.log.ledger_mut(room)?;
-            let prefixes = ledger.crossings.prefixes.insert(UsedPrefixes::default());
+            let prefixes = ledger.leaf_links.prefixes.insert(UsedPrefixes::default());
             prefixes.require_search(0..ledger.counts.length);
             for key in retained {
                 prefixes.add(key);
@@ -75,7 +75,7 @@ impl PrefixTracker {
 
     /// Records the prefixes of a new post, if the room's prefixes are tracked.
     pub(crate) fn on_appended(&mut self, room: &Room, post: &Post, shared: &mut Shared) -> Option<()> {
-        let prefixes = shared.log.ledger_mut(room)?.crossings.prefixes.as_mut()?;
+        let prefixes = shared.log.ledger_mut(room)?.leaf_links.prefixes.as_mut()?;
         for prefix in prefixes_of(post) {
             prefixes.add(self.key_of(prefix));
         }
@@ -94,12 +94,11 @@ impl PrefixTracker {
         // While the disk fails, the answer comes from memory, which lacks most messages.
         if used_prefixes(room, shared)?.next_to_search() == Some(offset) && is_history_readable(shared) {
             let keys = self.keys_in(room, &mut found.entries.iter(), shared);
-            let prefixes = shared.log.ledger_mut(room)?.crossings.prefixes.as_mut()?;
+            let prefixes = shared.log.ledger_mut(room)?.leaf_links.prefixes.as_mut()?;
             for key in keys {
                 prefixes.add(key);
             }
-            // `found.next` is set if the log has more entries than this page.
-            let next_offset = found.next.and(found.entries.last()).map(|last| last.offsets().end);
+            let next_offset = found.continues_at.and(found.entries.last()).map(|last| last.offsets().end);
             prefixes.on_searched(next_offset);
             shared.log.schedule_ledger_commit(room, shared.clocks.now() + limits::BRIDGE_COMMIT_DELAY);
         }
@@ -132,7 +131,7 @@ impl PrefixTracker {
 
 /// Returns the prefixes that are known to be used in a room, or `None` if they are not tracked there.
 fn used_prefixes<'a>(room: &Room, shared: &'a Shared) -> Option<&'a UsedPrefixes> {
-    shared.log.crossings(room)?.prefixes.as_ref()
+    shared.log.leaf_links(room)?.prefixes.as_ref()
 }
 
 /// Whether queries see the whole history.

@@ -239,9 +239,9 @@ fn has_span(ended: &Ended, span: Span) -> bool {
     let is_same_run = progress.next.shares_run(span.first);
     let has_passed = is_same_run && progress.next.number >= span.first.after(span.lines).number;
     let has_gap = is_same_run && progress.gap_end > span.first.number;
-    // `has_pushed` means that this node has stopped sending at a limit, so the peer may still lack lines.
+    // If this node has stopped sending at a limit, the peer may still lack lines.
     let is_in_sync = ended.until == Timestamp::END
-        && !ended.has_pushed
-        && ended.sweep.is_some_and(|sweep| !sweep.has_pushed);
+        && !ended.has_reached_send_limit
+        && ended.sweep.is_some_and(|sweep| !sweep.only_fetches);
     !has_gap && (has_passed || is_in_sync)
 }

@@ -106,7 +106,7 @@ impl Fetched {
         sorted.sort_by_key(|(time, ..)| *time);
         let recent = clocks.time().back(limits::GOSSIP_SPREAD_TIME);
         ended.envelopes.extend(sorted.iter_mut().map(|(_, data, _)| std::mem::take(data)));
-        let latest = sorted.iter().rfind(|(.., dating)| dating.is_some() || !ended.has_more_lines());
+        let latest = sorted.iter().rfind(|(.., dating)| dating.is_some() || !ended.has_more_by_numbers());
         Fetched {
             validated_count: 0,
             latest: latest.map_or_else(Timestamp::default, |(time, ..)| *time),
@@ -333,7 +333,7 @@ fn notify_gossip(fetched: &Fetched, shared: &Shared, cx: &mut Context<'_>) {
     let id = message_id(&envelopes[fetched.validated_count]);
     cx.mesh.on_overtaken(&id, shared.clocks.now());
     if fetched.is_spreading
-        && let Some(topic) = shared.membership.subscription(room)
+        && let Some(topic) = shared.membership.topic_of(room)
     {
         cx.mesh.on_recovered(peer, topic, &id);
     }

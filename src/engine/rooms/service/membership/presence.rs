@@ -77,7 +77,7 @@ impl Membership {
                 members: members
                     .map(|(peer, member)| (*peer, member.nick.as_ref().map(|nick| nick_of(peer, nick))))
                     .collect(),
-                mesh: self.subscription(room).map_or(0, |topic| mesh.mesh(topic).count()),
+                mesh: self.topic_of(room).map_or(0, |topic| mesh.mesh(topic).count()),
             }
         };
         self.room_names().iter().map(info).collect()

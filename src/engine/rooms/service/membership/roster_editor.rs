@@ -144,7 +144,7 @@ impl<'a> RosterEditor<'a> {
     ///
     /// Right after a pairing, both ends ignore the invitation's expiry, but only briefly and only in memory.
     /// Without the prolongation, a power cut before the new device is in the roster would lock it out.
-    pub(crate) fn secure_paired_invitation(&mut self, name: &Room, id: InvitationId) {
+    pub(crate) fn prolong_paired_invitation(&mut self, name: &Room, id: InvitationId) {
         if self.clocks.hybrid().fault().is_some() {
             self.membership.privacy.private_rooms.prolong_invitation(name, id, self.clocks.tick());
         }

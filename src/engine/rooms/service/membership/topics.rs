@@ -54,8 +54,8 @@ impl Membership {
     }
 
     /// Whether the member list of a private room may have changed since the last call.
-    pub(crate) fn take_list_change(&mut self) -> bool {
-        features::PRIVATE.is_built && self.privacy.take_list_change()
+    pub(crate) fn take_roster_changed(&mut self) -> bool {
+        features::PRIVATE.is_built && self.privacy.take_roster_changed()
     }
 
     /// Returns the table of codecs with which the node's connections shorten the messages of each topic.

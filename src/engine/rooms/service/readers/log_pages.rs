@@ -39,7 +39,7 @@ pub(super) fn start_query(shared: &mut Shared) {
 pub(crate) fn answer_log_request(request: &LogRequest, found: &Found, shared: &Shared) {
     let wanted = &request.offsets;
     let mut page = LogPage { envelopes: Vec::new(), offsets: wanted.start..wanted.start, has_hole: false };
-    let mut has_more = found.next.is_some();
+    let mut has_more = found.continues_at.is_some();
     let mut bytes = 0;
     for entry in found.entries.iter().filter(|entry| entry.offsets().end > wanted.start) {
         let offsets = entry.offsets();

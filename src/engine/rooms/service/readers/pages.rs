@@ -80,7 +80,7 @@ enum Next {
 impl Page {
     /// Returns the page with the entries that its query has found.
     pub(super) fn with_entries(self, found: Found) -> Self {
-        Page { entries: found.entries.into(), has_more: found.next.is_some(), ..self }
+        Page { entries: found.entries.into(), has_more: found.continues_at.is_some(), ..self }
     }
 
     /// Replaces a line of the page with its later version.
@@ -198,8 +198,8 @@ fn next_page(feed: &Feed, order: &Order, shared: &Shared) -> Next {
             return Next::Query(Query::FromOffset(from), Page { since, ..Page::new(feed, end) });
         }
         found.entries.truncate(count);
-        // `found.next` says whether more entries follow.
-        found.next = found.entries.last().filter(|last| last.offsets().end < end).map(|last| last.time);
+        found.continues_at =
+            found.entries.last().filter(|last| last.offsets().end < end).map(|last| last.time);
     }
     Next::Page(Page::new(feed, end).with_entries(found))
 }
@@ -401,7 +401,7 @@ fn report_unseen_starts(
         {
             let mut first = presented_head(&feed.room, run, shared);
             first.place.number = unseen.lines;
-            first.is_cut = run.end == End::Unknown && unseen.lines == run.next;
+            first.is_cut = run.end == End::Unknown && unseen.lines == run.next_number;
             feed.report_unseen_start(&first, cursor_offset, shared.clocks.time(), queue);
         }
     }
@@ -482,7 +482,7 @@ fn detour_query(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
         };
         let numbers = next_unread_in(run_id).unwrap_or(0)..end_number;
         if fits && !numbers.is_empty() {
-            wants.push(Want { run: (author, run_id), numbers, is_chat: false, since: Steady::MIN });
+            wants.push(Want { run: (author, run_id), numbers, only_chat: false, since: Steady::MIN });
         }
     }
     (!wants.is_empty()).then_some(Query::Lines { wants, after: Timestamp::default(), max_bytes: QUERY_BYTES })

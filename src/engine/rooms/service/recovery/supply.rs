@@ -44,7 +44,7 @@ use crate::{
 
 impl Recovery {
     /// Builds the link through which an exchange with a peer sends its errands. `max_bytes` bounds the
-    /// messages in a window that this node proposes: see [`Link::most`].
+    /// messages in a window that this node proposes: see [`Link::max_window_bytes`].
     pub(super) fn link(&self, room: &Room, peer: &PeerId, max_bytes: usize, shared: &Shared) -> Link {
         // A keeper stores a private room without its key. It cannot decrypt line numbers, so it sends no
         // request by numbers.
@@ -59,11 +59,11 @@ impl Recovery {
             )
         });
         Link {
-            errands: self.errand_sender.clone(),
+            requests: self.errand_sender.clone(),
             request: request.unwrap_or_default(),
             has_compared_by_numbers: checkpoint.is_some(),
             began: shared.clocks.steady(),
-            most: max_bytes,
+            max_window_bytes: max_bytes,
         }
     }
 }
@@ -83,16 +83,16 @@ pub(crate) fn run_errand(errand: DataRequest, shared: &mut Shared) -> Option<()>
             Some(Query::Runs(numbers::decode_runs(runs, now).iter().map(|run| run.id).collect()))
         }
         Need::Lines(ref wants, most) => Some(numbers::decode_wants(wants, most, now)?),
-        // `is_rest` asks only for the messages without a number, which a comparison by numbers leaves out.
-        Need::Window { mut window, most, is_rest, .. } if has_disk || is_rest => {
+        // A comparison by numbers leaves out the messages without a number.
+        Need::Window { mut window, max_window_bytes, only_unnumbered, .. } if has_disk || only_unnumbered => {
             let since = shared.log.history().since(shared.clocks.time());
             if let Some(terms) = &mut window.terms {
                 terms.since = terms.since.max(since);
             }
             Some(Query::Window {
                 window,
-                max_bytes: most.min(limits::HISTORY_SYNC_BYTES),
-                only_unnumbered: is_rest,
+                max_bytes: max_window_bytes.min(limits::HISTORY_SYNC_BYTES),
+                only_unnumbered,
             })
         }
         Need::Wants(_) | Need::Window { .. } => None,
@@ -126,26 +126,28 @@ pub(crate) fn supply(
         }
         Need::Lines(_, bytes) => {
             response.found = found.unwrap_or_default();
-            if let Some((first, until)) = response.found.entries.first().zip(response.found.next) {
+            if let Some((first, until)) = response.found.entries.first().zip(response.found.continues_at) {
                 shared
                     .exchanges
                     .on_served(peer, &Window { from: first.time, until, bytes, ..Window::default() });
             }
         }
-        Need::Window { window, most, has_retained, is_rest } => {
-            response.own = match found {
-                Some(found) => history.window_from_query(&room, found, window, most, has_retained),
-                None => history.window(&room, window, most, has_retained),
+        Need::Window { window, max_window_bytes, has_retained, only_unnumbered } => {
+            response.selection = match found {
+                Some(found) => {
+                    history.window_from_query(&room, found, window, max_window_bytes, has_retained)
+                }
+                None => history.window(&room, window, max_window_bytes, has_retained),
             };
-            response.own.cost = shared.log.extent(&room).bytes;
-            if !is_rest {
+            response.selection.cost = shared.log.extent(&room).bytes;
+            if !only_unnumbered {
                 // A peer that compares by time would refuse messages from the far future, and be sent them at
                 // each exchange.
-                response.own.leave_out_from(shared.clocks.hybrid().now().ahead(limits::CLOCK_AHEAD));
+                response.selection.leave_out_from(shared.clocks.hybrid().now().ahead(limits::CLOCK_AHEAD));
             }
             // The unnumbered lines at the start of a sweep do not show whether the sweep continues.
-            if has_retained || !is_rest {
-                shared.exchanges.on_served(peer, &response.own.window);
+            if has_retained || !only_unnumbered {
+                shared.exchanges.on_served(peer, &response.selection.window);
             }
         }
     }
@@ -161,9 +163,9 @@ fn wants(room: &Room, peer: &PeerId, runs: &[u8], shared: &Shared) -> Option<Vec
     let mut wants = numbers::wants(&numbers::decode_runs(runs, now), shared.log.budget(room), &|run| {
         // The ordering stage knows from which number on its readers need the run, which it judges by the
         // run's first line.
-        let began = Dating { at: run.began, is_exact: true, is_dated: false };
+        let began = Dating { at: run.began, is_exact: true, is_shown_time_trusted: false };
         let (author, run_id) = run.id;
-        let needed_from_number = order.needed(&LineInfo::first(author, run_id, began));
+        let needed_from_number = order.first_needed_number(&LineInfo::first(author, run_id, began));
         Interest {
             received_lines: order.ledger.get(run.id).map(|run| &run.received_lines),
             needed_from_number,

@@ -1,8 +1,8 @@
 //! Tracks the *lone* values: retained values that this node wrote while no member was connected, and so
 //! without knowing the room's current values. A *retained* value is the current one of its subject, and
 //! competes with that subject's other values, its *rivals*, by version. If a lone value loses to a value that
-//! turns out to be older, readers disregard the older value, and `Sending::repeat_lone` writes the lone value
-//! once more.
+//! turns out to be older, readers disregard the older value, and `Sending::republish_lone_values` writes the
+//! lone value once more.
 //!
 //! For example, a member sets `lamp` to `on` with version 7. Later this node, alone, sets it to `off`, and
 //! has only a lower version to give. When they meet, `on` wins although it is older, so this node writes

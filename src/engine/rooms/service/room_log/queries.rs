@@ -28,7 +28,7 @@ use crate::{
             envelope::Unverified,
             history::{
                 Entry, History,
-                ledger::crossings::Crossings,
+                ledger::link_progress::LeafLinkStates,
                 query::{Found, Query},
             },
             service::{Requester, clocks::Clocks},
@@ -53,7 +53,7 @@ impl RoomLog {
 
     /// Answers whether the node still has all lines that a client has queued and that no member has fetched.
     /// `has_body` tells whether the node still has the separate payload of a large message.
-    pub(crate) fn check_input(
+    pub(crate) fn check_queued_lines_kept(
         &mut self,
         room: &Room,
         client: u32,
@@ -71,7 +71,7 @@ impl RoomLog {
         }
     }
 
-    /// Sends the result of [`Self::check_input`]. `has_all_lines` is set if no line was dropped.
+    /// Sends the result of [`Self::check_queued_lines_kept`]. `has_all_lines` is set if no line was dropped.
     pub(crate) fn answer_input_check(&self, has_all_lines: bool, answer: &Sender<Result<Answer, Refusal>>) {
         let bound = if self.has_disk() { "--keep-disk, or make room on its disk" } else { "--keep-bytes" };
         let why = format!(
@@ -127,8 +127,8 @@ impl RoomLog {
 
     /// Returns this node's positions towards its hub or its leaves in a room. A *leaf* is a device that
     /// reaches the room only through one member, its *hub*.
-    pub(crate) fn crossings(&self, room: &Room) -> Option<&Crossings> {
-        Some(&self.logged(room)?.order.ledger.crossings)
+    pub(crate) fn leaf_links(&self, room: &Room) -> Option<&LeafLinkStates> {
+        Some(&self.logged(room)?.order.ledger.leaf_links)
     }
 
     /// Whether an answer to a query waits for [`Self::next_answer`].
@@ -291,29 +291,30 @@ impl RoomLog {
     /// Completes the disk's answer with the messages that are only in memory, because writing to the disk has
     /// failed.
     fn add_unstored(&self, room: &Room, query: &Query, mut found: Found, store: &Store) -> Found {
-        // The disk has the log up to these counts, and the messages that arrived before the time `committed`.
+        // The disk has the log up to these counts, and the messages that arrived before the time
+        // `committed_until`.
         let counts = store.archive.counts(room);
-        let committed = store.archive.committed;
+        let committed_until = store.archive.committed_until;
         let unstored = match *query {
             Query::FromOffset(from) => {
                 self.find(room, &Query::FromOffset(from.max(counts.length)), Steady::MIN)
             }
             Query::Changed { after, since } => {
-                self.find(room, &Query::Changed { after: after.max(counts.changes), since }, committed)
+                self.find(room, &Query::Changed { after: after.max(counts.changes), since }, committed_until)
             }
-            _ => self.find(room, query, committed),
+            _ => self.find(room, query, committed_until),
         };
         // A page has the latest messages first, so the unstored ones are returned before any from the disk.
-        // A `next` of any value tells the requester that there are more.
+        // A `continues_at` of any value tells the requester that there are more.
         if matches!(query, Query::Page { .. }) && !unstored.entries.is_empty() {
-            return Found { next: Some(Timestamp::default()), ..unstored };
+            return Found { continues_at: Some(Timestamp::default()), ..unstored };
         }
-        // For other queries the disk's part comes first. If it is complete, `next` is pointed at the unstored
-        // part, which the requester gets once the disk has nothing more.
-        if found.next.is_none() {
+        // For other queries the disk's part comes first. If it is complete, `continues_at` is pointed at the
+        // unstored part, which the requester gets once the disk has nothing more.
+        if found.continues_at.is_none() {
             found.entries.retain(|entry| unstored.entries.iter().all(|other| other.id != entry.id));
             found.runs.retain(|run| unstored.runs.iter().all(|other| other.id() != run.id()));
-            found.next = unstored
+            found.continues_at = unstored
                 .entries
                 .first()
                 .map(|entry| entry.time)

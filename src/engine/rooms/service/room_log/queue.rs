@@ -1,5 +1,6 @@
 //! Remembers where each client's input begins among this node's *queued* lines, which no other member has
-//! yet. `RoomLog::check_input` uses that to find out whether the history has dropped any of the input.
+//! yet. `RoomLog::check_queued_lines_kept` uses that to find out whether the history has dropped any of the
+//! input.
 //!
 //! A *line* is one message, and a client's *input* is all the lines that it has queued. A *body* is the
 //! payload of a large value, which is stored separately.
@@ -66,7 +67,7 @@ impl Input {
     pub(super) fn query(self, author: Author) -> Query {
         let run = (author, self.line.run);
         let numbers = self.line.number..self.line.after(1).number;
-        let wants = vec![Want { run, numbers, is_chat: false, since: Steady::MIN }];
+        let wants = vec![Want { run, numbers, only_chat: false, since: Steady::MIN }];
         Query::Lines { wants, after: Timestamp::default(), max_bytes: 0 }
     }
 }

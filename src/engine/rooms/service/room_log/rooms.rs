@@ -103,7 +103,7 @@ impl RoomLog {
         if let Some(ledger) = self.store_mut().and_then(|store| store.on_joined(room, is_private, now)) {
             order.ledger = ledger;
         }
-        if let Some(time_ms) = order.ledger.unsearched_ms {
+        if let Some(time_ms) = order.ledger.edit_search_from_ms {
             self.suspect_stray_edits(room, time_ms);
         }
         let state = LoggedRoom {
@@ -144,7 +144,7 @@ impl RoomLog {
         order.listening.horizon =
             order.listening.horizon.min(first_stay).min(start_by_wall_clock.unwrap_or(-LONGEST));
         // The ID of this start has to reach the disk, since *cursors*, the readers' positions, refer to it.
-        store.archive.touch(room, clocks.now());
+        store.archive.mark_ledger_dirty(room, clocks.now());
     }
 
     /// Makes this node want no messages from before the join, because it only visits the room.
@@ -196,7 +196,7 @@ impl RoomLog {
             // The reader wants no earlier lines, so its cursor starts behind the lines of each run that is
             // under way.
             for run in ledger.runs() {
-                let is_under_way = run.end == End::Open && run.next > 0;
+                let is_under_way = run.end == End::Open && run.next_number > 0;
                 if is_under_way && run.last_written_at >= listening.start {
                     let (author, _) = run.id();
                     start_point.cursor.advance(Position::new(author, run.time, run.place()), time);
@@ -247,7 +247,7 @@ impl RoomLog {
         self.note_input(room, client, line, body);
     }
 
-    /// Remembers a client's lines for [`Self::check_input`].
+    /// Remembers a client's lines for [`Self::check_queued_lines_kept`].
     pub(crate) fn note_input(&mut self, room: &Room, client: u32, line: SequenceNumber, body: &Body) {
         if features::CONTROL.is_built
             && let Some(state) = self.rooms.get_mut(room)
@@ -300,10 +300,11 @@ impl RoomLog {
             None if ended.window.until > Timestamp::default() => ledger.set_checkpoint(&ended.peer, None),
             None => {}
         }
-        // `has_pushed`: this node has sent as much as one exchange allows, so the peer may still lack lines.
-        let is_cut_short = ended.has_pushed || ended.sweep.is_some_and(|sweep| sweep.has_pushed);
+        // If this node has sent as much as one exchange allows, the peer may still lack lines.
+        let is_cut_short =
+            ended.has_reached_send_limit || ended.sweep.is_some_and(|sweep| sweep.only_fetches);
         let has_sent_all_wanted = match outcome {
-            Some(outcome) => outcome.has_served,
+            Some(outcome) => outcome.has_sent_all_wanted,
             None => ended.until == Timestamp::END && !is_cut_short,
         };
         // Queued lines are safe once a peer that stays has them. A peer that wants retained values stays,
@@ -325,15 +326,15 @@ impl RoomLog {
     pub(crate) fn suspect_stray_edits(&mut self, room: &Room, time_ms: u64) {
         self.events.push_back(LogEvent::MayHaveStrayEdits { room: room.clone(), time_ms });
         if let Some(state) = self.rooms.get_mut(room) {
-            let unsearched_ms = state.order.ledger.unsearched_ms.get_or_insert(time_ms);
-            *unsearched_ms = time_ms.min(*unsearched_ms);
+            let edit_search_from_ms = state.order.ledger.edit_search_from_ms.get_or_insert(time_ms);
+            *edit_search_from_ms = time_ms.min(*edit_search_from_ms);
         }
     }
 
     /// Records that no search for stray edits is left.
     pub(crate) fn on_stray_edits_searched(&mut self) {
         for state in self.rooms.values_mut() {
-            state.order.ledger.unsearched_ms = None;
+            state.order.ledger.edit_search_from_ms = None;
         }
     }
 

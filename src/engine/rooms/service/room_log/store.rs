@@ -60,7 +60,7 @@ pub(super) struct Store {
     /// A channel that exists while the disk has been missing since the start. Nothing is sent on it: dropping
     /// it wakes those who wait for the disk. See [`RoomLog::missing_disk`].
     pub(super) missing_disk_signal: Option<(Sender<()>, Receiver<()>)>,
-    /// Whether damage has cut off the latest commits. See [`Opened::is_cut`].
+    /// Whether damage has cut off the latest commits. See [`Opened::has_lost_commits`].
     pub(super) has_lost_commits: bool,
     /// The ledgers of the rooms that the disk has, and that this node is not in.
     pub(super) parked_ledgers: FlatMap<Room, Ledger>,
@@ -152,7 +152,7 @@ impl Store {
             missing_disk_signal: is_missing.then(|| async_channel::bounded(1)),
             archive: Archive::new(opener, database, &opened, now),
             max_bytes: (opened.bytes > 0).then_some(opened.bytes),
-            has_lost_commits: opened.is_cut,
+            has_lost_commits: opened.has_lost_commits,
             parked_ledgers: FlatMap::default(),
             unjoined_entries: FlatMap::default(),
             keyless_values: FlatMap::default(),
@@ -409,7 +409,7 @@ impl RoomLog {
             store.archive.finish(clocks.now()).await;
             if is_first_pass {
                 for room in self.rooms.keys() {
-                    store.archive.touch(room, clocks.now());
+                    store.archive.mark_ledger_dirty(room, clocks.now());
                 }
                 let is_shutdown = true;
                 self.commit(is_shutdown, clocks);
@@ -433,14 +433,14 @@ impl RoomLog {
     /// Marks a room's ledger for the next commit, and makes sure that a commit follows.
     pub(super) fn mark_ledger_changed(&mut self, room: &Room, now: Instant) {
         if let Some(store) = self.store_mut() {
-            store.archive.touch(room, now + store.archive.delay());
+            store.archive.mark_ledger_dirty(room, now + store.archive.commit_delay());
         }
     }
 
     /// Schedules a commit of a room's ledger no later than `at`, even with `--sync lazy`.
     pub(crate) fn schedule_ledger_commit(&mut self, room: &Room, at: Instant) {
         if let Some(store) = self.store_mut() {
-            store.archive.touch(room, at);
+            store.archive.mark_ledger_dirty(room, at);
         }
     }
 
@@ -490,7 +490,7 @@ impl RoomLog {
                 let before = (u64::MAX, Timestamp::END, [u8::MAX; _]);
                 self.query(
                     room,
-                    Query::Page { before, is_chat },
+                    Query::Page { before, only_chat: is_chat },
                     Requester::Backlog { is_chat, end: stored_length },
                 );
             }
@@ -557,7 +557,7 @@ impl RoomLog {
         let history = &self.history;
         let Some(Some(store)) = self.store.get_mut() else { return };
         let archive = &mut store.archive;
-        store.uncommitted_replacements.retain(|(_, entry)| entry.arrived >= archive.committed);
+        store.uncommitted_replacements.retain(|(_, entry)| entry.arrived >= archive.committed_until);
         // After a failure, have the disk checked again.
         let skips_pause = false;
         archive.retry(skips_pause, now);
@@ -566,7 +566,7 @@ impl RoomLog {
             // files of 0.3.
             let has_had_data = archive.has_had_data;
             for room in archive.rooms() {
-                let committed_at = archive.committed;
+                let committed_at = archive.committed_until;
                 let stored_length = archive.counts(&room).length;
                 let is_new = |entry: &&Entry| {
                     entry.arrived >= committed_at

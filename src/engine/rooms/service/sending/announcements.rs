@@ -44,7 +44,7 @@ impl Sending {
         // reported to leaves (devices that reach a room through one member) and to hubs (those members).
         self.note_cuts(room, shared);
         self.runs.insert(room.clone(), OwnRun::new(shared.clocks.now()));
-        self.writers.on_joined(room);
+        self.version_lookups.on_joined(room);
     }
 
     /// Sets the card of this node's mailbox, the node that stores its direct messages while it is offline.
@@ -181,7 +181,7 @@ impl Sending {
         let said = Dating {
             at: shared.clocks.steady(),
             is_exact: true,
-            is_dated: shared.clocks.hybrid().is_confirmed(),
+            is_shown_time_trusted: shared.clocks.hybrid().is_confirmed(),
         };
         // The endings travel with a *head*, which is a message without lines.
         let head = Post::head(
@@ -214,7 +214,7 @@ impl Sending {
 
     pub(crate) fn on_left(&mut self, room: &Room) {
         self.runs.remove(room);
-        self.writers.on_left(room);
+        self.version_lookups.on_left(room);
     }
 
     pub(crate) async fn save_endings(&mut self) {

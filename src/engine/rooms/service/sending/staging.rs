@@ -8,7 +8,7 @@
 //! commit nobody has seen the envelopes, and the senders repeat the lines. After a later crash the same
 //! envelopes are published again, and members recognise them by their numbers.
 //!
-//! The *ledger* is a room's stored record of the lines that have arrived. Its `crossings` hold the marks and
+//! The *ledger* is a room's stored record of the lines that have arrived. Its `leaf_links` hold the marks and
 //! the staged envelopes.
 
 use async_channel::{Receiver, TryRecvError};
@@ -101,7 +101,7 @@ impl Sending {
         else {
             return self.staging.with(|staging| staging.outcome = Some(Outcome::Dropped));
         };
-        ledger.crossings.staged = envelopes.iter().map(|(_, sealed)| sealed.data.clone()).collect();
+        ledger.leaf_links.staged = envelopes.iter().map(|(_, sealed)| sealed.data.clone()).collect();
         // The ledger gets the new marks, and `marks` then has the previous ones.
         swap_marks(room, &mut marks, shared);
         let topic = shared.membership.wire_name(room);
@@ -117,9 +117,9 @@ impl Sending {
     pub(super) fn note_cuts(&self, room: &Room, shared: &mut Shared) {
         // `staging` is absent in a build without leaves.
         if self.staging.get().is_some()
-            && let Some(crossings) = shared.log.ledger_mut(room).map(|ledger| &mut ledger.crossings)
-            && crossings.note_cuts(self.endings.latest_cut(room), self.endings.restore_run(room))
-            && !crossings.all.is_empty()
+            && let Some(leaf_links) = shared.log.ledger_mut(room).map(|ledger| &mut ledger.leaf_links)
+            && leaf_links.note_cuts(self.endings.latest_cut(room), self.endings.restore_run(room))
+            && !leaf_links.links.is_empty()
         {
             shared.log.schedule_ledger_commit(room, shared.clocks.now());
         }
@@ -171,7 +171,7 @@ impl Sending {
         };
         let Staged { ref room, envelopes, topic, mut marks, .. } = staged.take()?;
         self.staging.get_mut()?.outcome = Some(outcome);
-        shared.log.ledger_mut(room)?.crossings.staged.clear();
+        shared.log.ledger_mut(room)?.leaf_links.staged.clear();
         if outcome == Outcome::Dropped {
             swap_marks(room, &mut marks, shared);
             // A disk that hangs may still store the envelopes, so no other line may get their numbers.
@@ -217,7 +217,7 @@ impl Sending {
         if self.staging.get().is_none() || shared.membership.is_keyless(room) {
             return;
         }
-        let staged = shared.log.ledger_mut(room).map(|ledger| std::mem::take(&mut ledger.crossings.staged));
+        let staged = shared.log.ledger_mut(room).map(|ledger| std::mem::take(&mut ledger.leaf_links.staged));
         for data in staged.unwrap_or_default() {
             self.restore_envelope(room, &data, shared, cx);
         }
@@ -227,11 +227,12 @@ impl Sending {
 /// Swaps `marks` with the marks in the ledger.
 fn swap_marks(room: &Room, marks: &mut [Progress], shared: &mut Shared) {
     for Progress { peer, mark, missed, gaps } in marks {
-        if let Some(crossing) = shared.log.ledger_mut(room).and_then(|ledger| ledger.crossings.get_mut(*peer))
+        if let Some(progress) =
+            shared.log.ledger_mut(room).and_then(|ledger| ledger.leaf_links.get_mut(*peer))
         {
-            crossing.set_received(std::mem::replace(mark, crossing.received()));
-            std::mem::swap(missed, &mut crossing.missed);
-            std::mem::swap(gaps, &mut crossing.stored_gaps);
+            progress.set_received(std::mem::replace(mark, progress.received()));
+            std::mem::swap(missed, &mut progress.missed);
+            std::mem::swap(gaps, &mut progress.stored_gaps);
         }
     }
 }

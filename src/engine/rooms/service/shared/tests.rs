@@ -127,7 +127,7 @@ fn the_readers_get_a_gap_before_the_message_behind_it() {
 fn the_membership_reports_a_neighbour_and_is_alone_only_without_the_last_one() {
     with_rooms(|rooms, cx| {
         let Shared { membership, clocks, .. } = &mut rooms.shared;
-        let topic = membership.subscription(&room()).expect("a topic");
+        let topic = membership.topic_of(&room()).expect("a topic");
         let [first, second] = [PeerId::random(), PeerId::random()];
         for neighbour in [first, second] {
             membership.on_subscribed(neighbour, topic, clocks, cx);
@@ -183,9 +183,14 @@ fn intake_gives_the_log_a_message_but_not_its_forged_copy() {
         let key = Keypair::generate_ed25519();
         let time = shared.clocks.time();
         let header = SequenceNumber { run: time.bits(), number: 0 }.into();
-        let valid =
-            envelope::seal_at(&key, &room(), shared.membership.nick(), (time, &header), &Body::text("hi"))
-                .expect("the key signs");
+        let valid = envelope::seal_with_header(
+            &key,
+            &room(),
+            shared.membership.nick(),
+            (time, &header),
+            &Body::text("hi"),
+        )
+        .expect("the key signs");
         let mut forged = valid.clone();
         forged[valid.len() - 10] ^= 1;
         let neighbour = PeerId::random();
@@ -193,7 +198,7 @@ fn intake_gives_the_log_a_message_but_not_its_forged_copy() {
         for envelope in [forged, valid] {
             cx.mesh.on_bytes(&neighbour, &publishing_rpc(envelope), shared.clocks.now());
         }
-        while intake.take_gossip(shared, cx) {}
+        while intake.validate_next_gossip(shared, cx) {}
         assert_eq!(cx.stats.forged, 1);
         assert_eq!(take_appended(shared), [(0, 0)]);
     });

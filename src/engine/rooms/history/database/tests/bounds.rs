@@ -91,8 +91,8 @@ fn evicted_unnumbered_lines_leave_a_floor_for_their_author_above_that_of_0_4() {
         |author, number| Entry { place: SequenceNumber::default(), ..line(author, number, 4000) };
     let dir = TestDir::new();
     let mut database = open_with(&dir, bounded(MB)).0;
-    let room = database.books.find_or_add(&den());
-    database.books.tally_mut(room).evicted_ms = Some(NOW_MS + 5);
+    let room = database.metadata.find_or_add(&den());
+    database.metadata.tally_mut(room).evicted_ms = Some(NOW_MS + 5);
     for number in 10..300 {
         database.put(&den(), [Write::Add(unnumbered(1, number))]);
     }
@@ -166,7 +166,8 @@ fn a_tenth_of_a_disk_stays_free_but_a_large_one_grants_a_little() {
 fn age_counts_from_arrival_and_by_the_wall_only_if_that_is_confirmed() {
     let dir = TestDir::new();
     let mut database = open(&dir).0;
-    let dated = Entry { said: Dating { at: -DAY, is_exact: true, is_dated: true }, ..line(0, 1, 0) };
+    let dated =
+        Entry { said: Dating { at: -DAY, is_exact: true, is_shown_time_trusted: true }, ..line(0, 1, 0) };
     database.put(&den(), [line(0, 0, 0), dated, Entry { arrived: DAY, ..line(0, 2, 0) }].map(Write::Add));
     let wall = |days: u64| Some(NOW_MS + days * DAY as u64);
     for (days, confirmed, left) in

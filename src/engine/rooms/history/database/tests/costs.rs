@@ -18,16 +18,16 @@ fn steps_with(count: u32) -> Vec<(String, i64)> {
     let mut database = open(&dir).0;
     let mut steps = vec![("open".into(), STEPS.take())];
     let (late, max_bytes) = (line(1, count - 50, 0), 2000);
-    let lines = |is_chat, since, after| Query::Lines {
-        wants: vec![Want { run: late.run(), numbers: 0..u32::MAX, is_chat, since }],
+    let lines = |only_chat, since, after| Query::Lines {
+        wants: vec![Want { run: late.run(), numbers: 0..u32::MAX, only_chat, since }],
         after,
         max_bytes,
     };
     let middle = line(1, count / 2, 0).time;
     for query in [
         Query::FromOffset((count / 2).into()),
-        Query::Page { before: (u64::MAX, Timestamp::END, [0; 32]), is_chat: true },
-        Query::Page { before: (middle.ms(), middle, [0; 32]), is_chat: false },
+        Query::Page { before: (u64::MAX, Timestamp::END, [0; 32]), only_chat: true },
+        Query::Page { before: (middle.ms(), middle, [0; 32]), only_chat: false },
         Query::Changed { after: 0, since: 0 },
         Query::Changed { after: (count / 2).into(), since: Steady::MIN },
         lines(true, 0, Timestamp::default()),
@@ -48,7 +48,7 @@ fn steps_with(count: u32) -> Vec<(String, i64)> {
     database.put(&den(), with_run(1, line(1, count, 0)));
     database.tidy_all(0, None);
     steps.push(("write and tidy".into(), STEPS.take()));
-    database.change(|work| work.evict(8)).expect("it evicts");
+    database.change(|writer| writer.evict(8)).expect("it evicts");
     steps.push(("evict".into(), STEPS.take()));
     steps
 }

@@ -82,7 +82,11 @@ fn any_damage_gives_true_data_or_an_error() {
                 );
             }
             for _ in 0..100 {
-                if !database.tidy(&Tidy { steady: 9 * DAY, confirmed_ms: None, joined: Vec::new() })? {
+                if !database.tidy(&ExpiryContext {
+                    steady: 9 * DAY,
+                    confirmed_ms: None,
+                    joined: Vec::new(),
+                })? {
                     return Ok(());
                 }
             }

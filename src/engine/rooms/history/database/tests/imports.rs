@@ -62,10 +62,12 @@ fn an_import_that_is_cut_at_any_step_ends_as_a_whole_one() {
         assert!(
             entries.iter().map(|entry| entry.offset).eq((0..8).map(|offset| Some((offset, Origin::Earlier))))
         );
-        assert!(entries.iter().all(|entry| entry.said.is_dated && entry.arrived < opened.steady));
+        assert!(
+            entries.iter().all(|entry| entry.said.is_shown_time_trusted && entry.arrived < opened.steady)
+        );
         assert!(cut >= 18 || entries.iter().map(|entry| entry.said.at - entry.arrived).eq(-7..=0));
         assert_eq!(
-            (stored.length, stored.changes, stored.runs[0].next, stored.runs[0].end_offset),
+            (stored.length, stored.changes, stored.runs[0].next_number, stored.runs[0].end_offset),
             (8, 8, 8, 8)
         );
         assert_eq!(stored.runs[0].bytes[0], stored.extent.reach.bytes as u64);

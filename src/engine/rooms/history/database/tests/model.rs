@@ -45,7 +45,11 @@ fn filled(dir: &TestDir, rng: &mut Rng, count: u32) -> (Database, Vec<Entry>, Hi
             lines,
             lead: rng.u32(..6).saturating_sub(3),
             is_large: rng.u8(..20) == 0,
-            said: Dating { at: i64::from(nth) - 100, is_exact: rng.bool(), is_dated: rng.bool() },
+            said: Dating {
+                at: i64::from(nth) - 100,
+                is_exact: rng.bool(),
+                is_shown_time_trusted: rng.bool(),
+            },
             arrived: nth.into(),
             offset: (rng.u8(..20) > 0).then_some((offset, Origin::Client(nth))),
             ..Entry::new(key, data)
@@ -74,7 +78,7 @@ fn those(entries: &[Entry], is_wanted: impl Fn(&Entry) -> bool) -> Vec<Entry> {
 fn check(database: &mut Database, query: &Query, expected: &[Entry], count: usize) {
     let found = database.ask(query);
     assert!(found.entries == expected[..count.min(expected.len())], "{query:?}");
-    assert_eq!(found.next, expected.get(count).map(|entry| entry.time), "{query:?}");
+    assert_eq!(found.continues_at, expected.get(count).map(|entry| entry.time), "{query:?}");
 }
 
 #[test]
@@ -89,11 +93,11 @@ fn pages_and_lines_are_those_of_a_plain_list() {
         check(&mut database, &Query::FromOffset(from), &expected, QUERY_ENTRIES);
 
         let key = |entry: &Entry| (entry.shown_ms(), entry.time, entry.id);
-        let (mut before, is_chat) = (key(&entries[rng.usize(..600)]), rng.bool());
+        let (mut before, only_chat) = (key(&entries[rng.usize(..600)]), rng.bool());
         before.0 = before.0 + rng.u64(..3) - 1;
-        let mut expected = those(&entries, |entry| key(entry) < before && (entry.is_chat() || !is_chat));
+        let mut expected = those(&entries, |entry| key(entry) < before && (entry.is_chat() || !only_chat));
         expected.sort_by_key(|entry| std::cmp::Reverse(key(entry)));
-        check(&mut database, &Query::Page { before, is_chat }, &expected, QUERY_ENTRIES);
+        check(&mut database, &Query::Page { before, only_chat }, &expected, QUERY_ENTRIES);
 
         let mut wants = Vec::new();
         for author in 0..6 {
@@ -102,14 +106,19 @@ fn pages_and_lines_are_those_of_a_plain_list() {
                 let start = end + rng.u32(..4);
                 end = start + rng.u32(1..100);
                 let run = (line(author, 0, 0).author(), u64::MAX);
-                wants.push(Want { run, numbers: start..end, is_chat: rng.bool(), since: rng.i64(-400..300) });
+                wants.push(Want {
+                    run,
+                    numbers: start..end,
+                    only_chat: rng.bool(),
+                    since: rng.i64(-400..300),
+                });
             }
         }
         let (after, most) = (stamp(rng.u32(..300)), rng.usize(..20_000));
         let wishes = |want: &Want, entry: &Entry| {
             want.run == entry.run()
                 && entry.span().numbers().any(|number| want.numbers.contains(&number))
-                && (entry.is_chat() || !want.is_chat)
+                && (entry.is_chat() || !want.only_chat)
                 && entry.said.at >= want.since
         };
         let expected = those(&entries, |entry| {
@@ -131,7 +140,7 @@ fn windows_are_those_of_the_log_in_memory() {
         let (mut database, _, history) = filled(&dir, &mut rng, count);
         for round in 0..rounds {
             let mut window = window((round > 0).then(|| (rng.usize(..350 * count as usize), rng.bool())));
-            for time in [&mut window.from, &mut window.until, &mut window.needed] {
+            for time in [&mut window.from, &mut window.until, &mut window.needed_after] {
                 if round > 2 && rng.bool() {
                     *time = stamp(rng.u32(..count));
                 }
@@ -139,8 +148,12 @@ fn windows_are_those_of_the_log_in_memory() {
             let most = rng.usize(..200 * count as usize);
             let found = database.ask(&Query::Window { window, max_bytes: most, only_unnumbered: false });
             let expected = history.window(&den(), window, most, false);
-            assert_eq!(found.next.unwrap_or(window.until), expected.window.until, "{window:?}");
-            assert_eq!(found.next.is_none() && !found.has_omissions, expected.matches_v0_2, "{window:?}");
+            assert_eq!(found.continues_at.unwrap_or(window.until), expected.window.until, "{window:?}");
+            assert_eq!(
+                found.continues_at.is_none() && !found.has_omissions,
+                expected.matches_v0_2,
+                "{window:?}"
+            );
             let expected = expected.since(Timestamp::default(), false);
             assert!(
                 found.entries.iter().map(Entry::sort_key).eq(expected.iter().map(Entry::sort_key)),
@@ -194,8 +207,8 @@ fn runs_are_merged_and_found_by_their_changes() {
     let (mut model, mut writes) = (std::collections::BTreeMap::<_, Run>::new(), Vec::new());
     for changed in 1..3000 {
         let mut run = Run::new(peer(rng.u32(..2000)), 1, rng.i64(-DAY..DAY));
-        run.received_lines.cover(line(0, rng.u32(..9), 0).span(), run.next);
-        (run.last_change, run.next, run.end_offset, run.bytes) =
+        run.received_lines.cover(line(0, rng.u32(..9), 0).span(), run.next_number);
+        (run.last_change, run.next_number, run.end_offset, run.bytes) =
             (changed, rng.u32(..), rng.u64(..), [rng.u64(..), 3]);
         (run.nick, run.end) = (
             "ada".parse().ok().filter(|_| rng.bool()),
@@ -220,6 +233,6 @@ fn runs_are_merged_and_found_by_their_changes() {
             .collect();
         let found = database.ask(&Query::Changed { after, since });
         assert!(are_same(&found.runs, &expected[..expected.len().min(QUERY_RUNS)]), "{after} {since}");
-        assert_eq!(found.next.is_some(), expected.len() > QUERY_RUNS);
+        assert_eq!(found.continues_at.is_some(), expected.len() > QUERY_RUNS);
     }
 }

@@ -56,7 +56,7 @@ fn a_rebuild_takes_the_log_brings_back_nothing_deleted_and_may_be_cut() {
     let dir = TestDir::new();
     let mut database = filled(&dir);
     database.file.empty_wal();
-    database.change(|work| work.evict(10)).expect("it evicts");
+    database.change(|writer| writer.evict(10)).expect("it evicts");
     database.put(&den(), with_run(0, line(0, 99, 100)));
     let (before, trace) = (database.all(&den()), database.close());
     rebuild(&dir).expect("it is rebuilt");

@@ -20,10 +20,10 @@ use crate::base::{
 
 /// The link state of one room, at a hub or at a leaf.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct Crossings {
+pub(crate) struct LeafLinkStates {
     /// The state for each leaf, or for the hub, sorted by peer.
     #[prost(message, repeated, tag = "1")]
-    pub(crate) all: Vec<LinkProgress>,
+    pub(crate) links: Vec<LinkProgress>,
     /// Signed messages with received lines that are not in the log yet. After a crash, the next start
     /// publishes them.
     #[prost(bytes = "vec", repeated, tag = "2")]
@@ -63,14 +63,14 @@ pub(crate) struct LinkProgress {
     pub(crate) acknowledged_offset: u64,
     /// At a hub: the offset from which on the log has commands that the leaf has not acknowledged.
     #[prost(uint64, optional, tag = "5")]
-    pub(crate) due: Option<u64>,
+    pub(crate) first_unacknowledged_command: Option<u64>,
     /// At a hub: the hash of the leaf's *scope* `to/NAME`, the prefix of the subjects that are meant for this
     /// leaf.
     #[prost(fixed32, tag = "6")]
     pub(crate) scope: u32,
     /// The time of the latest contact, in seconds since 1970.
     #[prost(uint32, tag = "7")]
-    pub(crate) seen: u32,
+    pub(crate) last_contact_secs: u32,
     /// The number of lines that the other end had yet to send at that time.
     #[prost(uint64, tag = "8")]
     pub(crate) backlog: u64,
@@ -83,7 +83,7 @@ pub(crate) struct LinkProgress {
     pub(crate) hub: Author,
     /// At a leaf: the offset of the first line that is for the current hub.
     #[prost(uint64, tag = "11")]
-    pub(crate) first: u64,
+    pub(crate) first_offset_for_hub: u64,
     /// The latest run that a crash or a restore has cut short, and for which the other end has got a gap.
     #[prost(uint64, tag = "12")]
     pub(crate) cut_run: u64,
@@ -133,30 +133,30 @@ struct ReportedGap {
     cut_run: u64,
 }
 
-impl Crossings {
+impl LeafLinkStates {
     pub(crate) fn get(&self, peer: Author) -> Option<&LinkProgress> {
-        self.all.get(self.find(peer).ok()?)
+        self.links.get(self.find(peer).ok()?)
     }
 
     pub(crate) fn get_mut(&mut self, peer: Author) -> Option<&mut LinkProgress> {
-        self.find(peer).ok().map(|at| &mut self.all[at])
+        self.find(peer).ok().map(|at| &mut self.links[at])
     }
 
     /// Returns the state for a peer, and creates it if necessary.
     pub(crate) fn entry(&mut self, peer: Author) -> &mut LinkProgress {
         let at = self.find(peer).unwrap_or_else(|at| {
-            self.all.insert(at, LinkProgress { peer, ..LinkProgress::default() });
+            self.links.insert(at, LinkProgress { peer, ..LinkProgress::default() });
             at
         });
-        &mut self.all[at]
+        &mut self.links[at]
     }
 
     /// Records a command at an offset, for the leaves with this scope or else for all leaves. `is_counted` is
     /// false for the commands that [`LinkProgress::commands`] leaves out.
     pub(crate) fn on_command(&mut self, offset: u64, scope: Option<u32>, is_counted: bool) {
         let is_addressed = |link: &LinkProgress| scope.is_none_or(|scope| scope == link.scope);
-        for link in self.all.iter_mut().filter(|link| is_addressed(link)) {
-            link.due.get_or_insert(offset);
+        for link in self.links.iter_mut().filter(|link| is_addressed(link)) {
+            link.first_unacknowledged_command.get_or_insert(offset);
             link.commands = link.commands.saturating_add(is_counted.into());
         }
     }
@@ -176,22 +176,22 @@ impl Crossings {
 
     /// Whether the mark of some linked peer can name the start of this node that has the ID `log`.
     pub(crate) fn needs_start(&self, log: u64) -> bool {
-        self.all.iter().any(|link| [link.greeted_start, link.linked_start].contains(&(log as u32)))
+        self.links.iter().any(|link| [link.greeted_start, link.linked_start].contains(&(log as u32)))
     }
 
     pub(crate) fn has_leaves(&self) -> bool {
-        self.all.iter().any(|link| link.peer != LinkProgress::HUB)
+        self.links.iter().any(|link| link.peer != LinkProgress::HUB)
     }
 
     /// Whether this node is a hub, and a message with this subject goes down to one of its leaves.
     pub(crate) fn has_leaf_for(&self, subject: &str) -> bool {
         let scope = (leaf::scope(subject) != leaf::ALL).then(|| scope_hash(subject));
         leaf::is_downward(subject)
-            && self.all.iter().any(|link| scope.is_none_or(|scope| scope == link.scope))
+            && self.links.iter().any(|link| scope.is_none_or(|scope| scope == link.scope))
     }
 
     fn find(&self, peer: Author) -> Result<usize, usize> {
-        self.all.binary_search_by_key(&peer, |link| link.peer)
+        self.links.binary_search_by_key(&peer, |link| link.peer)
     }
 }
 
@@ -218,8 +218,10 @@ impl LinkProgress {
         }
         // A leaf that has forgotten its mark may already have executed these commands.
         let has_forgotten_mark = mark.log == 0;
-        if has_forgotten_mark && self.due.is_some_and(|due| due < self.maybe_delivered_offset) {
-            self.due = Some(self.maybe_delivered_offset);
+        if has_forgotten_mark
+            && self.first_unacknowledged_command.is_some_and(|offset| offset < self.maybe_delivered_offset)
+        {
+            self.first_unacknowledged_command = Some(self.maybe_delivered_offset);
             self.drop_commands();
         }
         self.greeted_start = mark.log as u32;
@@ -237,7 +239,7 @@ impl LinkProgress {
     pub(crate) fn set_hub(&mut self, hub: Author) {
         if self.hub != hub {
             self.hub = hub;
-            self.first = self.acknowledged_offset;
+            self.first_offset_for_hub = self.acknowledged_offset;
             self.unconfirmed_gap = None;
         }
     }
