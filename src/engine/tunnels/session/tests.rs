@@ -151,7 +151,7 @@ fn a_keystroke_overtakes_the_data_of_another_channel() {
     pass_copies(&mut a, &mut b);
     assert_eq!((read(&mut b, 0), read(&mut b, 1)), (vec![], key));
     settle(&mut a, &mut b);
-    assert_eq!(read(&mut b, 1), [], "it arrives once");
+    assert_eq!(read(&mut b, 1), b"", "it arrives once");
 }
 
 #[test]
