@@ -113,7 +113,8 @@ pub(crate) struct WholeEnvelope {
     /// Of two retained messages with the same subject, the one with the higher rank wins. See
     /// [`Standing::rank`](crate::base::model::post::Standing::rank).
     pub(crate) rank: u64,
-    /// The cursor's step past the last payload. `None` if the message arrived too late to be in order.
+    /// The cursor's step past the last payload. A late message can have one, with [`Step::is_late`] set.
+    /// `None` for a late message outside the cursor's skipped ranges, and for an entry of a log page.
     pub(crate) position: Option<Step>,
     /// The message's offsets in the room's log. Empty if it is not in the log.
     pub(crate) offsets: Range<u64>,

@@ -67,6 +67,10 @@ use crate::{
     },
 };
 
+/// The rank that the room gives a message which was not published as retained. It is the highest rank, so
+/// that no retained message counts as a replacement of that message.
+const UNRETAINED_RANK: u64 = u64::MAX;
+
 pub(super) struct Broker {
     /// The sessions. Connections refer to a session by its index, which is called a *slot*.
     sessions: Vec<Session>,
@@ -301,14 +305,15 @@ impl Broker {
     }
 
     /// Whether the server should read from a connection.
-    ///
-    /// A connection without a session is read even while it is paused, if its password may not be checked
-    /// yet. The server thus notices if the client has gone, and spends no check on it.
     pub(super) fn wants_input(&self, connection: &Connection) -> bool {
-        // Reading the end of the stream would discard output that waits for a commit.
-        if !connection.is_paused && connection.awaited_commit.is_none() {
+        // A connection is not read while it waits for a commit, since reading the end of the stream would
+        // discard the output that is held back.
+        let awaits_commit = connection.awaited_commit.is_some();
+        if !connection.is_paused && !awaits_commit {
             return true;
         }
+        // A connection without a session is read even while it is paused, if its password may not be checked
+        // yet. The server thus notices if the client has gone, and spends no check on it.
         let awaits_password_check = connection.slot.is_none() && !self.users.may_try(connection.ip);
         awaits_password_check && connection.input.len() < limits::MQTT_CHUNK_BYTES
     }
@@ -453,11 +458,12 @@ impl Broker {
         self.stopping.is_none() && self.congested_until.is_none() && self.turn_work < limits::MQTT_TURN_BYTES
     }
 
-    /// Handles an envelope that the room delivers in order.
+    /// Handles an envelope that the room delivers, and decides which sessions get its messages.
     pub(super) fn on_envelope(&mut self, envelope: &WholeEnvelope) {
         // `is_earlier`: the message is from before this node joined the room, or from long ago.
+        // `on_late_envelope` sets it too.
         // `is_outdated`: it is a retained message whose replacement is in the log already.
-        // `cursor_step` is `None` if the message came too late to be in order.
+        // `cursor_step` moves the *cursor*, the record of how far the server has read the room.
         let WholeEnvelope { message, rank, position: cursor_step, age, is_earlier, is_outdated, .. } =
             envelope;
         let Some(data) = message.content.data() else { return };
@@ -467,35 +473,52 @@ impl Broker {
         self.turn_work += 1;
         if let Some(in_series) = data.position() {
             if self.is_from_this_node(message) {
-                // Messages of this node's clients are usually in the sessions' queues already, even those
-                // from before a restart. A series from `MQTT_UNQUEUED_SERIES` up is an exception: it was sent
-                // while the stored sessions could not be loaded.
                 self.outbox.on_found_in_room(in_series);
-                let is_queued =
+                // Subscribers got the messages of the current series when the clients published them.
+                let is_of_current_series = in_series.series == self.outbox.position.series;
+                // Those from before a restart are usually in the stored queues. A series from
+                // `MQTT_UNQUEUED_SERIES` up is an exception: it was sent while the stored sessions could not
+                // be loaded.
+                let is_in_stored_queues =
                     !self.may_lack_own_messages && in_series.series < limits::MQTT_UNQUEUED_SERIES;
-                if is_queued || in_series.series == self.outbox.position.series {
-                    return self.on_retained(message, *rank, *age);
+                if is_of_current_series || is_in_stored_queues {
+                    // Distributing the messages again would duplicate them, so only the retained ones matter.
+                    return self.retain_and_notify_subscribers(message, *rank, *age);
                 }
             } else if data.values().any(|value| value.qos == 2)
                 && self.record_and_check_duplicate(message.author, in_series)
             {
-                return self.load_retained(message, *rank, *age);
+                // QoS 2 promises that no subscriber gets a message twice.
+                return self.retain_silently(message, *rank, *age);
             }
         }
-        // Subscribers already have the retained message that replaced this one, and that must remain their
-        // last.
         if *is_outdated {
-            self.load_retained(message, *rank, *age);
-        } else if !is_earlier {
-            self.on_message(message, *rank, *age);
-        } else if cursor_step.is_some() || data.is_retained {
-            let changes_retained = self.changes_retained(message, *rank);
-            self.on_retained(message, *rank, *age);
-            // After a gap, `on_retained` has given the change to all sessions (see `Provenance::Mirrored`).
-            if changes_retained && self.has_gap {
-                return;
-            }
-            self.retain_and_distribute(message, *rank, Provenance::Missed, *age);
+            // Subscribers already have the retained message that replaced this one, and that must remain
+            // their last.
+            self.retain_silently(message, *rank, *age);
+            return;
+        }
+        if !is_earlier {
+            self.distribute_to_all_subscribers(message, *rank, *age);
+            return;
+        }
+        // A message without a step is late, and the cursor does not list it as skipped, so the sessions may
+        // have got it before. Such a message is dropped, unless it is retained.
+        let is_known_unread = cursor_step.is_some();
+        if is_known_unread || data.is_retained {
+            self.distribute_missed(message, *rank, *age);
+        }
+    }
+
+    /// Gives an earlier message to the persistent sessions that have missed it. If it changes a retained
+    /// message, the other subscribers get it too.
+    fn distribute_missed(&mut self, message: &Message, rank: u64, age: Duration) {
+        let changes_retained = self.changes_retained(message, rank);
+        self.retain_and_notify_subscribers(message, rank, age);
+        // That call leaves out the restored sessions, except after a gap (see `Provenance::Mirrored`).
+        let has_reached_all_sessions = changes_retained && self.has_gap;
+        if !has_reached_all_sessions {
+            self.distribute_by_provenance(message, rank, Provenance::Missed, age);
         }
     }
 
@@ -517,9 +540,9 @@ impl Broker {
         }
     }
 
-    /// Handles a message that was published after this node joined the room. Of two retained messages on one
-    /// topic, the one with the higher `rank` wins.
-    pub(super) fn on_message(&mut self, message: &Message, rank: u64, age: Duration) {
+    /// Distributes a message that was published after this node joined the room, and retains it as needed. A
+    /// message of this broker's current series is only noted as stored, since the subscribers have it.
+    pub(super) fn distribute_to_all_subscribers(&mut self, message: &Message, rank: u64, age: Duration) {
         let Some(data) = message.content.data() else { return };
         self.turn_work += data.bytes.len();
         if let Some(own) = data.position().filter(|position| position.series == self.outbox.position.series) {
@@ -527,7 +550,7 @@ impl Broker {
         } else {
             let provenance =
                 if data.position().is_some() { Provenance::InOrder } else { Provenance::Unordered };
-            self.retain_and_distribute(message, rank, provenance, age);
+            self.distribute_by_provenance(message, rank, provenance, age);
         }
     }
 
@@ -627,9 +650,9 @@ impl Broker {
         connection.slot.filter(|slot| self.sessions[*slot].connection_number == connection.number)
     }
 
-    /// Retains the messages of an envelope as needed, and distributes them to the sessions that are to get
-    /// them.
-    fn retain_and_distribute(
+    /// Retains the messages of an envelope as needed, and distributes them to the sessions that
+    /// `provenance` selects.
+    fn distribute_by_provenance(
         &mut self,
         envelope: &Message,
         rank: u64,
@@ -641,7 +664,10 @@ impl Broker {
             && let Some(nick) = &envelope.nick
             && data.position().is_some()
         {
-            self.on_other_broker(author, nick, false);
+            // Only a broker sends a series. The envelope may be old, so it does not show that its author is
+            // online.
+            let is_online = false;
+            self.on_other_broker(author, nick, is_online);
         }
         for (at, value) in data.values().enumerate() {
             let Some(message) = self.publication_of(envelope, at, &value, age) else {
@@ -656,7 +682,11 @@ impl Broker {
                 && leaf::is_downward(value.subject);
             let is_old = age >= limits::MQTT_STALE_AGE || is_old_command;
             if value.qos == 0 && !data.is_retained && is_old {
-                self.losses.add(Loss::Stale, usize::from(provenance != Provenance::Missed), value.subject);
+                // A missed message does not count as lost: MQTT does not promise to keep messages with QoS 0
+                // for a subscriber that is away.
+                if provenance != Provenance::Missed {
+                    self.losses.add(Loss::Stale, 1, value.subject);
+                }
                 continue;
             }
             let topic = message.topic.as_str();
@@ -676,9 +706,13 @@ impl Broker {
             if provenance == Provenance::Loaded {
                 continue;
             }
-            // `on_mark` is true for the will of a device that has moved from another broker to this one.
-            if !is_from_this_node && self.on_mark(&message, age, newer_retained.is_some()) {
-                continue;
+            if !is_from_this_node {
+                // The will of a device is stale if the device has moved from another broker to this one.
+                let is_superseded = newer_retained.is_some();
+                let is_stale_will = self.update_device_and_check_will(&message, age, is_superseded);
+                if is_stale_will {
+                    continue;
+                }
             }
             self.distribute_from_room(&message, at, provenance, version, age, newer_retained);
         }
@@ -701,23 +735,25 @@ impl Broker {
         let topic = message.topic.as_str();
         let has_gap = self.has_gap;
         let now = self.elapsed();
-        // A message that is not retained has the rank `u64::MAX`.
-        let is_missed = provenance == Provenance::Missed && version.rank() == u64::MAX;
-        let was_subscribed_then = |session: &Session| {
-            is_missed && session.first_subscribed_at.is_some_and(|since| since.after(age) <= now)
-        };
-        let misses_message = |session: &Session| {
+        // A missed message that was published as retained goes only to restored sessions here. The others get
+        // the change as `Provenance::Mirrored`.
+        let is_missed_and_unretained = provenance == Provenance::Missed && version.rank() == UNRETAINED_RANK;
+        let was_subscribed_then =
+            |session: &Session| session.first_subscribed_at.is_some_and(|since| since.after(age) <= now);
+        // A session that is not persistent gets no missed messages, which counts as a loss.
+        let loses_message = |session: &Session| {
             was_subscribed_then(session) && !session.is_persistent() && session.matches(topic)
         };
-        if is_missed && self.sessions.iter().any(misses_message) {
+        if is_missed_and_unretained && self.sessions.iter().any(loses_message) {
             self.losses.add(Loss::Late, 1, topic);
         }
         let is_for = &|session: &Session| match provenance {
             // A restored session gets the change when its envelope arrives, unless a gap may hide that
             // envelope.
             Provenance::Mirrored => has_gap || !session.is_restored,
+            Provenance::Missed if session.is_restored => true,
             Provenance::Missed => {
-                session.is_restored || was_subscribed_then(session) && session.is_persistent()
+                is_missed_and_unretained && was_subscribed_then(session) && session.is_persistent()
             }
             _ => true,
         };
@@ -726,9 +762,13 @@ impl Broker {
         let Some(replacement) = newer_retained.filter(|entry| !will_follow(entry)) else {
             return self.distribute_to(is_for, message, None, self.log.source(index));
         };
+        if provenance != Provenance::Missed {
+            return;
+        }
         // A restored session may not have the replacement yet. If its payload was freed to save memory, it is
         // scheduled to be fetched, and is sent then.
-        if provenance == Provenance::Missed && !self.retained.schedule_for_restored_sessions(topic) {
+        let is_scheduled = self.retained.schedule_for_restored_sessions(topic);
+        if !is_scheduled {
             self.distribute_to(is_for, &replacement.message, None, Source::Unlogged);
         }
     }

@@ -49,7 +49,11 @@ fn play(script: &[u8]) -> (Broker, bool) {
                 let [subject, bytes, series] = [1, 2, 3].map(|tag| Fields(bytes).bytes(tag).to_vec());
                 let Ok(subject) = String::from_utf8_lossy(&subject).parse() else { continue };
                 let data = Data { subject, bytes, is_retained: tag & 1 == 1, series };
-                broker.on_message(&message(data, 2, now), now.0, Duration::from_secs((tag & 2) * 1000));
+                broker.distribute_to_all_subscribers(
+                    &message(data, 2, now),
+                    now.0,
+                    Duration::from_secs((tag & 2) * 1000),
+                );
             }
             _ => {
                 let (room, cursor) = (parsed("den"), Cursor::new(Timestamp::default()));
@@ -70,7 +74,7 @@ fn play(script: &[u8]) -> (Broker, bool) {
             let own = message(data, 1, now);
             assert!(own.content.size() <= TEXT_BYTES);
             broker.outbox.on_stored(broker.now);
-            broker.on_message(&own, now.0, Duration::ZERO);
+            broker.distribute_to_all_subscribers(&own, now.0, Duration::ZERO);
         }
         for client in &mut clients {
             broker.send(client);

@@ -173,8 +173,10 @@ fn a_silent_client_leaves_its_will_after_the_delay() {
 fn an_old_command_is_not_carried_out_again() {
     let (broker, envelopes) = (&mut broker(1), envelopes::<3>(0));
     let client = &mut connect(broker, &[hello("a"), subscribe("#")]);
-    broker.on_retained(&envelopes[0], 0, Duration::ZERO);
-    envelopes[1..].iter().for_each(|envelope| broker.on_message(envelope, envelope.time_ms, Duration::ZERO));
+    broker.retain_and_notify_subscribers(&envelopes[0], 0, Duration::ZERO);
+    envelopes[1..].iter().for_each(|envelope| {
+        broker.distribute_to_all_subscribers(envelope, envelope.time_ms, Duration::ZERO);
+    });
     assert_eq!(talk(broker, client, &[]), numbers(&[1, 2]));
 }
 
@@ -184,7 +186,7 @@ fn the_later_retained_value_counts() {
     let client = &mut connect(broker, &[hello("a"), publish(RETAIN, "t", &[9])]);
     let own = store(broker, 2);
     for (message, last) in [(&envelopes[0], 9), (&own, 9), (&envelopes[1], 9), (&envelopes[3], 3)] {
-        broker.on_retained(message, message.time_ms, Duration::ZERO);
+        broker.retain_and_notify_subscribers(message, message.time_ms, Duration::ZERO);
         let got = talk(broker, client, &subscribe("t")).expect("an answer");
         assert!(got.ends_with(&publish(RETAIN, "t", &[last])), "{got:?}");
     }
@@ -222,11 +224,11 @@ fn a_bad_packet_ends_its_connection() {
 fn subscribers_end_on_the_value_that_is_retained() {
     let (broker, [older]) = (&mut broker(1), envelopes(RETAIN));
     let client = &mut connect(broker, &[hello("a"), subscribe("t"), publish(RETAIN, "t", &[9])]);
-    broker.on_message(&older, older.time_ms, Duration::ZERO);
+    broker.distribute_to_all_subscribers(&older, older.time_ms, Duration::ZERO);
     assert_eq!(talk(broker, client, &[]), numbers(&[]), "it has got 9 already");
     let own = store(broker, 1_000_000);
-    broker.on_message(&own, 1, Duration::ZERO);
-    broker.on_message(&older, 3, Duration::ZERO);
+    broker.distribute_to_all_subscribers(&own, 1, Duration::ZERO);
+    broker.distribute_to_all_subscribers(&older, 3, Duration::ZERO);
     assert_eq!(talk(broker, client, &[]), numbers(&[0]), "the room's rank counts, and not the time");
 }
 
@@ -234,8 +236,10 @@ fn subscribers_end_on_the_value_that_is_retained() {
 fn a_value_that_was_loaded_early_keeps_its_place_in_its_series() {
     let (broker, envelopes) = (&mut broker(1), envelopes::<3>(RETAIN));
     let client = &mut connect(broker, &[hello("a"), subscribe("t")]);
-    broker.load_retained(&envelopes[2], 2, Duration::ZERO);
-    envelopes.iter().for_each(|envelope| broker.on_message(envelope, envelope.time_ms, Duration::ZERO));
+    broker.retain_silently(&envelopes[2], 2, Duration::ZERO);
+    envelopes.iter().for_each(|envelope| {
+        broker.distribute_to_all_subscribers(envelope, envelope.time_ms, Duration::ZERO);
+    });
     assert_eq!(talk(broker, client, &[]), numbers(&[0, 1, 2]));
 }
 

@@ -95,7 +95,7 @@ impl Mirror {
 
 impl Broker {
     /// Handles a retained message or a deletion that the room has. Subscribers get it if it is a change.
-    pub(in crate::app::frontend::mqtt) fn on_retained(
+    pub(in crate::app::frontend::mqtt) fn retain_and_notify_subscribers(
         &mut self,
         message: &Message,
         rank: u64,
@@ -105,7 +105,7 @@ impl Broker {
     }
 
     /// Puts a retained message or a deletion into the broker's copy. Subscribers do not get it.
-    pub(in crate::app::frontend::mqtt) fn load_retained(
+    pub(in crate::app::frontend::mqtt) fn retain_silently(
         &mut self,
         message: &Message,
         rank: u64,
@@ -131,7 +131,7 @@ impl Broker {
                 || self.retained.may_have(self.topic_of(data.subject.as_str()));
             let provenance =
                 if concerns_subscribers && !is_silent { Provenance::Mirrored } else { Provenance::Loaded };
-            self.retain_and_distribute(message, rank, provenance, age);
+            self.distribute_by_provenance(message, rank, provenance, age);
         }
     }
 

@@ -91,9 +91,14 @@ impl Broker {
     /// Handles the mark on another broker's message: `Alive` on a device's own message, or `Gone` on its
     /// will. `is_superseded` is true if a later message is retained on the topic.
     ///
-    /// Returns whether the message is the will of a device that is connected here. Subscribers do not get
-    /// such a will.
-    pub(super) fn on_mark(&mut self, message: &Publication, age: Duration, is_superseded: bool) -> bool {
+    /// Returns whether the message is a stale will: its device is connected here, and this call has published
+    /// the device's state again. Subscribers do not get such a will.
+    pub(super) fn update_device_and_check_will(
+        &mut self,
+        message: &Publication,
+        age: Duration,
+        is_superseded: bool,
+    ) -> bool {
         let Some((kind, id, _)) = mark::split(&message.properties) else { return false };
         let Some(slot) = self.sessions.iter().position(|session| session.device.id == Some(*id)) else {
             return false;

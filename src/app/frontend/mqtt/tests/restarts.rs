@@ -159,7 +159,7 @@ fn only_restored_sessions_get_what_was_said_meanwhile_and_a_retained_value_once(
     let own = Message { author: after.local_peer, ..command.clone() };
     for message in [&own, &command, &value] {
         // The room has a value before its envelope has its turn.
-        after.on_retained(&value, value.time_ms, Duration::ZERO);
+        after.retain_and_notify_subscribers(&value, value.time_ms, Duration::ZERO);
         arrive(after, message, Duration::from_secs(60), true);
     }
     let second = packet(0x32, &[&text("t"), &[0, 2, 1]]);
@@ -298,7 +298,7 @@ fn a_retained_value_expires_by_its_age_whatever_the_clocks_show() {
     for wall_ms in [0, 2 * WALL_MS] {
         let broker = &mut broker(1);
         broker.begin_turn(broker.now, wall_ms);
-        broker.load_retained(&value, 1, Duration::from_secs(4));
+        broker.retain_silently(&value, 1, Duration::from_secs(4));
         let packets = [hello_5(), packet(0x82, &[&[0, 1, 0], &text("t"), &[0]])].concat();
         assert!(
             talk(broker, &mut Connection::default(), &packets).is_ok_and(|got| got.ends_with(&expiring(5)))

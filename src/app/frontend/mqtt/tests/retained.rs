@@ -82,15 +82,15 @@ fn a_deletion_from_the_history_reaches_those_that_may_have_the_value() {
     };
     let later = |time_ms| Message { time_ms, ..value.clone() };
     for message in [deletion(1), later(2), later(2), deletion(3), deletion(3)] {
-        broker.on_retained(&message, message.time_ms, Duration::ZERO);
+        broker.retain_and_notify_subscribers(&message, message.time_ms, Duration::ZERO);
     }
     assert_eq!(talk(broker, client, &[]), Ok([publish(0, "t", &[0]), publish(0, "t", b"")].concat()));
-    broker.load_retained(&later(4), 4, Duration::ZERO);
+    broker.retain_silently(&later(4), 4, Duration::ZERO);
     let (mut evicted, other) = (Vec::new(), "u".parse::<Subject>().expect("a subject").hash());
     broker
         .retained
         .remove_evicted(&[other], broker.retained.serial, &mut |topic| evicted.push(topic.to_owned()));
-    broker.on_retained(&deletion(5), 5, Duration::ZERO);
+    broker.retain_and_notify_subscribers(&deletion(5), 5, Duration::ZERO);
     assert_eq!((evicted, talk(broker, client, &[])), (vec!["t".into()], Ok(publish(0, "t", b""))));
 }
 
