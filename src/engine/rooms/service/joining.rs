@@ -4,6 +4,9 @@
 //! A node *stays* in a room that the user has joined, and *visits* a room for as long as a client is
 //! connected. A private room is *closed* while this node cannot read it, and *keyless* if the node has not
 //! even an invitation. A *line* is one message.
+//!
+//! A node *knows* a private room if it has a record of it, which holds the keys or an invitation. The names
+//! of private rooms are recorded separately, so that a room does not become public when its record is lost.
 
 use super::{Context, Rooms, readers::rejoin_readers, shared::Shared};
 use crate::{
@@ -33,6 +36,8 @@ impl Rooms {
             self.enter(&room, is_closed, cx)?;
         }
         let Shared { membership, log, clocks, .. } = &mut self.shared;
+        // With a disk, lines that were written since this node first stayed in the room are fetched or
+        // reported as lost, even if the node was off at that time.
         log.listen_since_first_stay(&room, membership.is_private(&room), clocks);
         Ok(())
     }
@@ -87,6 +92,8 @@ impl Rooms {
             let _ = self.leave_keeping_keys(room, cx);
         }
         self.join_room(room.clone(), cx)?;
+        // Joining again has put the room at the end of the list. Moving all previous rooms to the front
+        // restores their order, and leaves a new room last.
         self.shared.membership.move_to_front(&previous_order);
         Ok(())
     }
@@ -137,22 +144,25 @@ impl Rooms {
         }
     }
 
-    /// Leaves a room. A closed private room is forgotten at once. Any other private room that this node does
-    /// not own is forgotten when the user leaves it a second time.
+    /// Leaves a room. A private room may also be *forgotten*, which deletes its record:
+    ///
+    /// - A closed room is forgotten at once. If this identity cannot read its record, another identity may
+    ///   own the room, so it is forgotten only when the user leaves it a second time.
+    /// - Any other room is forgotten when the user leaves it a second time, unless this node owns it.
     pub(crate) fn leave_room(&mut self, room: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
         let has_dropped_messages = self.sending.drop_outbox_lines(room, &self.shared);
-        let mut result = self.leave_keeping_keys(room, cx);
-        let is_forgotten = self.shared.membership.privacy_mut().forget(room, result.is_ok());
-        if is_forgotten {
-            result = Ok(());
-        }
+        let result = self.leave_keeping_keys(room, cx);
+        // The only error is that this node was not in the room.
+        let was_joined = result.is_ok();
+        let is_forgotten = self.shared.membership.privacy_mut().forget(room, was_joined);
         self.shared.membership.report_room_list();
-        if result.is_ok() {
+        let is_left_or_forgotten = was_joined || is_forgotten;
+        if is_left_or_forgotten {
             self.shared.log.forget(room, self.shared.clocks.now());
         }
         // The outbox can have messages for a room that is not joined. The caller tells the user how many
         // messages were dropped only after a success, so dropping any counts as one.
-        if has_dropped_messages { Ok(()) } else { result }
+        if is_left_or_forgotten || has_dropped_messages { Ok(()) } else { result }
     }
 
     /// Leaves a room, but keeps its keys. The history on disk is kept too, unless the node has only visited
@@ -164,7 +174,7 @@ impl Rooms {
         self.say_goodbye(room, cx);
         self.shared.membership.leave(room, &self.shared.clocks, cx);
         self.shared.log.on_left(room, self.shared.clocks.now());
-        // This is called only to clear the room's flag.
+        // Clear the note that a message fetched from a neighbour could not be read.
         self.intake.take_unreadable_flag(room);
         self.recovery.on_left(room, &mut self.shared);
         self.readers.on_left(room);
@@ -201,12 +211,15 @@ impl Rooms {
         secret: &Secret,
         cx: &mut Context<'_>,
     ) -> Result<Room, Refusal> {
-        // Such an invitation enrols a leaf, a device that reaches the room only through one member.
+        // Such an invitation enrols a leaf, a device that reaches the room only through one member. In a
+        // build with leaves, the node handles that invitation itself and does not call this method. So the
+        // refusal names the missing feature.
         if secret.is_leaf {
             return Err(Refusal::NotBuilt(features::LEAVES.noun));
         }
         self.shared.membership.check_private(name)?;
         let was_keyless = self.shared.membership.is_keyless(name);
+        // The time against which the invitation's expiry is checked. A *guest* is an invited node.
         let time = self.shared.membership.admissions_mut().time_as_guest(&secret.room, &self.shared.clocks);
         let local_name = self.shared.membership.privacy_mut().private_rooms.redeem(name, secret, time)?;
         self.join_private(&local_name, was_keyless && local_name == *name, cx)?;
@@ -240,6 +253,8 @@ impl Rooms {
         if self.shared.membership.leaf(name).is_some() {
             return Err(Refusal::NotOwner(name.clone()));
         }
+        // Without a role, no private room is created. A room that this node does not know is then either
+        // keyless or public.
         if role.is_none() && !self.shared.membership.knows_private_room(name) {
             if self.shared.membership.is_keyless(name) {
                 return Err(self.shared.membership.privacy().why_closed(name));
@@ -270,18 +285,22 @@ impl Rooms {
         cx: &mut Context<'_>,
     ) -> Result<(), Refusal> {
         let was_keyless = self.shared.membership.is_keyless(name);
-        // This node has lost the key of a private room. Creating it again would make a different room,
-        // without the members.
-        if was_keyless && self.shared.membership.privacy().is_known(name) {
+        // If only the name is still recorded, this node has lost the room's key. Creating the room again
+        // would make a different one, without the members.
+        let has_lost_key = was_keyless && self.shared.membership.privacy().is_name_recorded(name);
+        if has_lost_key {
             return Err(self.shared.membership.privacy().why_closed(name));
         }
+        // An owner *gives up* a room by leaving it twice, or by leaving it to another owner. The node keeps
+        // the key, but the user expects a new room under this name.
         if self.shared.membership.privacy().private_rooms.is_given_up(name) {
             return Err(Refusal::NotAdmitted(format!(
                 "'{name}' would not be a new room: this node still owns the one that it left, and all its members could read \
                  on; choose another name, or join '{name}' to return to the old room"
             )));
         }
-        if !self.shared.membership.knows_private_room(name) {
+        let is_new_room = !self.shared.membership.knows_private_room(name);
+        if is_new_room {
             self.shared.membership.check_private(name)?;
             self.shared
                 .membership

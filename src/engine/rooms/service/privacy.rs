@@ -168,8 +168,8 @@ impl Privacy {
         self.joined_as_private.contains(room)
     }
 
-    /// Whether a name is known to be private, or to be public.
-    pub(super) fn is_known(&self, room: &Room) -> bool {
+    /// Whether this node has recorded a name as private or as public. That says nothing about having a key.
+    pub(super) fn is_name_recorded(&self, room: &Room) -> bool {
         self.names.is_private(room).is_some()
     }
 
