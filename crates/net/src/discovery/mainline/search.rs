@@ -68,7 +68,7 @@ const MAINLINE_EARLY_REFRESH: Duration = Duration::from_secs(30);
 /// slot.
 const MAINLINE_LOST_HOLDERS: u8 = 2;
 
-/// Initial delay before repeating a lookup that did not reach its slot. It doubles up to
+/// The base of [`FAR_BACKOFF`]. It is doubled for each consecutive lookup that did not reach its slot, up to
 /// [`MAINLINE_REFRESH`].
 const MAINLINE_FAR_RETRY: Duration = Duration::from_secs(1);
 
@@ -76,7 +76,8 @@ const MAINLINE_FAR_RETRY: Duration = Duration::from_secs(1);
 /// results so far.
 const MAINLINE_STAGE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Back-off between lookups that do not reach their slot.
+/// How long gets only poll after a lookup that did not reach its slot. It delays neither a put, nor the
+/// further attempts of one get.
 const FAR_BACKOFF: Backoff = Backoff { first: MAINLINE_FAR_RETRY, most: MAINLINE_REFRESH };
 
 /// The distance assumed for a host until it has reported its ID.

@@ -253,7 +253,8 @@ impl AutoNat {
         self.are_candidates_stale = true;
     }
 
-    /// Schedules a retest, because a peer that knows this node's addresses still connected through a relay.
+    /// Schedules a retest of the reachable addresses. Call this after a change of uplink, or when a peer that
+    /// knows this node's addresses still connects through a relay.
     pub fn retest(&mut self, now: Instant) {
         if !features::AUTONAT {
             return;

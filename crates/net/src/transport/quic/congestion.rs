@@ -78,7 +78,8 @@ const CYCLE_SECONDS: u32 = 4;
 /// Minimum number of rounds from one dip to the next.
 const CYCLE_ROUNDS: u8 = 12;
 
-/// Number of rounds after a dip whose measurements are distorted by the dip, and therefore ignored.
+/// Number of rounds whose measurements a dip distorts, and which are therefore ignored: the dip's own round
+/// and the next.
 const DISTORTED_ROUNDS: u8 = 2;
 
 /// The fraction of the window that may be used during a dip. The reduction lets the queue run empty.
@@ -92,8 +93,8 @@ const PEAK_RATE_DECAY: f32 = 0.996;
 /// target delay only a little.
 const MAX_GROWTH_FACTOR: f32 = 1.25;
 
-/// The fraction of the window that remains after a loss that does not limit the window to CUBIC's, such as
-/// one in slow start.
+/// The fraction of the window that remains after a loss that shrinks the window without limiting it to
+/// CUBIC's, such as one in slow start.
 const MILD_LOSS_FACTOR: f32 = 0.8;
 
 /// The measurements of a round that has just ended. Windows are in bytes, and times are in seconds.
