@@ -19,6 +19,7 @@ pub(super) const ENTRIES: usize = 8;
 pub(super) const KNOCK_PAUSE: Duration = Duration::from_secs(1);
 
 /// Maximum duration of a *probe*, which measures the throughput of a connection by the bytes that it echoes.
+/// The exception is a probe with [`LAST_PROBE_DURATION`].
 pub(super) const PROBE_DURATION: Duration = Duration::from_secs(2);
 
 /// Duration of the second and last probe of a connection that echoed nothing in the first. Together with the
