@@ -145,7 +145,7 @@ impl File {
             (APPLICATION, VERSION) => {}
             (APPLICATION, 0) => return Err(Failure::Damaged),
             (APPLICATION, _) => return Err(Failure::NewerVersion),
-            // A file without any table is new.
+            // A file is new if it has never had a table, and is no longer than one page.
             (0, 0) if sql.pragma("schema_version")? == 0 && length(&self.path) <= limits::PAGE_BYTES => {
                 self.create(&sql, wants_small_pages)?;
             }
