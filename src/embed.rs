@@ -17,6 +17,7 @@ mod invitation;
 mod large;
 pub(crate) mod limits;
 mod message;
+mod reactor;
 mod room;
 mod roster;
 mod stream;

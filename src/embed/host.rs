@@ -16,6 +16,7 @@ use std::{
 use libp2p::identity::Keypair;
 use smol::{Executor, future};
 
+use super::reactor;
 use crate::{
     base::{accounts::Account, bell::WhenWoken, delay::Delay, random},
     engine::{
@@ -88,8 +89,7 @@ impl Host {
                 }
             }
         };
-        // Not `async_io::block_on`: while that runs, the reactor's thread wakes about ten times after each event.
-        future::block_on(poll_fairly([WhenWoken::new(work.as_mut()), WhenWoken::new(pin!(tasks))]));
+        reactor::block_on(pin!(poll_fairly([WhenWoken::new(work.as_mut()), WhenWoken::new(pin!(tasks))])));
     }
 
     /// Runs the remaining tasks of a stopped node for up to [`GOODBYE`], so that they close their sockets. This matters
@@ -126,6 +126,7 @@ fn poll_fairly(mut sides: [WhenWoken<'_, ()>; 2]) -> impl Future<Output = ()> {
     future::poll_fn(move |cx| {
         // When the previous poll ended. Reusing it saves one reading of the clock per poll.
         let mut previous_end = None;
+        let mut worked = Duration::ZERO;
         loop {
             let chosen = match (sides[0].is_woken(cx), sides[1].is_woken(cx)) {
                 (false, false) => return Poll::Pending,
@@ -144,6 +145,11 @@ fn poll_fairly(mut sides: [WhenWoken<'_, ()>; 2]) -> impl Future<Output = ()> {
             let now = Instant::now();
             previous_end = Some(now);
             spent[chosen] += (now - began).min(LONGEST_TURN);
+            worked += now - began;
+            if worked > reactor::WORK_BETWEEN_CHECKS {
+                cx.waker().wake_by_ref();
+                return Poll::Pending;
+            }
         }
     })
 }

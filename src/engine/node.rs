@@ -64,10 +64,25 @@ use libp2p::{Multiaddr, PeerId, Swarm, identity::Keypair, swarm};
 use smol::{Executor, future};
 
 use self::{
-    behaviour::Behaviour, bodies::LargeValues, browsers::Browsers, choice::Choices,
-    connectivity::Connectivity, contacts::Contacts, devices::DeviceView, dht::Dht, exposure::Exposure,
-    leaf_links::LeafLinks, listening::Listening, monitoring::Readiness, relaying::Relaying, reload::Reloads,
-    remembered::Remembered, review::FaultReview, shutdown::Shutdown, timer::Timer, waiting::LoopEvent,
+    behaviour::Behaviour,
+    bodies::LargeValues,
+    browsers::Browsers,
+    choice::Choices,
+    connectivity::Connectivity,
+    contacts::Contacts,
+    devices::DeviceView,
+    dht::Dht,
+    exposure::Exposure,
+    leaf_links::LeafLinks,
+    listening::Listening,
+    monitoring::Readiness,
+    relaying::Relaying,
+    reload::Reloads,
+    remembered::Remembered,
+    review::FaultReview,
+    shutdown::Shutdown,
+    timer::Timer,
+    waiting::{LoopEvent, Wakers},
 };
 use crate::{
     base::{
@@ -160,6 +175,7 @@ pub struct Node {
     api: Api,
     /// Wakes the loop, and notices when the machine has slept or is short of CPU.
     timer: Timer,
+    wakers: Wakers,
 }
 
 /// The node's side of its interface: the incoming commands, the outgoing events, and what it reports about
@@ -287,6 +303,7 @@ impl Node {
             exposure: Exposure::new(config),
             api: Api::new(inbox, event_bus, now, faults),
             timer: Timer::new(now, SystemTime::now()),
+            wakers: Wakers::default(),
         };
 
         node.start_subsystems(config)?;

@@ -2,7 +2,7 @@
 
 use std::{
     pin::{Pin, pin},
-    task::Poll,
+    task::{Context, Poll, ready},
     time::Instant,
 };
 
@@ -12,7 +12,7 @@ use smol::future;
 
 use super::{Node, behaviour::BehaviourEvent, reload};
 use crate::{
-    base::accounts::Account,
+    base::{accounts::Account, bell::Bell},
     engine::{
         api::{self, Queued, Request, SnapshotRequest, internal::InternalRequest},
         direct, leaves,
@@ -91,19 +91,37 @@ impl LoopEvent {
     }
 }
 
+/// Records which sources of events have been woken, so that the loop polls only those. A command thus does not
+/// make the loop poll the network, nor a message from the network all subsystems.
+#[derive(Default)]
+pub(super) struct Wakers {
+    swarm: Bell,
+    subsystems: Bell,
+}
+
+/// Polls `future` once, since the loop's last turn may have given it work, and after that only when it has
+/// been woken.
+fn when_woken<T>(bell: &Bell, mut future: Pin<&mut dyn Future<Output = T>>) -> impl Future<Output = T> {
+    bell.keep_ready();
+    future::poll_fn(move |cx| {
+        ready!(bell.poll(cx));
+        future.as_mut().poll(&mut Context::from_waker(&bell.waker))
+    })
+}
+
 impl Node {
     /// Waits for the next event. Returns `None` if the node was asked to stop, or if no handle is left.
     pub(super) async fn next(&mut self) -> Option<LoopEvent> {
         let due = self.next_timeout();
-        let Self { swarm, api, timer, .. } = self;
+        let Self { swarm, api, timer, wakers, .. } = self;
         timer.set(due);
         // While a message waits for a slow peer or disk, `recv` holds back further messages, and all requests
         // of the latest sender.
         let is_blocked = self.rooms.is_blocked();
         let inbox = &mut api.inbox;
-        let swarm = async {
+        let swarm = pin!(async {
             Some(LoopEvent::Swarm(Box::new(Account::Transport.charging(swarm.select_next_some()).await)))
-        };
+        });
         let request = async {
             Some(match inbox.requests.recv(is_blocked).await? {
                 Queued::Command(request) => LoopEvent::Request(request),
@@ -145,14 +163,16 @@ impl Node {
             // The timer comes last. Every event is followed by a poll, which also does the overdue work.
             (Account::Node, pin!(timer.fired().map(|()| LoopEvent::Timer))),
         ];
-        let subsystems = future::poll_fn(|cx| {
+        let subsystems = pin!(future::poll_fn(|cx| {
             let _entered = Account::Node.enter();
             let mut polls = sources.iter_mut().map(|(account, source)| {
                 account.switch();
                 source.as_mut().poll(cx)
             });
             polls.find(Poll::is_ready).unwrap_or(Poll::Pending).map(Some)
-        });
+        }));
+        let swarm = when_woken(&wakers.swarm, swarm);
+        let subsystems = when_woken(&wakers.subsystems, subsystems);
         let stop = async {
             // A closed channel stops the node just as a message does.
             let _ = inbox.stop.recv().await;

@@ -127,6 +127,14 @@ impl Clock {
 
     /// Returns the best estimate of the current time. The age of forwarded messages is judged by it.
     pub fn time(&self, wall: SystemTime, now: Instant) -> Timestamp {
+        // This is called many times for each message, so the neighbours are consulted only if they can matter.
+        let wall_time = Timestamp::from_wall(wall);
+        if self.neighbours.len() < limits::CLOCK_NETWORKS
+            && !self.is_wall_doubtful
+            && wall_time.is_plausible()
+        {
+            return wall_time;
+        }
         self.estimate(wall, &self.neighbours.clocks(now), now).time
     }
 

@@ -62,6 +62,10 @@ impl Neighbours {
         }
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.by_peer.len()
+    }
+
     /// Returns the median clock of each IP network at `now`, in ascending order. Each network counts once,
     /// since peer IDs cost nothing. Neighbours that have stopped announcing themselves are left out.
     pub(super) fn clocks(&self, now: Instant) -> Vec<Timestamp> {

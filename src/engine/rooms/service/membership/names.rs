@@ -139,10 +139,11 @@ impl Names {
         if !features::MODERATION.is_built {
             return nick;
         }
+        if *peer == self.local {
+            return nick.marked(false);
+        }
         let look = look_of(&nick);
-        let is_taken = if *peer == self.local {
-            false
-        } else if let Some(contact) = self.contact_by_look(look) {
+        let is_taken = if let Some(contact) = self.contact_by_look(look) {
             contact != *peer
         } else if look == self.own_look {
             true
