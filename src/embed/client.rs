@@ -99,9 +99,7 @@ impl RoomClient {
     /// Returns a reader of the node's events that receives whole envelopes (signed messages as they travel), including
     /// this client's own and earlier ones. While it exists, other clients can send to this room without a peer.
     pub(crate) fn envelopes(&self) -> EventReader {
-        let events = self.node.subscribe();
-        events.become_broker(self.room.clone());
-        events
+        self.node.subscribe_as_broker(self.room.clone())
     }
 
     /// Sends a command, and returns its answer.

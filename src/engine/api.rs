@@ -12,11 +12,13 @@ mod body;
 mod broker;
 mod command;
 mod contacts;
+pub(crate) mod delivery;
 pub(crate) mod devices;
 pub(crate) mod directions;
 mod event;
 pub(crate) mod event_bus;
 pub(crate) mod feed;
+pub(crate) mod filter;
 pub(crate) mod internal;
 mod large;
 pub(crate) mod limits;
@@ -225,6 +227,13 @@ impl Handle {
     /// Like [`Self::subscribe`], but queues at most `bytes` bytes of events. Use it for one of many readers.
     pub fn subscribe_limited(&self, bytes: usize) -> EventReader {
         self.event_bus.subscribe(bytes, self.requests.client())
+    }
+
+    /// Like [`Self::subscribe_limited`], but the queue does not grow when the client follows a room.
+    pub(crate) fn subscribe_with_fixed_limit(&self, bytes: usize) -> EventReader {
+        let events = self.subscribe_limited(bytes);
+        events.0.lock().queue.has_fixed_limit = true;
+        events
     }
 }
 

@@ -20,8 +20,12 @@ pub const NAMED_RETRY_FIRST: Duration = Duration::from_secs(1);
 pub const NAMED_RETRY_MOST: Duration = Duration::from_secs(5);
 
 /// Maximum size of the events queued for one client of the control socket, counted by their texts: about
-/// 3,000 chat lines. All clients together may hold 8 MB.
+/// 3,000 chat lines. The clients beyond the first eight may get less, depending on the memory budget.
 pub const CONTROL_EVENT_BYTES: usize = 1024 * 1024;
+
+/// Maximum number of clients of the control socket on any machine. Each message is offered to each client, and
+/// for this many that takes about as long as verifying the message.
+pub(crate) const MAX_CLIENTS: usize = 1024;
 
 /// How long an embedded node waits for the lock on its key file. The node that holds it may be shutting down.
 pub const KEY_LOCK: Duration = GOODBYE.saturating_mul(2);

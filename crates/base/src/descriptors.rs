@@ -23,8 +23,8 @@ pub enum Caller {
     Http = 30,
     /// A peer on TCP, or a client of a forwarded port.
     Network = 22,
-    /// A client of the control socket, which then needs four more descriptors.
-    Control = 12,
+    /// A client of the control socket.
+    Control = 8,
 }
 
 impl Caller {

@@ -2,18 +2,20 @@
 //!
 //! It is a Unix stream socket that only its owner can ever connect to. Each client speaks the protocol of
 //! `json_lines`, and has bounded queues for events and answers. A client that does not read loses events and
-//! is notified of their number; it does not block the others.
+//! is notified of their number; it does not block the others. `clients` serves the connections, and `slots`
+//! limits their number.
 //!
 //! A client can *upgrade* its connection, which then stops carrying commands. It serves a *tunnel* instead,
 //! which is a byte stream to a service of a peer (see `upgraded`), or the chat of a terminal that attaches to
 //! this node. A `Handle` is the means by which a client's commands reach the node.
 
+mod clients;
 pub(super) mod passing;
+mod slots;
 mod upgraded;
 
 use std::{
-    fs,
-    io::{self, Write},
+    fs, io,
     os::{
         fd::OwnedFd,
         unix::{
@@ -22,39 +24,37 @@ use std::{
         },
     },
     path::{Path, PathBuf},
-    task::Poll,
-    time::Duration,
 };
 
-use async_io::Async;
-use futures::{StreamExt, stream::FuturesUnordered};
 use rustix::fs::Mode;
 use smol::future;
 use socket2::{Domain, SockAddr, Socket, Type};
 
-use super::{
-    json::{self, BadLine, Reading, Upgrade},
-    json_lines::{self, Carrier, LineSource},
-    limits,
-    stdio::{Line, Lines, Output},
-    terminal,
-};
+pub use self::clients::serve_client;
+pub(super) use self::clients::{refuse, serve_operator};
+use self::{clients::Clients, slots::Capacity};
+use super::limits;
 use crate::{
     base::{
         delay::Delay,
         descriptors::Caller,
         faults::{FaultList, Kind, faults},
-        features, files,
+        files,
         limits::{CONTROL_LOCK, CONTROL_LOCK_TRIES},
         logs, on_thread, store,
         timeout::timeout,
     },
-    engine::{api::Handle, limits::CONTROL_EVENT_BYTES},
+    engine::{api::Handle, limits::MAX_CLIENTS},
+    net::transport::readiness::Polled,
 };
+
+/// Length of the kernel's queue of connections that are not yet accepted. It lets all clients reconnect at
+/// once after a restart. A non-blocking `connect` fails if the queue is full.
+const BACKLOG: i32 = MAX_CLIENTS as i32 + limits::CONTROL_BACKLOG;
 
 /// A listening control socket. Dropping it removes its file.
 pub struct Control {
-    listener: Async<UnixListener>,
+    listener: Polled<UnixListener>,
     path: PathBuf,
     /// Identifies the socket file, to detect that it was removed or that another node replaced it.
     file_id: FileId,
@@ -128,8 +128,8 @@ impl Control {
         rustix::fs::fchmod(&socket, Mode::RUSR | Mode::WUSR).map_err(|e| error(e.into()))?;
         socket.bind(&SockAddr::unix(path).map_err(error)?).map_err(error)?;
         let file_id = FileId::of(&fs::symlink_metadata(path).map_err(error)?);
-        socket.listen(limits::CONTROL_BACKLOG).map_err(error)?;
-        let listener = Async::new(UnixListener::from(OwnedFd::from(socket))).map_err(error)?;
+        socket.listen(BACKLOG).map_err(error)?;
+        let listener = Polled::new(UnixListener::from(OwnedFd::from(socket))).map_err(error)?;
         Ok(Self { listener, path: path.into(), file_id, recreates_socket: true })
     }
 
@@ -142,10 +142,11 @@ impl Control {
 
     /// Serves clients until the node has stopped and they have received the last events.
     pub async fn serve(mut self, handle: Handle) {
-        let mut clients = Clients::default();
+        let mut clients = Clients::new(Capacity::of_this_process());
         let mut renewal = Box::pin(renew(self.path.clone(), self.file_id, &handle.faults));
         loop {
-            let accepted = async { ServerEvent::Accepted(self.listener.read_with(accept).await) };
+            let accepted =
+                future::poll_fn(|cx| self.listener.poll_read(cx, accept).map(ServerEvent::Accepted));
             let renewed = async {
                 if self.recreates_socket {
                     ServerEvent::Renewed((&mut renewal).await)
@@ -157,23 +158,12 @@ impl Control {
                 handle.ended().await;
                 ServerEvent::Ended
             };
-            // `serve_clients` never completes. It drives the clients while the other futures are pending.
-            match future::or(future::or(ended, renewed), future::race(accepted, serve_clients(&mut clients)))
-                .await
-            {
-                ServerEvent::Accepted(Ok(stream))
-                    if clients.lines.len() < limits::CONTROL_CLIENTS + limits::CONTROL_VISITORS =>
-                {
-                    // Clients above the regular limit are served for a short time only.
-                    let is_over_limit = clients.lines.len() >= limits::CONTROL_CLIENTS;
-                    let time_limit = is_over_limit.then_some(limits::CONTROL_VISIT);
-                    let client = serve_lines(stream, handle.clone(), time_limit, Carrier::Socket);
-                    clients.lines.push(Box::pin(client));
-                }
-                ServerEvent::Accepted(Ok(stream)) => refuse(&stream),
+            // `clients.serve` never completes. It drives the clients while the other futures are pending.
+            match future::or(future::or(ended, renewed), future::race(accepted, clients.serve())).await {
+                ServerEvent::Accepted(Ok(stream)) => clients.admit(stream, &handle).await,
                 ServerEvent::Accepted(Err(e)) => {
                     logs::warn!("the control socket accepts no clients for a while: {e}");
-                    timeout(limits::CONTROL_PAUSE, serve_clients::<()>(&mut clients)).await;
+                    timeout(limits::CONTROL_PAUSE, clients.serve::<()>()).await;
                 }
                 ServerEvent::Renewed(control) => {
                     self = control;
@@ -184,7 +174,7 @@ impl Control {
             // A stream of new clients must not starve the node.
             future::yield_now().await;
         }
-        while clients.lines.next().await.is_some() {}
+        clients.finish().await;
     }
 }
 
@@ -225,9 +215,12 @@ pub(crate) fn report_missing_socket(path: &Path, why: Option<&ControlError>, fau
 
 fn accept(listener: &UnixListener) -> io::Result<UnixStream> {
     let (stream, _) = listener.accept()?;
-    // Refuse the client if too few file descriptors are left.
-    Caller::Control.admit(&stream)?;
-    stream.set_nonblocking(true).map(|()| stream)
+    stream.set_nonblocking(true)?;
+    if let Err(e) = Caller::Control.admit(&stream) {
+        refuse(&stream, "the node has too few file descriptors left; raise its limit of open files");
+        return Err(e);
+    }
+    Ok(stream)
 }
 
 impl Drop for Control {
@@ -283,160 +276,6 @@ fn is_left_by_root(path: &Path) -> bool {
 /// released in time or the file system has no locks. The node then continues without the lock.
 fn lock(dir: &Path) -> Option<fs::File> {
     store::lock(dir, CONTROL_LOCK * CONTROL_LOCK_TRIES as u32).ok().flatten()
-}
-
-/// The futures that serve the connected clients.
-#[derive(Default)]
-struct Clients {
-    /// Clients that speak JSON lines. A future returns its client if that asks for an upgrade.
-    lines: FuturesUnordered<future::Boxed<Option<Upgraded>>>,
-    upgraded: FuturesUnordered<future::Boxed<()>>,
-}
-
-/// A client that has asked for an upgrade.
-struct Upgraded {
-    request: UpgradeRequest,
-    stream: UnixStream,
-    handle: Handle,
-}
-
-/// The kind of upgrade that a client has asked for.
-enum UpgradeRequest {
-    /// The parsed request, and its original line, which may have further fields.
-    Tunnel(Result<Upgrade, BadLine>, String),
-    /// A terminal attaches with this line.
-    Chat(String),
-}
-
-impl UpgradeRequest {
-    /// Returns `None` if the line does not ask for an upgrade.
-    fn parse(line: &str) -> Option<Self> {
-        let upgrade = Upgrade::parse(line)?;
-        let is_chat =
-            features::HAS_ATTACHING && json::read(line).is_some_and(|line| line.text("upgrade") == "chat");
-        Some(if is_chat {
-            UpgradeRequest::Chat(line.into())
-        } else {
-            UpgradeRequest::Tunnel(upgrade, line.into())
-        })
-    }
-}
-
-/// The command lines of a client. The input ends at a request for an upgrade.
-struct Commands<'a> {
-    lines: Lines,
-    /// Receives the request for an upgrade. `None` if this client may not upgrade.
-    upgrade: Option<&'a mut Option<UpgradeRequest>>,
-}
-
-impl LineSource for Commands<'_> {
-    async fn next(&mut self) -> io::Result<Option<Line>> {
-        let line = self.lines.next().await?;
-        if features::HAS_TUNNELS
-            && let Some(upgrade) = &mut self.upgrade
-            && let Some(Line::Text(text)) = &line
-        {
-            **upgrade = UpgradeRequest::parse(text);
-            if upgrade.is_some() {
-                return Ok(None);
-            }
-        }
-        Ok(line)
-    }
-
-    fn on_message(&mut self) {
-        // The node slows down the sender of messages itself, so that input is exempt from throttling.
-        self.lines.exempt_from_throttling();
-    }
-}
-
-impl Upgraded {
-    fn serve(self) -> future::Boxed<()> {
-        match self.request {
-            UpgradeRequest::Tunnel(upgrade, line) if features::HAS_TUNNELS => {
-                Box::pin(upgraded::serve(upgrade, line, self.stream.into(), self.handle))
-            }
-            UpgradeRequest::Chat(hello) if features::HAS_ATTACHING => {
-                Box::pin(terminal::serve_attached(hello, self.stream, self.handle))
-            }
-            _ => Box::pin(async {}),
-        }
-    }
-}
-
-/// Drives all clients, and starts serving those that upgrade. Never completes.
-fn serve_clients<T>(clients: &mut Clients) -> impl Future<Output = T> {
-    future::poll_fn(|cx| {
-        while let Poll::Ready(Some(client)) = clients.lines.poll_next_unpin(cx) {
-            match client {
-                Some(client) if clients.upgraded.len() < limits::CONTROL_UPGRADES => {
-                    clients.upgraded.push(client.serve())
-                }
-                Some(client) => refuse(&client.stream),
-                None => {}
-            }
-        }
-        while let Poll::Ready(Some(())) = clients.upgraded.poll_next_unpin(cx) {}
-        Poll::Pending
-    })
-}
-
-/// Serves one local client until it disconnects or the node stops.
-pub async fn serve_client(stream: UnixStream, handle: Handle) {
-    if let Some(client) = serve_lines(stream, handle.clone(), None, Carrier::Socket).await {
-        future::or(handle.ended(), client.serve()).await;
-    }
-}
-
-/// Serves an operator, which is a peer that may control this node remotely. An operator cannot upgrade, since
-/// it could then use this node's permissions at other nodes.
-pub(super) async fn serve_operator(stream: UnixStream, handle: Handle) {
-    serve_lines(stream, handle.for_operator(), None, Carrier::Remote).await;
-}
-
-/// Serves JSON lines until the client disconnects or upgrades, the node stops, or `time_limit` has passed.
-/// Returns the client if it has asked for an upgrade.
-async fn serve_lines(
-    stream: UnixStream,
-    handle: Handle,
-    time_limit: Option<Duration>,
-    carrier: Carrier,
-) -> Option<Upgraded> {
-    let events = handle.subscribe_limited(CONTROL_EVENT_BYTES);
-    let mut upgrade = None;
-    let run = async {
-        // No other process shares this open file, so it can be non-blocking.
-        stream.set_nonblocking(true)?;
-        let lines = Lines::throttled(stream.try_clone()?.into());
-        let input = Commands { lines, upgrade: (carrier == Carrier::Socket).then_some(&mut upgrade) };
-        json_lines::run(
-            &handle,
-            events,
-            Some(input),
-            Output::non_blocking(stream.try_clone()?.into()),
-            carrier,
-        )
-        .await
-    };
-    let result = match time_limit {
-        Some(time_limit) => timeout(time_limit, run).await,
-        None => Some(run.await),
-    };
-    match result {
-        Some(Err(e)) => logs::debug!("a client of the control socket has failed: {e}"),
-        None => refuse(&stream),
-        Some(Ok(())) => {}
-    }
-    handle.disconnected().await;
-    Some(Upgraded { request: upgrade?, stream, handle })
-}
-
-/// Sends the error `too_many_clients`, if that is possible without blocking.
-pub(super) fn refuse(mut stream: &UnixStream) {
-    let message = format!("there are {} clients already; try again later", limits::CONTROL_CLIENTS);
-    let line = json::error(None, None, "too_many_clients", &message) + "\n";
-    // The socket is still non-blocking, and its empty buffer has room for a line.
-    let _ = stream.write_all(line.as_bytes());
 }
 
 #[cfg(test)]

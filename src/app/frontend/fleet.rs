@@ -33,7 +33,8 @@ pub async fn serve(handle: Handle, executor: Arc<Executor<'static>>) {
         let socket = OwnedFd::from(socket);
         let client: future::Boxed<()> = match service {
             _ if clients.len() >= limits::FLEET_CLIENTS => {
-                control::refuse(&socket.into());
+                let message = format!("there are {} clients already; try again later", clients.len());
+                control::refuse(&socket.into(), &message);
                 continue;
             }
             Service::Control => {

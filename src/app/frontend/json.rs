@@ -27,9 +27,9 @@ pub(super) mod value;
 use libp2p::{Multiaddr, PeerId};
 
 pub(super) use self::fields::{Fields, quote, value};
-pub(super) use self::lines::encode_with_joined_batches;
+pub(super) use self::lines::{encode_messages, messages_of, push_with_positions};
 pub(crate) use self::object::Object;
-pub(crate) use self::upgrade::upgrade_answer;
+pub(crate) use self::upgrade::{UpgradeLine, upgrade_answer};
 use self::value::string;
 pub use self::{
     reading::{Reading, read},
@@ -75,7 +75,8 @@ impl BadLine {
 /// a small device that takes part in a room through one member, its *hub*.
 ///
 /// `Event::At` wraps an event for a client that *follows* a room. Such a client keeps a *cursor*, a record of
-/// how far it has read, and advances it by the *position* that comes with each event.
+/// how far it has read, and advances it by the *position* that comes with each event. The lines of a batch
+/// each need a position of their own, which [`push_with_positions`] adds.
 ///
 /// The "line" of `Event::Line` is a chat message in the outbox, where it waits until another member has it.
 pub(crate) fn event_line(event: &Event) -> String {
@@ -118,7 +119,7 @@ pub(crate) fn event_line(event: &Event) -> String {
             .array("addrs", addrs.iter().map(|addr| string(&addr.to_string())))
             .line(),
         Event::Message(_) | Event::Said(_) | Event::Data(_) | Event::History(_) => {
-            lines::encode_messages(event, None, false)
+            encode_messages(event, false)
         }
         Event::Gap { room, peer, nick, count, is_of_leaf } => {
             let gap = Object::event("gap").show("room", room).maybe("peerId", peer.as_ref());
@@ -126,9 +127,7 @@ pub(crate) fn event_line(event: &Event) -> String {
             let gap = gap.maybe("device", device);
             nicknamed(gap, nick.as_ref()).number("count", count).flag_if("unknown", *count == 0).line()
         }
-        Event::At(event, Some(end)) if !matches!(**event, Event::Gap { .. }) => {
-            lines::encode_messages(event, Some(end), false)
-        }
+        Event::Passed { room, peer } => member("position", room, peer, None).line(),
         Event::At(event, position) => {
             let line = Object::continued(event_line(event));
             // A client needs one of these two fields to tell this event from an event that was queued before
@@ -205,7 +204,9 @@ fn answer_object(name: &str, id: Option<&str>, answer: &Answer) -> Object {
         Answer::History(room, messages) => history(ok.show("room", room), messages),
         Answer::Search(_) if !features::HISTORY.is_built => ok,
         Answer::Search(search) => large::hits(ok, search),
-        Answer::Following(room, cursor) => following(ok.show("room", room), cursor),
+        Answer::Following(room, cursor, filter) => {
+            following(ok.show("room", room).maybe("filter", filter.as_ref()), cursor)
+        }
         Answer::Transfers(_) if !features::TRANSFERS.is_built => ok,
         Answer::Transfers(all) => transfers::list(ok, all),
         Answer::WhoAmI(me) => who_am_i(ok, me),

@@ -7,6 +7,7 @@
 //! With the command `follow`, a client reads a room from a *cursor*, a record of how far it has read. Each
 //! event of that room then has a *position*, by which the client advances the cursor.
 
+mod encoding;
 mod parts;
 
 use std::{
@@ -17,7 +18,7 @@ use std::{
 use async_channel::{Receiver, Sender, TryRecvError};
 use smol::future;
 
-use self::parts::Parts;
+use self::{encoding::push_event, parts::Parts};
 use super::{
     commands::{self, AnswerContext, Parsed},
     json::{self, BadLine},
@@ -415,16 +416,4 @@ impl QueuedAnswers<'_> {
 fn push_line(lines: &mut String, line: &str) {
     *lines += line;
     lines.push('\n');
-}
-
-/// Appends the JSON for an event, or for the number of dropped events.
-fn push_event(lines: &mut String, item: &Item, handle: &Handle, joins_batches: bool) {
-    let line = match item {
-        Item::Event(event) => {
-            let joined = if joins_batches { json::encode_with_joined_batches(event) } else { None };
-            privacy::of_event(joined.unwrap_or_else(|| json::event_line(event)), event, handle)
-        }
-        Item::Missed(missed) => json::lagged(*missed),
-    };
-    push_line(lines, &line);
 }

@@ -96,7 +96,7 @@ pub const EDITOR_BYTES: usize = 64 * 1024;
 /// Number of recently seen nicknames that the line editor offers as completions.
 pub const COMPLETED_NICKS: usize = 64;
 
-/// Maximum number of regular clients of the control socket.
+/// Number of clients of the control socket that every node serves. A node with more memory serves more.
 pub const CONTROL_CLIENTS: usize = 8;
 
 /// Maximum number of additional clients, each served for only [`CONTROL_VISIT`]. A brief query thus works
@@ -115,7 +115,8 @@ pub const CONTROL_ANSWERS: usize = 4;
 /// limits each client to 16 MB/s. A line that never ends is paced in the same way.
 pub const READ_PAUSE: Duration = Duration::from_millis(1);
 
-/// Length of the kernel's queue of connections to the control socket that are not yet accepted.
+/// Number of connections to the control socket that can wait to be accepted, besides one for each client that
+/// the largest node serves.
 pub const CONTROL_BACKLOG: i32 = 64;
 
 /// Interval between checks that the control socket's path still leads to the socket. Each check wakes an idle

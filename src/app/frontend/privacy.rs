@@ -37,7 +37,7 @@ pub(super) fn of_answer(line: String, answer: &Result<Answer, Refusal>, node: &H
         Ok(Answer::WhoAmI(me) | Answer::Status { me, .. }) => with_private_rooms(&line, &me.rooms, node),
         Ok(
             Answer::History(room, _)
-            | Answer::Following(room, _)
+            | Answer::Following(room, ..)
             | Answer::Sent { room, .. }
             | Answer::SentLines { room, .. },
         ) => with_private_flag(line, room, node),

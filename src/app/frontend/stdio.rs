@@ -8,7 +8,10 @@
 use std::{
     future::poll_fn,
     io,
-    os::fd::{AsFd, BorrowedFd, OwnedFd},
+    os::{
+        fd::{AsFd, BorrowedFd, OwnedFd},
+        unix::net::UnixStream,
+    },
     sync::Arc,
 };
 
@@ -23,6 +26,7 @@ use crate::{
     base::{
         delay::Delay,
         errands::Errands,
+        features,
         limits::{ERRAND_PATIENCE, LINES_READ_BYTES},
         standard_streams,
         text_input::Splitter,
@@ -69,6 +73,9 @@ pub struct Output {
 /// A file with or without support for polling.
 enum File {
     Polled(Polled<OwnedFd>),
+    /// A client's non-blocking socket, which the input and the output share. No other program has it, so a
+    /// read or write can simply be tried.
+    Client(Arc<Polled<UnixStream>>),
     /// The file cannot be polled, and counts as always ready.
     Direct(OwnedFd),
 }
@@ -90,17 +97,21 @@ impl Lines {
 
     /// Reads from any open file.
     pub fn new(fd: OwnedFd) -> Self {
-        Self {
-            file: File::new(fd),
-            splitter: Splitter::new(limits::LINE_BYTES),
-            bytes_since_pause: 0,
-            is_throttled: false,
-        }
+        Self::of_file(File::new(fd))
+    }
+
+    fn of_file(file: File) -> Self {
+        Self { file, splitter: Splitter::new(limits::LINE_BYTES), bytes_since_pause: 0, is_throttled: false }
     }
 
     /// Reads from one of several clients. Pauses slow down a client that writes without end.
     pub fn throttled(fd: OwnedFd) -> Self {
         Self { is_throttled: true, ..Self::new(fd) }
+    }
+
+    /// Like [`Self::throttled`], for a client of the control socket.
+    pub(super) fn of_client(socket: Arc<Polled<UnixStream>>) -> Self {
+        Self { is_throttled: true, ..Self::of_file(File::Client(socket)) }
     }
 
     /// Exempts the input so far, and one more line, from throttling. It is called after a line that sends a
@@ -142,11 +153,10 @@ impl Lines {
             if self.splitter.has_ended() {
                 return Ok(None);
             }
-            self.file.wait(PollFlags::IN).await?;
             let is_fast_skipping = self.splitter.is_skipping() && !self.is_throttled;
             let max_read_bytes = if is_fast_skipping { LINES_READ_BYTES } else { READ_BYTES };
             let burst = if is_fast_skipping { LINE_SKIP_BURST_BYTES } else { READ_BYTES };
-            let (read, is_blank) = self.splitter.read(self.file.fd(), max_read_bytes)?;
+            let (read, is_blank) = self.fill(max_read_bytes).await?;
             // Input without commands gets no answers, so there is no backpressure on it. So sleep after each
             // `burst` bytes. Yielding is not enough: the executor runs a task that is always ready many times
             // before the node runs again.
@@ -158,6 +168,23 @@ impl Lines {
                 Delay::new(limits::READ_PAUSE).await;
             }
         }
+    }
+
+    /// Waits for input, and reads up to `max_bytes` into the buffer. Returns the number of bytes, and whether
+    /// all of them were white space.
+    async fn fill(&mut self, max_bytes: usize) -> io::Result<(usize, bool)> {
+        let Lines { file, splitter, .. } = self;
+        if features::CONTROL.is_built
+            && let File::Client(socket) = file
+        {
+            let mut read = |socket: &UnixStream| match splitter.read(socket.as_fd(), max_bytes)? {
+                (0, _) if !splitter.has_ended() => Err(io::ErrorKind::WouldBlock.into()),
+                read => Ok(read),
+            };
+            return poll_fn(|cx| socket.poll_read(cx, &mut read)).await;
+        }
+        file.wait(PollFlags::IN).await?;
+        splitter.read(file.fd(), max_bytes)
     }
 }
 
@@ -192,6 +219,11 @@ impl Output {
     /// Writes to a file that is in non-blocking mode, so that writes need not be split.
     pub(super) fn non_blocking(fd: OwnedFd) -> Self {
         Self { max_write_bytes: usize::MAX, ..Self::new(fd) }
+    }
+
+    /// Writes to a client of the control socket.
+    pub(super) fn of_client(socket: Arc<Polled<UnixStream>>) -> Self {
+        Self { file: File::Client(socket), max_write_bytes: usize::MAX, background_writer: None }
     }
 
     /// Whether the output is a terminal.
@@ -235,6 +267,7 @@ impl File {
     fn fd(&self) -> BorrowedFd<'_> {
         match self {
             Self::Polled(file) => file.get_ref().as_fd(),
+            Self::Client(socket) => socket.get_ref().as_fd(),
             Self::Direct(file) => file.as_fd(),
         }
     }
@@ -250,6 +283,11 @@ impl File {
     }
 
     async fn write(&self, bytes: &[u8]) -> io::Result<usize> {
+        if features::CONTROL.is_built
+            && let Self::Client(socket) = self
+        {
+            return poll_fn(|cx| socket.poll_write(cx, |socket| Ok(rustix::io::write(socket, bytes)?))).await;
+        }
         loop {
             self.wait(PollFlags::OUT).await?;
             match rustix::io::write(self.fd(), bytes) {

@@ -54,7 +54,11 @@ impl FromStr for PeerName {
         let word = word.trim();
         let malformed = || PeerNameError::Malformed(word.chars().take(limits::PEER_ID_CHARS).collect());
         // A short word can parse as a peer ID too, but no honest peer has such an ID.
-        if let Some(peer) = spelling::peer(word).filter(|peer| peer.to_base58().len() > limits::NICK_BYTES) {
+        // Base 58 is slow to encode, and never shorter than the bytes.
+        let is_long = |peer: &PeerId| {
+            peer.as_ref().digest().len() >= limits::NICK_BYTES || peer.to_base58().len() > limits::NICK_BYTES
+        };
+        if let Some(peer) = spelling::peer(word).filter(is_long) {
             return Ok(PeerName::Id(peer));
         }
         // Frontends show a peer as "ada (…RzfL4S)".

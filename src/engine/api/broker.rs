@@ -39,7 +39,7 @@ impl EventBus {
     /// Returns the request of [`EventReader::read_log`], if there is one.
     pub(crate) fn take_log_request(&self) -> Option<LogRequest> {
         let mut request = None;
-        self.visit_readers(&mut |reader| {
+        self.visit_demanding_readers(&mut |reader| {
             if request.is_none() {
                 request = reader.queue.log_request.take();
             }
@@ -49,6 +49,22 @@ impl EventBus {
 }
 
 impl Handle {
+    /// Creates the broker's reader for `room`. Once it follows the room, it receives each message as a
+    /// `WholeEnvelope`, including those of its own client.
+    pub(crate) fn subscribe_as_broker(&self, room: Room) -> EventReader {
+        let events = self.subscribe();
+        {
+            let queue = &mut events.0.lock().queue;
+            queue.is_listening = true;
+            queue.wants_own_messages = true;
+            queue.skips_earlier = false;
+            queue.room = Some(room);
+            queue.is_broker = true;
+        }
+        self.event_bus.review_readers();
+        events
+    }
+
     /// Returns the states of this node's links, if they may have changed since the previous call. A *link*
     /// connects a leaf, which is a device that is not a member of the room, to its hub, the member that
     /// carries its messages.
@@ -58,18 +74,6 @@ impl Handle {
 }
 
 impl EventReader {
-    /// Makes this the broker's reader for `room`. Once it follows the room, it receives each message as a
-    /// `WholeEnvelope`, including those of its own client.
-    pub(crate) fn become_broker(&self, room: Room) {
-        let queue = &mut self.0.lock().queue;
-        queue.is_listening = true;
-        queue.wants_own_messages = true;
-        // The broker also needs the messages that were written before this node joined, or long ago.
-        queue.skips_earlier = false;
-        queue.room = Some(room);
-        queue.is_broker = true;
-    }
-
     /// Whether the node wants to stop and is waiting for this reader. From the first call on, the node does not
     /// stop before [`Self::release`].
     pub(crate) fn is_awaited(&self) -> bool {

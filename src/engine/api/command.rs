@@ -18,6 +18,7 @@ use super::{
     body::Body,
     contacts::{ContactCommand, Holder},
     devices::{DeviceStatus, LeafAlerts, NoLeaf},
+    filter::SubjectFilter,
     mail::{Direct, MailCommand},
     mainline::MainlineStatus,
     paging::Paging,
@@ -170,8 +171,14 @@ pub(crate) enum Command {
     ///
     /// With `wants_retained`, the client also receives the retained messages from before `start`: first those
     /// that the node has, and others as they arrive. With `joins_batches`, the messages of one envelope may be
-    /// one event in JSON.
-    Follow { room: Option<Room>, start: Start, wants_retained: bool, joins_batches: bool },
+    /// one event in JSON. With a `filter`, the client receives only the messages whose subjects pass it.
+    Follow {
+        room: Option<Room>,
+        start: Start,
+        wants_retained: bool,
+        joins_batches: bool,
+        filter: Option<SubjectFilter>,
+    },
     /// Wait until the neighbours in a room (the members that are connected to this node) have the latest
     /// `lines` messages that this node has sent there.
     Confirm { room: Option<Room>, lines: u32 },
@@ -328,7 +335,8 @@ pub(crate) enum Answer {
     /// To `ClientTask::Search` and `InternalRequest::Scan`.
     Search(Box<Search>),
     /// To `Command::Follow`: the *cursor* (the reading position in the room) from which the events continue.
-    Following(Room, Cursor),
+    /// The pattern is that of the filter which the node applies.
+    Following(Room, Cursor, Option<Pattern>),
     /// To `Command::WhoAmI`.
     WhoAmI(WhoAmI),
     /// To `Command::File`: the affected transfer, or all transfers, the oldest first.

@@ -3,7 +3,7 @@
 //! A client that *follows* a room reads its messages in order, and keeps a *cursor* that records how far it
 //! has read. A *step* is the update of that cursor that comes with an event.
 
-use std::{ops::Range, time::Duration};
+use std::{ops::Range, sync::Arc, time::Duration};
 
 use libp2p::{Multiaddr, PeerId};
 
@@ -77,7 +77,10 @@ pub(crate) enum Event {
     ///
     /// A message that arrives too late to be in order has no step. A reader that wants batches receives a whole
     /// batch in place of one message.
-    At(Box<Event>, Option<Step>),
+    At(Arc<Event>, Option<Step>),
+    /// Within [`Event::At`], for a client that follows a room with a filter: the cursor has passed messages of
+    /// this author that the filter has rejected.
+    Passed { room: Room, peer: PeerId },
     /// For a client that follows a room with its retained messages (the current value of each subject): the
     /// client has received all those that the node had at the start.
     RetainedEnd(Room),

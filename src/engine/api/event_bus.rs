@@ -18,6 +18,7 @@ use std::{
 use super::{
     Event, Refusal,
     feed::Feed,
+    filter::Progress,
     queue::{Item, Queue, size},
 };
 use crate::{
@@ -38,6 +39,9 @@ pub struct EventBus(Arc<Mutex<Readers>>);
 #[derive(Default)]
 struct Readers {
     subscribers: Vec<Arc<Mutex<Reader>>>,
+    /// The indices of the subscribers that may want something from the node: the broker, and the readers that
+    /// are behind. Each turn of the node's loop visits only these.
+    demanding: Vec<usize>,
     /// The number of events that were dropped for readers that have since unsubscribed.
     missed: u64,
     /// The node's rooms in order, each with whether it is private, which events do not say.
@@ -126,8 +130,12 @@ impl EventBus {
                     feed.first_gap = None;
                 }
                 feeds.retain(|other| other.room != feed.room);
+                queue.progress.forget_room(&feed.room);
                 feeds.push(feed);
-                queue.max_bytes = queue.max_bytes.max(limits::CONTROL_EVENT_BYTES);
+                queue.has_subject_filter = feeds.iter().any(|feed| feed.filter().is_some());
+                if !queue.has_fixed_limit {
+                    queue.max_bytes = queue.max_bytes.max(limits::CONTROL_EVENT_BYTES);
+                }
             }
         });
     }
@@ -154,7 +162,7 @@ impl EventBus {
     /// Calls `refill` to refill the queue of each reader that is behind and has nearly emptied its queue. A
     /// feed is behind if it has a `bookmark`, the offset in the history at which it continues.
     pub(crate) fn catch_up(&self, refill: &mut dyn FnMut(&mut Feed, &mut Queue)) {
-        self.visit_readers(&mut |Reader { queue, feeds, .. }| {
+        self.visit_demanding_readers(&mut |Reader { queue, feeds, .. }| {
             if queue.needs_refill() {
                 for feed in feeds.iter_mut().filter(|feed| feed.bookmark.is_some()) {
                     refill(feed, queue);
@@ -172,7 +180,7 @@ impl EventBus {
     pub(crate) fn wait_for_demand(&self) -> impl Future<Output = ()> {
         poll_fn(|cx| {
             let mut result = Poll::Pending;
-            self.visit_readers(&mut |reader| {
+            self.visit_demanding_readers(&mut |reader| {
                 let is_ready_to_read = |feed: &Feed| {
                     let is_behind = feed.bookmark.is_some();
                     is_behind && !feed.is_paused && !feed.is_waiting_for_page
@@ -202,18 +210,42 @@ impl EventBus {
 
     /// Visits each reader, and removes the readers that have unsubscribed.
     pub(super) fn visit_readers(&self, visit: &mut dyn FnMut(&mut Reader)) {
-        let Readers { subscribers, missed, .. } = &mut *self.0.lock();
+        let Readers { subscribers, demanding, missed, .. } = &mut *self.0.lock();
+        demanding.clear();
+        let mut index = 0;
         subscribers.retain(|shared| {
             // If the bus holds the only reference, the `EventReader` was dropped.
             let is_subscribed = Arc::strong_count(shared) > 1;
             let mut reader = shared.lock();
             if is_subscribed {
                 visit(&mut reader);
+                if reader.is_demanding() {
+                    demanding.push(index);
+                }
+                index += 1;
             } else {
                 *missed += reader.queue.missed_total;
             }
             is_subscribed
         });
+    }
+
+    /// Visits the broker and the readers that are behind.
+    pub(super) fn visit_demanding_readers(&self, visit: &mut dyn FnMut(&mut Reader)) {
+        let Readers { subscribers, demanding, .. } = &mut *self.0.lock();
+        demanding.retain(|index| {
+            let Some(shared) = subscribers.get(*index).filter(|shared| Arc::strong_count(shared) > 1) else {
+                return false;
+            };
+            let mut reader = shared.lock();
+            visit(&mut reader);
+            reader.is_demanding()
+        });
+    }
+
+    /// Frees the queues of the readers that have unsubscribed, and notes which of the others are demanding.
+    pub(crate) fn review_readers(&self) {
+        self.visit_readers(&mut |_| {});
     }
 
     /// Changes the queues of a client.
@@ -276,6 +308,7 @@ impl EventBus {
     pub fn close(&self) {
         self.0.lock().is_closed = true;
         self.visit_readers(&mut |Reader { queue, feeds, .. }| {
+            queue.report_progress();
             // A follower can resume from its cursor, so only other readers are notified of unread messages.
             for mut feed in feeds.drain(..).filter(|feed| !feed.is_follower()) {
                 feed.finish_catching_up(queue);
@@ -366,11 +399,14 @@ impl EventBus {
         client: u32,
         filter: Option<fn(&Event) -> bool>,
     ) -> EventReader {
+        // Otherwise the readers of short connections would pile up while the node has no events.
+        self.review_readers();
         let mut readers = self.0.lock();
         let queue = Queue {
             max_bytes: limit,
             client,
             filter,
+            progress: Progress::of_client(client),
             is_closed: readers.is_closed,
             skips_earlier: readers.skips_earlier,
             ..Queue::default()
@@ -431,6 +467,12 @@ impl EventReader {
 }
 
 impl Reader {
+    /// Whether the reader may want messages from the history. That changes only while the bus visits the
+    /// reader.
+    fn is_demanding(&self) -> bool {
+        self.queue.is_broker() || self.feeds.iter().any(|feed| feed.bookmark.is_some())
+    }
+
     fn pop(&mut self) -> Option<Item> {
         let item = self.queue.pop();
         if self.queue.needs_refill()

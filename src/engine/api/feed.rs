@@ -19,21 +19,26 @@
 //!
 //! A position whose `time` is the default was set without reading a line: see [`Feed::leave_out`].
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use super::{
-    Event, WholeEnvelope,
+    Event,
+    delivery::Delivery,
+    filter::{Coverage, SubjectFilter},
     queue::Queue,
     start_point::{LineInfo, StartPoint},
-    unpacking::{each_line, event_of},
+    unpacking::event_of,
     walk::Walk,
 };
-use crate::base::model::{
-    Room, Timestamp,
-    cursor::{Author, Cursor, Mark, Position, SequenceNumber, SkippedRange, Step, author_of},
-    dating::Steady,
-    limits::CLOCK_SET_BACK,
-    post::{Appended, Origin, Post},
+use crate::base::{
+    features,
+    model::{
+        Room, Timestamp,
+        cursor::{Author, Cursor, Mark, Position, SequenceNumber, SkippedRange, Step, author_of},
+        dating::Steady,
+        limits::CLOCK_SET_BACK,
+        post::{Appended, Origin, Post},
+    },
 };
 
 /// The `count` of a gap whose size is unknown.
@@ -69,7 +74,8 @@ pub(crate) struct Feed {
 /// The additional state of a feed whose reader is a follower.
 struct Follower {
     start_point: StartPoint,
-
+    /// The subjects that the follower wants. Without a filter, it gets all messages.
+    filter: Option<SubjectFilter>,
     /// Number of offsets that the follower has just skipped, and that no gap has reported.
     skipped_offsets: u64,
     /// Whether the follower has reached the end of the history, and was offered each post since.
@@ -83,27 +89,12 @@ struct Follower {
     needs_retained_pass: bool,
 }
 
-/// An appended post, with the values that are computed once for all readers.
-pub(crate) struct Delivery<'a> {
-    pub(crate) room: &'a Room,
-    pub(crate) appended: &'a Appended,
-    /// A reader that has read this post has read the log up to this offset.
-    pub(crate) mark: u64,
-    /// The present time.
-    pub(crate) now: Timestamp,
-    /// The time since the post was sent.
-    pub(crate) age: Duration,
-    /// Whether an author may have begun one run before another. Returns `None` if the node has forgotten either.
-    pub(crate) may_precede: &'a dyn Fn(Author, u64, u64) -> Option<bool>,
-    /// The post's event, which is created on first use and shared by the readers that are not followers.
-    pub(crate) event: Option<Arc<Event>>,
-}
-
 impl Delivery<'_> {
-    /// Offers the post to one reader, through [`Feed::offer`] if the reader is a follower (such as `sub`) or is
-    /// behind. If `is_ending`, the node is leaving, and followers receive the post when they resume.
+    /// Offers the post to one reader. It goes through the reader's [`Feed`] if the reader has a cursor (as
+    /// `warren sub` has) or is behind. If `is_ending`, the node is leaving, and readers with a cursor receive
+    /// the post when they resume.
     pub(crate) fn offer_to(&mut self, feeds: &mut Vec<Feed>, queue: &mut Queue, is_ending: bool) {
-        let post = &self.appended.post;
+        let post = self.post();
         // The *broker* is the node's MQTT server. A post is *earlier* if it comes from a history, and was
         // written before this node joined, or long ago.
         if queue.is_broker() && post.is_earlier() && queue.room.as_ref() == Some(self.room) {
@@ -122,30 +113,8 @@ impl Delivery<'_> {
             feed.offer(self, queue);
             feeds.push(feed);
         } else {
-            queue.push_post(self);
+            self.push_without_cursor(queue);
         }
-    }
-
-    /// Whether the post is a retained message that has already been replaced.
-    fn is_outdated(&self) -> bool {
-        self.appended.post.is_outdated(self.appended.offset.unwrap_or_default())
-    }
-
-    /// Queues the post as one [`WholeEnvelope`], for the MQTT server.
-    fn push_envelope(&self, position: Option<Step>, queue: &mut Queue) {
-        let post = &self.appended.post;
-        let Some(message) = post.message.as_deref().cloned() else { return };
-
-        let envelope = WholeEnvelope {
-            message,
-            rank: post.standing.rank,
-            position,
-            offsets: self.appended.offset.map_or(0..0, |offset| offset..offset + u64::from(post.lines)),
-            age: self.age,
-            is_earlier: post.is_earlier(),
-            is_outdated: self.is_outdated(),
-        };
-        queue.push(&Arc::new(Event::Envelope(Box::new(envelope))));
     }
 }
 
@@ -168,13 +137,20 @@ impl Feed {
     }
 
     /// Creates the feed of a follower. `next_offset` is the length of the log.
-    pub(crate) fn follow(room: Room, start_point: StartPoint, walk: Option<Walk>, next_offset: u64) -> Self {
+    pub(crate) fn follow(
+        room: Room,
+        start_point: StartPoint,
+        filter: Option<SubjectFilter>,
+        walk: Option<Walk>,
+        next_offset: u64,
+    ) -> Self {
         let starts_behind = !start_point.is_from_now || walk.is_some();
         let bookmark = starts_behind.then_some(start_point.offset);
         let cursor = start_point.cursor.clone();
         let follower = Some(Follower {
             has_caught_up: start_point.is_from_now,
             start_point,
+            filter,
             skipped_offsets: 0,
             unreported_offsets: 0,
             walk,
@@ -187,7 +163,9 @@ impl Feed {
     pub(crate) fn rejoin(&mut self, start_point: StartPoint) {
         let next_offset = start_point.mark().offset;
         *self = match self.follower.take() {
-            Some(follower) => Feed::follow(self.room.clone(), start_point, follower.walk, next_offset),
+            Some(Follower { filter, walk, .. }) => {
+                Feed::follow(self.room.clone(), start_point, filter, walk, next_offset)
+            }
             None => Feed {
                 undelivered_count: self.undelivered_count,
                 ..Feed::new(self.room.clone(), next_offset)
@@ -212,7 +190,7 @@ impl Feed {
         // `from` is `None` until the first pass has ended.
         let was_in_first_pass = previous_walk.is_some_and(|previous| previous.from.is_none());
         if was_in_first_pass && walk.from.is_some() {
-            queue.push_at(Event::RetainedEnd(self.room.clone()), None);
+            queue.push_at(Arc::new(Event::RetainedEnd(self.room.clone())), None);
         }
     }
 
@@ -235,7 +213,10 @@ impl Feed {
         // After the first pass, the walk adds only the messages that were not appended to the log as new.
         let belongs_to_walk = is_first_pass || !was_appended_as_new;
         if !comes_from_log && !post.is_outdated(0) && belongs_to_walk {
-            queue.push_at(event_of(message, Origin::Earlier), None);
+            let event = event_of(message, Origin::Earlier);
+            if self.filter().is_none_or(|filter| filter.accepts(&event)) {
+                queue.push_at(Arc::new(event), None);
+            }
         }
     }
 
@@ -246,6 +227,11 @@ impl Feed {
     /// Returns where the follower began, or `None` if the reader is not a follower.
     pub(crate) fn start_point(&self) -> Option<&StartPoint> {
         self.follower.as_ref().map(|follower| &follower.start_point)
+    }
+
+    pub(super) fn filter(&self) -> Option<&SubjectFilter> {
+        // Only the clients of the control socket are so many that the node has to filter for them.
+        if features::CONTROL.is_built { self.follower.as_ref()?.filter.as_ref() } else { None }
     }
 
     pub(crate) fn is_follower(&self) -> bool {
@@ -394,7 +380,7 @@ impl Feed {
             is_of_leaf: false,
         };
         let is_late = false;
-        queue.push_at(gap, Some(self.cursor.step_to(position, is_late)));
+        queue.push_at(Arc::new(gap), Some(self.cursor.step_to(position, is_late)));
     }
 
     /// Finishes a [`Self::skip_to`], after all runs with lines at the skipped offsets have been handled.
@@ -427,7 +413,10 @@ impl Feed {
 
     /// Passes a newly appended post to [`Self::queue_post`] if the reader wants it. If the queue is full, the reader
     /// falls behind.
-    fn offer(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) {
+    pub(super) fn offer(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) {
+        if self.pass_rejected(delivery, queue) {
+            return;
+        }
         let Appended { post, gap, written_by, is_continued, unseen_until, offset, .. } = delivery.appended;
         let line = LineInfo::of(post, *offset);
         let is_wanted = self.wants(&line);
@@ -469,6 +458,39 @@ impl Feed {
         self.undelivered_count = self.undelivered_count.saturating_add(self.countable_lines(post, queue));
     }
 
+    /// Moves the cursor past a post that the filter rejects, if the post directly continues what the reader
+    /// has read. Returns whether it has done so.
+    ///
+    /// This is a shortcut for the commonest case among many readers. It has the same result as the rest of
+    /// [`Self::offer`], in which no gap and no new run can occur for such a post.
+    fn pass_rejected(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) -> bool {
+        let Some((filter, start_point)) = self.filter().zip(self.start_point()) else { return false };
+        let post = delivery.post();
+        let is_ordinary = delivery.appended.offset.is_some() && post.lines > 0 && !post.is_cut;
+        if !is_ordinary || self.bookmark.is_some() || queue.progress.is_full() {
+            return false;
+        }
+        let end =
+            Position { mark: Mark { log: start_point.mark().log, offset: delivery.mark }, ..delivery.end() };
+        let continues_run = self.has_begun_run(end) && self.next_number_in(end) == Some(post.place.number);
+        if !continues_run
+            || delivery.coverage_by(filter) != Coverage::NoLines
+            || self.cursor.skipped.find(end).is_some()
+        {
+            return false;
+        }
+        self.record_rejected(delivery, self.cursor.step_to(end, false), queue);
+        self.cursor.advance(end, delivery.now);
+        true
+    }
+
+    /// Records the position after lines that the filter has rejected, if the reader needs it to resume.
+    fn record_rejected(&self, delivery: &Delivery<'_>, step: Step, queue: &mut Queue) {
+        if self.filter().is_some_and(|filter| filter.is_resumable) {
+            queue.record_progress(&self.room, &delivery.post().author, step, delivery.now);
+        }
+    }
+
     /// Queues a post from the history. Returns `false`, without queueing it, if a loss had to be reported first.
     pub(crate) fn catch_up(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) -> bool {
         let post = &delivery.appended.post;
@@ -495,7 +517,7 @@ impl Feed {
     /// Queues `first_gap`, if it is still pending.
     pub(crate) fn queue_first_gap(&mut self, queue: &mut Queue) {
         if let Some(gap) = self.first_gap.take() {
-            queue.push_at(*gap, None);
+            queue.push_at(gap.into(), None);
         }
     }
 
@@ -511,11 +533,11 @@ impl Feed {
         self.cursor.unpin();
         let count = undelivered_count.max(std::mem::take(&mut follower.unreported_offsets));
         if count > 0 {
-            queue.push_at(
-                Event::Gap { room: self.room.clone(), peer: None, nick: None, count, is_of_leaf: false },
-                None,
-            );
+            let gap =
+                Event::Gap { room: self.room.clone(), peer: None, nick: None, count, is_of_leaf: false };
+            queue.push_at(Arc::new(gap), None);
         }
+        queue.report_progress();
     }
 
     /// Reports to a follower how many lines it has missed before a post, and whether a crash has left the end of
@@ -584,7 +606,7 @@ impl Feed {
     /// Handles a post that the cursor has already passed, or that is not in the log.
     fn offer_unwanted(&mut self, delivery: &mut Delivery<'_>, line: &LineInfo, queue: &mut Queue) {
         let Appended { post, is_late, offset, .. } = delivery.appended;
-        let Some(follower) = &mut self.follower else { return queue.push_post(delivery) };
+        let Some(follower) = &mut self.follower else { return delivery.push_without_cursor(queue) };
         let is_data = post.message.as_ref().is_some_and(|message| message.content.data().is_some());
         follower.needs_retained_pass |= follower.walk.is_some() && is_data;
         let needs_retained_pass = follower.needs_retained_pass;
@@ -614,7 +636,7 @@ impl Feed {
         let now = delivery.now;
         let line = LineInfo::of(post, delivery.appended.offset);
         let Some(log) = self.start_point().map(|start_point| start_point.mark().log) else {
-            queue.push_post(delivery);
+            delivery.push_without_cursor(queue);
             return self.advance_cursor(line.end, now);
         };
         let end = Position { mark: Mark { log, offset: delivery.mark }, ..line.end };
@@ -631,45 +653,76 @@ impl Feed {
             return;
         }
         self.enter_run(end.before(post.lines));
-        let is_unread = |end: Position| self.wants(&LineInfo { end, ..line });
-        let step_to = |end: Position| Some(self.cursor.step_to(end, is_late));
-        match &post.message {
-            _ if queue.is_broker() => delivery.push_envelope(step_to(end), queue),
-            _ if self.is_withheld_as_outdated(delivery) => {}
-            // A batch stays whole only if its first line is unread, and so all its lines are.
-            Some(message) if queue.wants_batches && is_unread(end.before(post.lines - 1)) => {
-                queue.push_at(event_of(message, post.origin), step_to(end));
-            }
-            _ => each_line(post, end, &mut |line, end| {
-                if is_unread(end) {
-                    queue.push_at(event_of(line, post.origin), step_to(end));
-                }
-            }),
+        if queue.is_broker() {
+            delivery.push_envelope(Some(self.cursor.step_to(end, is_late)), queue);
+        } else if !self.is_withheld_as_outdated(delivery) {
+            self.queue_unread_lines(delivery, &LineInfo { end, ..line }, is_late, queue);
         }
         self.cursor.advance(end, now);
     }
 
+    /// Queues the lines of a post that the follower has not read, and that pass its filter. `last` describes
+    /// the post's last line.
+    fn queue_unread_lines(
+        &self,
+        delivery: &mut Delivery<'_>,
+        last: &LineInfo,
+        is_late: bool,
+        queue: &mut Queue,
+    ) {
+        let post = delivery.post();
+        let is_unread = |end: Position| self.wants(&LineInfo { end, ..*last });
+        let step_to = |end: Position| self.cursor.step_to(end, is_late);
+        let coverage = self.filter().map_or(Coverage::AllLines, |filter| delivery.coverage_by(filter));
+        // If the first line of a batch is unread, all its lines are.
+        let stays_whole = queue.wants_batches && is_unread(last.end.before(post.lines - 1));
+        match coverage {
+            Coverage::NoLines => self.record_rejected(delivery, step_to(last.end), queue),
+            Coverage::AllLines if stays_whole => {
+                if let Some(event) = delivery.event() {
+                    queue.push_at(event, Some(step_to(last.end)));
+                }
+            }
+            Coverage::AllLines | Coverage::SomeLines => {
+                for line in delivery.line_events().iter() {
+                    let end = last.end.before(line.lines_after);
+                    if is_unread(end) {
+                        self.queue_line(delivery, &line.event, step_to(end), queue);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Queues the event for one line of a post, unless the filter rejects it.
+    fn queue_line(&self, delivery: &Delivery<'_>, event: &Arc<Event>, step: Step, queue: &mut Queue) {
+        if self.filter().is_none_or(|filter| filter.accepts(event)) {
+            queue.push_at(event.clone(), Some(step));
+        } else {
+            self.record_rejected(delivery, step, queue);
+        }
+    }
+
     /// Queues late lines that a follower's cursor lists as skipped. Each line shrinks a skipped range, and the
     /// author's position does not move.
-    fn queue_late_lines(&mut self, delivery: &Delivery<'_>, end: Position, queue: &mut Queue) {
-        let post = &delivery.appended.post;
-        let is_withheld = self.is_withheld_as_outdated(delivery);
+    fn queue_late_lines(&mut self, delivery: &mut Delivery<'_>, end: Position, queue: &mut Queue) {
+        let post = delivery.post();
         let latest = self.cursor.latest(end.author).copied().unwrap_or(end);
         // Removes lines from the skipped ranges, and returns the cursor's step if they were listed there.
-        let mut mark_as_read = |end: Position, lines| {
-            self.cursor.skipped.find(end)?;
-            self.cursor.skipped.remove(end, lines);
+        let mark_as_read = |cursor: &mut Cursor, end: Position, lines| {
+            cursor.skipped.find(end)?;
+            cursor.skipped.remove(end, lines);
             let is_late = true;
-            Some(self.cursor.step_to(Position { mark: end.mark, ..latest }, is_late))
+            Some(cursor.step_to(Position { mark: end.mark, ..latest }, is_late))
         };
         if queue.is_broker() {
-            delivery.push_envelope(mark_as_read(end, post.lines), queue);
-        } else if !is_withheld {
-            each_line(post, end, &mut |line, end| {
-                if let Some(step) = mark_as_read(end, line.content.lines()) {
-                    queue.push_at(event_of(line, post.origin), Some(step));
+            delivery.push_envelope(mark_as_read(&mut self.cursor, end, post.lines), queue);
+        } else if !self.is_withheld_as_outdated(delivery) {
+            for line in delivery.line_events().iter() {
+                if let Some(step) = mark_as_read(&mut self.cursor, end.before(line.lines_after), line.lines) {
+                    self.queue_line(delivery, &line.event, step, queue);
                 }
-            });
+            }
         }
         self.cursor.skipped.remove(end, post.lines);
     }
@@ -750,19 +803,4 @@ fn was_crash_reported(cursor: &Cursor, start_point: &StartPoint, author: Author,
 /// Describes the first line of a post's run. `offset` is where in the log the node missed that line, if it did.
 fn first_line_at(post: &Post, offset: Option<u64>) -> LineInfo {
     LineInfo { offset: offset.map(|offset| (offset, Origin::Earlier)), ..LineInfo::first_of(post) }
-}
-
-impl Queue {
-    /// Queues the events of a post for a reader that is not a follower, if the reader wants the post.
-    fn push_post(&mut self, delivery: &mut Delivery<'_>) {
-        let post = &delivery.appended.post;
-        let Some(message) = &post.message else { return };
-        if !self.wants(post) {
-            return;
-        }
-        if !self.wants_batches && message.content.batch().is_some() {
-            return message.unpack(&mut |line| self.push(&Arc::new(event_of(line, post.origin))));
-        }
-        self.push(delivery.event.get_or_insert_with(|| Arc::new(event_of(message, post.origin))));
-    }
 }

@@ -8,12 +8,14 @@
 
 use std::{collections::VecDeque, sync::Arc, task::Waker};
 
-use super::{Event, MailEvent, event::WholeEnvelope, limits, log_page::LogRequest};
+use libp2p::PeerId;
+
+use super::{Event, MailEvent, event::WholeEnvelope, filter::Progress, limits, log_page::LogRequest};
 use crate::{
     base::{
         features,
         model::{
-            Room,
+            Room, Timestamp,
             cursor::Step,
             post::{Origin, Post},
         },
@@ -84,11 +86,17 @@ pub(crate) struct Queue {
     pub(super) log_waker: Option<Waker>,
     /// If set, the reader wants only the events that pass this filter, and messages only of rooms that it follows.
     pub(super) filter: Option<fn(&Event) -> bool>,
+    /// Whether the reader follows a room with a subject filter. It then gets no messages of other rooms.
+    pub(super) has_subject_filter: bool,
+    /// The positions of the messages that such filters have rejected.
+    pub(super) progress: Progress,
     pub(super) events: VecDeque<Arc<Event>>,
     /// Sum of [`size`] over `events`.
     pub(super) bytes: usize,
     /// The limit of `bytes`.
     pub(super) max_bytes: usize,
+    /// Whether `max_bytes` stays as it is when the reader begins to follow a room.
+    pub(super) has_fixed_limit: bool,
     /// The number of events dropped since the last queued one. It is reported after that event.
     pub(super) missed: usize,
     /// The total number of dropped events.
@@ -107,7 +115,7 @@ impl Queue {
             return false;
         }
         // These readers get messages only from the rooms that they follow.
-        if self.filter.is_some() || self.is_broker() {
+        if self.filter.is_some() || self.has_subject_filter || self.is_broker() {
             return false;
         }
         match post.origin {
@@ -125,7 +133,9 @@ impl Queue {
             return false;
         }
         let content_bytes = post.message.as_ref().map_or(0, |message| message.content.size());
-        let new_events = if self.wants_batches { 1 } else { post.lines as usize };
+        // A filter may split a batch, and a post may be preceded by the unreported positions.
+        let stays_whole = self.wants_batches && !self.has_subject_filter;
+        let new_events = self.progress.len() + if stays_whole { 1 } else { post.lines as usize };
         let fits_count = self.events.len() + new_events <= limits::EVENTS / 8 * 7;
         // Each event counts twice, because a follower's event is wrapped in an `Event::At`.
         let fits_bytes =
@@ -149,8 +159,45 @@ impl Queue {
     }
 
     /// Queues an event for a reader that follows a room, with the update of the reader's cursor.
-    pub(super) fn push_at(&mut self, event: Event, position: Option<Step>) {
-        self.push(&Arc::new(Event::At(Box::new(event), position)));
+    ///
+    /// The event is never dropped, since the cursor moves past it. Callers check for space beforehand, with
+    /// [`Self::has_space_for`] or [`Self::is_filled`], so the queue exceeds its limit by one post at most.
+    pub(super) fn push_at(&mut self, event: Arc<Event>, position: Option<Step>) {
+        if let Some(step) = &position
+            && self.progress.len() > 0
+        {
+            self.progress.supersede(step);
+            self.report_progress();
+        }
+        self.append_followed(Event::At(event, position));
+    }
+
+    fn append_followed(&mut self, event: Event) {
+        if self.filter.is_none_or(|wants| wants(&event)) {
+            let size = size(&event);
+            self.append(Arc::new(event), size);
+        }
+    }
+
+    /// Records the position after a message that the reader's filter has rejected.
+    pub(super) fn record_progress(&mut self, room: &Room, author: &PeerId, step: Step, now: Timestamp) {
+        if self.progress.is_full() {
+            self.report_progress();
+        }
+        let is_report_due = self.progress.record(room, author, step, now);
+        // Reports must not pile up for a reader that has stalled.
+        if is_report_due && self.events.is_empty() {
+            self.report_progress();
+        }
+    }
+
+    /// Queues the positions that [`Self::record_progress`] has recorded.
+    pub(super) fn report_progress(&mut self) {
+        if features::CONTROL.is_built {
+            for event in self.progress.take_events() {
+                self.append_followed(event);
+            }
+        }
     }
 
     /// Counts `count` events as dropped.
@@ -170,8 +217,12 @@ impl Queue {
         if is_full || self.missed > 0 {
             return self.miss(1);
         }
+        self.append(event.clone(), size);
+    }
+
+    fn append(&mut self, event: Arc<Event>, size: usize) {
         self.bytes += size;
-        self.events.push_back(event.clone());
+        self.events.push_back(event);
         self.wake();
     }
 

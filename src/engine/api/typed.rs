@@ -141,8 +141,9 @@ impl Handle {
         start: Start,
         wants_retained: bool,
     ) -> Result<Cursor, Refusal> {
-        let command = Command::Follow { room: Some(room), start, wants_retained, joins_batches: false };
-        answer!(self.request(command).await, Answer::Following(_, cursor) => cursor)
+        let command =
+            Command::Follow { room: Some(room), start, wants_retained, joins_batches: false, filter: None };
+        answer!(self.request(command).await, Answer::Following(_, cursor, _) => cursor)
     }
 
     /// Sends [`MailCommand::Send`].

@@ -1,18 +1,12 @@
-//! Converts a post, which is an entry of a room's log, to single messages and to the events for readers.
+//! Converts a message of a room's log to the event for its readers.
 //!
-//! The *log* has a room's messages in the order in which this node delivers them. One post can be a *batch*
-//! of several messages (*lines*). A *leaf* is a device that takes part in a room through one member, its
-//! *hub*.
+//! The *log* has a room's messages in the order in which this node delivers them. A *leaf* is a device that
+//! takes part in a room through one member, its *hub*.
 
 use super::Event;
 use crate::base::{
     features,
-    model::{
-        Message,
-        cursor::Position,
-        leaf,
-        post::{Origin, Post},
-    },
+    model::{Message, leaf, post::Origin},
 };
 
 /// Returns the event that delivers a message. A report of lost messages from a leaf or its hub becomes an
@@ -33,17 +27,4 @@ pub(super) fn event_of(message: &Message, origin: Origin) -> Event {
         Origin::Client(_) | Origin::Configuration => Event::Said(message),
         Origin::Gossip | Origin::Recovered => Event::Message(message),
     }
-}
-
-/// Visits each message of a post, with the position that a reader has reached after that message. `end` is
-/// the position after the whole post.
-pub(super) fn each_line(post: &Post, end: Position, visit: &mut dyn FnMut(&Message, Position)) {
-    let Some(message) = &post.message else { return };
-    let mut count = 0;
-    message.unpack(&mut |line| {
-        count += 1;
-        // `unpack` passes on the batch itself if it has no valid payload. That one message then stands for
-        // all lines of the post.
-        visit(line, if line.content.batch().is_some() { end } else { end.before(post.lines - count) });
-    });
 }

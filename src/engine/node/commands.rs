@@ -132,8 +132,8 @@ impl Node {
             Command::History { room, before, limit, wanted, page } => {
                 return self.rooms.list_history(room, before, limit, (&wanted, page), answer);
             }
-            Command::Follow { room, start, wants_retained, .. } => {
-                self.rooms.follow(room, start, wants_retained, client)
+            Command::Follow { room, start, wants_retained, filter, .. } => {
+                self.rooms.follow(room, start, wants_retained, filter, client)
             }
             Command::ConfirmQueued(_) if !features::CONTROL.is_built => {
                 Err(Refusal::NotBuilt(features::CONTROL.noun))
@@ -383,6 +383,7 @@ impl Node {
 
     /// Ends the pairing and the room visits of a client that has disconnected.
     fn forget_client(&mut self, client: u32) -> Answer {
+        self.api.event_bus.review_readers();
         self.withdraw_pairing(client);
         self.in_rooms(|rooms, cx| rooms.end_visits(client, cx));
         Answer::Done

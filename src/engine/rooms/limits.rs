@@ -13,7 +13,7 @@ use crate::{
     },
     engine::{
         api::limits::EVENT_BYTES,
-        limits::{CONTROL_EVENT_BYTES, DELIVERY},
+        limits::{CONTROL_EVENT_BYTES, DELIVERY, MAX_CLIENTS},
     },
     net::{
         connections::limits::{BROWSER_ADDRESS_BYTES, IDENTIFY_ADDRESS_BYTES, IDENTIFY_BYTES},
@@ -288,7 +288,7 @@ pub(crate) const BATCH_LINES: usize = 512;
 /// Maximum number of clients whose next lines may be chained to their earlier ones. Chained lines are dropped
 /// unless the earlier ones were all sent, so that they cannot overtake those. The number is more than the
 /// control socket accepts. A client that is forgotten sends its lines again.
-pub(crate) const CHAINED_CLIENTS: usize = 32;
+pub(crate) const CHAINED_CLIENTS: usize = MAX_CLIENTS + 32;
 
 // ---- presence -----------------------------------------------------------------------------------
 

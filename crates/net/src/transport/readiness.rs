@@ -49,6 +49,12 @@ impl<T: AsFd> Polled<T> {
         self.io.get_ref()
     }
 
+    /// Removes the file from the reactor, and returns it.
+    #[doc(hidden)]
+    pub fn into_inner(self) -> io::Result<T> {
+        self.io.into_inner()
+    }
+
     /// Runs the reading operation `call`. Retries if it is interrupted, and returns `Pending` if it would
     /// block.
     pub fn poll_read<R>(

@@ -215,7 +215,9 @@ pub(super) static TABLE: &[Row] = &[
     // `follow` streams a room's messages, from now on or from an earlier point.
     command("follow", |f| {
         let start = f.start()?.with_late_if(f.is_true("late"));
-        Ok(Command::Follow { wants_retained: f.flag("last")?, room: f.room()?, start, joins_batches: f.flag("joined")? })
+        let wants_retained = f.flag("last")?;
+        let room = f.room()?;
+        Ok(Command::Follow { room, start, wants_retained, joins_batches: f.flag("joined")?, filter: f.filter()? })
     }),
     // `send_lines` sends several messages. `chained` sends nothing unless the client's previous batch was
     // sent completely, and `brief` asks for a count instead of the message IDs.

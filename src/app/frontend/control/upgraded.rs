@@ -17,7 +17,7 @@ use socket2::Socket;
 
 use super::passing;
 use crate::{
-    app::frontend::json::{self, BadLine, Upgrade},
+    app::frontend::json::{self, Upgrade, UpgradeLine},
     base::{features, model::PeerName},
     engine::{
         api::{Answer, Call, Command, Handle, OpenChannel, Refusal, TunnelCommand, internal::StreamService},
@@ -28,13 +28,12 @@ use crate::{
     net::transport::readiness::PolledSocket,
 };
 
-/// Serves a client until it is done or disconnects, or until a channel takes over its socket. `line` is the
-/// client's request in JSON, and `upgrade` is the result of parsing it.
-pub(super) async fn serve(upgrade: Result<Upgrade, BadLine>, line: String, socket: OwnedFd, handle: Handle) {
-    let passes_sockets = Upgrade::offers_sockets(&line);
+/// Serves a client until it is done or disconnects, or until a channel takes over its socket.
+pub(super) async fn serve(line: UpgradeLine, socket: OwnedFd, handle: Handle) {
+    let passes_sockets = line.offers_sockets();
     let mut client =
         UpgradedClient { socket: Arc::new(socket.into()), handle, passes_sockets, peer_alias: None };
-    let result = match upgrade.and_then(|upgrade| Ok((upgrade, Upgrade::namings(&line)?))) {
+    let result = match line.upgrade().and_then(|upgrade| Ok((upgrade, line.namings()?))) {
         Ok((upgrade, namings)) => client.run(upgrade, namings).await,
         Err(bad) => return client.write(json::error(Some("upgrade"), Some("0"), bad.code, &bad.message)),
     };
@@ -46,15 +45,15 @@ pub(super) async fn serve(upgrade: Result<Upgrade, BadLine>, line: String, socke
 struct UpgradedClient {
     socket: Arc<Socket>,
     handle: Handle,
-    /// Whether the client passes its own sockets. See [`Upgrade::offers_sockets`].
+    /// Whether the client passes its own sockets. See [`UpgradeLine::offers_sockets`].
     passes_sockets: bool,
     peer_alias: Option<PeerAlias>,
 }
 
 /// The name that the client has used for a peer. Error messages show it instead of the peer's ID.
 struct PeerAlias {
-    id: String,
-    name: String,
+    id: PeerId,
+    name: PeerName,
 }
 
 /// An event in the loop that passes calls to a client.
@@ -195,9 +194,8 @@ impl UpgradedClient {
 
     /// Resolves a peer's name to its ID, and remembers the name for error messages.
     async fn resolve(&mut self, name: PeerName) -> Result<PeerId, Refusal> {
-        let word = name.to_string();
-        let peer = self.handle.resolve(name).await?;
-        self.peer_alias = Some(PeerAlias { id: peer.to_base58(), name: word });
+        let peer = self.handle.resolve(name.clone()).await?;
+        self.peer_alias = Some(PeerAlias { id: peer, name });
         Ok(peer)
     }
 
@@ -220,7 +218,7 @@ impl UpgradedClient {
     fn answer(&self, result: &Result<Answer, Refusal>) {
         let result = match (result, &self.peer_alias) {
             (Err(Refusal::Tunnel(why)), Some(PeerAlias { id, name })) => {
-                &Err(Refusal::Tunnel(why.replace(id.as_str(), name)))
+                &Err(Refusal::Tunnel(why.replace(&id.to_base58(), &name.to_string())))
             }
             _ => result,
         };

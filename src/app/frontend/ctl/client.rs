@@ -372,9 +372,6 @@ impl ControlClient {
                     let why = received.value.text("message").into();
                     return Err(CtlError::Refused(RefusedCommand { why, line: Some(received.line) }));
                 }
-                "error" if received.value.text("error") == "too_many_clients" => {
-                    return Err(CtlError::Full(received.value.text("message").into()));
-                }
                 _ => on_event(received),
             }
         }
@@ -382,9 +379,7 @@ impl ControlClient {
 
     /// Reads why the node closed the connection, if it sent a reason.
     fn read_refusal(&mut self) -> Option<CtlError> {
-        let received = self.read(Instant::now()).ok()??;
-        let is_full = received.value.text("error") == "too_many_clients";
-        is_full.then(|| CtlError::Full(received.value.text("message").into()))
+        self.read(Instant::now()).err().filter(|error| matches!(error, CtlError::Full(_)))
     }
 
     /// Waits for the next line. Returns `None` if the reader of `output` closes it, at a signal, or at the
@@ -479,6 +474,10 @@ impl ControlClient {
                 && let Some(value) = json::read(&line)
             {
                 let message = || value.text("message");
+                // The node closes the connection after this error, which may come at any time.
+                if value.text("error") == "too_many_clients" {
+                    return Err(CtlError::Full(message().into()));
+                }
                 // The error `trouble` is a warning of the node (`Event::Problem`), not a refusal.
                 if let Some(room) = &self.quoted_room
                     && value.text("error") == "trouble"

@@ -18,14 +18,14 @@ use super::{
 use crate::{
     app::{cli::path, frontend::limits},
     base::{
-        base64, files,
+        base64, features, files,
         model::{
             Content, Data, Invitation, InvitationError, Nick, Pattern, PeerName, Role, Room, Subject,
             cursor::Cursor, limits::COMMAND_WORD_BYTES, roster_name::RosterName, spelling,
         },
     },
     engine::{
-        api::{Command, Earlier, Paging, SendMode, Start},
+        api::{Command, Earlier, Paging, SendMode, Start, filter::SubjectFilter},
         rooms::limits::BATCH_LINES,
         settings::{AddressError, Grantee, Port, Service},
     },
@@ -119,6 +119,17 @@ impl Fields {
         let since = self.number("since")?.map_or(Start::Now, Start::Since);
         let Some(cursor) = self.optional("cursor")? else { return Ok(since) };
         Cursor::of_client(cursor).map(Start::Cursor).map_err(|e| BadLine::new("bad_value", e.to_string()))
+    }
+
+    /// Returns the filter of `follow`. With `"resume":false`, the client keeps no cursor.
+    pub(in crate::app::frontend) fn filter(&self) -> Result<Option<SubjectFilter>, BadLine> {
+        // A build without the control socket ignores the field, as earlier versions do.
+        if !features::CONTROL.is_built {
+            return Ok(None);
+        }
+        let Some(pattern) = self.optional("filter")? else { return Ok(None) };
+        let is_resumable = self.flag_if_any("resume").unwrap_or(true);
+        Ok(Some(SubjectFilter::new(value("filter", pattern)?, is_resumable)))
     }
 
     /// Returns the role that an invitation is to give its holder.

@@ -6,7 +6,7 @@
 //! A client that reads a room with `follow` gets a *position* with each event, by which it records how far it
 //! has read. A *correction* is a message that edits or deletes an earlier one.
 
-use std::cell::RefCell;
+use std::{cell::RefCell, fmt::Write};
 
 use libp2p::PeerId;
 
@@ -23,64 +23,59 @@ use crate::{
     engine::api::Event,
 };
 
-/// Encodes an event for a client whose `follow` asked to get each batch as one event. Returns `None` unless
-/// the event has messages and a position.
-pub(in crate::app::frontend) fn encode_with_joined_batches(event: &Event) -> Option<String> {
+/// Returns the messages of an event. Most kinds of events have none.
+pub(in crate::app::frontend) fn messages_of(event: &Event) -> &[Message] {
     match event {
-        Event::At(event, Some(end)) if !matches!(**event, Event::Gap { .. }) => {
-            Some(encode_messages(event, Some(end), true))
+        Event::Message(message) | Event::Said(message) | Event::Data(message) => {
+            std::slice::from_ref(message)
         }
-        _ => None,
+        Event::History(messages) => messages,
+        _ => &[],
     }
 }
 
-/// Encodes the messages of an event as lines of JSON, one for each line of a batch. `end_position` is the
-/// position after the last message. If `joins_batches`, a batch becomes a single line of JSON where possible.
-pub(super) fn encode_messages(event: &Event, end_position: Option<&Step>, joins_batches: bool) -> String {
-    let (name, messages) = match event {
-        Event::Message(message) | Event::Data(message) => ("message", std::slice::from_ref(message)),
-        Event::Said(message) => ("said", std::slice::from_ref(message)),
-        Event::History(messages) => ("message", &messages[..]),
-        _ => return String::new(),
-    };
+/// Encodes the messages of an event as lines of JSON, one for each line of a batch. If `joins_batches`, a
+/// batch becomes a single line of JSON where possible.
+pub(in crate::app::frontend) fn encode_messages(event: &Event, joins_batches: bool) -> String {
+    let chat_name = if matches!(event, Event::Said(_)) { "said" } else { "message" };
     let mut output = String::new();
-    for message in messages {
-        let shared = shared_fields(
-            Object::event(if message.content.is_chat() { name } else { large::event_name(message) }),
-            message,
-        );
-        let count = message.content.lines();
-        let mut write = |line: Object, end_position: Option<&Step>| {
-            output += &line
-                .flag_if("history", matches!(event, Event::History(_)))
-                .maybe("position", end_position)
-                .flag_if("unordered", end_position.is_some_and(|end_position| end_position.is_late))
-                .line();
-            output.push('\n');
-        };
+    let mut write = |line: Object| {
+        output += &line.flag_if("history", matches!(event, Event::History(_))).line();
+        output.push('\n');
+    };
+    for message in messages_of(event) {
+        let name = if message.content.is_chat() { chat_name } else { large::event_name(message) };
+        let shared = shared_fields(Object::event(name), message);
         if joins_batches && let Some(content) = join(&message.content) {
-            write(
-                line_fields(shared, &Message { content, ..message.clone() }).number("lines", count),
-                end_position,
-            );
-            continue;
+            let joined = line_fields(shared, &Message { content, ..message.clone() });
+            write(joined.number("lines", message.content.lines()));
+        } else {
+            message.unpack(&mut |line| write(line_fields(shared.clone(), line)));
         }
-        let mut lines_after = count;
-        message.unpack(&mut |line| {
-            // `unpack` normally passes one line at a time. If a batch has no valid line, it passes the batch
-            // itself, once. Nothing follows in that case.
-            lines_after = if line.content.batch().is_some() { 0 } else { lines_after - 1 };
-            // `lines_after` more lines follow this one, so its position is that many lines before the batch's
-            // end.
-            let line_position = |end_position: &Step| Step {
-                position: end_position.position.before(lines_after),
-                ..end_position.clone()
-            };
-            write(line_fields(shared.clone(), line), end_position.map(line_position).as_ref());
-        });
     }
     output.pop();
     output
+}
+
+/// Appends the lines that [`encode_messages`] has made of one message to `output`, each with its position.
+/// `end` is the position after the message, which uses `line_count` line numbers.
+pub(in crate::app::frontend) fn push_with_positions(
+    output: &mut String,
+    encoded: &str,
+    line_count: u32,
+    end: &Step,
+) {
+    // Line breaks within strings are escaped, so each one ends an object.
+    let mut lines = encoded.split('\n').peekable();
+    let mut lines_after = line_count;
+    while let Some(line) = lines.next() {
+        // The last line stands for the rest of its batch, if the batch is joined or has invalid lines.
+        lines_after = if lines.peek().is_some() { lines_after.saturating_sub(1) } else { 0 };
+        *output += line.strip_suffix('}').unwrap_or(line);
+        // A position has nothing to escape, and writing to a string cannot fail.
+        let _ = write!(output, ",\"position\":\"{}{}\"", end.position.before(lines_after), end.skipped);
+        *output += if end.is_late { ",\"unordered\":true}\n" } else { "}\n" };
+    }
 }
 
 /// Adds the fields that all lines of a batch share: the room and the author.

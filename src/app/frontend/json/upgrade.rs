@@ -5,6 +5,8 @@
 //! A *tunnel* carries byte streams, called *channels*, between this node and a *service* of a peer, such as a
 //! TCP port. The *fleet* is the set of nodes that this node controls remotely.
 
+use tinyjson::JsonValue;
+
 use super::{
     BadLine, Reading,
     fields::{quote, value},
@@ -36,9 +38,12 @@ pub enum Upgrade {
     Fleet { or_members: bool },
 }
 
-impl Upgrade {
-    /// Parses an upgrade request. Returns `None` if the line is not one.
-    pub fn parse(line: &str) -> Option<Result<Self, BadLine>> {
+/// The fields of a line that asks for an upgrade.
+pub(crate) struct UpgradeLine(JsonValue);
+
+impl UpgradeLine {
+    /// Returns `None` if the line does not ask for an upgrade.
+    pub(crate) fn parse(line: &str) -> Option<Self> {
         // Most lines are commands that begin with `cmd`. Testing that first avoids searching their long text.
         if line.starts_with("{\"cmd\":") || !line.contains("\"upgrade\"") {
             return None;
@@ -46,13 +51,24 @@ impl Upgrade {
         let object = parse_command(line).ok()?;
         // An object with `cmd` is a command. Its `upgrade` is then a field that the client has added for its
         // own use.
-        if !object.has("upgrade") || object.has("cmd") {
-            return None;
-        }
+        (object.has("upgrade") && !object.has("cmd")).then_some(UpgradeLine(object))
+    }
+
+    /// Whether a terminal wants to attach to the node's chat. That upgrade is no [`Upgrade`].
+    pub(crate) fn is_chat(&self) -> bool {
+        self.0.text("upgrade") == "chat"
+    }
+
+    pub(crate) fn into_fields(self) -> JsonValue {
+        self.0
+    }
+
+    pub(crate) fn upgrade(&self) -> Result<Upgrade, BadLine> {
+        let object = &self.0;
         let peer = || value("peer", object.text("peer"));
         let service = || value::<Service>("service", object.text("service"));
         let bad = |why: &str| BadLine::new("bad_value", why.into());
-        let upgrade = || match object.text("upgrade") {
+        match object.text("upgrade") {
             "open" if service()?.is_udp() => Err(bad("a UDP port needs a local port")),
             "open" => Ok(Upgrade::Open(peer()?, service()?)),
             "forward" => Ok(Upgrade::Forward(peer()?, service()?, value("listen", object.text("listen"))?)),
@@ -67,28 +83,33 @@ impl Upgrade {
             "resolve" => Ok(Upgrade::Resolve(peer()?)),
             word @ ("fleet" | "members") => Ok(Upgrade::Fleet { or_members: word == "members" }),
             _ => Err(bad("'upgrade' is one of open, forward, serve, resolve, fleet and members")),
-        };
-        Some(upgrade())
+        }
     }
 
     /// Whether the client of `open` or `forward` offers to pass its own sockets. If the node's answer accepts
     /// them, the client sends one byte with the sockets attached (`SCM_RIGHTS`). After `open`, the node then
     /// answers twice more: when the channel opens, and when it closes.
-    pub(crate) fn offers_sockets(line: &str) -> bool {
-        parse_command(line).is_ok_and(|object| object.has("sockets"))
+    pub(crate) fn offers_sockets(&self) -> bool {
+        self.0.has("sockets")
     }
 
     /// Parses the field `namings` of `serve`, which the client copies from the answer to `allow`. A naming
     /// states that a private room gives a certain peer a certain name.
-    pub(crate) fn namings(line: &str) -> Result<Vec<Naming>, BadLine> {
-        let Ok(object) = parse_command(line) else { return Ok(Vec::new()) };
+    pub(crate) fn namings(&self) -> Result<Vec<Naming>, BadLine> {
         let bad = |text| {
             BadLine::new(
                 "bad_value",
                 format!("'{}' is none of the 'namings' that 'allow' returns", quote(text)),
             )
         };
-        object.texts("namings").into_iter().map(|text| Naming::parse(text).ok_or_else(|| bad(text))).collect()
+        self.0.texts("namings").into_iter().map(|text| Naming::parse(text).ok_or_else(|| bad(text))).collect()
+    }
+}
+
+impl Upgrade {
+    /// Parses an upgrade request. Returns `None` if the line is not one.
+    pub fn parse(line: &str) -> Option<Result<Self, BadLine>> {
+        UpgradeLine::parse(line).map(|line| line.upgrade())
     }
 
     /// Encodes the request. This is the inverse of [`Self::parse`].

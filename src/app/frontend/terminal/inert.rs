@@ -57,4 +57,4 @@ impl Attached {
     }
 }
 
-pub(crate) async fn serve_attached(_: String, _: UnixStream, _: Handle) {}
+pub(crate) async fn serve_attached(_: tinyjson::JsonValue, _: UnixStream, _: Handle) {}

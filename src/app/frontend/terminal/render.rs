@@ -93,6 +93,7 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
         // These are for programs.
         Event::RoomTyping { .. }
         | Event::At(..)
+        | Event::Passed { .. }
         | Event::RetainedEnd(_)
         | Event::Envelope(_)
         | Event::Broker(..)

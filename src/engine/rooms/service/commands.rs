@@ -14,7 +14,7 @@ use super::{
     large::{Claim, Reference, Referrer},
     listing,
     membership::{Membership, RosterEditor},
-    readers,
+    readers::{self, FollowRequest},
     room_log::RoomLog,
     search,
 };
@@ -27,8 +27,8 @@ use crate::{
     },
     engine::{
         api::{
-            Answer, Earlier, Line, Paging, Refusal, SendMode, Start, internal::Retained, reply,
-            revising::ReviseRequest, roster::Roster, search::Search, walk::Walk,
+            Answer, Earlier, Line, Paging, Refusal, SendMode, Start, filter::SubjectFilter,
+            internal::Retained, reply, revising::ReviseRequest, roster::Roster, search::Search, walk::Walk,
         },
         rooms::Settings,
     },
@@ -212,10 +212,15 @@ impl Rooms {
         room: Option<Room>,
         start: Start,
         wants_retained: bool,
+        filter: Option<SubjectFilter>,
         client: u32,
     ) -> Result<Answer, Refusal> {
         let own_run = |room: &Room| self.sending.next_place(room).run;
-        self.readers.follow(room, start, wants_retained, client, &own_run, &mut self.shared)
+        self.readers.follow(
+            FollowRequest { room, start, wants_retained, filter, client },
+            &own_run,
+            &mut self.shared,
+        )
     }
 
     /// Answers whether the node still has all lines that a client has queued and that no member has fetched.

@@ -29,7 +29,9 @@ use crate::{
     engine::{
         api::{
             Answer, Event, Refusal, Start,
-            feed::{Delivery, Feed},
+            delivery::{Cache, Delivery},
+            feed::Feed,
+            filter::SubjectFilter,
             start_point::StartPoint,
             walk::Walk,
         },
@@ -50,6 +52,17 @@ pub(super) struct Readers {
     /// Until when some followers of a room wait for the first comparison of histories with a neighbour (a
     /// connected member). A *follower* is a reader with a cursor, from which it can resume.
     paused_until: FlatMap<Room, Instant>,
+}
+
+/// A client's request to read a room.
+pub(super) struct FollowRequest {
+    /// The room, by default the first that the node has joined.
+    pub(super) room: Option<Room>,
+    pub(super) start: Start,
+    /// Whether the client first gets the retained values.
+    pub(super) wants_retained: bool,
+    pub(super) filter: Option<SubjectFilter>,
+    pub(super) client: u32,
 }
 
 impl Readers {
@@ -95,7 +108,7 @@ impl Readers {
             shared.log.logged(room)?.order.ledger.run_order.may_precede(author, run, other)
         };
         let mut delivery =
-            Delivery { room, appended: &appended, mark: end, now, age, may_precede, event: None };
+            Delivery { room, appended: &appended, mark: end, now, age, may_precede, cache: Cache::default() };
         shared
             .membership
             .event_bus()
@@ -114,15 +127,11 @@ impl Readers {
         }
     }
 
-    /// Makes a client a reader of a room from `start` on. With `wants_retained`, the client first gets the
-    /// retained values. `own_run` returns the ID of this node's current run in a room. A *run* is the lines
-    /// that an author has numbered since one start.
+    /// Makes a client a reader of a room. `own_run` returns the ID of this node's current run in a room. A
+    /// *run* is the lines that an author has numbered since one start.
     pub(super) fn follow(
         &mut self,
-        room: Option<Room>,
-        start: Start,
-        wants_retained: bool,
-        client: u32,
+        FollowRequest { room, start, wants_retained, filter, client }: FollowRequest,
         own_run: &dyn Fn(&Room) -> u64,
         shared: &mut Shared,
     ) -> Result<Answer, Refusal> {
@@ -149,7 +158,9 @@ impl Readers {
             walk.begin(shared.log.history().serial);
         }
         let is_from_other_log = start_point.is_from_other_log;
-        let mut feed = Feed::follow(room.clone(), start_point, walk, state.order.ledger.counts.length);
+        let pattern = filter.as_ref().map(|filter| filter.pattern().clone());
+        let mut feed =
+            Feed::follow(room.clone(), start_point, filter, walk, state.order.ledger.counts.length);
         if shared.membership.leaf(&room).is_some() {
             // A leaf reaches the room only through one member, its hub. So it has no neighbour to fetch from,
             // and the hub does not repeat what an earlier start of the leaf has acknowledged.
@@ -165,7 +176,7 @@ impl Readers {
         }
         shared.membership.event_bus().follow(client, feed);
         shared.log.hurry_commit();
-        Ok(Answer::Following(room, cursor))
+        Ok(Answer::Following(room, cursor, pattern))
     }
 
     pub(super) fn on_left(&mut self, room: &Room) {

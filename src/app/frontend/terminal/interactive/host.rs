@@ -49,9 +49,9 @@ struct Host<'a> {
     sent_state: String,
 }
 
-/// Serves a terminal until it disconnects or the node stops. `hello` is its first line.
-pub(crate) async fn serve_attached(hello: String, stream: UnixStream, node: Handle) {
-    if let Err(e) = serve(&json::read(&hello).unwrap_or(JsonValue::Null), stream, &node).await {
+/// Serves a terminal until it disconnects or the node stops. `hello` has the fields of its first line.
+pub(crate) async fn serve_attached(hello: JsonValue, stream: UnixStream, node: Handle) {
+    if let Err(e) = serve(&hello, stream, &node).await {
         logs::debug!("an attached terminal has failed: {e}");
     }
     node.disconnected().await;

@@ -31,7 +31,8 @@ use crate::{
     },
     engine::{
         api::{
-            feed::{Delivery, Feed},
+            delivery::{Cache, Delivery},
+            feed::Feed,
             queue::Queue,
             start_point::StartPoint,
         },
@@ -253,7 +254,8 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
             }
             let appended = &Appended { offset: Some(offsets.start), is_late, ..post.into() };
             let may_precede = &|author, run, other| order.ledger.run_order.may_precede(author, run, other);
-            let mut delivery = Delivery { room, appended, mark, now, age, may_precede, event: None };
+            let mut delivery =
+                Delivery { room, appended, mark, now, age, may_precede, cache: Cache::default() };
             // If a loss had to be reported first, the entry stays in the page for the next poll.
             if !feed.catch_up(&mut delivery, queue) {
                 return Next::Page(page);

@@ -105,7 +105,7 @@ fn the_readers_get_a_gap_before_the_message_behind_it() {
     with_rooms(|rooms, cx| {
         let author = PeerId::random();
         let reader = rooms.membership().event_bus().subscribe(CONTROL_EVENT_BYTES, CLIENT);
-        rooms.follow(None, Start::Now, false, CLIENT).expect("the node is in a room");
+        rooms.follow(None, Start::Now, false, None, CLIENT).expect("the node is in a room");
         let appended = Appended { gap: 3, offset: Some(3), ..post(author, 3, &rooms.shared).into() };
         rooms.readers.deliver(&room(), appended, 4, &rooms.shared, cx);
         let mut read = Vec::new();

@@ -1,0 +1,311 @@
+//! Serves the connections of the control socket: first as JSON lines, and after an *upgrade* as whatever the
+//! client has asked for.
+//!
+//! A client that gets no [slot](super::slots) is a *visitor*. It is served for a few seconds, so that commands
+//! such as `warren status` work on a full node, and it is refused as soon as it subscribes to messages.
+
+use std::{
+    io::{self, Write},
+    os::unix::net::UnixStream,
+    sync::Arc,
+    task::{Context, Poll},
+    time::{Duration, Instant},
+};
+
+use futures::{StreamExt, stream::FuturesUnordered};
+use smol::future;
+use socket2::SockRef;
+
+use super::{
+    slots::{Capacity, Slot, Slots},
+    upgraded,
+};
+use crate::{
+    app::frontend::{
+        json::{self, Reading, UpgradeLine},
+        json_lines::{self, Carrier, LineSource},
+        limits,
+        stdio::{Line, Lines, Output},
+        terminal,
+    },
+    base::{delay::Delay, features, logs, mutex::Mutex},
+    engine::{api::Handle, limits::CONTROL_EVENT_BYTES},
+    net::transport::readiness::Polled,
+};
+
+/// How long a client waits for a place on a full node before it is refused. Calls come in bursts, and each
+/// frees its place as soon as it has upgraded.
+const WAIT_FOR_PLACE: Duration = Duration::from_millis(250);
+
+/// The default size of a Unix socket's send buffer on Linux. A client with a smaller queue gets a smaller one.
+const DEFAULT_SEND_BUFFER_BYTES: usize = 208 * 1024;
+
+/// The connected clients of one control socket.
+pub(super) struct Clients {
+    slots: Arc<Slots>,
+    /// The clients that speak JSON lines. A future returns its client if that asks for an upgrade.
+    lines: FuturesUnordered<future::Boxed<Option<Upgraded>>>,
+    upgraded: FuturesUnordered<future::Boxed<()>>,
+    /// Until when new clients wait for a place, if one has had to wait since the last was admitted.
+    waits_until: Option<Instant>,
+}
+
+impl Clients {
+    pub(super) fn new(capacity: Capacity) -> Self {
+        Clients {
+            slots: Arc::new(Slots::new(capacity)),
+            lines: FuturesUnordered::new(),
+            upgraded: FuturesUnordered::new(),
+            waits_until: None,
+        }
+    }
+
+    /// Begins to serve a new client, or refuses it if the node stays full.
+    pub(super) async fn admit(&mut self, stream: UnixStream, handle: &Handle) {
+        if self.is_full() {
+            let deadline = *self.waits_until.get_or_insert_with(|| Instant::now() + WAIT_FOR_PLACE);
+            let has_place = future::poll_fn(|cx| {
+                self.poll(cx);
+                if self.is_full() { Poll::Pending } else { Poll::Ready(()) }
+            });
+            future::or(has_place, Delay::at(deadline)).await;
+        }
+        if self.is_full() {
+            return refuse(&stream, &self.slots.why_full());
+        }
+        self.waits_until = None;
+        let admission = Admission { slots: self.slots.clone(), slot: Mutex::new(self.slots.take()) };
+        self.lines.push(Box::pin(serve_lines(stream, handle.clone(), Some(admission), Carrier::Socket)));
+    }
+
+    /// Drives all clients. Never completes.
+    pub(super) fn serve<T>(&mut self) -> impl Future<Output = T> {
+        future::poll_fn(|cx| {
+            self.poll(cx);
+            Poll::Pending
+        })
+    }
+
+    /// Serves the clients of a stopped node until they have received the last events.
+    pub(super) async fn finish(mut self) {
+        while self.lines.next().await.is_some() {}
+    }
+
+    fn is_full(&self) -> bool {
+        self.lines.len() >= self.slots.capacity.clients + limits::CONTROL_VISITORS
+    }
+
+    /// Polls the clients that were woken, and starts serving those that upgrade.
+    fn poll(&mut self, cx: &mut Context<'_>) {
+        while let Poll::Ready(Some(client)) = self.lines.poll_next_unpin(cx) {
+            match client {
+                Some(client) if self.upgraded.len() < limits::CONTROL_UPGRADES => {
+                    self.upgraded.push(client.serve())
+                }
+                Some(client) => {
+                    let count = self.upgraded.len();
+                    refuse(
+                        &client.stream,
+                        &format!(
+                            "there are {count} clients already that forward, serve or call; try again later"
+                        ),
+                    );
+                }
+                None => {}
+            }
+        }
+        while let Poll::Ready(Some(())) = self.upgraded.poll_next_unpin(cx) {}
+    }
+}
+
+/// A client's slot, or its chance to get one later.
+struct Admission {
+    slots: Arc<Slots>,
+    slot: Mutex<Option<Slot>>,
+}
+
+impl Admission {
+    fn is_visitor(&self) -> bool {
+        self.slot.lock().is_none()
+    }
+
+    /// Returns whether the client may stay. A visitor takes a slot if one has become free.
+    fn may_stay(&self) -> bool {
+        let mut slot = self.slot.lock();
+        if slot.is_none() {
+            *slot = self.slots.take();
+        }
+        slot.is_some()
+    }
+
+    /// Like [`Self::may_stay`], but tries again after a moment.
+    async fn may_stay_soon(&self) -> bool {
+        if !self.may_stay() {
+            Delay::new(WAIT_FOR_PLACE).await;
+        }
+        self.may_stay()
+    }
+
+    /// Completes when a visitor's time is up and it has got no slot.
+    async fn expired(&self) {
+        if self.is_visitor() {
+            Delay::new(limits::CONTROL_VISIT).await;
+        }
+        if self.may_stay() {
+            future::pending().await
+        }
+    }
+}
+
+/// Why a client's commands have ended before its input.
+enum Interruption {
+    Upgrade(UpgradeLine),
+    /// The client is a visitor, and cannot stay.
+    NoSlot,
+}
+
+/// What a client has sent.
+#[derive(Default)]
+struct Received {
+    has_commands: bool,
+    interruption: Option<Interruption>,
+}
+
+/// The command lines of a client.
+struct Commands<'a> {
+    lines: Lines,
+    may_upgrade: bool,
+    admission: Option<&'a Admission>,
+    received: &'a mut Received,
+}
+
+impl LineSource for Commands<'_> {
+    async fn next(&mut self) -> io::Result<Option<Line>> {
+        let line = self.lines.next().await?;
+        if let Some(Line::Text(text)) = &line {
+            if features::HAS_TUNNELS
+                && self.may_upgrade
+                && let Some(upgrade) = UpgradeLine::parse(text)
+            {
+                self.received.interruption = Some(Interruption::Upgrade(upgrade));
+                return Ok(None);
+            }
+            if let Some(admission) = self.admission
+                && admission.is_visitor()
+                && is_subscription(text)
+                && !admission.may_stay_soon().await
+            {
+                self.received.interruption = Some(Interruption::NoSlot);
+                return Ok(None);
+            }
+            self.received.has_commands = true;
+        }
+        Ok(line)
+    }
+
+    fn on_message(&mut self) {
+        // The node slows down the sender of messages itself, so that input is exempt from throttling.
+        self.lines.exempt_from_throttling();
+    }
+}
+
+/// Whether a line is a command after which its client stays to read messages.
+fn is_subscription(line: &str) -> bool {
+    let may_be_one = line.contains("\"follow\"") || line.contains("\"listen\"");
+    may_be_one && json::read(line).is_some_and(|command| matches!(command.text("cmd"), "follow" | "listen"))
+}
+
+/// A client that has asked for an upgrade.
+struct Upgraded {
+    line: UpgradeLine,
+    stream: UnixStream,
+    handle: Handle,
+}
+
+impl Upgraded {
+    fn serve(self) -> future::Boxed<()> {
+        if features::HAS_ATTACHING && self.line.is_chat() {
+            Box::pin(terminal::serve_attached(self.line.into_fields(), self.stream, self.handle))
+        } else if features::HAS_TUNNELS {
+            Box::pin(upgraded::serve(self.line, self.stream.into(), self.handle))
+        } else {
+            Box::pin(async {})
+        }
+    }
+}
+
+/// Serves one local client until it disconnects or the node stops.
+pub async fn serve_client(stream: UnixStream, handle: Handle) {
+    if let Some(client) = serve_lines(stream, handle.clone(), None, Carrier::Socket).await {
+        future::or(handle.ended(), client.serve()).await;
+    }
+}
+
+/// Serves an operator, which is a peer that may control this node remotely. An operator cannot upgrade, since
+/// it could then use this node's permissions at other nodes.
+pub(in crate::app::frontend) async fn serve_operator(stream: UnixStream, handle: Handle) {
+    serve_lines(stream, handle.for_operator(), None, Carrier::Remote).await;
+}
+
+/// Serves JSON lines until the client disconnects, upgrades or is refused, or the node stops. Returns the
+/// client if it has asked for an upgrade. A client without an `admission` does not count towards the limit.
+async fn serve_lines(
+    stream: UnixStream,
+    handle: Handle,
+    admission: Option<Admission>,
+    carrier: Carrier,
+) -> Option<Upgraded> {
+    let slot_bytes =
+        admission.as_ref().and_then(|admission| Some(admission.slot.lock().as_ref()?.queue_bytes));
+    let queue_bytes = slot_bytes.unwrap_or(CONTROL_EVENT_BYTES);
+    if queue_bytes < DEFAULT_SEND_BUFFER_BYTES {
+        // The kernel doubles the size. If this fails, the client only has the larger buffer.
+        let _ = SockRef::from(&stream).set_send_buffer_size(queue_bytes / 2);
+    }
+    let events = handle.subscribe_with_fixed_limit(queue_bytes);
+    // No other process shares this open file, so it can be non-blocking.
+    let socket = Arc::new(Polled::new(stream).inspect_err(log_failure).ok()?);
+    let mut received = Received::default();
+    let input = Commands {
+        lines: Lines::of_client(socket.clone()),
+        may_upgrade: carrier == Carrier::Socket,
+        admission: admission.as_ref(),
+        received: &mut received,
+    };
+    let run = async {
+        Some(json_lines::run(&handle, events, Some(input), Output::of_client(socket.clone()), carrier).await)
+    };
+    let expired = async {
+        match &admission {
+            Some(admission) => admission.expired().await,
+            None => future::pending().await,
+        }
+        None
+    };
+    match future::or(run, expired).await {
+        Some(Ok(())) => {}
+        Some(Err(e)) => log_failure(&e),
+        None => received.interruption = Some(Interruption::NoSlot),
+    }
+    if let (Some(Interruption::NoSlot), Some(admission)) = (&received.interruption, &admission) {
+        refuse(socket.get_ref(), &admission.slots.why_full());
+    }
+    // A client that has upgraded at once has left nothing for the node to forget.
+    if received.has_commands || received.interruption.is_none() {
+        handle.disconnected().await;
+    }
+    let Some(Interruption::Upgrade(line)) = received.interruption else { return None };
+    let stream = Arc::into_inner(socket)?.into_inner().inspect_err(log_failure).ok()?;
+    Some(Upgraded { line, stream, handle })
+}
+
+fn log_failure(error: &io::Error) {
+    logs::debug!("a client of the control socket has failed: {error}");
+}
+
+/// Sends the error `too_many_clients`, if that is possible without blocking.
+pub(in crate::app::frontend) fn refuse(mut stream: &UnixStream, message: &str) {
+    let line = json::error(None, None, "too_many_clients", message) + "\n";
+    // The socket is non-blocking. A client that reads has space for a line.
+    let _ = stream.write_all(line.as_bytes());
+}
