@@ -40,34 +40,34 @@ fn done(path: &str, words: &[&str]) -> String {
 }
 
 /// Somebody at the socket.
-struct Client(BufReader<UnixStream>);
+pub(crate) struct Client(BufReader<UnixStream>);
 
 impl Client {
-    fn new(path: &str) -> Self {
+    pub(crate) fn new(path: &str) -> Self {
         let stream = UnixStream::connect(path).expect("somebody listens");
         stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
         Self(BufReader::new(stream))
     }
 
     /// One who is certainly taken by the node.
-    fn greeted(path: &str) -> Self {
+    pub(crate) fn greeted(path: &str) -> Self {
         let mut client = Self::new(path);
         client.write("{\"cmd\":\"whoami\",\"id\":0}\n");
         assert_eq!(client.answer("0").text("cmd"), "whoami");
         client
     }
 
-    fn write(&self, text: impl AsRef<[u8]>) {
+    pub(crate) fn write(&self, text: impl AsRef<[u8]>) {
         self.0.get_ref().write_all(text.as_ref()).expect("it takes this");
     }
 
     /// `None` at the end.
-    fn line(&mut self) -> Option<Json> {
+    pub(crate) fn line(&mut self) -> Option<Json> {
         let mut line = String::new();
         (self.0.read_line(&mut line).expect("it speaks") > 0).then(|| Json::parse(&line))
     }
 
-    fn until(&mut self, fits: impl Fn(&Json) -> bool) -> Json {
+    pub(crate) fn until(&mut self, fits: impl Fn(&Json) -> bool) -> Json {
         loop {
             let line = self.line().expect("it goes on");
             if fits(&line) {
@@ -77,7 +77,7 @@ impl Client {
     }
 
     /// The answer with this id, which is a number.
-    fn answer(&mut self, id: &str) -> Json {
+    pub(crate) fn answer(&mut self, id: &str) -> Json {
         let id: f64 = id.parse().expect("a number");
         self.until(|line| line.number("id") == id)
     }
@@ -427,27 +427,6 @@ fn a_client_that_does_not_read_blocks_no_other() {
     assert!(missed > 0.0 && heard > 0, "{heard} heard, {missed} missed");
     bob.say("again");
     assert_eq!(lazy.until(|line| line.text("event") == "message").text("text"), "again");
-}
-
-#[test]
-fn clients_above_the_limit_are_refused() {
-    let (mut node, path) = steered("node", &[]);
-    let mut crowd: Vec<Client> = (0..limits::CONTROL_CLIENTS).map(|_| Client::greeted(&path)).collect();
-    assert!(done(&path, &["status"]).contains(&node.peer), "busy clients do not keep a question out");
-    let brief: Vec<Client> = (0..limits::CONTROL_VISITORS).map(|_| Client::greeted(&path)).collect();
-    let mut late = Client::new(&path);
-    assert_eq!(late.line().expect("a word").text("error"), "too_many_clients");
-    assert!(late.line().is_none());
-    let ended = ctl(&path, &["status"]);
-    assert!(ended.code == Some(3) && ended.stderr.contains("clients already"), "{ended:?}");
-    for _ in 0..2000 {
-        drop(UnixStream::connect(&path).expect("it takes connections"));
-    }
-    node.done("whoami", &[]);
-    crowd[0].write("{\"cmd\":\"whoami\",\"id\":3}\n");
-    assert_eq!(crowd[0].answer("3").text("event"), "ok");
-    drop((crowd.pop(), brief));
-    until("a free place", || (ctl(&path, &["status"]).code == Some(0)).then_some(()));
 }
 
 /// A node with a configuration file, and the paths of its socket and of the file. `command` is run or relay.

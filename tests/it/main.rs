@@ -73,6 +73,7 @@ mod lobby;
 mod mail;
 #[cfg(all(feature = "mainline", feature = "metrics"))]
 mod mainline;
+mod many_clients;
 #[cfg(feature = "metrics")]
 mod metrics;
 #[cfg(all(feature = "mqtt", feature = "private"))]

@@ -9,6 +9,7 @@ mod contacts;
 pub(super) mod cursor_file;
 pub(super) mod escape;
 mod export;
+mod filter_hints;
 mod fleet;
 mod forward;
 mod input;

@@ -19,7 +19,7 @@ use super::{
     CtlError,
     client::{Awaited, ControlClient, ReceivedLine, limit_first_answer},
     cursor_file::CursorFile,
-    escape,
+    escape, filter_hints,
     large::{Backlog, Fetched},
     own_node::{self, OwnNode},
     pubsub::{self, Target},
@@ -61,6 +61,11 @@ pub(crate) fn print_room(args: Subscribe, start_node: own_node::Start<'_>) -> Re
         return Err(CtlError::Word(word.clone()));
     }
     let pattern: Option<Pattern> = path.map(|path| path.parse()).transpose()?;
+    if let Some(hint) =
+        pattern.as_ref().and_then(|pattern| filter_hints::for_foreign_wildcards(&room, pattern))
+    {
+        print_error(&one_line(&hint));
+    }
     if args.last && pattern.is_none() {
         return Err(CtlError::NoSubject("last"));
     }
@@ -88,8 +93,9 @@ pub(crate) fn print_room(args: Subscribe, start_node: own_node::Start<'_>) -> Re
     let mut subscriber = Subscriber {
         client,
         backlog: Backlog::default(),
-        waiting: Some(waiting(&format_args!("messages in '{room}'"))),
+        waiting: Some(waiting(&filter_hints::awaited(&room, pattern.as_ref()))),
         room,
+        may_suggest_pattern: pattern.is_none(),
         pattern,
         file,
         count,
@@ -123,6 +129,8 @@ struct Subscriber {
     room: Room,
     /// Selects data by its subject. Without a pattern, chat texts are printed.
     pattern: Option<Pattern>,
+    /// Whether the client has no pattern, and has not yet said how to get the data that it leaves out.
+    may_suggest_pattern: bool,
     /// The file of `--cursor`. A *cursor* records how far the room has been read, and each event has a
     /// *position* that advances it.
     file: Option<CursorFile>,
@@ -160,7 +168,7 @@ impl Subscriber {
         let joins_batches = !self.is_json && !self.is_terminal && self.file.is_none();
         let follow = in_room("follow").flag("last", starts_with_retained).flag_if("joined", joins_batches);
         let wants_late = matches!(start, Start::WithLate(_));
-        commands.push(with_start(follow, &start));
+        commands.push(with_start(self.with_filter(follow), &start));
         // Send `listen` last, since a publisher on this node may be waiting for a listener. With `live` off,
         // the node does not leave out its history events.
         commands.push(Object::command("listen").flag("live", false));
@@ -233,6 +241,17 @@ impl Subscriber {
         }
     }
 
+    /// Lets the node filter the messages. An older node ignores that, so [`Self::on_event`] filters them too.
+    ///
+    /// With a cursor file, the client gets all messages. The file then has the position of each one, so a
+    /// later run is not told of a gap when messages of other subjects have expired.
+    fn with_filter(&self, follow: Object) -> Object {
+        match &self.pattern {
+            Some(pattern) if self.file.is_none() => follow.show("filter", pattern).flag("resume", false),
+            _ => follow,
+        }
+    }
+
     fn wants_more(&self) -> bool {
         self.count.is_none_or(|count| self.printed < count)
     }
@@ -266,6 +285,10 @@ impl Subscriber {
             // payload.
             "message" | "said" | "data" | "large" if is_ours && is_selected && !is_printed() => {
                 self.print(value, line)?
+            }
+            "data" if is_ours && self.printed == 0 && std::mem::take(&mut self.may_suggest_pattern) => {
+                print_error(&one_line(&filter_hints::for_missing_pattern(&self.room, value.text("subject"))));
+                true
             }
             // A *gap* reports messages that are missing and could not be fetched. With `--late`, they are
             // still printed if they arrive later.
