@@ -54,7 +54,7 @@ class Unnameable(Exception):
 
 
 def document(checkout: Path) -> Json:
-    """Runs rustdoc with the default features, for hidden items too. The items of `crates/` are added to the library's."""
+    """Runs rustdoc with the default features, for hidden items too. Adds the items of `crates/`."""
     cargo = os.environ.get("CARGO", "cargo")
     packages = ["warren", *(f"warren-{folder.name}" for folder in sorted(checkout.glob("crates/*")))]
     environment = {
@@ -73,7 +73,7 @@ def document(checkout: Path) -> Json:
 
 
 def merged(documents: list[Json]) -> Json:
-    """One document with the root of the first. Each numbers its items from 0, and refers to the others' by their paths."""
+    """One document with the root of the first. Each numbers its items from 0, and refers to others by their paths."""
     defined = {
         (*entry["path"], entry["kind"]): at * IDS_PER_CRATE + int(number)
         for at, one in enumerate(documents)

@@ -20,8 +20,8 @@ DAY = 24 * 3600
 EAGER = 600
 # Twice the aim for a day of waiting. The luck of lookups does not explain that, but polls that never slow down do.
 WAITING_CEILING_MB = 40
-# What crates/net/src/discovery/limits.rs allows a node to send to a network that never answered: seven dials, each of five
-# datagrams and four packets of TCP.
+# What crates/net/src/discovery/limits.rs allows a node to send to a network that never answered: seven dials, each of
+# five datagrams and four packets of TCP.
 HEARSAY_PACKETS, HEARSAY_BYTES = 7 * 9, 7 * (5 * 1228 + 4 * 60)
 
 
