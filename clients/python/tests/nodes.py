@@ -35,10 +35,11 @@ def eventually(condition):
 class Node:
     """A node in a temporary home. It keeps its identity, rooms and port over a restart."""
 
-    def __init__(self, test, nick, *options, history=True):
+    def __init__(self, test, nick, *options, history=True, memory_limit=None):
         directory = tempfile.TemporaryDirectory(prefix="warren-")
         test.addCleanup(directory.cleanup)
         self.test = test
+        self.command = ["prlimit", f"--data={memory_limit}", WARREN] if memory_limit else [WARREN]
         self.home = Path(directory.name)
         self.control = self.home / "warren/control"
         self.environment = {"PATH": os.environ["PATH"], "HOME": str(self.home), "XDG_RUNTIME_DIR": str(self.home)}
@@ -52,7 +53,8 @@ class Node:
     def start(self):
         # TCP only also turns STUN off.
         offline = ["--listen", self.address, "--tcp-only", "--no-mdns", "--no-portmap", "--dht", "off"]
-        self.process = self.spawn("run", "--no-stdin", *offline, *self.options, stdout=subprocess.DEVNULL)
+        program, *arguments = [*self.command, "run", "--no-stdin", *offline, *self.options]
+        self.process = self.spawn(*arguments, program=program, stdout=subprocess.DEVNULL)
         me = eventually(self._identity)
         self.peer_id = me["peerId"]
         self.address = me["listening"][0]

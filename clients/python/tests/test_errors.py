@@ -8,6 +8,7 @@ from unittest import mock
 from nodes import Node
 
 import warren
+from warren._core import protocol
 
 
 def setUpModule():
@@ -56,6 +57,11 @@ class Errors(unittest.TestCase):
         self.assertRaisesRegex(warren.RefusedError, "private", client.subscribe, "den/#")
 
     def test_a_client_past_the_limit_is_refused(self):
-        with self.assertRaises(warren.TooManyClientsError):
-            for _ in range(10_000):
-                self.node.connect()
+        client = Node(self, "router", "--room", "den", history=False, memory_limit=24 << 20).connect()
+        for number in range(8):
+            client.subscribe(f"den/{number}")
+        self.assertRaisesRegex(warren.TooManyClientsError, "memory budget", client.subscribe, "den/ninth")
+
+    def test_a_gap_may_have_no_sender(self):
+        gap = protocol.gap_from({"event": "gap", "room": "den", "count": 3, "unordered": True})
+        self.assertEqual(str(gap), "missed 3 message(s) of unknown senders in 'den'")

@@ -39,19 +39,19 @@ class Gap:
 
     Attributes:
         room: The room.
-        sender: The peer ID of the node that published the messages.
+        sender: The peer ID of the node that published the messages, or `None` if that is no longer known.
         count: The number of messages, or `None` if it is unknown, as after a crash of the sender.
         reason: Why the payload could not be fetched, if the gap stands for a large message.
     """
 
     room: str
-    sender: str
+    sender: str | None
     count: int | None
     reason: str | None = None
 
     def __str__(self) -> str:
         count = "an unknown number of" if self.count is None else self.count
-        text = f"missed {count} message(s) of {self.sender} in '{self.room}'"
+        text = f"missed {count} message(s) of {self.sender or 'unknown senders'} in '{self.room}'"
         return f"{text} ({self.reason})" if self.reason else text
 
 

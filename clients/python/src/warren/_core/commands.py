@@ -100,6 +100,10 @@ class Commands:
                 # An answer may be outstanding, and the next operation must not take it for its own.
                 self._link.disconnect()
                 raise
+            finally:
+                # Without a visit, the connection would only take up a slot and collect the messages of all rooms.
+                if not self._visits:
+                    self._link.disconnect()
 
 
 async def _send_all_but_last_part(connection: Connection, fields: Json, data: bytes) -> Json:

@@ -29,7 +29,7 @@ class Node:
         """Return the command that keeps the node in a room for as long as the connection lasts."""
         # A restarted node may have forgotten a private room. It must not enter the public room of that name instead.
         private_only = self._private_only or room in self._private_rooms
-        return {"cmd": "visit", "room": room, "sendOnly": not receives, "privateOnly": private_only}
+        return {"cmd": "visit", "room": room, "sendOnly": not receives, "noMessages": True, "privateOnly": private_only}
 
     def note_privacy(self, room: str, answer: Json) -> None:
         """Remember the room as private if the answer says so."""

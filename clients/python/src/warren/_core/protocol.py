@@ -79,7 +79,7 @@ def message_from(event: Json, data: bytes) -> Message:
 
 
 def gap_from(event: Json) -> Gap:
-    return Gap(event["room"], event["peerId"], None if event.get("unknown") else event["count"])
+    return Gap(event["room"], event.get("peerId"), None if event.get("unknown") else event["count"])
 
 
 def member_from(entry: Json) -> Member:
