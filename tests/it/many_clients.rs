@@ -54,7 +54,10 @@ fn publish(client: &mut Client, messages: &[(String, String)]) {
 
 /// Connects a client that gets no messages, so that it only has to read its answers.
 fn publisher(path: &str) -> Client {
-    follow(path, r#""filter":"nothing","resume":false"#).0
+    let mut client = Client::new(path);
+    client.write("{\"cmd\":\"visit\",\"room\":\"den\",\"noMessages\":true,\"id\":1}\n");
+    assert_eq!(client.answer("1").text("event"), "ok");
+    client
 }
 
 fn next_data(client: &mut Client) -> Json {
@@ -169,6 +172,10 @@ fn a_filter_applies_to_retained_values_and_keeps_out_chat_and_other_rooms() {
     node.done("send", &[("room", "den"), ("subject", "cellar/temp"), ("text", "live")]);
     assert_eq!(next_data(&mut subscriber).text("text"), "live");
 
+    writer.write("{\"cmd\":\"whoami\",\"id\":3}\n");
+    let next = writer.until(|line| line.has("text") || line.has("id"));
+    assert_eq!(next.text("cmd"), "whoami", "`noMessages` keeps all messages out");
+
     let refused = node.ask("follow", &[("room", "den"), ("filter", "a/#/b")]);
     assert!(refused.text("error") == "bad_value" && refused.text("message").contains("a/#/b"));
 }
@@ -228,6 +235,7 @@ fn sub_suggests_the_filter_that_was_meant() {
     let starred = Program::start("starred", &dir, &["sub", "--control", &path, "den/*/temp"]);
     starred.until_logged("did you mean 'den/+/temp'?");
 
+    let _listener = follow(&path, r#""filter":"nothing""#);
     let mut chat = Program::start("chat", &dir, &["sub", "--control", &path, "den"]);
     let mut publisher = publisher(&path);
     until("the hint", || {

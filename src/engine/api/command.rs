@@ -121,6 +121,8 @@ pub(crate) enum Command {
         inviter: Option<PeerId>,
         /// Whether the client only sends, and reads nothing in the room.
         sends_only: bool,
+        /// Whether the client wants no messages from now on, except those of the rooms that it follows.
+        mutes_messages: bool,
         /// Whether to fail unless the room is private.
         is_private_only: bool,
         /// The subject under which the client will publish. A hub reports whether any leaf would receive it.

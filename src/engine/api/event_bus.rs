@@ -359,6 +359,11 @@ impl EventBus {
         self.update_queues(client, &|queue| queue.room = Some(room.clone()));
     }
 
+    /// Stops sending a client the messages of the rooms that it does not follow.
+    pub(crate) fn mute_unfollowed_rooms(&self, client: u32) {
+        self.update_queues(client, &|queue| queue.mutes_unfollowed_rooms = true);
+    }
+
     /// Whether a client other than `client` shows the messages of a room to its user.
     ///
     /// If `is_visited`, the node is in the room only for visiting clients, so its other clients do not count.

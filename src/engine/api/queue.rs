@@ -88,7 +88,9 @@ pub(crate) struct Queue {
     pub(super) filter: Option<fn(&Event) -> bool>,
     /// Whether the reader follows a room with a subject filter. It then gets no messages of other rooms.
     pub(super) has_subject_filter: bool,
-    /// The positions of the messages that such filters have rejected.
+    /// Whether the reader has asked to get no messages of the rooms that it does not follow.
+    pub(super) mutes_unfollowed_rooms: bool,
+    /// The positions of the messages that its subject filters have rejected.
     pub(super) progress: Progress,
     pub(super) events: VecDeque<Arc<Event>>,
     /// Sum of [`size`] over `events`.
@@ -115,7 +117,8 @@ impl Queue {
             return false;
         }
         // These readers get messages only from the rooms that they follow.
-        if self.filter.is_some() || self.has_subject_filter || self.is_broker() {
+        if self.filter.is_some() || self.has_subject_filter || self.mutes_unfollowed_rooms || self.is_broker()
+        {
             return false;
         }
         match post.origin {

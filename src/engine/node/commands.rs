@@ -196,12 +196,15 @@ impl Node {
             {
                 Err(Refusal::NoPublicRooms(room))
             }
-            Command::Visit { room, inviter, sends_only, subject, .. } => {
+            Command::Visit { room, inviter, sends_only, mutes_messages, subject, .. } => {
                 if let Some(inviter) = inviter {
                     // The invitation says that the inviter can be found in BitTorrent's mainline DHT.
                     self.on_mainline_inviter(&room, inviter);
                 }
                 self.api.event_bus.visit(client, &room);
+                if mutes_messages {
+                    self.api.event_bus.mute_unfollowed_rooms(client);
+                }
                 self.in_rooms(|rooms, cx| rooms.visit_room(room.clone(), client, sends_only, cx)).map(|()| {
                     Answer::Visiting {
                         queue: self.rooms.check_queue(&room).map(|()| self.large_values.storage()),

@@ -152,7 +152,8 @@ pub(super) static TABLE: &[Row] = &[
         let sends_only = f.is_true("sendOnly");
         let is_private_only = f.is_true("privateOnly");
         let subject = if LEAVES.is_built { f.parsed("subject").ok() } else { None };
-        Ok(Command::Visit { room: f.parsed("room")?, inviter, sends_only, is_private_only, subject })
+        let mutes_messages = f.is_true("noMessages");
+        Ok(Command::Visit { room: f.parsed("room")?, inviter, sends_only, mutes_messages, is_private_only, subject })
     }),
     SEND,
     variant_of("send", |f| Ok(Command::Send { room: f.room()?, content: Content::Action(f.text("text")?.into()) }))

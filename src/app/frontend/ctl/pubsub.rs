@@ -94,7 +94,7 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
         opened => opened?,
     };
     client.enable_room_warnings(&room);
-    let entered = client.ask(&visit.flag("sendOnly", true).maybe("subject", subject.as_ref()))?.value;
+    let entered = client.ask(&for_publisher(visit).maybe("subject", subject.as_ref()))?.value;
     if entered.has("warning") {
         print_error(&one_line(entered.text("warning")));
     }
@@ -147,6 +147,11 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
         )),
         result => result,
     }
+}
+
+/// Marks a `visit` command as that of a client which reads nothing.
+fn for_publisher(visit: Object) -> Object {
+    visit.flag("sendOnly", true).flag("noMessages", true)
 }
 
 /// Stops the temporary node, which says goodbye to its peers. It may have stopped already.
