@@ -187,3 +187,10 @@ proptest! {
         }
     }
 }
+
+/// `.cargo/config.toml` sets the seed for all crates of the workspace.
+#[test]
+fn property_tests_have_a_fixed_seed() {
+    let seed = ProptestConfig::default().rng_seed;
+    assert!(matches!(seed, proptest::test_runner::RngSeed::Fixed(_)), "PROPTEST_RNG_SEED is not set");
+}
