@@ -15,6 +15,7 @@ mod targets;
 
 use std::{
     net::{IpAddr, SocketAddr},
+    sync::Arc,
     task::Poll,
     time::Instant,
 };
@@ -25,7 +26,7 @@ use futures::{
 };
 use libp2p::swarm::ConnectionId;
 use smol::future::{or, race};
-use warren_base::{delay::Delay, logs, random};
+use warren_base::{delay::Delay, logs, mutex::Mutex, random};
 
 pub use self::named::NamedServers;
 use self::{
@@ -133,15 +134,20 @@ pub struct Handle {
     pub named: NamedServers,
     /// The hosts with a connected peer, shared with the server if there is one.
     connected: Option<ConnectedHosts>,
+    new_servers: NewServers,
 }
+
+/// The latest arguments of [`Handle::set_servers`], until the driver applies them. They bypass the command
+/// queue, which drops commands when it is full.
+type NewServers = Arc<Mutex<Option<(Vec<ServerName>, usize)>>>;
 
 #[derive(Debug)]
 enum DriverCommand {
     AddressesChanged,
     /// See [`Handle::request_fresh`].
     Fresh,
-    /// See [`Handle::set_servers`].
-    Servers(Vec<ServerName>, usize),
+    /// Wakes the driver for [`NewServers`]. Any other command does that, too.
+    Servers,
     Counters(async_channel::Sender<Box<Counters>>),
 }
 
@@ -169,7 +175,8 @@ impl Handle {
 
     /// Replaces the list of servers. The first `named` ones are those that the user configured.
     pub fn set_servers(&self, servers: Vec<ServerName>, named: usize) {
-        self.send(DriverCommand::Servers(servers, named));
+        *self.new_servers.lock() = Some((servers, named));
+        self.send(DriverCommand::Servers);
     }
 
     /// Fetches the counters. Resolves to `None` if the driver has stopped.
@@ -209,6 +216,7 @@ pub fn new(datagrams: Datagrams, config: Config) -> Result<(impl Future<Output =
         datagrams,
         alternates: Vec::new(),
         commands,
+        new_servers: NewServers::default(),
         event_sender,
         named: NamedServers::default(),
         config,
@@ -218,7 +226,8 @@ pub fn new(datagrams: Datagrams, config: Config) -> Result<(impl Future<Output =
     let alternates = driver.alternates.iter().map(SideSocket::local).collect();
     let named = driver.named.clone();
     let connected = driver.server.as_ref().map(Server::connected);
-    Ok((driver.run(), Handle { commands: command_sender, events, alternates, named, connected }))
+    let new_servers = driver.new_servers.clone();
+    Ok((driver.run(), Handle { commands: command_sender, events, alternates, named, connected, new_servers }))
 }
 
 struct StunDriver {
@@ -239,6 +248,7 @@ struct StunDriver {
     /// The server's sockets other than those of QUIC.
     alternates: Vec<SideSocket>,
     commands: async_channel::Receiver<DriverCommand>,
+    new_servers: NewServers,
     event_sender: async_channel::Sender<Event>,
     named: NamedServers,
     config: Config,
@@ -315,17 +325,19 @@ impl StunDriver {
     }
 
     fn on_command(&mut self, command: DriverCommand, now: Instant) {
+        let new_servers = self.new_servers.lock().take();
+        if let Some((servers, named)) = new_servers {
+            self.config.servers = servers;
+            self.config.named = named;
+            self.set_named(now);
+            self.schedule.on_change(now);
+        }
         match command {
             DriverCommand::AddressesChanged => {
                 self.set_sockets();
                 self.schedule.on_change(now);
             }
-            DriverCommand::Servers(servers, named) => {
-                self.config.servers = servers;
-                self.config.named = named;
-                self.set_named(now);
-                self.schedule.on_change(now);
-            }
+            DriverCommand::Servers => {}
             DriverCommand::Fresh => {
                 self.schedule.request_fresh(now);
                 for findings in &mut self.findings {
@@ -493,5 +505,29 @@ impl StunDriver {
     fn report(&mut self) -> bool {
         let StunDriver { findings, event_sender, .. } = self;
         findings.iter_mut().all(|findings| findings.report(event_sender))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use libp2p::identity::Keypair;
+
+    use super::*;
+    use crate::transport::quic::{DatagramKind, Transport};
+
+    #[test]
+    fn new_servers_are_applied_although_the_command_queue_is_full() {
+        // The transport has no socket, so the driver neither resolves names nor sends requests.
+        let (transport, _quic) = Transport::new(&Keypair::generate_ed25519()).expect("a transport");
+        let datagrams = transport.datagrams(DatagramKind::Stun);
+        let (driver, handle) = new(datagrams, Config::default()).expect("a driver");
+        for _ in 0..limits::STUN_COMMANDS {
+            handle.request_fresh();
+        }
+        handle.set_servers(vec!["127.0.0.1:1".parse().expect("a name")], 1);
+        // The counters arrive after the driver has handled all earlier commands.
+        let counters = smol::block_on(or(handle.counters(), driver.map(|()| None)));
+        assert!(counters.is_some());
+        assert_eq!(handle.named.report(Instant::now()).len(), 1);
     }
 }
