@@ -265,7 +265,8 @@ pub const PORTMAP_LEASE_MAX: Duration = Duration::from_secs(24 * 3600);
 /// twice a second.
 ///
 /// RFC 6887, section 11.2.1, requires 4 s between two requests for a renewal. This limit applies only to the
-/// first request; retransmissions follow [`PORTMAP_QUICK`].
+/// first request; retransmissions follow [`PORTMAP_QUICK`]. That departs from the RFC, but a renewal also
+/// restores a mapping that the gateway has lost, and the port stays closed until a request gets through.
 pub const PORTMAP_RENEWAL_MIN: Duration = Duration::from_secs(2);
 
 /// Maximum time until a UPnP mapping is renewed.

@@ -160,6 +160,9 @@ impl Row {
     }
 
     /// Returns the command's grammar, or `None` if shells lack the command.
+    ///
+    /// A row with a `missing_feature` keeps its grammar, so that [`Self::check_built`] reports the command as
+    /// refused instead of the parser reporting a usage error.
     pub(super) fn grammar(&self, parser: Parser) -> Option<Grammar> {
         let grammar = cli::subcommand(self.shell_name).in_group(self.group).needs(CONTROL);
         let grammar = grammar.described(self.about, self.arguments, parser);

@@ -69,7 +69,7 @@ const MAINLINE_EARLY_REFRESH: Duration = Duration::from_secs(30);
 const MAINLINE_LOST_HOLDERS: u8 = 2;
 
 /// The base of [`FAR_BACKOFF`]. It is doubled for each consecutive lookup that did not reach its slot, up to
-/// [`MAINLINE_REFRESH`].
+/// [`MAINLINE_REFRESH`]. The first such lookup counts, too, so the shortest delay is 2 s.
 const MAINLINE_FAR_RETRY: Duration = Duration::from_secs(1);
 
 /// Maximum duration of a stage, such as a lookup or the puts after it. The stage then finishes with the

@@ -488,8 +488,8 @@ impl Attempt {
                 error_code::PORT_CONFLICT | error_code::OTHER_MECHANISM_CONFLICT | error_code::NOT_AUTHORIZED,
             ) => self.choose_other_port(),
             CallError::Http(http::Error::Timeout) => return false,
-            // Any other error may have one of the causes above, so try without a lease, and then another
-            // port.
+            // Not every gateway reports the causes above with their own codes. So after any other error, try
+            // without a lease, and then another port.
             _ if !is_permanent => self.mapping.lease = 0,
             _ if !self.has_tried_other_port => self.choose_other_port(),
             _ => return false,
