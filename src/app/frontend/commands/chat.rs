@@ -8,18 +8,15 @@ use super::{
     table::offered,
     usage::{first_word, operands, usage},
 };
-use crate::{
-    app::{
-        cli::Times,
-        frontend::json::{BadLine, Object, quote},
-    },
-    base::features,
+use crate::app::{
+    cli::Times,
+    frontend::json::{BadLine, Object, quote},
 };
 
 /// Parses the text after the slash. `room` is the chat's current room.
 pub(in crate::app::frontend) fn parse(line: &str, room: Option<&str>) -> Result<UserCommand, BadLine> {
     let bad = |why| BadLine::new("bad_command", why);
-    let (word, mut rest) = first_word(line);
+    let (word, rest) = first_word(line);
     let row = TABLE.iter().find(|row| !word.is_empty() && row.chat_names.split(' ').any(|name| name == word));
     let takes_text = |row: &Row| operands(row).any(|operand| operand.times == Times::Many);
     if line.contains('\n') && !row.is_some_and(takes_text) {
@@ -34,15 +31,10 @@ pub(in crate::app::frontend) fn parse(line: &str, room: Option<&str>) -> Result<
         )));
     };
     row.check_built()?;
-    let mut command_json = Object::command(row.name);
+    let (mut command_json, other_words) = take_options(row, Object::command(row.name), rest)?;
     let mut room = room;
     let mut operands = operands(row).peekable();
-    let other_words;
-    if features::PRIVATE.is_built {
-        (command_json, other_words) = take_options(row, command_json, rest)?;
-        rest = &other_words;
-    }
-    rest = rest.trim();
+    let mut rest = other_words.trim();
     while let Some(operand) = operands.next() {
         // The last operand gets the rest of the line. If that is a free text (`Times::Many`), its leading
         // white space is not trimmed here.

@@ -79,6 +79,14 @@ fn a_chat_means_its_current_room_unless_it_names_another() {
 }
 
 #[test]
+fn history_accepts_its_options_in_every_build() {
+    let command = typed("history --count 7 attic").expect("valid");
+    assert!(
+        matches!(command, Command::History { room: Some(room), limit: 7, .. } if room.as_str() == "attic")
+    );
+}
+
+#[test]
 #[cfg(all(feature = "mail", feature = "transfers"))]
 fn the_last_operand_is_the_rest_of_the_line() {
     let command = typed("msg bob  two \"words\"\nand a line").expect("valid");
