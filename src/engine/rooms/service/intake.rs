@@ -285,8 +285,7 @@ impl Intake {
                 Err(_) => (&mut stats.malformed, Validation::Unknown),
             },
             Err(OpenError::Oversized(_)) => (&mut stats.oversized, Validation::Unknown),
-            Err(OpenError::WeakKey) => (&mut stats.forged, Validation::Unknown),
-            Err(_) => (&mut stats.forged, Validation::Invalid),
+            Err(error) => (&mut stats.forged, judge_unverified_plain(&error, raw)),
         };
         *counter = counter.wrapping_add(1);
         Err(validation)
@@ -296,6 +295,14 @@ impl Intake {
     pub(super) fn has_seen(&self, author: &PeerId, time: Timestamp) -> bool {
         self.replay.has(author, time)
     }
+}
+
+/// Decides whether a plain message without a verified author counts against the peer that forwarded it.
+fn judge_unverified_plain(error: &OpenError, raw: &RawMessage<'_>) -> Validation {
+    // Other implementations sign an empty data field. `RawMessage` cannot tell that from a missing field, and
+    // encodes neither, so such a signature fails here although it is valid.
+    let may_be_valid = raw.data.is_empty();
+    if may_be_valid || *error == OpenError::WeakKey { Validation::Unknown } else { Validation::Invalid }
 }
 
 /// Gives a new envelope to [`accept_live`], unless its author sends more than `--author-rate` allows.
@@ -400,4 +407,30 @@ fn reject(error: &OpenError, stats: &mut Stats) -> Validation {
     *counter = counter.wrapping_add(1);
     logs::debug!("a message is not shown: {error}");
     validation
+}
+
+#[cfg(test)]
+mod tests {
+    use libp2p::identity::Keypair;
+
+    use super::*;
+
+    #[test]
+    fn an_empty_message_of_another_implementation_costs_its_forwarder_nothing() {
+        let key = Keypair::generate_ed25519();
+        let from = key.public().to_peer_id().to_bytes();
+        let mut signed = b"libp2p-pubsub:".to_vec();
+        RawMessage { from: &from, ..RawMessage::default() }.encode(&mut signed);
+        // Field 2 with a length of 0, as rust-libp2p encodes empty data.
+        signed.extend([0x12, 0]);
+        let rest = RawMessage { seqno: &[1; 8], topic: b"den", ..RawMessage::default() };
+        rest.encode(&mut signed);
+        let signature = key.sign(&signed).expect("a signature");
+        let judge = |data: &[u8]| {
+            let raw = RawMessage { from: &from, data, signature: &signature, ..rest };
+            judge_unverified_plain(&plain::verify(&raw).expect_err("not verified"), &raw)
+        };
+        assert!(matches!(judge(b""), Validation::Unknown));
+        assert!(matches!(judge(b"forged"), Validation::Invalid));
+    }
 }
