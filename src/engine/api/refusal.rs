@@ -101,8 +101,9 @@ pub(crate) enum Refusal {
     #[error("'{0}' is not a private room")]
     NotPrivate(Room),
     #[error(
-        "'{0}' is not a private room of this node, and --no-public-rooms is set; check the name and the state directory, \
-         give the room's invitation, or create it with 'warren invite --private'"
+        "'{0}' is not a private room of this node, and --no-public-rooms is set or the command has privateOnly; \
+         check the name and the state directory, give the room's invitation, or create it with \
+         'warren invite --private'"
     )]
     NoPublicRooms(Room),
     /// The node cannot read this private room at present.
