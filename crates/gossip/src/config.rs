@@ -70,6 +70,17 @@ pub(crate) struct Bounds {
     pub(crate) answer_bytes: usize,
     /// Limit of one peer's whole queue. Replaces [`limits::QUEUE_BYTES`].
     pub(crate) queue_bytes: usize,
+    /// The part of `queue_bytes` that is reserved for each origin of messages.
+    share_bytes: usize,
+}
+
+impl Bounds {
+    /// Returns these limits for meshes of at most `high` peers.
+    pub(crate) fn with_mesh_high(self, high: usize) -> Self {
+        // `queue_bytes` has `high + 2` shares: one for each peer of a full mesh, one for this node's own
+        // messages, and one for answers.
+        Bounds { queue_bytes: ((high + 2) * self.share_bytes).max(limits::QUEUE_BYTES), ..self }
+    }
 }
 
 impl Default for Config {
@@ -162,17 +173,17 @@ impl Config {
         let peer_topics = self.max_topics.max(limits::TOPICS);
         let large_bytes = LARGE_MESSAGES * self.max_rpc_bytes;
         let [_, _, high] = self.mesh_sizes;
-        // `queue_bytes` has `high + 2` shares: one for each peer of a full mesh, one for this node's own
-        // messages, and one for answers.
-        Bounds {
+        let bounds = Bounds {
             peer_topics,
             other_topics: self.max_topics.max(limits::PEER_IDS),
             rpc_bytes: self.max_rpc_bytes,
             // A new connection gets a subscription and a GRAFT for each topic at once.
             control_bytes: peer_topics * (limits::CONTROL_BYTES / limits::TOPICS),
             answer_bytes: large_bytes.max(limits::ANSWER_BYTES),
-            queue_bytes: ((high + 2) * large_bytes.max(limits::FORWARD_BYTES)).max(limits::QUEUE_BYTES),
-        }
+            queue_bytes: limits::QUEUE_BYTES,
+            share_bytes: large_bytes.max(limits::FORWARD_BYTES),
+        };
+        bounds.with_mesh_high(high)
     }
 }
 

@@ -278,7 +278,8 @@ impl Router {
     /// Sets D, D_low and D_high, in this order. Unlike [`Config::mesh_sizes`], it does not validate them.
     #[doc(hidden)]
     pub fn with_mesh_sizes(self, mesh_sizes: [usize; 3]) -> Self {
-        Router { mesh_sizes, ..self }
+        let [_, _, high] = mesh_sizes;
+        Router { mesh_sizes, bounds: self.bounds.with_mesh_high(high), ..self }
     }
 
     /// Sets whether messages have authors and signatures. See [`Config::signed`].

@@ -191,3 +191,16 @@ fn the_cache_fills_up_to_its_configured_size() {
         assert!((size - 2 * TEXT_BYTES..=size).contains(&cached), "{cached} of {size} bytes");
     }
 }
+
+#[test]
+fn a_queue_has_room_for_each_peer_of_a_mesh_that_is_enlarged_later() {
+    let now = Instant::now();
+    for config in [Config::default(), large_messages()] {
+        for degree in [2, 5, 9] {
+            let [target, low, high] = limits::mesh_sizes(degree);
+            let router = Router::from_config(&config, 0, now).with_mesh_sizes([target, low, high]);
+            let expected = config.clone().mesh_sizes(low, target, high).bounds().queue_bytes;
+            assert_eq!(router.bounds.queue_bytes, expected, "degree {degree}");
+        }
+    }
+}
