@@ -47,6 +47,8 @@ pub(super) struct Peer {
     pub(super) subscribed_since_connect: TopicSet,
     /// The peer's subscriptions before it restarted. It will probably repeat them soon.
     pub(super) subscribed_before_restart: TopicSet,
+    /// The topics that the peer has left by its restart, as far as that is not reported yet.
+    pub(super) unreported_departures: TopicSet,
     /// Hashes of the names of the peer's other topics, in case this node joins one of them.
     pub(super) other_topics: RecentIds,
     /// Hashes of the names of the topics in which the peer is a sender, whether this node has joined them or
@@ -194,6 +196,7 @@ impl Peer {
             knows_idontwant: false,
             subscribed: TopicSet::default(),
             subscribed_before_restart: TopicSet::default(),
+            unreported_departures: TopicSet::default(),
             subscribed_since_connect: TopicSet::default(),
             other_topics: RecentIds::default(),
             sender_topics: Vec::new(),
@@ -247,6 +250,7 @@ impl Peer {
     /// Frees what is useless without a connection. Subscriptions, meshes and the score stay, in case the peer
     /// returns.
     pub(super) fn disconnect(&mut self) {
+        self.unreported_departures = TopicSet::default();
         self.queue.clear();
         self.outbox.clear();
         self.known_messages = RecentIds::default();

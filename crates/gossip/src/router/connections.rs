@@ -4,7 +4,11 @@
 //! that connection or its stream fails, the router *greets* the peer again, which repeats all subscriptions
 //! and GRAFTs, and offers it the messages that may be lost.
 
-use std::{net::IpAddr, time::Instant};
+use std::{
+    collections::VecDeque,
+    net::IpAddr,
+    time::{Duration, Instant},
+};
 
 use libp2p::{PeerId, swarm::ConnectionId};
 use warren_base::prefix::Prefix;
@@ -17,6 +21,10 @@ use crate::{
     seen::RecentIds,
     topics::{TopicId, TopicSet},
 };
+
+/// How long after connecting a restarted peer may take to send its subscriptions, before it is reported to have
+/// left its topics. That is several round trips of any ordinary link.
+const SUBSCRIPTION_DELAY: Duration = Duration::from_secs(1);
 
 impl Router {
     /// Handles a new connection. `is_outbound` is true if this node has dialled it.
@@ -150,15 +158,22 @@ impl Router {
         match peer.process_hash.replace(process_hash) {
             // The peer has restarted. Only the subscriptions that the new process has sent remain valid.
             Some(previous_hash) if previous_hash != process_hash => {
+                let connected_at = peer.connected_at;
                 for topic in
                     peer.subscribed.iter().filter(|topic| !peer.subscribed_since_connect.contains(*topic))
                 {
-                    self.actions.push_back(Action::Report(Event::Unsubscribed { peer: *id, topic }));
+                    peer.unreported_departures.insert(topic);
                 }
                 peer.subscribed_before_restart =
                     std::mem::replace(&mut peer.subscribed, peer.subscribed_since_connect.clone());
                 peer.mesh.intersect(&peer.subscribed_since_connect);
-                peer.first_connected_at = peer.connected_at;
+                peer.first_connected_at = connected_at;
+                // The new process's subscriptions come on another stream, and may be a moment behind.
+                if peer.subscribed_since_connect.is_empty() {
+                    self.schedule_heartbeat(connected_at);
+                } else {
+                    report_departures(id, peer, &mut self.actions);
+                }
                 self.replace_parents();
             }
             // The same process has reconnected, and may have lost messages with its old connection.
@@ -169,6 +184,19 @@ impl Router {
             _ => {}
         }
         self.needs_io_check = true;
+    }
+
+    /// Reports the topics that restarted peers have not subscribed to again in time. Returns whether some peer
+    /// still has time.
+    pub(super) fn report_overdue_departures(&mut self, now: Instant) -> bool {
+        let mut is_waiting = false;
+        for (id, peer) in self.peers.iter_mut() {
+            if now >= peer.connected_at + SUBSCRIPTION_DELAY {
+                report_departures(id, peer, &mut self.actions);
+            }
+            is_waiting |= !peer.unreported_departures.is_empty();
+        }
+        is_waiting
     }
 
     /// Whether a peer was still subscribed to a topic when it restarted. [`Event::Unsubscribed`] then means
@@ -278,5 +306,12 @@ impl Peer {
                 self.reoffer_since.map_or(active.at_risk_since, |since| since.min(active.at_risk_since));
             self.reset_sending(Some(since));
         }
+    }
+}
+
+/// Reports that a restarted peer has left the topics that it has not subscribed to again.
+fn report_departures(id: &PeerId, peer: &mut Peer, actions: &mut VecDeque<Action>) {
+    for topic in std::mem::take(&mut peer.unreported_departures).iter() {
+        actions.push_back(Action::Report(Event::Unsubscribed { peer: *id, topic }));
     }
 }

@@ -227,6 +227,7 @@ impl Router {
             return;
         }
         peer.subscribed_since_connect.insert(topic);
+        peer.unreported_departures.remove(topic);
         if !peer.subscribed.insert(topic) {
             return;
         }
@@ -493,6 +494,7 @@ impl Peer {
         self.leave_mesh(topic);
         self.subscribed_since_connect.remove(topic);
         self.subscribed_before_restart.remove(topic);
+        self.unreported_departures.remove(topic);
         self.subscribed.remove(topic)
     }
 

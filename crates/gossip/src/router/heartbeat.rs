@@ -121,10 +121,15 @@ impl Router {
     /// Runs a heartbeat. Returns whether another one is needed.
     fn on_heartbeat(&mut self, now: Instant) -> bool {
         let mut has_more_work = !std::mem::take(&mut self.requested_keys).is_empty();
+        has_more_work |= self.report_overdue_departures(now);
         for peer in self.peers.values_mut() {
+            // A busy node reads no answers, so the peer's time to answer starts again.
+            if self.is_busy && peer.unanswered_since.is_some() {
+                peer.unanswered_since = Some(now);
+            }
             // Leaving a request unanswered is a violation. But while `is_congesting`, this node does not read
             // the peer, because its messages wait for a slower peer, so its answer may be waiting in the
-            // stream. A pause for another reason is no excuse.
+            // stream. A pause for sending useless bytes is no excuse.
             if peer.unanswered_since.is_some_and(|requested_at| now >= requested_at + limits::PROMISE) {
                 peer.unanswered_since = None;
                 if !peer.is_congesting {

@@ -280,3 +280,24 @@ fn a_chat_causes_no_receipts() {
         assert!(network.nodes[1].router.next_heartbeat.is_none());
     }
 }
+
+#[test]
+fn a_peer_is_not_blamed_for_an_answer_that_a_busy_node_does_not_read() {
+    for is_busy in [false, true] {
+        let mut network = Network::full(2, &["den"]);
+        let peer = id_of(1);
+        // More requests than the violations that are free. No answer to any of them is read.
+        for _ in 0..30 {
+            let router = &mut network.nodes[0].router;
+            router.peers.get_mut(&peer).expect("connected").unanswered_since = Some(network.now);
+            router.schedule_heartbeat(network.now);
+            router.set_busy(is_busy);
+            network.run(limits::PROMISE + limits::GOSSIP_HEARTBEAT / 4);
+            let router = &mut network.nodes[0].router;
+            router.set_busy(false);
+            network.run(limits::GOSSIP_HEARTBEAT);
+        }
+        let score = network.nodes[0].router.peers.get_mut(&peer).expect("connected").score.value(network.now);
+        assert_eq!(score == 0.0, is_busy, "score {score}");
+    }
+}
