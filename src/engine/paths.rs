@@ -219,6 +219,7 @@ impl Paths {
             let addrs = std::mem::take(addrs);
             self.dial(addrs, None, network);
         }
+        self.review_timeout(connections, network, now);
         self.replacing.poll(&connections.table, now);
     }
 

@@ -43,7 +43,13 @@ const SHUN_DURATION: Duration = Duration::from_secs(30 * 60);
 /// path is better than none.
 const SHUN_CHECK: Duration = Duration::from_secs(20);
 
+/// A peer that connects through a relay so soon after its QUIC connection has timed out was not gone, so the
+/// path may be at fault.
+const RETURN_AFTER_TIMEOUT: Duration = Duration::from_secs(10);
+
 pub(super) struct Replacing {
+    /// The latest report that a connection has timed out, and its time.
+    timed_out: Option<(PathReport, Instant)>,
     /// The running trial. There is only one at a time, or they would measure each other.
     trial: Option<Trial>,
     /// For how long each symptom is ignored after a trial that found no remedy.
@@ -84,6 +90,10 @@ impl Paths {
         network: &dyn Network,
         now: Instant,
     ) {
+        if report.has_timed_out {
+            self.replacing.timed_out = Some((report, now));
+            return;
+        }
         let PathReport { peer, ip, symptom, .. } = report;
         let table = &connections.table;
         let is_on_local_network = connections.book.networks().is_neighbour(ip);
@@ -112,6 +122,16 @@ impl Paths {
                 outbound: self.outbound.clone(),
             };
             self.tasks.spawn(trial::judge(probes).map(|verdict| Some(Event::Verdict(verdict))));
+        }
+    }
+
+    /// Starts a trial if the peer whose QUIC connection has just timed out is back through a relay.
+    pub(super) fn review_timeout(&mut self, connections: &Connections, network: &dyn Network, now: Instant) {
+        let timed_out = &mut self.replacing.timed_out;
+        timed_out.take_if(|(_, lost_at)| now > *lost_at + RETURN_AFTER_TIMEOUT);
+        if let Some((report, _)) = timed_out.take_if(|(report, _)| connections.table.is_relayed(&report.peer))
+        {
+            self.on_path_report(PathReport { has_timed_out: false, ..report }, connections, network, now);
         }
     }
 
@@ -149,7 +169,13 @@ impl Paths {
 
 impl Replacing {
     pub(super) fn new(handshakes: Handshakes, now: Instant) -> Self {
-        Replacing { trial: None, pauses: SymptomPauses::new(now), shuns: Vec::new(), handshakes }
+        Replacing {
+            timed_out: None,
+            trial: None,
+            pauses: SymptomPauses::new(now),
+            shuns: Vec::new(),
+            handshakes,
+        }
     }
 
     /// Carries out the verdict of the running trial. Returns the TCP address to dial if the witness loses its

@@ -136,7 +136,7 @@ impl ConnectionState {
             Some(Due::Lost) => {
                 // As after QUIC's own idle timeout, the peer is not notified.
                 self.silence.restraint = Some(Restraint::Nothing);
-                self.mark_lost(ConnectionError::TimedOut);
+                self.on_lost(ConnectionError::TimedOut);
                 self.close();
             }
             None => {}
