@@ -22,6 +22,10 @@ use crate::base::model::{
     post::{Origin, Post},
 };
 
+/// How far a cursor's start can seem to lie from the moment at which it was set. The start is the millisecond
+/// before, and each of the two clocks is rounded to milliseconds.
+const ROUNDING_MS: u64 = 3;
+
 /// A follower's cursor and the state of the log at the moment when it began or resumed.
 #[derive(Clone, Debug)]
 pub(crate) struct StartPoint {
@@ -150,7 +154,13 @@ impl StartPoint {
 
     /// Whether the reader was already following when a line that it wants was written.
     pub(super) fn was_following(&self, written: Dating) -> bool {
-        self.is_resumed || written.at >= self.beginning.steady
+        written.at >= self.beginning.steady || (self.is_resumed && !self.first_began_from_now())
+    }
+
+    /// Whether the reader first followed this start of this node, and wanted no earlier messages then.
+    fn first_began_from_now(&self) -> bool {
+        let distance_ms = self.steady_at(self.beginning.start).abs_diff(self.beginning.steady);
+        !self.is_from_other_log && self.beginning.log == self.present.mark.log && distance_ms <= ROUNDING_MS
     }
 
     /// Estimates when the reader last read, or wants to begin, by this node's clock. Returns `None` if one of
