@@ -34,6 +34,8 @@ fn a_command_whose_acknowledgement_was_lost_becomes_a_gap() {
 
             world.set_isolated(leaf.machine, true);
             world.cut_power(leaf.machine);
+            // The acknowledgement may be on the wire, and is lost only if the link is down when it arrives.
+            world.run_for(seconds(1));
             if hub_crashes {
                 world.cut_power(site.hub.machine);
                 site.hub.start(world);
