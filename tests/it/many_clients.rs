@@ -126,6 +126,7 @@ fn a_filtered_subscriber_resumes_without_a_gap_or_a_repeat() {
     let mut cursor = answer.text("cursor").to_owned();
     let mut random = fastrand::Rng::with_seed(7);
     for round in 0..20 {
+        publish(&mut at_ada, &[("other".to_owned(), "before bob".to_owned())]);
         // Bob's messages are all rejected, so only `position` events advance the cursor for him.
         for _ in 0..random.usize(1..4) {
             bob.done("send", &[("room", "den"), ("subject", "other"), ("text", "from bob")]);
@@ -138,23 +139,44 @@ fn a_filtered_subscriber_resumes_without_a_gap_or_a_repeat() {
         }
         publish(&mut at_ada, &messages);
 
-        // The client resumes after each message, as the manual describes.
+        // The client resumes after each message, and sometimes already after a `position` event.
         for (_, text) in messages.iter().filter(|(subject, _)| subject != "other") {
             let mut positions = BTreeMap::new();
-            loop {
+            let mut has_message = false;
+            while !has_message {
                 let line = subscriber.until(|line| line.has("position") || line.has("unordered"));
                 positions.insert(line.text("peerId").to_owned(), line.text("position").to_owned());
-                if line.text("event") != "position" {
+                has_message = line.text("event") != "position";
+                if has_message {
                     assert_eq!((line.text("event"), line.text("text")), ("data", text.as_str()));
-                    break;
+                } else if random.bool() {
+                    continue;
                 }
+                let words = Vec::from_iter(std::mem::take(&mut positions).into_values()).join(" ");
+                let answer;
+                (subscriber, answer) =
+                    follow(&path, &format!(r#""filter":"wanted/#","cursor":"{cursor} {words}""#));
+                cursor = answer.text("cursor").to_owned();
             }
-            let resumed = format!("{cursor} {}", Vec::from_iter(positions.into_values()).join(" "));
-            let answer;
-            (subscriber, answer) = follow(&path, &format!(r#""filter":"wanted/#","cursor":"{resumed}""#));
-            cursor = answer.text("cursor").to_owned();
         }
     }
+}
+
+#[test]
+fn the_last_positions_come_before_the_node_has_stopped() {
+    let (_node, path) = steered("node", &["--room", "den"]);
+    let (mut subscriber, _) = follow(&path, r#""filter":"wanted""#);
+    let mut publisher = publisher(&path);
+    // The first rejected message is reported at once, and the second is not.
+    for text in ["first", "second"] {
+        publish(&mut publisher, &[("other".to_owned(), text.to_owned())]);
+    }
+    publisher.write("{\"cmd\":\"quit\"}\n");
+    for expected in ["position", "position", "stopped"] {
+        let line = subscriber.until(|line| matches!(line.text("event"), "position" | "stopped"));
+        assert_eq!(line.text("event"), expected);
+    }
+    assert!(subscriber.line().is_none());
 }
 
 #[test]

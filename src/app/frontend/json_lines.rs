@@ -334,6 +334,8 @@ async fn write(
         }
         output.write_lines(&lines).await?;
         lines.clear();
+        // A batch or a long answer must not leave each of many clients with a large buffer.
+        lines.shrink_to(2 * FLUSH_BYTES);
     }
 }
 

@@ -32,6 +32,10 @@ use crate::{
     engine::limits,
 };
 
+/// Maximum number of readers that get a page of the history in one turn of the node's loop. Each decodes up to
+/// a few hundred messages, and hundreds of readers that resume together must not hold up the live ones.
+const REFILLS_PER_TURN: usize = 16;
+
 /// The sending side of the bus, and the list of its readers.
 #[derive(Clone, Default)]
 pub struct EventBus(Arc<Mutex<Readers>>);
@@ -70,6 +74,8 @@ pub(super) struct Reader {
     feeds: Vec<Feed>,
     /// Wakes the node when the reader is ready for more of the history.
     node_waker: Option<Waker>,
+    /// Whether the reader has had its turn in the current round of [`EventBus::catch_up`].
+    was_refilled_in_round: bool,
 }
 
 impl EventBus {
@@ -96,7 +102,7 @@ impl EventBus {
                     || queue.bytes + size(&event) > queue.max_bytes / 2);
             // A follower gets the gaps and the history of its room from its feed, together with the cursor.
             let is_for_reader = match *event {
-                Event::History(_) => !is_followed && !queue.is_broker(),
+                Event::History(_) => !is_followed && queue.wants_unfollowed_rooms(),
                 Event::Broker(..) => queue.is_broker(),
                 Event::Withdrawn(_) => queue.wants_only_chat || queue.filter.is_some(),
                 _ => !is_followed,
@@ -161,19 +167,36 @@ impl EventBus {
 
     /// Calls `refill` to refill the queue of each reader that is behind and has nearly emptied its queue. A
     /// feed is behind if it has a `bookmark`, the offset in the history at which it continues.
+    ///
+    /// If more than [`REFILLS_PER_TURN`] readers are ready, they take turns in rounds.
     pub(crate) fn catch_up(&self, refill: &mut dyn FnMut(&mut Feed, &mut Queue)) {
-        self.visit_demanding_readers(&mut |Reader { queue, feeds, .. }| {
-            if queue.needs_refill() {
-                for feed in feeds.iter_mut().filter(|feed| feed.bookmark.is_some()) {
-                    refill(feed, queue);
-                }
-                feeds.retain(|feed| feed.is_follower() || feed.bookmark.is_some());
-                // Rotate the feeds, so that no room always comes first.
-                if let Some(last) = feeds.pop() {
-                    feeds.insert(0, last);
-                }
+        let mut refills = 0;
+        self.visit_demanding_readers(&mut |reader| {
+            if !reader.queue.needs_refill() {
+                return;
             }
+            // A paused reader is never put off, since nothing would wake the node for it.
+            if reader.can_catch_up() {
+                if reader.was_refilled_in_round || refills == REFILLS_PER_TURN {
+                    return;
+                }
+                reader.was_refilled_in_round = true;
+                refills += 1;
+            }
+            let Reader { queue, feeds, .. } = reader;
+            for feed in feeds.iter_mut().filter(|feed| feed.bookmark.is_some()) {
+                refill(feed, queue);
+            }
+            feeds.retain(|feed| feed.is_follower() || feed.bookmark.is_some());
+            // Rotate the feeds, so that no room always comes first.
+            if let Some(last) = feeds.pop() {
+                feeds.insert(0, last);
+            }
+            reader.was_refilled_in_round &= reader.is_demanding();
         });
+        if refills < REFILLS_PER_TURN {
+            self.visit_demanding_readers(&mut |reader| reader.was_refilled_in_round = false);
+        }
     }
 
     /// Waits until [`Self::catch_up`] or [`Self::take_log_request`] has something to do.
@@ -181,11 +204,7 @@ impl EventBus {
         poll_fn(|cx| {
             let mut result = Poll::Pending;
             self.visit_demanding_readers(&mut |reader| {
-                let is_ready_to_read = |feed: &Feed| {
-                    let is_behind = feed.bookmark.is_some();
-                    is_behind && !feed.is_paused && !feed.is_waiting_for_page
-                };
-                let can_catch_up = reader.feeds.iter().any(is_ready_to_read);
+                let can_catch_up = reader.can_catch_up();
                 reader.node_waker = can_catch_up.then(|| cx.waker().clone());
                 if can_catch_up && reader.queue.needs_refill() {
                     result = Poll::Ready(());
@@ -304,11 +323,17 @@ impl EventBus {
         self.0.lock().own_names.clone()
     }
 
+    /// Sends [`Event::Stopped`] as the last event, and closes the event streams.
+    pub(crate) fn stop(&self) {
+        self.visit_readers(&mut |reader| reader.queue.report_progress());
+        self.emit(Event::Stopped);
+        self.close();
+    }
+
     /// Closes the event stream of every reader.
     pub fn close(&self) {
         self.0.lock().is_closed = true;
         self.visit_readers(&mut |Reader { queue, feeds, .. }| {
-            queue.report_progress();
             // A follower can resume from its cursor, so only other readers are notified of unread messages.
             for mut feed in feeds.drain(..).filter(|feed| !feed.is_follower()) {
                 feed.finish_catching_up(queue);
@@ -416,7 +441,12 @@ impl EventBus {
             skips_earlier: readers.skips_earlier,
             ..Queue::default()
         };
-        let reader = Arc::new(Mutex::new(Reader { queue, feeds: Vec::new(), node_waker: None }));
+        let reader = Arc::new(Mutex::new(Reader {
+            queue,
+            feeds: Vec::new(),
+            node_waker: None,
+            was_refilled_in_round: false,
+        }));
         readers.subscribers.push(reader.clone());
         EventReader(reader)
     }
@@ -476,6 +506,11 @@ impl Reader {
     /// reader.
     fn is_demanding(&self) -> bool {
         self.queue.is_broker() || self.feeds.iter().any(|feed| feed.bookmark.is_some())
+    }
+
+    /// Whether the reader is behind in a room, and neither is paused nor waits for the disk there.
+    fn can_catch_up(&self) -> bool {
+        self.feeds.iter().any(|feed| feed.bookmark.is_some() && !feed.is_paused && !feed.is_waiting_for_page)
     }
 
     fn pop(&mut self) -> Option<Item> {

@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 use super::{
     Event,
-    delivery::Delivery,
+    delivery::{Delivery, LineEvent},
     filter::{Coverage, SubjectFilter},
     queue::Queue,
     start_point::{LineInfo, StartPoint},
@@ -479,15 +479,15 @@ impl Feed {
         {
             return false;
         }
-        self.record_rejected(delivery, self.cursor.step_to(end, false), queue);
+        self.record_rejected(delivery, self.cursor.step_to(end, false), post.lines, queue);
         self.cursor.advance(end, delivery.now);
         true
     }
 
     /// Records the position after lines that the filter has rejected, if the reader needs it to resume.
-    fn record_rejected(&self, delivery: &Delivery<'_>, step: Step, queue: &mut Queue) {
+    fn record_rejected(&self, delivery: &Delivery<'_>, step: Step, lines: u32, queue: &mut Queue) {
         if self.filter().is_some_and(|filter| filter.is_resumable) {
-            queue.record_progress(&self.room, &delivery.post().author, step, delivery.now);
+            queue.record_progress(&self.room, &delivery.post().author, step, lines, delivery.now);
         }
     }
 
@@ -675,9 +675,9 @@ impl Feed {
         let step_to = |end: Position| self.cursor.step_to(end, is_late);
         let coverage = self.filter().map_or(Coverage::AllLines, |filter| delivery.coverage_by(filter));
         // If the first line of a batch is unread, all its lines are.
-        let stays_whole = queue.wants_batches && is_unread(last.end.before(post.lines - 1));
+        let stays_whole = queue.takes_whole_batches() && is_unread(last.end.before(post.lines - 1));
         match coverage {
-            Coverage::NoLines => self.record_rejected(delivery, step_to(last.end), queue),
+            Coverage::NoLines => self.record_rejected(delivery, step_to(last.end), post.lines, queue),
             Coverage::AllLines if stays_whole => {
                 if let Some(event) = delivery.event() {
                     queue.push_at(event, Some(step_to(last.end)));
@@ -687,7 +687,7 @@ impl Feed {
                 for line in delivery.line_events().iter() {
                     let end = last.end.before(line.lines_after);
                     if is_unread(end) {
-                        self.queue_line(delivery, &line.event, step_to(end), queue);
+                        self.queue_line(delivery, line, step_to(end), queue);
                     }
                 }
             }
@@ -695,11 +695,11 @@ impl Feed {
     }
 
     /// Queues the event for one line of a post, unless the filter rejects it.
-    fn queue_line(&self, delivery: &Delivery<'_>, event: &Arc<Event>, step: Step, queue: &mut Queue) {
-        if self.filter().is_none_or(|filter| filter.accepts(event)) {
-            queue.push_at(event.clone(), Some(step));
+    fn queue_line(&self, delivery: &Delivery<'_>, line: &LineEvent, step: Step, queue: &mut Queue) {
+        if self.filter().is_none_or(|filter| filter.accepts(&line.event)) {
+            queue.push_at(line.event.clone(), Some(step));
         } else {
-            self.record_rejected(delivery, step, queue);
+            self.record_rejected(delivery, step, line.lines, queue);
         }
     }
 
@@ -720,7 +720,7 @@ impl Feed {
         } else if !self.is_withheld_as_outdated(delivery) {
             for line in delivery.line_events().iter() {
                 if let Some(step) = mark_as_read(&mut self.cursor, end.before(line.lines_after), line.lines) {
-                    self.queue_line(delivery, &line.event, step, queue);
+                    self.queue_line(delivery, line, step, queue);
                 }
             }
         }

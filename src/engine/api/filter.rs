@@ -94,6 +94,8 @@ struct Unreported {
     room: Room,
     author: PeerId,
     step: Step,
+    /// The offset in the log before the run's oldest unreported line.
+    since_offset: u64,
 }
 
 impl Progress {
@@ -112,14 +114,24 @@ impl Progress {
         self.len() >= UNREPORTED_POSITIONS
     }
 
-    /// Records the position after a rejected message. Returns whether a regular report is due.
-    pub(super) fn record(&mut self, room: &Room, author: &PeerId, step: Step, now: Timestamp) -> bool {
+    /// Records the position after `lines` rejected messages. Returns whether a regular report is due.
+    pub(super) fn record(
+        &mut self,
+        room: &Room,
+        author: &PeerId,
+        step: Step,
+        lines: u32,
+        now: Timestamp,
+    ) -> bool {
         match self.unreported.last_mut() {
             // Usually the same author has also sent the previous message.
             Some(last) if is_same_run(&last.step, &step) => last.step = step,
             _ => {
-                self.supersede(&step);
-                self.unreported.push(Unreported { room: room.clone(), author: *author, step });
+                let since_offset = match self.remove_run_of(&step) {
+                    Some(earlier) => earlier.since_offset,
+                    None => step.position.before(lines).mark.offset,
+                };
+                self.unreported.push(Unreported { room: room.clone(), author: *author, step, since_offset });
             }
         }
         self.rejected = self.rejected.wrapping_add(1);
@@ -131,20 +143,32 @@ impl Progress {
         is_due
     }
 
-    /// Forgets the position that `step` replaces.
-    pub(super) fn supersede(&mut self, step: &Step) {
-        self.unreported.retain(|unreported| !is_same_run(&unreported.step, step));
+    fn remove_run_of(&mut self, step: &Step) -> Option<Unreported> {
+        let index = self.unreported.iter().position(|unreported| is_same_run(&unreported.step, step))?;
+        Some(self.unreported.remove(index))
     }
 
     pub(super) fn forget_room(&mut self, room: &Room) {
         self.unreported.retain(|unreported| unreported.room != *room);
     }
 
-    /// Removes the positions, and returns the events that report them.
-    pub(super) fn take_events(&mut self) -> impl Iterator<Item = Event> + use<> {
-        std::mem::take(&mut self.unreported).into_iter().map(|Unreported { room, author, step }| {
-            Event::At(Arc::new(Event::Passed { room, peer: author }), Some(Step { is_late: false, ..step }))
-        })
+    /// Removes the positions, and passes the events that report them to `report`. `next` is the step of the
+    /// event that will follow, which makes the position in its own run unnecessary.
+    pub(super) fn report(&mut self, next: Option<&Step>, mut report: impl FnMut(Event)) {
+        let replaced = next.and_then(|step| self.remove_run_of(step));
+        let mut remaining = std::mem::take(&mut self.unreported).into_iter();
+        while let Some(Unreported { room, author, mut step, .. }) = remaining.next() {
+            // The reader may stop after any event. If its mark had passed lines whose position it has yet to
+            // get, these would seem to be lost when it resumes.
+            let mark = &mut step.position.mark;
+            for later in remaining.as_slice().iter().chain(&replaced) {
+                if later.step.position.mark.log == mark.log {
+                    mark.offset = mark.offset.min(later.since_offset);
+                }
+            }
+            step.is_late = false;
+            report(Event::At(Arc::new(Event::Passed { room, peer: author }), Some(step)));
+        }
     }
 }
 
@@ -152,4 +176,42 @@ impl Progress {
 fn is_same_run(one: &Step, other: &Step) -> bool {
     let run_of = |Step { position, .. }: &Step| (position.mark.log, position.author, position.next.run);
     run_of(one) == run_of(other)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::model::cursor::{Author, Mark, Position};
+
+    const ADA: Author = 4;
+    const BOB: Author = 8;
+
+    /// Returns the step after the line that ends at `offset` in the log.
+    fn step(author: Author, offset: u64) -> Step {
+        let position = Position { author, mark: Mark { log: 4, offset }, ..Position::default() };
+        Step { position, ..Step::default() }
+    }
+
+    /// Rejects one line of each of `authors`, and returns the authors and marks that are then reported.
+    fn reported(authors: &[Author], next: Option<Step>) -> Vec<(Author, u64)> {
+        let room = "den".parse().expect("a room");
+        let mut progress = Progress::default();
+        for (offset, author) in (1..).zip(authors) {
+            progress.record(&room, &PeerId::random(), step(*author, offset), 1, Timestamp::default());
+        }
+        let mut positions = Vec::new();
+        progress.report(next.as_ref(), |event| {
+            let Event::At(_, Some(step)) = event else { panic!("an event without a position") };
+            positions.push((step.position.author, step.position.mark.offset));
+        });
+        assert_eq!(progress.len(), 0);
+        positions
+    }
+
+    #[test]
+    fn a_mark_passes_no_line_whose_position_is_reported_later() {
+        assert_eq!(reported(&[ADA, BOB], None), [(ADA, 1), (BOB, 2)]);
+        assert_eq!(reported(&[ADA, BOB, ADA], None), [(BOB, 0), (ADA, 3)]);
+        assert_eq!(reported(&[BOB, ADA, BOB], Some(step(ADA, 4))), [(BOB, 1)]);
+    }
 }

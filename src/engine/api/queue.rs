@@ -27,6 +27,10 @@ use crate::{
 /// Capacity that an emptied queue keeps, so that ordinary traffic does not make it grow again.
 const IDLE_CAPACITY: usize = 64;
 
+/// A client with a smaller queue than this cannot afford a whole page of the history, nor the JSON for a whole
+/// batch of short messages, which takes about 170 kB.
+const SMALL_QUEUE_BYTES: usize = 256 * 1024;
+
 /// Whether the node waits for a reader before it ends.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum ShutdownWait {
@@ -116,9 +120,7 @@ impl Queue {
         if self.wants_only_chat && !message.content.is_conversation() {
             return false;
         }
-        // These readers get messages only from the rooms that they follow.
-        if self.filter.is_some() || self.has_subject_filter || self.mutes_unfollowed_rooms || self.is_broker()
-        {
+        if self.filter.is_some() || !self.wants_unfollowed_rooms() {
             return false;
         }
         match post.origin {
@@ -129,6 +131,26 @@ impl Queue {
         }
     }
 
+    /// Whether the reader accepts messages of the rooms that it does not follow.
+    pub(super) fn wants_unfollowed_rooms(&self) -> bool {
+        !self.has_subject_filter && !self.mutes_unfollowed_rooms && !self.is_broker()
+    }
+
+    /// Whether the reader is one of many clients that share little memory.
+    fn is_small(&self) -> bool {
+        self.has_fixed_limit && self.max_bytes < SMALL_QUEUE_BYTES
+    }
+
+    /// Whether a follower gets a batch as one event. Its client then holds the JSON for all the lines at once.
+    pub(super) fn takes_whole_batches(&self) -> bool {
+        self.wants_batches && !self.is_small()
+    }
+
+    /// Returns how many bytes of the history may be kept for the reader while its queue is filled.
+    pub(crate) fn max_read_ahead_bytes(&self) -> usize {
+        if self.is_small() { self.max_bytes - self.refill_target() } else { usize::MAX }
+    }
+
     /// Whether a post fits into 7/8 of the queue. The rest is reserved for events that cannot be recovered
     /// from the history. An empty queue takes any post, and a queue with unreported drops takes none.
     pub(super) fn has_space_for(&self, post: &Post) -> bool {
@@ -137,7 +159,7 @@ impl Queue {
         }
         let content_bytes = post.message.as_ref().map_or(0, |message| message.content.size());
         // A filter may split a batch, and a post may be preceded by the unreported positions.
-        let stays_whole = self.wants_batches && !self.has_subject_filter;
+        let stays_whole = self.takes_whole_batches() && !self.has_subject_filter;
         let new_events = self.progress.len() + if stays_whole { 1 } else { post.lines as usize };
         let fits_count = self.events.len() + new_events <= limits::EVENTS / 8 * 7;
         // Each event counts twice, because a follower's event is wrapped in an `Event::At`.
@@ -166,11 +188,8 @@ impl Queue {
     /// The event is never dropped, since the cursor moves past it. Callers check for space beforehand, with
     /// [`Self::has_space_for`] or [`Self::is_filled`], so the queue exceeds its limit by one post at most.
     pub(super) fn push_at(&mut self, event: Arc<Event>, position: Option<Step>) {
-        if let Some(step) = &position
-            && self.progress.len() > 0
-        {
-            self.progress.supersede(step);
-            self.report_progress();
+        if position.is_some() {
+            self.report_progress_before(position.as_ref());
         }
         self.append_followed(Event::At(event, position));
     }
@@ -182,12 +201,19 @@ impl Queue {
         }
     }
 
-    /// Records the position after a message that the reader's filter has rejected.
-    pub(super) fn record_progress(&mut self, room: &Room, author: &PeerId, step: Step, now: Timestamp) {
+    /// Records the position after `lines` messages that the reader's filter has rejected.
+    pub(super) fn record_progress(
+        &mut self,
+        room: &Room,
+        author: &PeerId,
+        step: Step,
+        lines: u32,
+        now: Timestamp,
+    ) {
         if self.progress.is_full() {
             self.report_progress();
         }
-        let is_report_due = self.progress.record(room, author, step, now);
+        let is_report_due = self.progress.record(room, author, step, lines, now);
         // Reports must not pile up for a reader that has stalled.
         if is_report_due && self.events.is_empty() {
             self.report_progress();
@@ -196,10 +222,15 @@ impl Queue {
 
     /// Queues the positions that [`Self::record_progress`] has recorded.
     pub(super) fn report_progress(&mut self) {
-        if features::CONTROL.is_built {
-            for event in self.progress.take_events() {
-                self.append_followed(event);
-            }
+        self.report_progress_before(None);
+    }
+
+    /// Like [`Self::report_progress`], for the case that an event with the step `next` will follow.
+    fn report_progress_before(&mut self, next: Option<&Step>) {
+        if features::CONTROL.is_built && self.progress.len() > 0 {
+            let mut progress = std::mem::take(&mut self.progress);
+            progress.report(next, |event| self.append_followed(event));
+            self.progress = progress;
         }
     }
 

@@ -14,7 +14,7 @@ use super::{LoopEvent, Node};
 use crate::{
     base::{delay::Delay, faults::FaultList, features},
     engine::{
-        api::{Answer, Event, EventBus, Refusal, reply},
+        api::{Answer, EventBus, Refusal, reply},
         limits::{DELIVERY, DELIVERY_LOOK, GOODBYE},
     },
 };
@@ -112,8 +112,7 @@ impl Node {
         for request in self.api.inbox.requests.drain() {
             request.refuse(Refusal::Ended);
         }
-        self.api.event_bus.emit(Event::Stopped);
-        self.api.event_bus.close();
+        self.api.event_bus.stop();
     }
 
     /// Tells the rooms and tunnels that this node is leaving, and closes all connections.

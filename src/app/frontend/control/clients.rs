@@ -92,7 +92,8 @@ impl Clients {
     }
 
     fn is_full(&self) -> bool {
-        self.lines.len() >= self.slots.capacity.clients + limits::CONTROL_VISITORS
+        let visitors = self.lines.len().saturating_sub(self.slots.taken());
+        visitors >= limits::CONTROL_VISITORS && !self.slots.has_free()
     }
 
     /// Polls the clients that were woken, and starts serving those that upgrade.
@@ -127,6 +128,10 @@ struct Admission {
 impl Admission {
     fn is_visitor(&self) -> bool {
         self.slot.lock().is_none()
+    }
+
+    fn queue_bytes(&self) -> usize {
+        self.slot.lock().as_ref().map_or(self.slots.visitor_queue_bytes(), |slot| slot.queue_bytes)
     }
 
     /// Returns whether the client may stay. A visitor takes a slot if one has become free.
@@ -255,9 +260,7 @@ async fn serve_lines(
     admission: Option<Admission>,
     carrier: Carrier,
 ) -> Option<Upgraded> {
-    let slot_bytes =
-        admission.as_ref().and_then(|admission| Some(admission.slot.lock().as_ref()?.queue_bytes));
-    let queue_bytes = slot_bytes.unwrap_or(CONTROL_EVENT_BYTES);
+    let queue_bytes = admission.as_ref().map_or(CONTROL_EVENT_BYTES, Admission::queue_bytes);
     if queue_bytes < DEFAULT_SEND_BUFFER_BYTES {
         // The kernel doubles the size. If this fails, the client only has the larger buffer.
         let _ = SockRef::from(&stream).set_send_buffer_size(queue_bytes / 2);

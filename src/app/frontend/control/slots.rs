@@ -68,7 +68,7 @@ impl Capacity {
 
 /// The slots of one control socket.
 pub(super) struct Slots {
-    pub(super) capacity: Capacity,
+    capacity: Capacity,
     /// The number of taken slots among the first [`CONTROL_CLIENTS`].
     basic: Arc<AtomicUsize>,
     /// The number of the other taken slots.
@@ -86,17 +86,35 @@ impl Slots {
         Slots { capacity, basic: Arc::default(), further: Arc::default() }
     }
 
-    /// Takes a slot, if one is free and the node has the memory for it.
+    /// Whether a slot is free, and the node has the memory for it.
+    pub(super) fn has_free(&self) -> bool {
+        self.has_free_basic() || (self.taken() < self.capacity.clients && !is_memory_exhausted())
+    }
+
+    fn has_free_basic(&self) -> bool {
+        self.basic.load(Ordering::Relaxed) < CONTROL_CLIENTS
+    }
+
     pub(super) fn take(&self) -> Option<Slot> {
-        let (taken, queue_bytes) = if self.basic.load(Ordering::Relaxed) < CONTROL_CLIENTS {
+        let (taken, queue_bytes) = if self.has_free_basic() {
             (&self.basic, CONTROL_EVENT_BYTES)
-        } else if self.taken() < self.capacity.clients && !is_memory_exhausted() {
+        } else if self.has_free() {
             (&self.further, self.capacity.further_queue_bytes)
         } else {
             return None;
         };
         taken.fetch_add(1, Ordering::Relaxed);
         Some(Slot { queue_bytes, taken: taken.clone() })
+    }
+
+    /// Returns the size of the queue for a client without a slot. It must suit any slot that the client may get
+    /// later.
+    pub(super) fn visitor_queue_bytes(&self) -> usize {
+        if self.capacity.clients > CONTROL_CLIENTS {
+            self.capacity.further_queue_bytes
+        } else {
+            CONTROL_EVENT_BYTES
+        }
     }
 
     /// Explains to a client why it gets no slot.
@@ -112,7 +130,7 @@ impl Slots {
         format!("there are {taken} clients already, and {cause}; close one, or try again later")
     }
 
-    fn taken(&self) -> usize {
+    pub(super) fn taken(&self) -> usize {
         self.basic.load(Ordering::Relaxed) + self.further.load(Ordering::Relaxed)
     }
 }
@@ -159,6 +177,8 @@ mod tests {
         let mut taken = Vec::from_iter(iter::from_fn(|| slots.take()));
         assert_eq!(taken.len(), 20);
         assert!(slots.why_full().contains("20 clients already, and the node's limit of open files"));
+        assert!(!slots.has_free());
+        assert_eq!(Some(slots.visitor_queue_bytes()), taken.last().map(|slot| slot.queue_bytes));
         taken.remove(0);
         assert_eq!(slots.take().map(|slot| slot.queue_bytes), Some(CONTROL_EVENT_BYTES));
     }

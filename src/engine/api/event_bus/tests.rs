@@ -105,3 +105,34 @@ fn the_queue_of_a_dropped_reader_is_removed() {
     bus.emit(trouble("x"));
     assert!(bus.0.lock().subscribers.is_empty());
 }
+
+#[test]
+fn many_readers_that_are_behind_take_turns() {
+    let bus = EventBus::default();
+    let count = 3 * REFILLS_PER_TURN as u32;
+    let readers = Vec::from_iter((0..count).map(|client| bus.subscribe(limits::EVENT_BYTES, client)));
+    for reader in &readers {
+        reader.want_all_history();
+    }
+    bus.rewind(&"den".parse().expect("a room"), 0);
+    for _round in 0..2 {
+        let mut refilled = Vec::new();
+        for _turn in 0..4 {
+            let before = refilled.len();
+            // The readers stay behind, and the bus lists them anew as it does for each event.
+            bus.catch_up(&mut |_, queue| refilled.push(queue.client));
+            bus.review_readers();
+            assert!(refilled.len() - before <= REFILLS_PER_TURN);
+        }
+        assert_eq!(refilled, Vec::from_iter(0..count));
+    }
+}
+
+#[test]
+fn a_reader_that_mutes_other_rooms_gets_no_earlier_messages_of_them() {
+    let bus = EventBus::default();
+    let readers = [1, 2].map(|client| bus.subscribe(limits::EVENT_BYTES, client));
+    bus.mute_unfollowed_rooms(1);
+    bus.emit(Event::History(Vec::new()));
+    assert_eq!(readers.map(|reader| reader.try_recv().is_some()), [false, true]);
+}

@@ -93,6 +93,24 @@ impl Page {
         }
     }
 
+    /// Drops the entries beyond about `max_bytes`. The next page then begins with them.
+    fn shortened_to(mut self, max_bytes: usize) -> Self {
+        let mut bytes = 0;
+        let last_kept = self.entries.iter().position(|entry| {
+            bytes += size_of::<Entry>() + entry.size();
+            bytes >= max_bytes
+        });
+        // A detour cannot be continued in the middle.
+        if let Some(last_kept) = last_kept
+            && !self.is_detour
+        {
+            self.has_more |= last_kept + 1 < self.entries.len();
+            self.entries.truncate(last_kept + 1);
+            self.entries.shrink_to_fit();
+        }
+        self
+    }
+
     fn new(feed: &Feed, log_length: u64) -> Self {
         Page {
             reader: Arc::downgrade(&feed.page_token),
@@ -144,7 +162,7 @@ impl Readers {
                 next = read_page(feed, queue, page, &state.order, shared);
             }
             match next {
-                Next::Page(rest) => pages.push(rest),
+                Next::Page(rest) => pages.push(rest.shortened_to(queue.max_read_ahead_bytes())),
                 Next::Later => {}
                 Next::Query(query, page) => {
                     feed.is_waiting_for_page = shared.log.has_disk();
