@@ -12,13 +12,14 @@ use std::{
 
 /// The sizes in bytes of the blocks that are cached: from a packet up to 128 KiB, which a 64 KiB buffer of
 /// the Noise encryption reaches when it doubles its capacity.
-const SIZES: RangeInclusive<usize> = 1024..=CACHED_BYTES / 2;
+const SIZES: RangeInclusive<usize> = 1024..=128 * 1024;
 
 /// Maximum number of cached blocks. Together with [`CACHED_BYTES`], it covers the packets that a socket
 /// handles in two polls, and what a stream frees at once.
 const CACHED_BLOCKS: usize = 96;
-/// Maximum total size of the cached blocks.
-const CACHED_BYTES: usize = 256 * 1024;
+/// Maximum total size of the cached blocks. A 64-bit machine is no small router, and also caches the buffers
+/// of the envelopes that a pipe has in flight.
+const CACHED_BYTES: usize = if usize::BITS == 64 { 2048 * 1024 } else { 256 * 1024 };
 
 /// An allocator that delays returning freed blocks to the allocator `A`. Unless `IS_ON`, it only forwards the
 /// calls.
@@ -168,7 +169,7 @@ mod tests {
     fn blocks_are_as_asked_for_and_few_are_kept_until_the_release() {
         let (reusing, mut random) =
             (Reusing::<_, true>::new(Checking::default()), fastrand::Rng::with_seed(1));
-        for largest in [2000, 2000, 20_000, CACHED_BYTES + 1000, 2000] {
+        for largest in [2000, 2000, 20_000, 2 * SIZES.end(), 2000] {
             let mut held = Vec::new();
             for _ in 0..2 * CACHED_BLOCKS {
                 let size = random.usize(900..largest);
