@@ -238,8 +238,7 @@ impl Rooms {
     /// Passes received lines from gossip to the readers:
     ///
     /// 1. [`Intake::validate_next_gossip`] validates a message, and gives it to the log as a *post*: a
-    /// validated
-    ///    message on its way to the readers.
+    ///    validated message on its way to the readers.
     /// 2. [`RoomLog::push`] puts the post in order, and queues a [`LogEvent::Appended`] for each post that is
     ///    ready.
     /// 3. [`Self::route`] passes those events on to [`Readers::deliver`].
