@@ -24,7 +24,7 @@ use std::sync::Arc;
 use super::{
     Event,
     delivery::{Delivery, LineEvent},
-    filter::{Coverage, SubjectFilter},
+    filter::{Coverage, Rejected, SubjectFilter},
     queue::Queue,
     start_point::{LineInfo, StartPoint},
     unpacking::event_of,
@@ -487,7 +487,11 @@ impl Feed {
     /// Records the position after lines that the filter has rejected, if the reader needs it to resume.
     fn record_rejected(&self, delivery: &Delivery<'_>, step: Step, lines: u32, queue: &mut Queue) {
         if self.filter().is_some_and(|filter| filter.is_resumable) {
-            queue.record_progress(&self.room, &delivery.post().author, step, lines, delivery.now);
+            let post = delivery.post();
+            let post_bytes = post.message.as_ref().map_or(0, |message| message.content.size());
+            let bytes = post_bytes / post.lines.max(1) as usize * lines as usize;
+            let rejected = Rejected { room: &self.room, author: &post.author, step, lines, bytes };
+            queue.record_progress(rejected, delivery.now);
         }
     }
 

@@ -19,6 +19,10 @@ const UNREPORTED_POSITIONS: usize = 64;
 /// is a quarter of what a router's history holds, so a reader that resumes soon gets no gap for them.
 const REJECTED_BETWEEN_REPORTS: u32 = 256;
 
+/// An envelope counts once more for each so many bytes of its payload. Large ones are thus reported after
+/// 128 KiB, which is a small part of a router's history, too.
+const BYTES_PER_COUNT: usize = 512;
+
 /// Time after which a rejected message is reported in any case. This matters in a quiet room, whose history
 /// expires by age.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
@@ -84,7 +88,7 @@ pub(super) struct Progress {
     /// The latest position in each *run* (the messages that an author has numbered since one start), in the
     /// order of the log.
     unreported: Vec<Unreported>,
-    /// Counts the rejected envelopes.
+    /// Counts the rejected envelopes up to the next regular report.
     rejected: u32,
     /// When a regular report was last due.
     last_due_at: Timestamp,
@@ -96,6 +100,17 @@ struct Unreported {
     step: Step,
     /// The offset in the log before the run's oldest unreported line.
     since_offset: u64,
+}
+
+/// Lines of one envelope that a filter has rejected.
+pub(super) struct Rejected<'a> {
+    pub(super) room: &'a Room,
+    pub(super) author: &'a PeerId,
+    /// The step after the last of the lines.
+    pub(super) step: Step,
+    pub(super) lines: u32,
+    /// The size of their payloads.
+    pub(super) bytes: usize,
 }
 
 impl Progress {
@@ -114,15 +129,9 @@ impl Progress {
         self.len() >= UNREPORTED_POSITIONS
     }
 
-    /// Records the position after `lines` rejected messages. Returns whether a regular report is due.
-    pub(super) fn record(
-        &mut self,
-        room: &Room,
-        author: &PeerId,
-        step: Step,
-        lines: u32,
-        now: Timestamp,
-    ) -> bool {
+    /// Records the position after rejected lines. Returns whether a regular report is due.
+    pub(super) fn record(&mut self, rejected: Rejected<'_>, now: Timestamp) -> bool {
+        let Rejected { room, author, step, lines, bytes } = rejected;
         match self.unreported.last_mut() {
             // Usually the same author has also sent the previous message.
             Some(last) if is_same_run(&last.step, &step) => last.step = step,
@@ -134,9 +143,9 @@ impl Progress {
                 self.unreported.push(Unreported { room: room.clone(), author: *author, step, since_offset });
             }
         }
-        self.rejected = self.rejected.wrapping_add(1);
-        let is_due = self.rejected.is_multiple_of(REJECTED_BETWEEN_REPORTS)
-            || !now.is_near(self.last_due_at, REPORT_INTERVAL);
+        self.rejected = self.rejected % REJECTED_BETWEEN_REPORTS + 1 + (bytes / BYTES_PER_COUNT) as u32;
+        let is_due =
+            self.rejected >= REJECTED_BETWEEN_REPORTS || !now.is_near(self.last_due_at, REPORT_INTERVAL);
         if is_due {
             self.last_due_at = now;
         }
@@ -192,12 +201,27 @@ mod tests {
         Step { position, ..Step::default() }
     }
 
+    /// Rejects one line, and returns whether a report is due.
+    fn reject(progress: &mut Progress, step: Step, bytes: usize) -> bool {
+        let room = &"den".parse().expect("a room");
+        progress
+            .record(Rejected { room, author: &PeerId::random(), step, lines: 1, bytes }, Timestamp::default())
+    }
+
+    #[test]
+    fn large_messages_are_reported_sooner() {
+        for (bytes, expected) in [(100, 256), (16 * 1024, 8)] {
+            let mut progress = Progress::default();
+            let first_due = (1..).find(|offset| reject(&mut progress, step(ADA, *offset), bytes));
+            assert_eq!(first_due, Some(expected));
+        }
+    }
+
     /// Rejects one line of each of `authors`, and returns the authors and marks that are then reported.
     fn reported(authors: &[Author], next: Option<Step>) -> Vec<(Author, u64)> {
-        let room = "den".parse().expect("a room");
         let mut progress = Progress::default();
         for (offset, author) in (1..).zip(authors) {
-            progress.record(&room, &PeerId::random(), step(*author, offset), 1, Timestamp::default());
+            reject(&mut progress, step(*author, offset), 10);
         }
         let mut positions = Vec::new();
         progress.report(next.as_ref(), |event| {

@@ -8,9 +8,13 @@
 
 use std::{collections::VecDeque, sync::Arc, task::Waker};
 
-use libp2p::PeerId;
-
-use super::{Event, MailEvent, event::WholeEnvelope, filter::Progress, limits, log_page::LogRequest};
+use super::{
+    Event, MailEvent,
+    event::WholeEnvelope,
+    filter::{Progress, Rejected},
+    limits,
+    log_page::LogRequest,
+};
 use crate::{
     base::{
         features,
@@ -201,19 +205,12 @@ impl Queue {
         }
     }
 
-    /// Records the position after `lines` messages that the reader's filter has rejected.
-    pub(super) fn record_progress(
-        &mut self,
-        room: &Room,
-        author: &PeerId,
-        step: Step,
-        lines: u32,
-        now: Timestamp,
-    ) {
+    /// Records the position after lines that the reader's filter has rejected.
+    pub(super) fn record_progress(&mut self, rejected: Rejected<'_>, now: Timestamp) {
         if self.progress.is_full() {
             self.report_progress();
         }
-        let is_report_due = self.progress.record(room, author, step, lines, now);
+        let is_report_due = self.progress.record(rejected, now);
         // Reports must not pile up for a reader that has stalled.
         if is_report_due && self.events.is_empty() {
             self.report_progress();
