@@ -36,12 +36,26 @@ class Errors(unittest.TestCase):
         for subject in ("den", "den/", "/a", "den/+", "den/" + "a" * 300, "den/" + "a" * 200_000):
             with self.subTest(subject[:10]):
                 self.assertRaises(warren.InvalidArgumentError, self.client.publish, subject, queue=True)
-        for pattern in ("den/a+", "den/#/a"):
+        for pattern in ("den/a+", "den/#/a", "+/temp", "#"):
             self.assertRaises(warren.InvalidArgumentError, self.client.subscribe, pattern)
         self.assertRaisesRegex(ValueError, "'den/#'", self.client.subscribe, "den")
         self.assertRaises(warren.InvalidArgumentError, self.client.subscribe, "den/#", cursor="milk")
         self.assertRaises(warren.InvalidArgumentError, self.client.serve, "echo", bytes, allow=[])
         self.client.publish("den/still/usable", queue=True)
+
+    def test_wrong_types_are_explained(self):
+        async def callback(message):
+            pass
+
+        self.assertRaisesRegex(TypeError, "bytes, not int", self.client.publish, "den/a", 21)
+        self.assertRaisesRegex(TypeError, "bytes, not str", self.client.request, "pi", "echo", "text")
+        self.assertRaisesRegex(TypeError, "since='1h'", self.client.subscribe, "den/a", since="1h")
+        self.assertRaisesRegex(TypeError, "warren.aio", self.client.subscribe, "den/a", callback)
+
+    def test_an_asterisk_gets_a_hint(self):
+        with self.assertLogs("warren", "WARNING") as logged:
+            self.client.subscribe("den/*/temp").close()
+        self.assertIn("use '+'", logged.output[0])
 
     def test_refusals_have_their_own_types(self):
         for data in (b"", bytes(100_000)):

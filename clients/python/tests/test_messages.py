@@ -86,6 +86,20 @@ class OnOneNode(unittest.TestCase):
         self.assertTrue(set(payloads(subscription, 2)) == {large, b"new"})
         self.assertEqual(payloads(subscription, 1), [b"live"])
 
+    def test_a_cursor_resumes_among_the_retained_messages(self):
+        values = [b"%d" % number for number in range(4)]
+        for value in values:
+            self.client.publish(f"den/value/{value.decode()}", value, retain=True, queue=True)
+        cursor, received = None, []
+        for _ in values:
+            with self.client.subscribe("den/value/#", retained=True, cursor=cursor) as subscription:
+                received += payloads(subscription, 1)
+                cursor = subscription.cursor
+        self.client.publish("den/value/0", b"new", retain=True, queue=True)
+        with self.client.subscribe("den/value/#", cursor=cursor) as subscription:
+            self.assertEqual(received + payloads(subscription, 1), [*values, b"new"])
+            self.assertNotIn("retained", subscription.cursor)
+
     def test_since_replays_the_history(self):
         self.client.publish("den/log", b"earlier", queue=True)
         self.assertEqual(payloads(self.client.subscribe("den/log", since=time.time() - 60), 1), [b"earlier"])

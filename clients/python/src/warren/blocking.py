@@ -1,5 +1,6 @@
 """The blocking API. A client can be shared between threads."""
 
+import inspect
 import os
 from collections.abc import Awaitable, Callable, Iterable
 from typing import TypeVar
@@ -22,7 +23,7 @@ def connect(control: str | os.PathLike[str] | None = None, *, private_only: bool
         private_only: Refuse to publish or subscribe in a public room, as a mistyped name would otherwise do.
 
     Raises:
-        NodeUnavailableError: No node is running, or it has too many clients.
+        NodeUnavailableError: No node is running, or it has too many clients even for a short command.
         AccessDeniedError: The node belongs to another user.
     """
     return Client(run_blocking(client.Client.connect(BlockingRuntime(), control, private_only)))
@@ -85,7 +86,8 @@ class Client:
             pattern: The room and a pattern, as in `den/+/temp`. `+` matches one level, and `#` all remaining ones.
             callback: Called with each message, on the subscription's own thread. Its exceptions are logged.
                 Without a callback, iterate over the subscription or call `next_msg`.
-            cursor: Resume after this `Subscription.cursor`. It overrides `since` and `retained`.
+            cursor: Resume after this `Subscription.cursor`. It overrides `since` and `retained`, but retained
+                messages that the earlier subscription had yet to read still come.
             since: Begin with the stored messages from this time on, in seconds since 1970.
             retained: Begin with the retained messages.
             late: Also deliver the messages of a gap if they arrive later.
@@ -259,6 +261,9 @@ class Service:
 
 
 def _as_coroutine_function(function: Callable[[_Argument], _Result]) -> Callable[[_Argument], Awaitable[_Result]]:
+    if inspect.iscoroutinefunction(function):
+        raise TypeError(f"{function!r} is async, and the blocking client cannot await it; use warren.aio")
+
     async def call(argument: _Argument) -> _Result:
         return function(argument)
 

@@ -43,6 +43,7 @@ class Commands:
 
     async def publish(self, path: str, data: bytes, *, retain: bool, queue: bool, confirm: bool, wait: float) -> str:
         room, subject = subjects.split_subject(path)
+        protocol.check_payload(data)
         if len(data) > limits.PAYLOAD_BYTES:
             text = f"a message has at most {limits.PAYLOAD_BYTES} bytes; split it, or use 'warren send-file'"
             raise PayloadTooLargeError(text, "too_long")

@@ -29,6 +29,11 @@ def encode(command: Json) -> bytes:
     return json.dumps(fields, separators=(",", ":"), ensure_ascii=False).encode() + b"\n"
 
 
+def check_payload(data: object) -> None:
+    if not isinstance(data, (bytes, bytearray, memoryview)):
+        raise TypeError(f"a payload must be bytes, not {type(data).__name__}; use str(value).encode()")
+
+
 def encode_payload(data: bytes) -> str:
     return base64.b64encode(data).decode()
 

@@ -5,13 +5,14 @@ can be the line `error TEXT` instead.
 """
 
 from ..errors import NodeUnavailableError, OutcomeUnknownError, PayloadTooLargeError, ServiceError
-from . import limits
+from . import limits, protocol
 from .connection import Connection, ConnectionLostError
 from .node import Link
 from .timing import Backoff, Deadline
 
 
 def encode_frame(data: bytes) -> bytes:
+    protocol.check_payload(data)
     if len(data) > limits.REQUEST_BYTES:
         text = f"a request or response has at most {limits.REQUEST_BYTES} bytes; publish larger data instead"
         raise PayloadTooLargeError(text, "too_long")

@@ -1,6 +1,7 @@
 """Subjects and patterns, which are written with their room as in `den/kitchen/temp`."""
 
 from ..errors import InvalidArgumentError
+from .node import log
 
 
 def split_subject(path: str) -> tuple[str, str]:
@@ -14,9 +15,13 @@ def split_subject(path: str) -> tuple[str, str]:
 def split_pattern(path: str) -> tuple[str, str]:
     """Return the room and the validated pattern."""
     room, _, pattern = path.partition("/")
+    if room in ("+", "#", "*"):
+        raise InvalidArgumentError(f"'{path}' has a wildcard in place of the room; write it like 'den/+/temp'")
     if not room or not pattern:
         raise InvalidArgumentError(f"'{path}' is not ROOM/PATTERN; '{room or 'den'}/#' selects all subjects of a room")
     levels = pattern.split("/")
+    if "*" in levels:
+        log.warning("'*' in '%s' is no wildcard; use '+' for one level, and '#' for all remaining levels", path)
     if levels[-1] == "#":
         levels.pop()
     if any(level != "+" and ("+" in level or "#" in level) for level in levels):

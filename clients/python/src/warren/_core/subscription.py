@@ -1,5 +1,6 @@
 """Follows a room, and resumes from a cursor after a reconnection."""
 
+import numbers
 from collections.abc import Awaitable, Callable
 
 from ..errors import GapError, RefusedError
@@ -11,6 +12,10 @@ from .node import EventLink, Node, log
 from .protocol import Json
 from .resource import Resource
 from .timing import Deadline
+
+# A cursor from before the last retained message ends with this word and the shortened IDs of those already read.
+_READ_RETAINED = " retained:"
+_SHORT_ID_CHARS = 16
 
 
 class Subscription(Resource):
@@ -33,7 +38,10 @@ class Subscription(Resource):
         self._link = EventLink(node, self._greeting)
         super().__init__(self._link)
         self._path = path
+        cursor, wants_more_retained, read_ids = (cursor or "").partition(_READ_RETAINED)
         self._cursor = Cursor(cursor) if cursor else None
+        if since is not None and not isinstance(since, numbers.Real):
+            raise TypeError(f"since={since!r} is not a time; give seconds since 1970, such as time.time() - 3600")
         self._since = since
         self._late = late
         self._callback = callback
@@ -41,12 +49,15 @@ class Subscription(Resource):
         # False until the node has answered the latest `follow`. Events before that answer are sent again after it.
         self._is_following = False
         # While the node sends its retained messages: the IDs of those delivered, which a reconnection must not repeat.
-        self._retained_ids: set[str] | None = set() if retained and not cursor else None
+        self._retained_ids: set[str] | None = None
+        if wants_more_retained or (retained and not cursor):
+            self._retained_ids = set(read_ids.split())
         self._download: Download | None = None
 
     @property
     def cursor(self) -> str:
-        return str(self._cursor)
+        read_ids = self._retained_ids
+        return str(self._cursor) + ("" if read_ids is None else _READ_RETAINED + " ".join(list(read_ids)))
 
     async def start(self) -> None:
         deadline = Deadline.for_answer()
@@ -119,7 +130,7 @@ class Subscription(Resource):
         return item
 
     def _is_wanted(self, event: Json) -> bool:
-        if self._retained_ids and event["messageId"] in self._retained_ids:
+        if self._retained_ids and event["messageId"][:_SHORT_ID_CHARS] in self._retained_ids:
             return False
         # A node of 0.5 ignores the filter of `follow`.
         return subjects.matches(self._pattern, event["subject"])
@@ -129,7 +140,7 @@ class Subscription(Resource):
             assert self._cursor
             self._cursor.advance(event["position"])
         elif is_delivered and self._retained_ids is not None and "messageId" in event:
-            self._retained_ids.add(event["messageId"])
+            self._retained_ids.add(event["messageId"][:_SHORT_ID_CHARS])
 
     async def _finish_download(self, download: Download, deadline: Deadline) -> Message | Gap:
         event = download.event
