@@ -309,7 +309,8 @@ fn a_crash_before_the_first_message_of_a_run_is_stored_causes_no_gap() {
         let mut site = Site::apart(world, DISK);
         let sensor = site.sensor.machine;
         restart(world, &site.sensor);
-        for calls in 1..=DISK_CALLS {
+        // The first crashes all come before a commit, and are more than a node lists.
+        for calls in [DISK_CALLS / 2; 10].into_iter().chain(1..=DISK_CALLS) {
             world.run_for(seconds(1));
             world.set_crash_point(sensor, Some(CrashPoint::AfterDiskCalls(calls)));
             site.writer.submit(world, 1);

@@ -187,11 +187,14 @@ impl Endings {
 
     /// Adds a run and saves the file. At a limit, the earliest run of the room or of all rooms is dropped.
     fn add(&mut self, ending: Ending, now: Steady) {
-        let room = ending.room;
-        if let Some(earliest) = self.runs.iter().position(|other| other.room == room)
-            && self.runs.iter().filter(|other| other.room == room).count() > ENDINGS_PER_ROOM
+        let in_room = Vec::from_iter((0..self.runs.len()).filter(|at| self.runs[*at].room == ending.room));
+        if let [earliest, second, ..] = in_room[..]
+            && in_room.len() > ENDINGS_PER_ROOM
         {
-            self.runs.remove(earliest);
+            // A row of crashes must not push out the last run with lines, by which `on_joined` knows the disk.
+            let is_empty = |at: &usize| self.runs[*at].lines == 0 && self.runs[*at].flags & CUT == 0;
+            let keeps_earliest = !is_empty(&earliest) && in_room[1..].iter().all(is_empty);
+            self.runs.remove(if keeps_earliest { second } else { earliest });
         } else if self.runs.len() >= MAX_ENDINGS {
             self.runs.remove(0);
         }
