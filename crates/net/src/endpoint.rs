@@ -55,7 +55,8 @@ const POLLS_AT_DROP: usize = 1024;
 /// **An endpoint works only while [`next_event`](Self::next_event) is being awaited**, and so do its streams.
 /// Call that method in a loop, and use the streams in other tasks. Any executor will do.
 ///
-/// Dropping the endpoint closes its connections. Data that a peer has not received yet is lost.
+/// Dropping the endpoint closes its connections. Data that a peer has not received yet is lost. A QUIC
+/// port is free once the endpoint's streams are dropped, too.
 ///
 /// `B` is the program's own behaviour: see [`Builder::build_with`].
 pub struct Endpoint<B: NetworkBehaviour = dummy::Behaviour> {

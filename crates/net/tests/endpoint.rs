@@ -89,12 +89,26 @@ fn the_program_gets_the_events_of_its_behaviour() {
 #[test]
 fn a_dropped_endpoint_notifies_its_peers_and_frees_its_port() {
     smol::block_on(async {
-        let (address, server) = serve(builder().listen(addr(QUIC)), Path::Direct).await;
+        let mut server = builder().listen(addr(QUIC)).accept(ECHO).build().expect("an endpoint");
+        let listening = wait_for(&mut server, |event| matches!(event, Event::Listening(_))).await;
+        let Event::Listening(address) = listening else { unreachable!() };
+        // The server's task owns its stream, which would otherwise keep the port open.
+        let (accepted, has_accepted) = async_channel::bounded(1);
+        let server = smol::spawn(async move {
+            let mut streams = Vec::new();
+            loop {
+                if let Event::Stream { stream, .. } = server.next_event().await {
+                    streams.push(stream);
+                    accepted.send(()).await.expect("the test waits");
+                }
+            }
+        });
         let port = address.to_string().split('/').nth(4).expect("a port").to_owned();
         let mut client = builder().build().expect("an endpoint");
         let peer = connect(&mut client, address, Path::Direct).await;
         let opening = client.open_stream(peer, ECHO);
         let _stream = run_until(&mut client, opening).await.expect("a stream");
+        run_until(&mut client, has_accepted.recv()).await.expect("a running server");
         server.cancel().await;
         let began = std::time::Instant::now();
         wait_for(&mut client, |event| matches!(event, Event::Disconnected(_))).await;
