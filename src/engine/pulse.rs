@@ -95,7 +95,7 @@ pub(crate) enum PulseResult {
     NotPinged(PeerId),
 }
 
-/// What became of a peer's previous beat, when a task begins to wait for the next one.
+/// The outcome of a peer's previous beat, when a task begins to wait for the next one.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum PreviousBeat {
     Missed,

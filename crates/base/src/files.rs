@@ -37,7 +37,7 @@ pub fn open(path: &Path) -> io::Result<fs::File> {
 /// `max_bytes`, so a longer result means that the input is too large.
 ///
 /// # Errors
-/// Those of the file system; [`io::ErrorKind::TimedOut`] if nothing more is written to a pipe for
+/// Any error of the file system. [`io::ErrorKind::TimedOut`] if nothing more is written to a pipe for
 /// [`limits::PIPE_WAIT`], and [`io::ErrorKind::UnexpectedEof`] if the pipe was empty: it can be read only
 /// once.
 pub fn read_any(path: &Path, max_bytes: u64) -> io::Result<Vec<u8>> {

@@ -43,7 +43,7 @@ use super::{
 pub struct Behaviour {
     router: Router,
     timer: Delay,
-    /// What the next polls have to do about the inbound streams of peers.
+    /// Pending actions on the inbound streams of peers, for the next polls.
     stream_tasks: Vec<(PeerId, StreamTask)>,
     /// This node's peer ID, and for each topic the code that splits its messages for abridging. With `None`,
     /// connections carry only ordinary gossipsub.
@@ -54,7 +54,7 @@ pub struct Behaviour {
     silent: Vec<PeerId>,
 }
 
-/// What has to be done about a peer's inbound stream.
+/// A pending action on a peer's inbound stream.
 enum StreamTask {
     /// Close this connection, because its stream is unreadable.
     CloseConnection(ConnectionId),

@@ -249,7 +249,8 @@ mod tests {
             "all of them were closed"
         );
         let some = surplus(&links, std::slice::from_ref(&full), old(links[13].since));
-        let (gone, remaining) = ([5, 13, 11, 9, 7, 3, 1].map(peer).to_vec(), Some(old(links[15].since)));
+        let gone = [5, 13, 11, 9, 7, 3, 1].map(peer).to_vec();
+        let remaining = Some(old(links[15].since));
         assert_eq!(
             some,
             PruneVerdict { go: gone, again: remaining },

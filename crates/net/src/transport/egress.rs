@@ -351,7 +351,8 @@ mod tests {
 
     #[test]
     fn repetitions_are_suspect_and_a_keep_alive_after_an_acknowledgement_is_not() {
-        let (mut silence, start) = (Silence { unanswered: None }, Instant::now());
+        let mut silence = Silence { unanswered: None };
+        let start = Instant::now();
         let verdicts =
             [0, 13_000, 13_300, 14_500].map(|ms| silence.on_sent(start + Duration::from_millis(ms)));
         assert_eq!(verdicts, [false, false, false, true]);

@@ -261,7 +261,8 @@ mod tests {
 
     #[test]
     fn the_acknowledgements_of_a_burst_do_not_end_a_trickle_that_comes_in() {
-        let (mut gauge, mut counters) = (Gauge::new(Instant::now()), [0u32; 6]);
+        let mut gauge = Gauge::new(Instant::now());
+        let mut counters = [0u32; 6];
         let trickle = [400, 16_000, 0, 0, 15_000, 1];
         let burst = [139_000, 6500, 0, 138_000, 2900, 11];
         let symptoms = [trickle, trickle, burst, trickle, trickle, burst, trickle].map(|period| {

@@ -169,7 +169,7 @@ enum Interruption {
     NoSlot,
 }
 
-/// What a client has sent.
+/// A summary of a client's input so far.
 #[derive(Default)]
 struct Received {
     has_commands: bool,

@@ -73,7 +73,7 @@ pub struct Access {
     view: View,
 }
 
-/// What this node can see of the room, which depends on its role.
+/// This node's view of the room, which depends on its role.
 enum View {
     Member(Box<MemberView>),
     Keeper(Box<KeeperView>),

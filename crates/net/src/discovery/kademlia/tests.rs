@@ -152,7 +152,8 @@ fn an_announcement_reaches_the_closest_of_many_servers() {
     servers.sort_by_key(|(peer, _)| distance(peer));
     let mut scene = Scene::new(&servers[299..]);
     scene.alive = servers.clone();
-    let (local_peer, mut keepers) = (scene.node.local_peer, Vec::new());
+    let local_peer = scene.node.local_peer;
+    let mut keepers = Vec::new();
     let (_, succeeded) = scene.run(DhtQuery::Provide(key()), |peer, request| {
         if request.kind == wire::ADD_PROVIDER {
             assert_eq!(request.providers, [(local_peer, vec![addr("/ip4/192.0.2.1/tcp/1")])]);
@@ -357,7 +358,8 @@ fn values_and_a_peer_that_is_too_fast_are_refused() {
 
 #[test]
 fn one_circuit_is_announced_for_each_relay_and_family_and_no_kind_displaces_another() {
-    let (local_peer, relays) = (PeerId::random(), [PeerId::random(), PeerId::random()]);
+    let local_peer = PeerId::random();
+    let relays = [PeerId::random(), PeerId::random()];
     let circuit = |carrier: &str, relay: usize| addr(&format!("{carrier}/p2p/{}/p2p-circuit", relays[relay]));
     let wanted = [
         circuit("/ip4/192.0.2.1/udp/1/quic-v1", 0),

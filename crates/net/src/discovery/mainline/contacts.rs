@@ -97,7 +97,7 @@ pub(super) struct Contacts {
     counts: Counts,
 }
 
-/// What is known about one node of the DHT.
+/// The record of one node of the DHT.
 #[derive(Clone, Copy)]
 struct Contact {
     /// `None` if the node has never responded.

@@ -83,7 +83,7 @@ const FAR_BACKOFF: Backoff = Backoff { first: MAINLINE_FAR_RETRY, most: MAINLINE
 /// The distance assumed for a host until it has reported its ID.
 const FARTHEST: Id = [0xff; 20];
 
-/// What the client knows about one slot, and the state of the get or put on it.
+/// The client's record of one slot, and the state of the get or put on it.
 pub(super) struct Search {
     slot: Slot,
     /// The slot's position in the DHT.

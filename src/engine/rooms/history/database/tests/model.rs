@@ -93,7 +93,8 @@ fn pages_and_lines_are_those_of_a_plain_list() {
         check(&mut database, &Query::FromOffset(from), &expected, QUERY_ENTRIES);
 
         let key = |entry: &Entry| (entry.shown_ms(), entry.time, entry.id);
-        let (mut before, only_chat) = (key(&entries[rng.usize(..600)]), rng.bool());
+        let mut before = key(&entries[rng.usize(..600)]);
+        let only_chat = rng.bool();
         before.0 = before.0 + rng.u64(..3) - 1;
         let mut expected = those(&entries, |entry| key(entry) < before && (entry.is_chat() || !only_chat));
         expected.sort_by_key(|entry| std::cmp::Reverse(key(entry)));

@@ -96,7 +96,8 @@ fn a_code_opens_no_room_with_another_first_key_unless_it_is_of_0_4() {
     let mut family = family();
     let (forger, (sent, state)) = (family.forger(LAPTOP), family.sent(LAPTOP));
     let old = || CodeKeys::new(&family.code).expect("keys");
-    let (bound, seal_key) = (old().bind(&key_of(forger.secrets[0])).expect("keys"), old().seal_key);
+    let bound = old().bind(&key_of(forger.secrets[0])).expect("keys");
+    let seal_key = old().seal_key;
     let wrong = CodeKeys { seal_key: intruder().seal_key(), ..old() };
     for (code, keys, opens) in
         [(bound.seal_key, bound, false), (seal_key, wrong, false), (seal_key, old(), true)]
