@@ -240,7 +240,7 @@ plain_install() {
         # The service does not start without the group that may read its inbox.
         getent group warren-files >/dev/null || run groupadd --system warren-files
         run systemctl daemon-reload
-        run systemctl try-restart warren warren-relay
+        run systemctl try-restart warren warren-relay warren-runner
         start=$EDIT_AND_START
     fi
     again="wget -O- $URL/install.sh | sh"
@@ -306,7 +306,7 @@ place() {
 plain_remove() {
     placed="/usr/local/bin/warren $PAGE"
     if has_systemd; then
-        run systemctl disable --now warren warren-relay || true
+        run systemctl disable --now warren warren-relay warren-runner || true
         placed="$placed $(systemd_files | sed 's/^systemd//; /^.etc/d')"
     fi
     # shellcheck disable=SC2086  # one word for each file
@@ -317,7 +317,7 @@ plain_remove() {
 plain_purge() {
     plain_remove
     run rm -rf /etc/warren /var/lib/warren /var/lib/warren-relay /var/lib/private/warren /var/lib/private/warren-relay \
-        "${XDG_STATE_HOME:-${HOME-}/.local/state}/warren"
+        /var/cache/warren-runner "${XDG_STATE_HOME:-${HOME-}/.local/state}/warren"
 }
 
 # Where the download broke off, the brace is open, and nothing runs.

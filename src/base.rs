@@ -13,6 +13,7 @@ pub(crate) mod metrics;
 pub(crate) mod model;
 pub(crate) mod scan;
 pub(crate) mod signals;
+pub(crate) mod spawn;
 pub(crate) mod standard_streams;
 
 pub(crate) use warren_base::{

@@ -8,6 +8,7 @@
 pub(crate) mod api;
 pub(crate) mod backup;
 pub(crate) mod blobs;
+pub(crate) mod boards;
 pub(crate) mod direct;
 pub(crate) mod directory;
 pub(crate) mod leaves;

@@ -29,7 +29,7 @@ fn main() -> ExitCode {
     let args: Vec<String> = std::env::args_os().skip(1).map(os_text::encode).collect();
     // Hide the secrets of private rooms in the arguments from other users. This may restart the process.
     let args = if PRIVATE.is_built { hidden_arguments::hide(args) } else { args };
-    // The three functions need unsafe code, which the library forbids. They return freed memory to the
-    // system, replace this process by ssh, and start a child.
-    entry::main(&args, heap::TRIM, children::ssh, children::spawn)
+    // The four functions need unsafe code, which the library forbids. They return freed memory to the
+    // system, replace this process by ssh, and start a child or a job.
+    entry::main(&args, heap::TRIM, children::ssh, children::spawn, children::start_job)
 }

@@ -16,7 +16,7 @@ mod spec;
 mod subcommands;
 mod table;
 
-pub(crate) use self::subcommands::{Backup, Down, Pair, Restore, Up};
+pub(crate) use self::subcommands::{Backup, Down, Exec, Pair, Restore, Runner, Up};
 pub use self::{
     completions::NoCompletions,
     spec::{Mode, Needs},
@@ -44,8 +44,9 @@ pub enum Exit {
 /// Normalizes the arguments for argh: splits `--name=value` into `--name value` and `-vv` into `-v -v`, and
 /// replaces the alias `peer` by `run`.
 pub(crate) fn split(args: &[String]) -> Vec<String> {
-    let (args, for_ssh) = match args.first() {
+    let (args, for_program) = match args.first() {
         Some(name) if name == "ssh" && crate::base::features::CONTROL.is_built => split_ssh_args(args),
+        Some(name) if name == "exec" && crate::base::features::EXEC.is_built => split_exec_args(args),
         _ => (args.to_vec(), Vec::new()),
     };
     let mut words = Vec::with_capacity(args.len());
@@ -67,7 +68,7 @@ pub(crate) fn split(args: &[String]) -> Vec<String> {
             _ => words.push(arg.clone()),
         }
     }
-    [words, for_ssh].concat()
+    [words, for_program].concat()
 }
 
 /// Splits the arguments of `warren ssh` into warren's own and those for OpenSSH, which get a leading `--`.
@@ -96,6 +97,22 @@ fn split_ssh_args(args: &[String]) -> (Vec<String>, Vec<String>) {
         rest = remaining;
     }
     (for_warren, if for_ssh.len() > 1 { for_ssh } else { Vec::new() })
+}
+
+/// Splits the arguments of `warren exec` into those of warren, and the program with its arguments after a `--`.
+fn split_exec_args(args: &[String]) -> (Vec<String>, Vec<String>) {
+    let mut at = 1;
+    while let Some(word) = args.get(at).filter(|word| word.starts_with('-')) {
+        if word == "--" {
+            return (args.to_vec(), Vec::new());
+        }
+        let has_value = Exec::GRAMMAR.specs.iter().any(|spec| spec.matches(word) && !spec.is_switch());
+        at += 1 + usize::from(has_value);
+    }
+    match args.split_at_checked(at) {
+        Some((options, program @ [_, ..])) => (options.to_vec(), [&["--".to_owned()], program].concat()),
+        _ => (args.to_vec(), Vec::new()),
+    }
 }
 
 /// Returns how many words the OpenSSH option that begins with `word` occupies, or 0 if `word` is not an option.

@@ -26,7 +26,7 @@ use crate::{
     base::{
         features,
         logs::LogConfig,
-        model::{DiskKeep, Invitation, Keep, OfflineAfter, limits::TEXT_BYTES, spelling},
+        model::{DiskKeep, Invitation, Keep, OfflineAfter, limits::TEXT_BYTES, profile, spelling},
         standard_streams::print_error,
     },
     engine::{
@@ -203,7 +203,8 @@ fn check_node(
     let transports = transports(options.tcp_only, options.disable_udp, options.quic_only)?;
     let mainline = MainlineConfig::new(&options)?;
     let udp_port = udp_port(&options, transports)?;
-    let tunnels = TunnelConfig::new(&options.allow_forward, &options.operator, &options.fleet)?;
+    let tunnels =
+        TunnelConfig::new(&options.allow_forward, &options.operator, &options.allow_exec, &options.fleet)?;
     let (mqtt, mqtt_files) = check_mqtt(&options)?;
     let default_rooms = if mqtt.is_some() { &[] } else { default_rooms };
     options.room.extend(options.room_file.as_deref().map(file::room_file).transpose()?.unwrap_or_default());
@@ -267,6 +268,8 @@ fn check_node(
         mqtt_files,
         mqtt_late: options.mqtt_late,
         mqtt_site: options.mqtt_site,
+        tags: tags(&options.tag)?,
+        no_runner: options.no_runner,
         log: LogConfig { verbosity: options.verbose, format: log_format(options.log_format.take())? },
         ..common
     })
@@ -386,6 +389,19 @@ fn offline_after(value: &str) -> Result<OfflineAfter, ConfigError> {
 fn author_rate(value: Option<&str>) -> Result<Option<u32>, ConfigError> {
     let rate = |value| number("author-rate", value, 1, AUTHOR_RATE_MOST);
     Ok(value.map(rate).transpose()?.map(|rate| rate as u32))
+}
+
+fn tags(values: &[String]) -> Result<Vec<String>, ConfigError> {
+    let values = if features::EXEC.is_built { values } else { &[] };
+    let mut tags = Vec::new();
+    for value in values {
+        let tag = profile::parse_tag(value).map_err(|why| ConfigError::Grant { option: "tag", why })?;
+        if !tags.contains(&tag) {
+            tags.push(tag);
+        }
+    }
+    at_most("tag", tags.len(), profile::CONFIGURED_TAGS)?;
+    Ok(tags)
 }
 
 fn lan(values: &[String]) -> Result<Vec<Prefix>, ConfigError> {

@@ -15,7 +15,10 @@ use std::{
 use argh::CommandInfoWithArgs;
 
 pub use crate::{
-    app::frontend::local_time::set_offset,
+    app::frontend::{
+        ctl::exec::{Account, StartJob},
+        local_time::set_offset,
+    },
     base::{
         features::{EDITOR, PRIVATE},
         model::Invitation,
@@ -29,6 +32,7 @@ use crate::{
         },
         frontend::{
             commands,
+            control::runners,
             ctl::{self, Spawn},
         },
         program::{self, Fault, clients},
@@ -49,16 +53,27 @@ struct Process {
     ssh: fn(&[String]) -> io::Error,
     /// Starts a child process.
     spawn: Spawn,
+    /// Starts the program of a job.
+    start_job: StartJob,
 }
 
 impl Process {
-    /// Drops `ssh` and `spawn` in a build without tunnels, since only the commands for tunnels and for the
-    /// service start other programs.
-    fn new(trim: Option<fn()>, ssh: fn(&[String]) -> io::Error, spawn: Spawn) -> Self {
+    /// Drops the functions that this build has no use for. Only the commands for tunnels, for the service and for
+    /// jobs start other programs.
+    fn new(trim: Option<fn()>, ssh: fn(&[String]) -> io::Error, spawn: Spawn, start_job: StartJob) -> Self {
+        let start_job: StartJob =
+            if features::EXEC.is_built { start_job } else { |_, _| Err(Unsupported.into()) };
         if features::HAS_TUNNELS {
-            Process { trim, ssh, spawn }
+            Process { trim, ssh, spawn, start_job }
         } else {
-            Process { trim, ssh: |_| Unsupported.into(), spawn: |_, _, _| Err(Unsupported.into()) }
+            Process { trim, ssh: |_| Unsupported.into(), spawn: |_, _, _| Err(Unsupported.into()), start_job }
+        }
+    }
+
+    /// Allows a node in this process to start its runner, the process that runs the jobs of `warren exec`.
+    fn allow_runner(&self) {
+        if features::EXEC.is_built {
+            runners::SPAWN.get_or_init(|| self.spawn);
         }
     }
 
@@ -111,6 +126,7 @@ static SUBCOMMANDS: &[(Grammar, Run)] = &[
     (cli::Pair::GRAMMAR, |given, process| {
         // In a build without the feature, the parser has rejected the command already.
         if features::PAIRING.is_built {
+            process.allow_runner();
             program::pairing::pair(cli::Pair::new(&given.own), process.trim)
         } else {
             Ok(())
@@ -122,6 +138,12 @@ static SUBCOMMANDS: &[(Grammar, Run)] = &[
     }),
     (Serve::GRAMMAR, |given, process| clients::serve(Serve::new(&given.own), process.spawn)),
     (Ask::GRAMMAR, |given, process| clients::ask(Ask::new(&process.allow_shared_node(given).own))),
+    (cli::Exec::GRAMMAR, |given, _| clients::exec(cli::Exec::new(&given.own))),
+    (cli::Runner::GRAMMAR, |given, process| {
+        clients::client(features::EXEC, || {
+            ctl::exec::run_jobs(cli::Runner::new(&given.own), process.start_job)
+        })
+    }),
     (CTL, |given, process| clients::ctl(process.allow_shared_node(given))),
     (Id::GRAMMAR, |given, _| clients::id(Id::new(&given.own))),
     (cli::Backup::GRAMMAR, |given, _| {
@@ -137,8 +159,14 @@ static SUBCOMMANDS: &[(Grammar, Run)] = &[
 /// Runs a command line, without the program's name.
 ///
 /// The functions need unsafe code, which the library forbids: `trim` gives freed memory back to the system,
-/// `ssh` replaces the process by OpenSSH, and `spawn` starts a child.
-pub fn main(args: &[String], trim: Option<fn()>, ssh: fn(&[String]) -> io::Error, spawn: Spawn) -> ExitCode {
+/// `ssh` replaces the process by OpenSSH, `spawn` starts a child, and `start_job` the program of a job.
+pub fn main(
+    args: &[String],
+    trim: Option<fn()>,
+    ssh: fn(&[String]) -> io::Error,
+    spawn: Spawn,
+    start_job: StartJob,
+) -> ExitCode {
     let split = cli::split(args);
     let words: Vec<&str> = split.iter().map(String::as_str).collect();
     let is_version = |word: &&str| matches!(*word, "-V" | "--version");
@@ -151,7 +179,9 @@ pub fn main(args: &[String], trim: Option<fn()>, ssh: fn(&[String]) -> io::Error
         }
         _ => match WARREN.parse(&words).and_then(|given| cli::reader::check_bytes(WARREN, given)) {
             Ok(_) if words.first().is_some_and(is_version) => version(),
-            Ok(given) => return report_and_exit_code(run(&given, &Process::new(trim, ssh, spawn))),
+            Ok(given) => {
+                return report_and_exit_code(run(&given, &Process::new(trim, ssh, spawn, start_job)));
+            }
             Err(Exit::Help(text)) => text,
             Err(Exit::Usage(message)) => return usage(&message),
         },
@@ -214,6 +244,7 @@ fn run(given: &Given, process: &Process) -> Result<(), Fault> {
 }
 
 fn node(mode: Mode, given: &Given, process: &Process) -> Result<(), Fault> {
+    process.allow_runner();
     program::check_and_run(NodeOptions::given(mode, &given.own), process.trim)
 }
 
@@ -221,6 +252,7 @@ fn node(mode: Mode, given: &Given, process: &Process) -> Result<(), Fault> {
 fn report_and_exit_code(result: Result<(), Fault>) -> ExitCode {
     let code = match result {
         Ok(()) => 0,
+        Err(Fault::Program(code)) => code,
         Err(failure) => {
             print_error(&failure.to_string());
             failure.code()

@@ -115,6 +115,9 @@ pub(crate) enum Fault {
         "there is no home directory for a key, so no node would have this peer ID; give --identity or --state-dir"
     )]
     NoHome,
+    /// `warren exec` passes on this exit code, and has nothing to report.
+    #[error("the program has exited with {0}")]
+    Program(u8),
     /// Any other failure, such as that of a client command, `--check` or a backup. `code` is the exit code.
     #[error("{why}")]
     Ctl { code: u8, why: String },
@@ -125,7 +128,7 @@ impl Fault {
     pub(crate) fn code(&self) -> u8 {
         match self {
             Fault::Usage(_) | Fault::Completions(_) => 2,
-            Fault::Ctl { code, .. } => *code,
+            Fault::Program(code) | Fault::Ctl { code, .. } => *code,
             _ => 1,
         }
     }
@@ -342,7 +345,7 @@ fn run_node(
     {
         spawn_when_open(executor, &handle, metrics, MetricsServer::run).detach();
     }
-    spawn_background_tasks(executor, &handle, trim);
+    spawn_background_tasks(&config, executor, &handle, trim);
     if features::HAS_EDITING {
         // Remove the texts of edited and deleted messages from the file of typed lines.
         task::spawn(executor, terminal::forget_withdrawn(typed_lines_file.clone(), &handle)).detach();
@@ -395,11 +398,20 @@ fn run_node(
     result.map(drop)
 }
 
-/// Spawns the background tasks that run regardless of the options.
-fn spawn_background_tasks(executor: &Arc<Executor<'static>>, handle: &Handle, trim: Option<fn()>) {
+/// Spawns the background tasks that run beside the node and its servers.
+fn spawn_background_tasks(
+    config: &Config,
+    executor: &Arc<Executor<'static>>,
+    handle: &Handle,
+    trim: Option<fn()>,
+) {
     if features::FLEET.is_built {
         // This serves the peers that control this node remotely.
         task::spawn(executor, fleet::serve(handle.clone(), executor.clone())).detach();
+    }
+    if features::EXEC.is_built && !config.no_runner {
+        let dir = config.kept.as_ref().map(|kept| kept.named("jobs"));
+        task::spawn(executor, control::runners::serve_own(dir, handle.clone())).detach();
     }
     if features::CONTROL.is_built {
         task::spawn(executor, supervisor::notify(handle.clone())).detach();

@@ -15,6 +15,7 @@ mod message;
 pub(crate) mod names;
 mod offline_after;
 pub(crate) mod post;
+pub(crate) mod profile;
 pub(crate) mod recovery_code;
 pub(crate) mod relation;
 mod role;

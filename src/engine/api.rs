@@ -8,6 +8,7 @@
 
 pub(crate) mod advice;
 mod attachments;
+pub(crate) mod boards;
 mod body;
 mod broker;
 mod command;
@@ -313,8 +314,9 @@ impl Handle {
             Ok(Prepared::Command(command)) => {
                 // A client that may grant permissions counts as local for the commands that grant them.
                 let counts_as_local = self.may_grant && command.changes_permissions();
+                let is_granting_page = is_remote && counts_as_local;
                 let is_remote = is_remote && !counts_as_local;
-                Queued::Command(Request { command, mode, answer, client, is_remote })
+                Queued::Command(Request { command, mode, answer, client, is_remote, is_granting_page })
             }
             // No further check is needed: remote clients may publish large payloads, and `prepare` has rejected
             // the file operations that they may not use.

@@ -9,6 +9,7 @@
 //! without the feature. An [`Account`] only labels memory allocations, and changes no behaviour.
 
 mod behaviour;
+mod boards;
 mod bodies;
 mod browsers;
 mod choice;
@@ -99,6 +100,7 @@ use crate::{
             Command, Diagnosis, Event, EventBus, Handle, Inbox, Refusal, Stats, WhoAmI, devices::LeafAlerts,
             monitoring::Monitoring,
         },
+        boards::Boards,
         direct::Mail,
         directory::{Directory, Seen},
         meeting::Meeting,
@@ -166,6 +168,8 @@ pub struct Node {
     relaying: Relaying,
     /// Connects local sockets to the ports and services of peers.
     tunnels: Optional<Tunnels, { features::HAS_TUNNELS as usize }>,
+    /// The tags and jobs of this node and of other members.
+    boards: Optional<Boards, { features::EXEC.is_built as usize }>,
     /// The current configuration, and its reloading.
     reloads: Reloads,
     /// The user's choices that outlast a restart: the nickname, the rooms and the use of the mainline DHT.
@@ -298,6 +302,7 @@ impl Node {
             dht: Dht::new(config, local, &streams),
             relaying: Relaying::new(&streams, config.is_relay),
             tunnels,
+            boards: Optional::new(|| Boards::new(&config.tags, !config.no_runner)),
             reloads: Reloads::new(config),
             choices: Choices::new(remembered, config),
             exposure: Exposure::new(config),
@@ -305,9 +310,7 @@ impl Node {
             timer: Timer::new(now, SystemTime::now()),
             wakers: Wakers::default(),
         };
-
         node.start_subsystems(config)?;
-
         Ok((node, handle))
     }
 
@@ -503,6 +506,7 @@ impl Node {
             tunnels.set_seeking(self.meeting.is_on());
             tunnels.poll(&self.rooms, now);
         }
+        self.poll_boards(now);
         // The rooms need this node's addresses only when they announce it to the other members.
         let addrs = if self.rooms.membership().is_announcement_due(now) {
             self.browsers.with_webtransport_entry(self.connectivity().addresses_for_peers())
@@ -571,6 +575,7 @@ impl Node {
             transfers: &mut self.transfers,
             connections: &mut self.connections,
             swarm: &mut self.swarm,
+            exec_warning: self.boards.get().and_then(Boards::warning),
         };
         run(&mut self.contacts, &mut cx)
     }
@@ -647,6 +652,15 @@ impl Node {
         remote::refusal(command, self.rooms.membership().room_names().first(), &|grantee| {
             self.has_rights(grantee)
         })
+    }
+
+    /// Returns why a page that may grant other permissions must not give a command, or `None` if it may.
+    fn exec_refusal(&self, command: &Command) -> Option<Refusal> {
+        let holders = remote::ExecHolders {
+            rooms: self.contacts.rooms_with_exec(self.reloads.config()),
+            has_contact_names: self.reloads.config().source.has_exec_names,
+        };
+        remote::exec_refusal(command, self.rooms.membership().room_names().first(), &holders)
     }
 
     fn who_am_i(&self) -> WhoAmI {

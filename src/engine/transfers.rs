@@ -27,4 +27,5 @@ mod unpacker;
 mod wire;
 mod worker;
 
+pub(crate) use self::part::check_space;
 pub(crate) use self::service::{Event, Transfers};

@@ -49,6 +49,8 @@ mod docs;
 mod editing;
 mod embedded;
 #[cfg(feature = "default")]
+mod exec;
+#[cfg(feature = "default")]
 mod exit_codes;
 #[cfg(feature = "default")]
 mod fallbacks;

@@ -281,7 +281,7 @@ fn nothing_asks_for_an_alias() {
 #[test]
 fn each_released_feature_gives_what_it_gave() {
     // The name, and all features of today that it turns on. More would open ports or rights, or change stored files.
-    let released = "autonat; completions terminal; control; dns; editor terminal; fleet control; foreign-keys web; \
+    let released = "autonat; completions terminal; control; dns; editor terminal; exec control pairing private; fleet control; foreign-keys web; \
         forward control; history; kad; mail private; mainline dns private quic stun; mdns; metrics; \
         moderation terminal; mqtt history; pairing control private; portmap; private; qr terminal; quic; \
         relay-server; requests control; stun quic; transfers; web; websocket web; webtransport web quic";

@@ -278,8 +278,8 @@ fn help_mentions_every_option() {
     let dir = Dir::new();
     for (subcommand, options) in crate::tidy::options() {
         // What follows 'pub' is said.
-        let takes_words =
-            ["pub", "sub", "invite", "page", "ssh", "forward", "serve", "ask"].contains(&subcommand.as_str());
+        let takes_words = ["pub", "sub", "invite", "page", "ssh", "forward", "serve", "ask", "exec"]
+            .contains(&subcommand.as_str());
         let helps = if takes_words { 2 } else { 3 };
         for help in &["--help", "-h", "help"][..helps] {
             let ended = finish(&dir, &[&subcommand, help]);

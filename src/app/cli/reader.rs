@@ -273,8 +273,10 @@ pub(crate) fn check_bytes(program: Grammar, given: Given) -> Result<Given, Exit>
         for (at, value) in values.iter().filter(|(_, value)| value.contains(os_text::MARK)) {
             let is_allowed = specs.get(*at).is_some_and(|spec| {
                 let is_file_rule = matches!(spec.field, "allow_files" | "accept_files");
-                let is_for_other_program =
-                    matches!((grammar.name, spec.field), ("ssh", "peer") | ("serve", "command"));
+                let is_for_other_program = matches!(
+                    (grammar.name, spec.field),
+                    ("ssh", "peer") | ("serve", "command") | ("exec", "program" | "env")
+                );
                 spec.is_path() || is_file_rule || is_for_other_program
             });
             if !is_allowed {

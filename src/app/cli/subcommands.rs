@@ -59,6 +59,9 @@ arguments! {
     /// the same, by this node of the DHT; may be repeated
     mainline_node: Vec<String> = value("host:port").needs(features::MAINLINE);
 
+    /// label by which 'warren exec' selects this machine; may be repeated
+    tag: Vec<String> = value("tag").needs(features::EXEC);
+
     /// directory for persistent state, if not the usual one
     state_dir: Option<String> = value("dir");
 
@@ -372,7 +375,7 @@ arguments! {
     /// what to call the other machine (default: its nickname or host name)
     name: Option<String> = value("name").everyday();
 
-    /// grant it a permission, as 22, 53/udp, files or operator; may be repeated
+    /// grant it a permission, as 22, 53/udp, files, operator or exec; may be repeated
     allow: Vec<String> = value("right").everyday();
 
     /// also admit it to this private room, which is made if there is none of that name
@@ -498,6 +501,15 @@ arguments_with_peers! {
     /// ask every device of the fleet; give only the name of the service then
     all: bool = switch().everyday();
 
+    /// ask one free device that serves it; give only the name of the service then
+    any: bool = switch().everyday().needs(features::EXEC);
+
+    /// with --any, ask only a device with this tag; may be repeated
+    tag: Vec<String> = value("tag").everyday().needs(features::EXEC);
+
+    /// with --any, the private room whose members to ask (default: the devices of --fleet, or the only private room)
+    room: Option<String> = value("name").needs(features::EXEC);
+
     /// print JSON
     json: bool = switch().everyday();
 
@@ -516,6 +528,70 @@ arguments_with_peers! {
     peer: String = operand();
     /// name of the service
     name: Option<String> = operand();
+}
+
+arguments! {
+    /// Run a program of this machine on a free board. As the runner of cargo or nextest, it runs cross-compiled tests.
+    /// A board allows that with 'warren allow "room NAME" exec'. The exit code is the program's, 124 after --timeout, or 125 if
+    /// warren has failed.
+    struct Exec = subcommand("exec").in_group(Group::Machines).needs(features::EXEC);
+
+    /// use this board
+    on: Option<String> = value("peer").everyday();
+
+    /// use only a board with this tag; may be repeated
+    tag: Vec<String> = value("tag").everyday();
+
+    /// run it on every board that matches, without input
+    all: bool = switch().everyday();
+
+    /// the private room of the boards (default: the devices of --fleet, or the only private room)
+    room: Option<String> = value("name").everyday();
+
+    /// copy this file or folder into the program's working directory; may be repeated
+    send: Vec<String> = value("path").everyday();
+
+    /// afterwards, copy this file from there, or this folder if it ends with a slash; may be repeated
+    fetch: Vec<String> = value("path").everyday();
+
+    /// pass a variable, as NAME=VALUE, or as NAME for its value here; may be repeated
+    env: Vec<String> = value("variable").everyday();
+
+    /// kill the program after this time (default: never)
+    timeout: Option<String> = value("seconds").everyday();
+
+    /// how long to wait while all boards are busy (default: no limit)
+    wait: Option<String> = value("seconds");
+
+    /// the node's socket (default: as for `warren status`)
+    control: Option<String> = value("path");
+
+    /// the state directory of the node that is meant
+    state_dir: Option<String> = value("dir");
+
+    /// the file of the program or script, and its arguments
+    program: Vec<String> = operand().greedy();
+}
+
+arguments! {
+    /// Run the jobs of 'warren exec' as another user. A node normally runs them itself, as its own user. Start it with
+    /// --no-runner instead, and run this as root: 'warren runner --user NAME --control SOCKET'.
+    struct Runner = subcommand("runner").in_group(Group::Machines).needs(features::EXEC);
+
+    /// the user that jobs run as, with that user's groups; needs root (default: the user of this command)
+    user: Option<String> = value("name");
+
+    /// directory for the jobs and the cache (default: $CACHE_DIRECTORY, /var/cache/warren-runner for root, or ~/.cache/warren-runner)
+    dir: Option<String> = value("dir");
+
+    /// disk space for cached programs and data, as 500M (default: 1G)
+    cache: Option<String> = value("size");
+
+    /// the node's socket (default: as for `warren status`)
+    control: Option<String> = value("path");
+
+    /// the state directory of the node that is meant
+    state_dir: Option<String> = value("dir");
 }
 
 arguments! {

@@ -168,6 +168,13 @@ options! {
     /// the members of a private room; may be repeated
     operator: Vec<String> = value("peer").reloads().needs(features::FLEET);
 
+    /// peer that may run any program on this machine with `warren exec`, or 'room NAME' for the members of a private
+    /// room; may be repeated
+    allow_exec: Vec<String> = value("peer").reloads().needs(features::EXEC);
+
+    /// do not run those programs as the node's user; they run only while `warren runner` does
+    no_runner: bool = switch().needs(features::EXEC);
+
     /// site whose pages may connect by WebSocket, as `https://example.org`; may be repeated (default: only pages from
     /// localhost, private addresses and the node's own)
     allow_origin: Vec<String> = value("origin").needs(features::WEBSOCKET);
@@ -191,9 +198,12 @@ options! {
     /// IP address and port at which to serve metrics for Prometheus, as 127.0.0.1:9464 (default: none)
     metrics: Option<String> = value("addr").needs(features::METRICS);
 
-    /// peer ID of a node for `warren ctl --all` and for /fleet at --metrics, or 'room NAME' for the members of a
+    /// peer ID of a node for `warren ctl --all`, `warren exec` and /fleet at --metrics, or 'room NAME' for the members of a
     /// private room; may be repeated (default: the members of all rooms)
     fleet: Vec<String> = value("peer").reloads().needs(features::FLEET);
+
+    /// label by which `warren exec` and `warren ask --any` select this node; may be repeated
+    tag: Vec<String> = value("tag").reloads().needs(features::EXEC);
 
     ["MQTT"]
 

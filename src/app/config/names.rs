@@ -81,7 +81,8 @@ pub(super) fn set_contacts(mut options: NodeOptions, list: &ContactList, config:
     replace_names(&mut options, list);
     // Everything but the names was validated before.
     config.tunnels =
-        TunnelConfig::new(&options.allow_forward, &options.operator, &options.fleet).unwrap_or_default();
+        TunnelConfig::new(&options.allow_forward, &options.operator, &options.allow_exec, &options.fleet)
+            .unwrap_or_default();
     config.forwards = ForwardRule::all(&options.forward).unwrap_or_default();
     config.file_rules = file_rule::rules(&options.accept_files, &options.allow_files).unwrap_or_default();
     if let Ok(lists) = access::lists(&options.allow, &options.deny) {
@@ -109,6 +110,7 @@ fn replace_names(options: &mut NodeOptions, contact_list: &ContactList) -> Optio
         ("accept-files", &mut options.accept_files),
         ("forward", &mut options.forward),
         ("operator", &mut options.operator),
+        ("allow-exec", &mut options.allow_exec),
         ("fleet", &mut options.fleet),
         ("allow", &mut options.allow),
         ("deny", &mut options.deny),

@@ -46,6 +46,8 @@ impl ReadOptions {
             empty_file,
             skipped: all.skipped.clone(),
             has_web_grants: all.web_grants,
+            has_exec_names: features::EXEC.is_built
+                && all.allow_exec.iter().any(|word| word.parse::<Grantee>().is_err()),
             ipv4_grants: if features::FORWARD.is_built {
                 ipv4_grants(&all.allow_forward)
             } else {

@@ -10,7 +10,10 @@
 //! this node. A `Handle` is the means by which a client's commands reach the node.
 
 mod clients;
+mod dispatch;
 pub(super) mod passing;
+pub(crate) mod runners;
+mod search;
 mod slots;
 mod upgraded;
 

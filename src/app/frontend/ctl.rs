@@ -4,10 +4,12 @@
 //! finds the node, `client` speaks its JSON protocol, and most other submodules implement a subcommand. This
 //! file has their error type, their output helpers, and `warren invite`.
 
+mod any;
 mod client;
 mod contacts;
 pub(super) mod cursor_file;
 pub(super) mod escape;
+pub(crate) mod exec;
 mod export;
 mod filter_hints;
 mod fleet;
@@ -32,6 +34,7 @@ mod subscriber;
 mod transfers;
 mod up;
 
+pub use self::own_node::OwnNode;
 pub(crate) use self::pairing::{pair_own_node, pair_running_node};
 pub(crate) use self::{
     forward::{forward_port, ssh_arguments},
@@ -42,7 +45,7 @@ pub(crate) use self::{
     subscriber::print_room,
     up::{down, up},
 };
-pub use self::{own_node::OwnNode, requests::Spawn};
+pub use crate::base::spawn::Spawn;
 
 use std::{
     fs, io,

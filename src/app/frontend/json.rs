@@ -218,7 +218,7 @@ fn answer_object(name: &str, id: Option<&str>, answer: &Answer) -> Object {
         Answer::Direct(message, copies) => mail::sent(ok, message, copies),
         Answer::Inbox(messages) => mail::inbox(ok, messages),
         Answer::Fleet(nodes) => ok.array("nodes", nodes.iter().map(named_peer)),
-        Answer::Holders(holders) => ok.array("peers", holders.iter().map(contacts::holder)),
+        Answer::Holders(holders) => contacts::list(ok, holders),
         Answer::Muted(peers) => ok.array("muted", peers.iter().map(named_peer)),
         Answer::Invitation { invitation, is_local, room_existed, issue } => {
             let ok = roster::issue(ok, issue.as_ref());

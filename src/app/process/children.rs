@@ -1,5 +1,5 @@
-//! Starts other programs for `warren ssh` and `warren serve`. `main` passes these functions to the library,
-//! which cannot start a process by itself.
+//! Starts other programs for `warren ssh`, `warren serve` and `warren runner`. `main` passes these functions
+//! to the library, which cannot start a process by itself.
 //!
 //! The words of a command are strings in which bytes that are not UTF-8 are escaped. `decode` restores them.
 
@@ -9,7 +9,11 @@ use std::{
     process::Command,
 };
 
-use rustix::process::Pid;
+use rustix::{
+    process::{self, Gid, Pid, Signal, Uid},
+    thread,
+};
+use warren::entry::Account;
 
 use super::os_text::decode;
 
@@ -20,7 +24,7 @@ pub(crate) fn ssh(words: &[String]) -> io::Error {
 }
 
 /// Starts the command `words` in its own process group, with the given standard input and output. `variable`
-/// is a `NAME=VALUE` to add to its environment. This is the `Spawn` function of `app/frontend/ctl`.
+/// is a `NAME=VALUE` to add to its environment. This is the `Spawn` function of `base/spawn.rs`.
 pub(crate) fn spawn(
     words: &[String],
     variable: &str,
@@ -35,4 +39,33 @@ pub(crate) fn spawn(
         .process_group(0)
         .spawn()?;
     Ok(Pid::from_child(&child))
+}
+
+/// Starts the program of a job in a session of its own, and as the user of `account` if there is one. The program
+/// is killed if the calling thread ends. This is the `StartJob` function of `app/frontend/ctl/exec`.
+pub(crate) fn start_job(mut command: Command, account: Option<&Account>) -> io::Result<Pid> {
+    let ids = account.map(|account| {
+        let groups: Vec<Gid> = account.groups.iter().map(|group| Gid::from_raw(*group)).collect();
+        (Uid::from_raw(account.user), Gid::from_raw(account.group), groups)
+    });
+    let prepare = move || {
+        process::setsid()?;
+        // The child has only one thread, so these change the whole process.
+        if let Some((user, group, groups)) = &ids {
+            thread::set_thread_groups(groups)?;
+            thread::set_thread_gid(*group)?;
+            thread::set_thread_uid(*user)?;
+        }
+        // This comes last, because a change of the user clears it.
+        process::set_parent_process_death_signal(Some(Signal::KILL))?;
+        // A node under nohup, or in the background of a script, ignores these signals, and a job would inherit that.
+        for signal in [libc::SIGHUP, libc::SIGINT, libc::SIGQUIT] {
+            // SAFETY: this installs no handler.
+            unsafe { libc::signal(signal, libc::SIG_DFL) };
+        }
+        Ok(())
+    };
+    // SAFETY: `prepare` only makes system calls, and neither allocates nor locks.
+    unsafe { command.pre_exec(prepare) };
+    Ok(Pid::from_child(&command.spawn()?))
 }

@@ -48,4 +48,6 @@ pub(crate) struct Holder {
     pub(crate) namings: Vec<Naming>,
     /// The permissions from the command line and the configuration file.
     pub(crate) configured: Vec<String>,
+    /// A warning about one of the permissions.
+    pub(crate) warning: Option<&'static str>,
 }

@@ -5,6 +5,7 @@
 
 use libp2p::PeerId;
 
+use super::boards::Announced;
 use crate::base::model::{Nick, Role, Room};
 
 /// One member or leaf in one room, as far as this node knows it.
@@ -35,6 +36,10 @@ pub(crate) struct DeviceStatus {
     pub(crate) waiting_reason: Option<String>,
     /// The active faults, the gravest first.
     pub(crate) faults: Vec<DeviceFault>,
+    /// The device's tags and jobs.
+    pub(crate) announced: Announced,
+    /// The name of the peer whose job the device is running.
+    pub(crate) caller_name: Option<Nick>,
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -14,6 +14,7 @@ use futures::channel::oneshot;
 
 use super::{
     Answer, AnswerSender, Handle, Refusal, SendMode,
+    boards::{BoardEvent, Candidates, Scope},
     body::BodyCommand,
     mail::Direct,
     monitoring::Monitoring,
@@ -55,6 +56,15 @@ pub(crate) enum InternalRequest {
     Payloads(Room, Vec<u64>, Responder<Vec<Vec<u8>>>),
     Monitoring(Responder<Arc<Monitoring>>),
     Ready(Responder<()>),
+    Board(Box<BoardRequest>),
+}
+
+/// A request about tags and jobs.
+#[derive(Debug)]
+pub(crate) enum BoardRequest {
+    Candidates(Scope, Responder<Candidates>),
+    OwnTags(Responder<Vec<String>>),
+    Report(BoardEvent),
 }
 
 /// The sender for the result of one [`InternalRequest`].
@@ -101,6 +111,8 @@ impl InternalRequest {
             Self::Retained(.., responder) => responder.send(Err(refusal)),
             Self::Payloads(.., responder) => responder.send(Err(refusal)),
             Self::Monitoring(responder) => responder.send(Err(refusal)),
+            // Dropping a responder reports that the node has ended.
+            Self::Board(_) => {}
         }
     }
 }
@@ -169,6 +181,24 @@ impl Handle {
     /// Succeeds if the node is ready: it may write in its rooms, and has the history that their members keep.
     pub(crate) async fn ready(&self) -> Result<(), Refusal> {
         self.call(InternalRequest::Ready).await
+    }
+
+    /// Lists the devices that may be given a job or a request.
+    pub(crate) async fn candidates(&self, scope: Scope) -> Result<Candidates, Refusal> {
+        self.call(|responder| InternalRequest::Board(Box::new(BoardRequest::Candidates(scope, responder))))
+            .await
+    }
+
+    /// Returns this node's tags, including its architectures.
+    pub(crate) async fn own_tags(&self) -> Result<Vec<String>, Refusal> {
+        self.call(|responder| InternalRequest::Board(Box::new(BoardRequest::OwnTags(responder)))).await
+    }
+
+    /// Notifies the node of a change to its runner or its job.
+    pub(crate) async fn report_board_event(&self, event: BoardEvent) {
+        let request = InternalRequest::Board(Box::new(BoardRequest::Report(event)));
+        // The node may have ended.
+        let _ = self.requests.send_internal(request).await;
     }
 
     /// Queues a request that has a [`Responder`], and waits for its result.

@@ -37,6 +37,8 @@ pub(crate) struct Request {
     /// Whether the command comes from the web page or from an operator, a peer that controls this node. These
     /// clients can neither name a path of this machine nor grant a permission.
     pub(crate) is_remote: bool,
+    /// Whether the command comes from a page that may grant permissions, and is not `is_remote` for that reason.
+    pub(crate) is_granting_page: bool,
 }
 
 /// A message, with the channel for its answer if it has one of its own.
@@ -115,7 +117,14 @@ impl RequestSender {
         mode: SendMode,
         answer: AnswerSender,
     ) -> impl Future<Output = Result<(), Refusal>> {
-        self.push(Queued::Command(Request { command, mode, answer, client: self.client, is_remote: false }))
+        self.push(Queued::Command(Request {
+            command,
+            mode,
+            answer,
+            client: self.client,
+            is_remote: false,
+            is_granting_page: false,
+        }))
     }
 
     pub(super) fn send_internal(

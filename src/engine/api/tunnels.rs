@@ -57,6 +57,11 @@ pub(crate) trait Calls: Debug + Send + Sync {
         self.is_open()
     }
 
+    /// Whether the frontend speaks the protocol by which `warren exec` and `warren ask --any` find a free device.
+    fn takes_pooled_calls(&self) -> bool {
+        false
+    }
+
     /// Passes a call to the frontend. The frontend returns a [`Failure`] if it wants to learn why the channel
     /// fails.
     fn offer(&self, call: Call) -> Result<Option<Arc<Failure>>, Reason>;

@@ -24,6 +24,7 @@ use crate::{
         model::{
             Invitation, Nick, Room,
             leaf::{self, LeafRoom},
+            profile::Profile,
             unprintable,
         },
         store::StateFile,
@@ -134,6 +135,11 @@ impl Leaf {
             self.name_mismatch = names;
         }
         links.report_faults(hub, now);
+    }
+
+    /// Reports this node's tags and jobs to its hub, now and on every later link.
+    pub(crate) fn report_profile(&self, profile: &Profile, links: &mut Links, now: Instant) {
+        links.report_profile(profile, self.hub().map(|(hub, _)| *hub), now);
     }
 
     /// Reports the fault that the nickname differs from the enrolled name, or clears it if `enrolment` is

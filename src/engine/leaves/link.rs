@@ -96,6 +96,8 @@ struct SendState {
     rename_search_range: Option<Range<u64>>,
     /// At a leaf: the faults that the hub knows of.
     reported_faults: FaultKinds,
+    /// The encoded tags and jobs that this leaf has last reported to its hub.
+    reported_profile: Vec<u8>,
 }
 
 /// A sent message that is not acknowledged yet. See [`BridgedLine`] for the fields.
@@ -423,8 +425,15 @@ impl Link {
     /// Sends what the window allows, and the acknowledgement if it is due. Returns why reading the log
     /// stopped.
     ///
-    /// `faults` are this node's active faults, which a leaf reports to its hub.
-    pub(super) fn poll(&mut self, bridge: &mut Bridge<'_>, faults: FaultKinds, now: Instant) -> Read {
+    /// `faults` are this node's active faults, and `profile` its encoded tags and jobs. A leaf reports both to
+    /// its hub.
+    pub(super) fn poll(
+        &mut self,
+        bridge: &mut Bridge<'_>,
+        faults: FaultKinds,
+        profile: &[u8],
+        now: Instant,
+    ) -> Read {
         let mut frame = Frame::default();
         let read = self.fill_frame(&mut frame, bridge);
         let Link { far_end, sending, receiving, .. } = self;
@@ -443,6 +452,10 @@ impl Link {
         if far_end.is_hub() && sending.reported_faults != faults {
             sending.reported_faults = faults;
             frame.faults = Some(faults.to_report());
+        }
+        if far_end.is_hub() && sending.reported_profile != profile {
+            sending.reported_profile = profile.to_vec();
+            frame.profile = Some(profile.to_vec());
         }
         if sending.unsent.is_empty() && sending.awaited_offset.is_some_and(|end| end <= sending.offset) {
             sending.awaited_offset = None;

@@ -33,6 +33,7 @@ use crate::{
         model::{
             Room, Subject,
             cursor::{Mark, author_of},
+            profile::Profile,
         },
         rate_limit::{self, Bucket, Rate},
     },
@@ -101,6 +102,10 @@ pub(crate) struct Links {
     own_faults: FaultKinds,
     /// At a hub: the faults that each leaf had at its latest contact, if it had any.
     leaf_faults: FlatMap<PeerId, FaultKinds>,
+    /// This node's encoded tags and jobs, which a leaf reports to its hub.
+    own_profile: Vec<u8>,
+    /// The tags and jobs of each leaf that has reported any.
+    leaf_profiles: FlatMap<PeerId, Profile>,
 }
 
 /// How far a room's log could be sent at the latest poll.
@@ -148,6 +153,8 @@ impl Links {
             faults: faults.clone(),
             own_faults: FaultKinds::default(),
             leaf_faults: FlatMap::default(),
+            own_profile: Vec::new(),
+            leaf_profiles: FlatMap::default(),
         }
     }
 
@@ -162,6 +169,20 @@ impl Links {
     /// Returns the faults that a leaf has last reported.
     pub(super) fn faults_of(&self, leaf: &PeerId) -> FaultKinds {
         self.leaf_faults.get(leaf).copied().unwrap_or_default()
+    }
+
+    /// Returns the tags and jobs that a leaf has last reported.
+    pub(crate) fn profile_of(&self, leaf: &PeerId) -> Profile {
+        self.leaf_profiles.get(leaf).cloned().unwrap_or_default()
+    }
+
+    /// Sets this node's tags and jobs, and schedules a report to its hub if it has one.
+    pub(super) fn report_profile(&mut self, profile: &Profile, hub: Option<PeerId>, now: Instant) {
+        self.own_profile = profile.encode(&|caller| hub == Some(*caller));
+        if let Some(hub) = hub {
+            self.ready.insert(hub);
+            self.due = Some(now);
+        }
     }
 
     /// Schedules a report to this leaf's hub if the kinds of the active faults have changed.
@@ -256,6 +277,7 @@ impl Links {
         }
         link.begin_with_missed(missed, resendable);
         self.leaf_faults.remove(&peer);
+        self.leaf_profiles.remove(&peer);
         self.links.insert(peer, link);
         self.ready.insert(peer);
         Some(LinkOutput { number: self.latest_link_number, room, frames })
@@ -265,10 +287,11 @@ impl Links {
         self.links.remove(peer);
     }
 
-    /// Closes the link of a removed leaf, and forgets its faults.
+    /// Closes the link of a removed leaf, and forgets its faults and tags.
     pub(super) fn forget(&mut self, leaf: &PeerId) {
         self.close(leaf);
         self.leaf_faults.remove(leaf);
+        self.leaf_profiles.remove(leaf);
     }
 
     /// Handles a frame from a link's stream, or the end of that stream if `frame` is `None`.
@@ -285,6 +308,9 @@ impl Links {
             Some(faults) if faults.is_empty() => _ = self.leaf_faults.remove(&peer),
             Some(faults) => self.leaf_faults.insert(peer, faults),
             None => {}
+        }
+        if let Some(profile) = frame.as_ref().and_then(|(frame, _)| frame.profile.as_ref()) {
+            self.leaf_profiles.insert(peer, Profile::decode(profile));
         }
         // The link ends with its stream, or if the far end violates the protocol.
         let is_alive = frame.is_some_and(|(frame, bodies)| link.on_frame(frame, bodies, bridge).is_some());
@@ -406,7 +432,7 @@ impl Links {
             if !link.far_end.is_hub() {
                 self.clock_due.get_or_insert(now + limits::CLOCK_INTERVAL);
             }
-            match link.poll(bridge, self.own_faults, now) {
+            match link.poll(bridge, self.own_faults, &self.own_profile, now) {
                 Read::ContinueAt(_) => _ = self.ready.insert(*peer),
                 Read::NeedsPage if !self.page_queue.contains(peer) => self.page_queue.push_back(*peer),
                 Read::NeedsPage | Read::End => {}

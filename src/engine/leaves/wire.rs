@@ -94,6 +94,10 @@ pub(crate) struct Frame {
     /// From a hub: asks a leaf without a disk whether it is alive. From the leaf: the answer.
     #[prost(bool, tag = "8")]
     pub(super) is_probe: bool,
+    /// The leaf's encoded tags and jobs, sent whenever they have changed. A link starts with none. Version 0.5
+    /// neither sends nor reads them.
+    #[prost(bytes = "vec", optional, tag = "9")]
+    pub(super) profile: Option<Vec<u8>>,
 }
 
 /// The kinds of a leaf's active faults, the problems that it currently reports. Their texts are not sent,

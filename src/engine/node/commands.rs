@@ -37,6 +37,12 @@ impl Node {
         {
             return reply(&request.answer, Err(refusal));
         }
+        if features::EXEC.is_built
+            && request.is_granting_page
+            && let Some(refusal) = self.exec_refusal(&request.command)
+        {
+            return reply(&request.answer, Err(refusal));
+        }
         // `intercept_leaf_request` handles the commands about hubs and leaves, and returns all others.
         let Some(request) = self.intercept_leaf_request(request) else { return };
         let result = match request.command {
@@ -331,6 +337,7 @@ impl Node {
             }
             InternalRequest::Monitoring(responder) => responder.send(self.monitoring()),
             InternalRequest::Ready(responder) => responder.send(self.check_ready()),
+            InternalRequest::Board(request) => self.on_board_request(*request),
         }
     }
 

@@ -1,7 +1,8 @@
 //! Owns the contacts and the stored permissions, and carries out the commands about them.
 //!
 //! A *contact* is a peer that the user has paired with and knows by a name. A permission, [`Right`] in the
-//! code, lets a peer or the members of a private room reach a port, send files, or operate this node.
+//! code, lets a peer or the members of a private room reach a port, send files, run jobs, or operate
+//! this node.
 //! [`Contacts`] combines the stored permissions with those of the configuration, and hands the result to the
 //! subsystems that enforce them.
 //!
@@ -19,7 +20,7 @@ use crate::{
         faults::FaultList,
         features::{self, Optional},
         logs,
-        model::Nick,
+        model::{Nick, Room},
     },
     engine::{
         api::{Answer, ContactCommand, Holder, Refusal, reply, reply_when_stored, roster::LeafAccess},
@@ -53,6 +54,8 @@ pub(super) struct Context<'a> {
     pub(super) transfers: &'a mut Optional<Transfers, { features::TRANSFERS.is_built as usize }>,
     pub(super) connections: &'a mut Connections,
     pub(super) swarm: &'a mut Swarm<Behaviour>,
+    /// The warning for a user who permits jobs, if there is one.
+    pub(super) exec_warning: Option<&'static str>,
 }
 
 /// Whom [`Contacts::holders`] describes.
@@ -245,6 +248,20 @@ impl Contacts {
         }
     }
 
+    /// Returns the rooms whose members may run jobs here.
+    pub(super) fn rooms_with_exec(&self, config: &Config) -> Vec<Room> {
+        let (tunnels, _) = combine_permissions(config, self.paired.list());
+        let mut rooms = Vec::new();
+        for (service, grantee) in tunnels.grants {
+            if let Grantee::Room(room) = grantee
+                && service.is_exec()
+            {
+                rooms.push(room);
+            }
+        }
+        rooms
+    }
+
     /// Carries out a command. The answer to a change waits until the change is stored.
     pub(super) fn on_command(
         &mut self,
@@ -302,6 +319,9 @@ impl Contacts {
         }
         if rights.contains(&Right::Files) && !features::TRANSFERS.is_built {
             return Err(Refusal::NotBuilt(features::TRANSFERS.noun));
+        }
+        if rights.contains(&Right::Exec) && !features::EXEC.is_built {
+            return Err(Refusal::NotBuilt(features::EXEC.noun));
         }
         self.paired.grant_while_named(&grantee, rights, &namings)?;
         self.review_named_rights(cx);
@@ -407,6 +427,7 @@ impl Contacts {
             by_name: Vec::new(),
             configured: configured_permissions(cx.config, &grantee),
             namings: Vec::new(),
+            warning: None,
         };
         for grant in list.grants_to(&grantee) {
             if !grant.is_paused {
@@ -415,6 +436,11 @@ impl Contacts {
             if !grant.namings.is_empty() {
                 holder.by_name.push(grant.right.to_string());
             }
+        }
+        if features::EXEC.is_built
+            && holder.rights.iter().chain(&holder.configured).any(|right| right == "exec")
+        {
+            holder.warning = cx.exec_warning;
         }
         if let Grantee::Peer(peer) = &grantee {
             holder.name = list.get(peer).map(|contact| contact.name.clone());
@@ -443,6 +469,8 @@ fn combine_permissions(config: &Config, list: &ContactList) -> (TunnelConfig, Ve
                 grant(Service::Control);
                 grant(Service::Metrics);
             }
+            Right::Exec if features::EXEC.is_built => grant(Service::exec()),
+            Right::Exec => {}
             Right::Files => {
                 let from = grantee.clone();
                 let most_bytes = limits::FILE_BYTES;
@@ -460,6 +488,7 @@ fn configured_permissions(config: &Config, grantee: &Grantee) -> Vec<String> {
         match service {
             Service::Port(port) => permissions.push(Right::Port(*port).to_string()),
             Service::Control => permissions.push(Right::Operator.to_string()),
+            _ if features::EXEC.is_built && service.is_exec() => permissions.push(Right::Exec.to_string()),
             _ => {}
         }
     }

@@ -24,6 +24,7 @@ use crate::{
     engine::{
         api::{
             Refusal, RoomLinks,
+            boards::Announced,
             devices::{DeviceFault, DeviceRole, DeviceStatus, LeafAlerts, LeafNames, NoLeaf},
             roster::{Device, Fleet, LeafDevice, LeafState, RosterAnswer, RosterChange},
         },
@@ -79,7 +80,34 @@ impl<'a> DeviceView<'a> {
             }
         }
         limit_faults(&mut devices);
+        if features::EXEC.is_built {
+            for device in &mut devices {
+                self.add_profile(device);
+            }
+        }
         devices
+    }
+
+    /// Adds a device's tags and its job.
+    fn add_profile(&self, device: &mut DeviceStatus) {
+        let membership = self.rooms.membership();
+        device.announced = match (device.role, self.leaves.get()) {
+            (DeviceRole::Leaf, Some(leaves)) if !device.is_local => {
+                Announced::Profile(leaves.links.profile_of(&device.peer))
+            }
+            _ => membership.announced_by(&device.peer),
+        };
+        let Announced::Profile(profile) = &mut device.announced else { return };
+        // A job ends when its board loses the caller.
+        if !device.is_online {
+            profile.is_busy = false;
+            profile.caller = None;
+        }
+        device.caller_name = match profile.caller {
+            Some(caller) if caller == membership.local() => Some(membership.nick().clone()),
+            Some(caller) => membership.name_of(&caller),
+            None => None,
+        };
     }
 
     /// Adds the members and leaves of a private room, including those that are offline.
@@ -141,6 +169,8 @@ impl<'a> DeviceView<'a> {
             is_overdue: false,
             waiting_reason: None,
             faults: Vec::new(),
+            announced: Announced::Nothing,
+            caller_name: None,
         }
     }
 

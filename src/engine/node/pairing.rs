@@ -256,12 +256,16 @@ impl Node {
         // This includes the permissions of an earlier pairing, and those that the configuration gives to this
         // name.
         let holder = self.with_contacts(|contacts, cx| contacts.grant(*peer, &request.rights, cx))?;
+        let warning = holder.warning;
         let mut granted_here = holder.rights.into_iter().chain(holder.configured);
         outcome.message += &format!("what {name} may use here: {}", format_rights(&mut granted_here));
         let granted_there = format_rights(&mut greeting.rights().map(|right| right.to_string()));
         outcome.message += &format!("\nwhat {name} has granted you: {granted_there}");
         if granted_there.split(", ").any(|right| right == "port 22") {
             outcome.message += &format!("; 'warren ssh USER@{name}' logs in");
+        }
+        if let Some(warning) = warning {
+            outcome.message += &format!("\n{warning}");
         }
         if let Some(room) = &request.room {
             self.rooms.on_guest_paired(room, *peer);

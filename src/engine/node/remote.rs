@@ -6,8 +6,8 @@
 use crate::{
     base::{features, model::Room},
     engine::{
-        api::{Command, FileCommand, Refusal},
-        settings::Grantee,
+        api::{Command, ContactCommand, FileCommand, Refusal, roster::RosterCommand},
+        settings::{Grantee, contacts::Right},
     },
 };
 
@@ -36,4 +36,63 @@ pub(super) fn refusal(
         _ => return None,
     };
     has_rights(&Grantee::Room(room.clone())).then(|| Refusal::GrantsRights(room.clone()))
+}
+
+/// The grantees of the permission `exec` through which a further peer could get it.
+pub(super) struct ExecHolders {
+    /// The rooms whose members may run jobs.
+    pub(super) rooms: Vec<Room>,
+    /// Whether the configuration grants the permission to a contact by its name.
+    pub(super) has_contact_names: bool,
+}
+
+/// Returns why a page that may pair and grant permissions must not give a command, or `None` if it may.
+///
+/// The permission `exec` is a shell on the node's machine, so no page may grant it. Nor may a page make a peer
+/// a member of a room that has the permission, or give a peer a contact's name that has it.
+pub(super) fn exec_refusal(
+    command: &Command,
+    default_room: Option<&Room>,
+    holders: &ExecHolders,
+) -> Option<Refusal> {
+    let has_exec = |room: Option<&Room>| room.is_some_and(|room| holders.rooms.contains(room));
+    let grants_exec = match command {
+        Command::Contact(ContactCommand::Allow(_, rights)) => rights.contains(&Right::Exec),
+        Command::Contact(ContactCommand::Rename(..)) => holders.has_contact_names,
+        Command::Pair(Some(request)) => {
+            request.rights.contains(&Right::Exec)
+                || has_exec(request.room.as_ref())
+                || holders.has_contact_names
+        }
+        Command::Invite { room, .. } => has_exec(room.as_ref().or(default_room)),
+        // This is a leaf's invitation, whose issuer becomes the contact `hub`.
+        Command::Accept(invitation) => has_exec(Some(&invitation.room)) || holders.has_contact_names,
+        // Whoever has a room's recovery code can become its owner.
+        Command::Roster(room, command) => match command.get().map(|command| &**command) {
+            Some(RosterCommand::MakeCode) => has_exec(room.as_ref().or(default_room)),
+            Some(RosterCommand::Recover(_)) => !holders.rooms.is_empty(),
+            _ => false,
+        },
+        _ => false,
+    };
+    grants_exec.then(|| {
+        Refusal::Contact(
+            "this could let a peer run programs on the node's machine; do it there, in a terminal".into(),
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::nick;
+
+    #[test]
+    fn a_page_cannot_rename_a_contact_if_a_name_has_the_permission_to_run_jobs() {
+        let rename = Command::Contact(ContactCommand::Rename("eve".into(), nick("laptop")));
+        for has_contact_names in [false, true] {
+            let holders = ExecHolders { rooms: Vec::new(), has_contact_names };
+            assert_eq!(exec_refusal(&rename, None, &holders).is_some(), has_contact_names);
+        }
+    }
 }

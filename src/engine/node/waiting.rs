@@ -15,6 +15,7 @@ use crate::{
     base::{accounts::Account, bell::Bell},
     engine::{
         api::{self, Queued, Request, SnapshotRequest, internal::InternalRequest},
+        boards::Boards,
         direct, leaves,
         pairing::Pairing,
         paths::{self, Paths},
@@ -197,6 +198,7 @@ impl Node {
             if self.leaves.is_only_leaf() { None } else { self.dht.next_timeout() },
             self.leaves.next_timeout(),
             self.tunnels.get().and_then(Tunnels::next_timeout),
+            self.boards.get().and_then(Boards::next_timeout),
             self.meeting.next_timeout(),
             self.contacts.next_timeout(),
             self.api.review.next_timeout(&self.api.faults),

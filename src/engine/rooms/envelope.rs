@@ -35,6 +35,7 @@
 //!   string  release = 25; // for kind 3 in a private room: the author's version of warren
 //!   uint64  backlog = 26; // likewise: the author's lines that no other member is known to have
 //!   uint32  offline_after = 27; // for kind 3: the author's `--offline-after` in seconds, see `engine/pulse.rs`
+//!   optional bytes profile = 28; // for kind 3 in a private room: tags and jobs, see `model/profile.rs`
 //! }
 //! ```
 //!
@@ -310,6 +311,8 @@ struct Content {
     backlog: u64,
     #[prost(uint32, tag = "27")]
     offline_after: u32,
+    #[prost(bytes = "vec", optional, tag = "28")]
+    profile: Option<Vec<u8>>,
 }
 
 // The values of the field `kind`. `marks.rs` has two more.
@@ -395,6 +398,7 @@ pub(crate) fn seal_with_header(
         release: header.release.clone(),
         backlog: header.backlog,
         offline_after: header.offline_after.map_or(0, |time| time.seconds().into()),
+        profile: header.profile.clone(),
     }
     // This moves the reference to a large value from `bytes` to `large`.
     .pack_large()

@@ -137,6 +137,8 @@ impl CommonSettings {
             mqtt_files: Default::default(),
             mqtt_late: false,
             mqtt_site: false,
+            tags: Vec::new(),
+            no_runner: false,
         })
     }
 

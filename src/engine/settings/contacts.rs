@@ -78,7 +78,7 @@ pub(crate) struct Contact {
     pub(crate) addrs: Vec<Multiaddr>,
 }
 
-/// A permission that the user gives to a peer. Written as a port, `files` or `operator`.
+/// A permission that the user gives to a peer. Written as a port, `files`, `operator` or `exec`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Right {
     /// The peer may connect to this port through a tunnel.
@@ -87,6 +87,8 @@ pub(crate) enum Right {
     Files,
     /// The peer may control this node.
     Operator,
+    /// The peer may run any program on this machine, with `warren exec`.
+    Exec,
 }
 
 impl ContactList {
@@ -236,10 +238,11 @@ impl FromStr for Right {
         match &*spelling::keyword(text) {
             "files" => Ok(Right::Files),
             "operator" => Ok(Right::Operator),
+            "exec" => Ok(Right::Exec),
             _ => match text.parse::<Port>() {
                 Ok(port) if port.addr.port() != 0 => Ok(Right::Port(port)),
                 _ => Err(format!(
-                    "'{text}' is not a right; give files, operator, or a port as 22, 53/udp or 192.168.1.9:80"
+                    "'{text}' is not a right; give files, operator, exec, or a port as 22, 53/udp or 192.168.1.9:80"
                 )),
             },
         }
@@ -255,6 +258,7 @@ impl fmt::Display for Right {
             }
             Right::Files => f.write_str("files"),
             Right::Operator => f.write_str("operator"),
+            Right::Exec => f.write_str("exec"),
         }
     }
 }
@@ -322,7 +326,7 @@ mod tests {
 
     #[test]
     fn a_right_is_written_as_the_user_gives_it() {
-        for text in ["22", "53/udp", "[::1]:80", "files", "operator"] {
+        for text in ["22", "53/udp", "[::1]:80", "files", "operator", "exec"] {
             assert_eq!(text.parse::<Right>().map(|right| right.to_string()).as_deref(), Ok(text));
         }
         for text in ["", "0", "65536", "ssh", "/control"] {

@@ -32,6 +32,8 @@ pub struct ConfigSource {
     pub(crate) skipped: Vec<String>,
     /// Whether the web page may pair and grant permissions from any address.
     pub(crate) has_web_grants: bool,
+    /// Whether `--allow-exec` has the name of a contact.
+    pub(crate) has_exec_names: bool,
     /// The permissions to reach a port that are written with the address 127.0.0.1, and so do not include
     /// ::1. Each has the port, and the peers that may reach it.
     pub(crate) ipv4_grants: Vec<(Service, Grantee)>,

@@ -15,7 +15,13 @@ use crate::{
     engine::limits,
 };
 
-/// The values of `--allow-forward`, `--operator` and `--fleet`.
+/// The name of the service that runs the jobs of `warren exec`. No served command can have it.
+const EXEC: &str = "/exec";
+
+/// The prefix of a service's name in a call of `warren ask --any`.
+const ANY_PREFIX: &str = "/any/";
+
+/// The values of `--allow-forward`, `--operator`, `--allow-exec` and `--fleet`.
 #[derive(Clone, Debug, Default)]
 pub struct TunnelConfig {
     /// The services of this node, each with the peers that may use it.
@@ -60,6 +66,7 @@ impl TunnelConfig {
     pub(crate) fn new(
         allow_forward: &[String],
         operator: &[String],
+        allow_exec: &[String],
         fleet: &[String],
     ) -> Result<Self, ConfigError> {
         let mut config = TunnelConfig::default();
@@ -83,6 +90,12 @@ impl TunnelConfig {
             })?;
             parse_each("fleet", fleet, &mut |value| {
                 config.fleet.push(grantee(value)?);
+                Ok(())
+            })?;
+        }
+        if features::EXEC.is_built {
+            parse_each("allow-exec", allow_exec, &mut |value| {
+                config.grants.push((Service::exec(), grantee(value)?));
                 Ok(())
             })?;
         }
@@ -187,6 +200,45 @@ impl Service {
         Ok(Service::Named(name.into()))
     }
 
+    /// Returns the service that runs the jobs of `warren exec`.
+    pub(crate) fn exec() -> Self {
+        Service::Named(EXEC.into())
+    }
+
+    /// Parses the name that a caller gives to find any free device: `/exec`, or the name of a program's service.
+    /// The result is a *pooled* service: the callee first sends its tags, and then signals when it is free.
+    pub(crate) fn pooled(name: &str) -> Result<Self, String> {
+        if name == EXEC {
+            return Ok(Service::exec());
+        }
+        Service::named(name)?;
+        let max_bytes = limits::SERVICE_NAME_BYTES - ANY_PREFIX.len();
+        if name.len() > max_bytes {
+            return Err(format!("'{name}' is too long for --any; use a name of up to {max_bytes} letters"));
+        }
+        Ok(Service::Named(format!("{ANY_PREFIX}{name}")))
+    }
+
+    /// Returns the service whose permission a channel with this name needs.
+    pub(crate) fn of_channel(name: &str) -> Option<Self> {
+        if features::EXEC.is_built && name == EXEC {
+            return Some(Service::exec());
+        }
+        match name.strip_prefix(ANY_PREFIX) {
+            Some(name) if features::EXEC.is_built => Service::named(name).ok(),
+            _ => name.parse().ok(),
+        }
+    }
+
+    pub(crate) fn is_exec(&self) -> bool {
+        matches!(self, Service::Named(name) if name == EXEC)
+    }
+
+    /// Whether this is a result of [`Self::pooled`].
+    pub(crate) fn is_pooled(&self) -> bool {
+        features::EXEC.is_built && matches!(self, Service::Named(name) if name.starts_with('/'))
+    }
+
     pub fn is_udp(&self) -> bool {
         matches!(self, Service::Port(port) if port.is_udp)
     }
@@ -220,6 +272,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_pooled_call_needs_the_permission_of_a_served_name_and_reaches_nothing_else() {
+        let served = features::EXEC.is_built.then(|| Service::Named("exec".into()));
+        assert_eq!(Service::of_channel("/any/exec"), served);
+        assert_ne!(Service::of_channel("/any/exec"), Some(Service::exec()));
+        for name in ["/any//exec", "/any//control", "/any/22", "/any/127.0.0.1:22", "/any/"] {
+            assert_eq!(Service::of_channel(name), None, "{name}");
+        }
+    }
+
+    #[test]
     fn a_service_has_one_name_on_the_wire() {
         let name = |text: &str| text.parse::<Service>().map(|service| service.to_string());
         for text in ["22", "22/tcp", "localhost:22", "127.0.0.1:22"] {
@@ -228,7 +290,7 @@ mod tests {
         for text in ["[::1]:53/udp", "/control", "cpu.temp"] {
             assert_eq!(name(text).as_deref(), Ok(text));
         }
-        for text in ["", "65536", "22/sctp", "nas:80", "/other", "a b"] {
+        for text in ["", "65536", "22/sctp", "nas:80", "/other", "/exec", "/any/a", "a b"] {
             assert!(name(text).is_err_and(|why| why.contains(&format!("'{text}'"))), "{text}");
         }
     }

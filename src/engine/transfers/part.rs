@@ -364,7 +364,7 @@ pub(super) fn create(path: &Path) -> io::Result<File> {
 }
 
 /// Fails unless the file system of `file` has space for `bytes` more, and some space and inodes to spare.
-pub(super) fn check_space(file: &File, bytes: u64) -> io::Result<()> {
+pub(crate) fn check_space(file: &File, bytes: u64) -> io::Result<()> {
     let system = rustix::fs::fstatvfs(file)?;
     let [total_bytes, free] =
         [system.f_blocks, system.f_bavail].map(|blocks| blocks.saturating_mul(system.f_frsize));

@@ -441,12 +441,17 @@ fn connect(
     if free_bytes == 0 || channel.admission == Admission::Extra && is_scarce() {
         return Err(Reason::Busy);
     }
+    // The frontend learns from the channel's own name whether the call is pooled.
+    let service = match service {
+        Service::Named(_) if features::EXEC.is_built => &Service::Named(channel.service.clone()),
+        _ => service,
+    };
     TunnelEnd::for_service(peer, service, calls.as_deref(), *includes_ipv6, now)
 }
 
 /// Returns the permission that covers the service with this name.
 fn find_permission<'a>(permissions: &'a [Permission], name: &str) -> Option<&'a Permission> {
-    let service: Service = name.parse().ok()?;
+    let service = Service::of_channel(name)?;
     let granted = |service: &Service| permissions.iter().find(|permission| permission.service == *service);
     granted(&service).or_else(|| match &service {
         // A port without an address means loopback, so a permission for ::1 covers it too. The channel then

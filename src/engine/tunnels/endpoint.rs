@@ -126,7 +126,7 @@ impl TunnelEnd {
                 let connected = connect(port).or_else(|e| connect(&other_loopback.take().ok_or(e)?));
                 (connected.map_err(|_| Reason::Refused)?, None)
             }
-            (_, Some(calls)) if calls.is_open() => {
+            (_, Some(calls)) if calls.is_open() && (!service.is_pooled() || calls.takes_pooled_calls()) => {
                 let (ours, socket) =
                     Socket::pair(Domain::UNIX, Type::STREAM, None).map_err(|_| Reason::Busy)?;
                 (ours, calls.offer(Call { peer, service: service.clone(), socket })?)

@@ -56,6 +56,8 @@ pub(crate) struct Tunnels {
     config: TunnelConfig,
     /// The grants in `config` that are for 127.0.0.1 only, and do not include ::1.
     ipv4_grants: Vec<(Service, Grantee)>,
+    /// Whether `config` lets any peer run jobs.
+    has_exec_grant: bool,
     streams: Streams,
     /// The listener for the main streams of tunnels.
     protocol: Protocol<()>,
@@ -116,6 +118,7 @@ impl Tunnels {
             initiator: Initiator { local, patience: limits::TUNNEL_OPEN },
             config: config.clone(),
             ipv4_grants: Vec::new(),
+            has_exec_grant: false,
             streams: streams.clone(),
             protocol: Protocol::new(streams, PROTOCOL, limits::TUNNEL_REFUSALS, true),
             express: Protocol::new(streams, EXPRESS, 1, true),
@@ -138,6 +141,8 @@ impl Tunnels {
     ) {
         self.config = config.clone();
         self.ipv4_grants = ipv4_grants;
+        self.has_exec_grant =
+            features::EXEC.is_built && config.grants.iter().any(|(service, _)| service.is_exec());
         self.review(rooms);
     }
 
@@ -151,6 +156,12 @@ impl Tunnels {
     pub(crate) fn has_grants_to(&self, grantee: &Grantee) -> bool {
         self.config.grants.iter().any(|(_, named)| named == grantee)
             || self.served.iter().any(|served| served.calls.is_used() && served.from.contains(grantee))
+    }
+
+    /// Whether any peer may run jobs, and a frontend takes them.
+    pub(crate) fn accepts_jobs(&self) -> bool {
+        self.has_exec_grant
+            && self.served.iter().any(|served| served.service.is_exec() && served.calls.is_open())
     }
 
     /// Returns the services that running frontends offer to exactly this grantee.

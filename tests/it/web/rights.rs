@@ -45,3 +45,29 @@ fn only_a_token_of_0_4_changes_lines() {
     let allowed = ["no_such_message", "no_such_message", "no_such_message", "not_waiting"];
     assert_eq!([errors(), errors()], [allowed; 2]);
 }
+
+#[test]
+#[cfg(feature = "exec")]
+fn a_page_that_may_grant_permissions_cannot_let_a_peer_run_jobs() {
+    let (mut node, page) = served("ada", &["--allow-exec", "room lab"]);
+    node.invitation("lab");
+    let other = libp2p::PeerId::random();
+    let mut client = Client::of_page(&page);
+    let mut ask = |fields: &str| {
+        client.say(&format!("{{{fields},\"id\":\"it\"}}"));
+        client.until(|event| event.text("id") == "it")
+    };
+    assert_eq!(ask(&format!(r#""cmd":"allow","peer":"{}","rights":"22""#, other)).text("event"), "ok");
+    for fields in [
+        &format!(r#""cmd":"allow","peer":"{}","rights":"23 exec""#, other),
+        r#""slash":"/pair --allow exec""#,
+        r#""slash":"/pair --room lab""#,
+        r#""cmd":"invite","room":"lab","role":"member""#,
+        r#""cmd":"invite","room":"lab","role":"member","as":"eve""#,
+        r#""cmd":"recovery_code","room":"lab""#,
+    ] {
+        let answer = ask(fields);
+        assert!(answer.text("message").contains("on the node's machine"), "{fields}: {answer:?}");
+    }
+    assert_eq!(ask(r#""upgrade":"any","service":"/exec""#).text("event"), "error");
+}

@@ -31,7 +31,7 @@ const PEER: Spec =
         .times(Times::Optional);
 const RIGHTS: Spec = operand(
     "right",
-    "a port, as 22, 53/udp or 192.168.1.9:80; files, which then arrive without being accepted; or operator",
+    "a port, as 22, 53/udp or 192.168.1.9:80; files, which then arrive without being accepted; operator; or exec, which lets the peer run any program",
 )
 .json_field("rights")
 .times(Times::Optional);

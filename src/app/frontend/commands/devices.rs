@@ -21,6 +21,7 @@ use crate::{
             local_time, text,
         },
     },
+    base::features,
     engine::api::Command,
 };
 
@@ -30,7 +31,7 @@ pub(super) const DEVICES: Row = command("devices", |f| Ok(Command::Devices(f.roo
     .shell(
         Group::Rooms,
         "devices",
-        "List members and leaves with their state. Each has one line: online or last seen, path, version, backlog and faults.",
+        "List members and leaves with their state. Each has one line: online or last seen, path, version, backlog, job, tags and faults.",
     )
     .answer_template("{@lines}|in no room")
     .chat("devices", "list members and leaves with their state");
@@ -82,12 +83,16 @@ fn cells(device: &JsonValue, has_room: bool) -> [String; COLUMNS] {
     ]
 }
 
+fn is_online(device: &JsonValue) -> bool {
+    matches!(json::value::field(device, "online"), Some(JsonValue::Boolean(true)))
+}
+
 fn presence(device: &JsonValue) -> String {
     if device.has("local") {
         "this node".into()
     } else if device.has("waiting") {
         "waiting".into()
-    } else if matches!(json::value::field(device, "online"), Some(JsonValue::Boolean(true))) {
+    } else if is_online(device) {
         "online".into()
     } else if let Some(time) = device.number("lastSeenMs") {
         format!("last seen {}", local_time::date(time as u64).trim_end())
@@ -96,9 +101,21 @@ fn presence(device: &JsonValue) -> String {
     }
 }
 
-/// Describes what needs attention. Only the first fault has its text, to keep the line short.
+/// Describes a device's job and tags, and what needs attention. Only the first fault has its text, to keep the line short.
 fn remarks(device: &JsonValue) -> String {
     let mut remarks = Vec::new();
+    if features::EXEC.is_built {
+        if device.has("caller") {
+            remarks.push(format!("busy for {}", text::name(device.text("caller"))));
+        } else if device.has("busy") {
+            remarks.push("busy".to_owned());
+        } else if device.has("board") && is_online(device) {
+            remarks.push("free".to_owned());
+        }
+        if device.has("tags") {
+            remarks.push(format!("tags {}", device.texts("tags").join(" ")));
+        }
+    }
     if device.has("overdue") {
         remarks.push("overdue".to_owned());
     }

@@ -17,6 +17,7 @@ use smol::future;
 use socket2::SockRef;
 
 use super::{
+    runners, search,
     slots::{Capacity, Slot, Slots},
     upgraded,
 };
@@ -231,6 +232,10 @@ impl Upgraded {
     fn serve(self) -> future::Boxed<()> {
         if features::HAS_ATTACHING && self.line.is_chat() {
             Box::pin(terminal::serve_attached(self.line.into_fields(), self.stream, self.handle))
+        } else if features::EXEC.is_built && self.line.is_any() {
+            Box::pin(search::serve(self.line.into_fields(), self.stream.into(), self.handle))
+        } else if features::EXEC.is_built && self.line.is_runner() {
+            Box::pin(runners::serve_attached(self.line.into_fields(), self.stream.into(), self.handle))
         } else if features::HAS_TUNNELS {
             Box::pin(upgraded::serve(self.line, self.stream.into(), self.handle))
         } else {

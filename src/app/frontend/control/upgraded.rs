@@ -15,15 +15,14 @@ use libp2p::PeerId;
 use smol::future;
 use socket2::Socket;
 
-use super::passing;
+use super::{dispatch::Dispatcher, passing};
 use crate::{
     app::frontend::json::{self, Upgrade, UpgradeLine},
     base::{features, model::PeerName},
     engine::{
-        api::{Answer, Call, Command, Handle, OpenChannel, Refusal, TunnelCommand, internal::StreamService},
+        api::{Answer, Command, Handle, OpenChannel, Refusal, TunnelCommand},
         ports::{self, Listener},
         settings::{Grantee, Port, Service, naming::Naming},
-        tunnels::limits,
     },
     net::transport::readiness::PolledSocket,
 };
@@ -54,14 +53,6 @@ struct UpgradedClient {
 struct PeerAlias {
     id: PeerId,
     name: PeerName,
-}
-
-/// An event in the loop that passes calls to a client.
-enum CallEvent {
-    /// A peer calls the service.
-    Incoming(Call),
-    /// The client asks for one more call.
-    Requested,
 }
 
 impl UpgradedClient {
@@ -152,44 +143,18 @@ impl UpgradedClient {
     }
 
     /// Offers a service to the peers in `from`, and passes each *call* (a channel that one of them opens to
-    /// the service) to the client as a socket. The client asks for each call by sending one byte.
+    /// the service) to the client as a socket.
     async fn pass_calls(
         &self,
         service: Service,
         from: Vec<Grantee>,
         namings: Vec<Naming>,
     ) -> Result<(), Refusal> {
-        let (calls, queue) = async_channel::bounded(limits::TUNNEL_CHANNELS);
-        let mut client = self.watch()?;
-        self.handle.serve_streams(StreamService { service, from, namings, calls: Arc::new(calls) }).await?;
+        let client = self.watch()?;
+        let mut dispatcher = Dispatcher::register(&self.handle, service, from, namings).await?;
         self.answer(&Ok(Answer::Done));
-        let mut requested_calls = 0_usize;
-        loop {
-            let incoming = async {
-                if requested_calls > 0 {
-                    queue.recv().await.ok().map(CallEvent::Incoming)
-                } else {
-                    future::pending().await
-                }
-            };
-            let requested =
-                async { read_byte(&mut client, &mut Vec::new()).await.map(|()| CallEvent::Requested) };
-            match future::or(incoming, requested).await {
-                // If passing fails, the caller sees its channel close.
-                Some(CallEvent::Incoming(call)) => requested_calls -= usize::from(self.pass(call)),
-                Some(CallEvent::Requested) => requested_calls = requested_calls.saturating_add(1),
-                // The client or the node is gone.
-                None => break,
-            }
-        }
-        // Close the waiting calls, which would stay queued for as long as the node holds the sender.
-        while queue.try_recv().is_ok() {}
+        dispatcher.pass_calls(&client).await;
         Ok(())
-    }
-
-    /// Passes a call's socket and peer ID to the client. Returns whether that succeeded.
-    fn pass(&self, call: Call) -> bool {
-        passing::pass(self.socket.as_fd(), call.peer.to_base58().as_bytes(), &[call.socket]).is_ok()
     }
 
     /// Resolves a peer's name to its ID, and remembers the name for error messages.

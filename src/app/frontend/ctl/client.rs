@@ -287,6 +287,11 @@ impl ControlClient {
         self.exchange(&(upgrade.object().array("namings", namings.iter().cloned()).line() + "\n"), 0)
     }
 
+    /// Sends an upgrade that is no [`Upgrade`], and waits for its answer.
+    pub(super) fn upgrade_to(&mut self, upgrade: Object) -> Result<ReceivedLine, CtlError> {
+        self.exchange(&(upgrade.line() + "\n"), 0)
+    }
+
     /// Waits for a further answer to an upgrade.
     pub(super) fn next_upgrade_answer(&mut self) -> Result<ReceivedLine, CtlError> {
         self.answer(0, Instant::now())

@@ -28,6 +28,7 @@ use rustix::{
 
 use super::{
     CtlError,
+    any::{self, Query},
     client::{ControlClient, PeerSilent, limit_first_answer},
     connect,
     fleet::ask_each,
@@ -47,12 +48,14 @@ use crate::{
         },
     },
     base::{
+        features,
         model::{
             PeerName,
             limits::{COMMAND_WORD_BYTES, PEER_ID_CHARS},
         },
         on_thread,
         signals::Signals,
+        spawn::Spawn,
         standard_streams::{print_error, waiting, write},
     },
     engine::{
@@ -62,21 +65,20 @@ use crate::{
     },
 };
 
-/// A function that starts a command in its own process group, with one extra `NAME=VALUE` in its environment,
-/// and with the two files as standard input and output.
-///
-/// The binary supplies it, and only to clients: a node cannot start a process.
-pub type Spawn = fn(&[String], &str, [BorrowedFd<'_>; 2]) -> io::Result<Pid>;
-
 /// Sends one request, and prints the response.
 pub(crate) fn ask_peer(args: Ask, start: Start<'_>) -> Result<(), CtlError> {
-    // With `--all`, the only operand is the name of the service, although it was parsed as `peer`.
-    let (peer, name): (Option<PeerName>, _) = match (args.all, &args.name) {
-        (true, None) => (None, &args.peer),
-        (false, Some(name)) => (Some(args.peer.parse()?), name),
+    let is_any = args.any || !args.tag.is_empty() || args.room.is_some();
+    if is_any && !features::EXEC.is_built {
+        return Err(CtlError::Usage(format!("this warren was built without {}", features::EXEC.noun)));
+    }
+    // With `--all` or `--any`, the only operand is the name of the service, although it was parsed as `peer`.
+    let (peer, name): (Option<PeerName>, _) = match (args.all, args.any, &args.name) {
+        _ if is_any && !args.any => return Err(CtlError::Usage("--tag and --room need --any".into())),
+        (true, false, None) | (false, true, None) => (None, &args.peer),
+        (false, false, Some(name)) => (Some(args.peer.parse()?), name),
         _ => {
             return Err(CtlError::Usage(
-                "give a peer and the name of a service, or --all and the name".into(),
+                "give a peer and the name of a service, or --all and the name, or --any and the name".into(),
             ));
         }
     };
@@ -89,6 +91,10 @@ pub(crate) fn ask_peer(args: Ask, start: Start<'_>) -> Result<(), CtlError> {
         input
             .and_then(check_length)
             .map_err(|e| CtlError::Failed(format!("cannot send standard input: {e}")))?;
+    }
+    if features::EXEC.is_built && is_any {
+        let query = Query::new(name, args.control.clone(), args.room.as_deref(), &args.tag)?;
+        return ask_any(&query, &request, time, args.json);
     }
     let Some(peer) = peer else { return ask_all(args.control, service, request.into(), time, args.json) };
     let client = node(args.control, &args.bootstrap, start)?.0;
@@ -105,6 +111,26 @@ fn in_json(response: &Result<Vec<u8>, CtlError>) -> String {
         Ok(bytes) => json::payload(Object::event("ok"), bytes).line(),
         Err(e) => json::error(None, None, "tunnel", &e.to_string()),
     }
+}
+
+/// Sends a request to the first device that is free to serve it, and prints the response. The request is never
+/// repeated, because the device may have acted on it.
+fn ask_any(query: &Query, request: &[u8], time: Duration, is_json: bool) -> Result<(), CtlError> {
+    let deadline = Deadline { at: Instant::now() + time, watched: None };
+    let mut peer = None;
+    let response = query.claim(Some(time), &mut |_| {}).and_then(|device| {
+        peer = Some(device.peer);
+        let socket = device.socket.as_fd();
+        // If the write fails, the response explains why the request was not accepted.
+        let _ = deadline.write(socket, &encode_message(request));
+        let response = deadline.read_message(socket, Vec::new());
+        response.map_err(|e| CtlError::Failed(format!("'{}' at {}: {e}", query.service, device.name)))
+    });
+    if is_json {
+        let line = Object::continued(in_json(&response)).maybe("peerId", peer.as_ref()).line();
+        return print_progress(&line).and(response.map(drop));
+    }
+    write(response.map_err(any::print_details)?).map_err(CtlError::Stdio)
 }
 
 /// Sends a request to each other node of the *fleet*, the set of nodes that `--all` addresses, and prints

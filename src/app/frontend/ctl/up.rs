@@ -267,11 +267,12 @@ impl Setup {
 
     /// Returns the arguments that are options of the node.
     fn options(&self) -> NodeOptions {
-        let Up { nick, bootstrap, mainline_node, state_dir, .. } = &self.args;
+        let Up { nick, bootstrap, mainline_node, tag, state_dir, .. } = &self.args;
         NodeOptions {
             nick: nick.clone(),
             bootstrap: bootstrap.clone(),
             mainline_node: mainline_node.clone(),
+            tag: tag.clone(),
             state_dir: state_dir.clone(),
             ..NodeOptions::default()
         }
@@ -279,11 +280,12 @@ impl Setup {
 
     /// Returns the node options among the arguments, as pairs of name and value.
     fn option_pairs(&self) -> Vec<(&str, &str)> {
-        let Up { nick, bootstrap, mainline_node, state_dir, .. } = &self.args;
+        let Up { nick, bootstrap, mainline_node, tag, state_dir, .. } = &self.args;
         let lists = [
             ("nick", nick.as_slice()),
             ("bootstrap", bootstrap),
             ("mainline-node", mainline_node),
+            ("tag", tag),
             ("state-dir", state_dir.as_slice()),
         ];
         lists
@@ -459,6 +461,7 @@ impl Setup {
                 "nick" => options.nick.as_ref().is_none_or(|nick| nick == value),
                 "bootstrap" => stored.bootstrap.iter().any(|addr| addr.to_string() == value),
                 "mainline-node" => options.mainline_node.iter().any(|node| node == value),
+                "tag" => options.tag.iter().any(|tag| tag.eq_ignore_ascii_case(value)),
                 // The remaining option is `state-dir`. It may be added only while the user has no node yet.
                 _ if stored.kept == Some(Kept::in_dir(value.as_ref())) => true,
                 _ if options.state_dir.is_none()

@@ -2,7 +2,19 @@
 //! calls permissions `rights`.
 
 use super::{object::Object, value::string};
-use crate::engine::{api::Holder, settings::Grantee};
+use crate::{
+    base::features,
+    engine::{api::Holder, settings::Grantee},
+};
+
+/// Adds the holders of permissions to an answer, and a note if there is a warning about a permission.
+pub(super) fn list(ok: Object, holders: &[Holder]) -> Object {
+    let ok = ok.array("peers", holders.iter().map(holder));
+    match holders.iter().find_map(|holder| holder.warning) {
+        Some(warning) if features::EXEC.is_built => ok.array("notes", std::iter::once(string(warning))),
+        _ => ok,
+    }
+}
 
 /// Encodes a peer or a room with the permissions that it has at this node.
 ///

@@ -3,8 +3,14 @@
 
 use super::{Object, path, string};
 use crate::{
-    base::{features, model::label},
-    engine::api::devices::{DeviceFault, DeviceStatus, LeafAlerts, NoLeaf},
+    base::{
+        features,
+        model::{label, profile::Profile},
+    },
+    engine::api::{
+        boards::Announced,
+        devices::{DeviceFault, DeviceStatus, LeafAlerts, NoLeaf},
+    },
 };
 
 /// Adds the list of devices to `ok`, the answer to `devices`.
@@ -14,7 +20,7 @@ pub(super) fn list(ok: Object, devices: &[DeviceStatus]) -> Object {
 
 fn device(device: &DeviceStatus) -> String {
     let name = device.name.as_ref().map_or_else(|| label::short(&device.peer), ToString::to_string);
-    Object::new()
+    let object = Object::new()
         .show("room", &device.room)
         .show("peerId", &device.peer)
         .text("name", &name)
@@ -29,8 +35,26 @@ fn device(device: &DeviceStatus) -> String {
         .flag_if("overdue", device.is_overdue)
         .flag_if("waiting", device.waiting_reason.is_some())
         .maybe("reason", device.waiting_reason.as_ref())
-        .array("faults", device.faults.iter().map(fault))
-        .line()
+        .array("faults", device.faults.iter().map(fault));
+    match &device.announced {
+        Announced::Profile(profile) if features::EXEC.is_built => {
+            with_profile(object, device, profile).line()
+        }
+        _ => object.line(),
+    }
+}
+
+/// Adds a device's tags, and whether it runs jobs, and for whom.
+fn with_profile(mut object: Object, device: &DeviceStatus, profile: &Profile) -> Object {
+    if !profile.tags.is_empty() {
+        object = object.array("tags", profile.tags.iter().map(|tag| string(tag)));
+    }
+    let caller_name = device.caller_name.as_ref().map(ToString::to_string);
+    object
+        .flag_if("board", profile.is_board)
+        .flag_if("busy", profile.is_busy)
+        .maybe("callerId", profile.caller.as_ref())
+        .maybe("caller", caller_name.or_else(|| profile.caller.map(|peer| label::short(&peer))).as_ref())
 }
 
 fn fault(fault: &DeviceFault) -> String {

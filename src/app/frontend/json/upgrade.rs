@@ -59,6 +59,16 @@ impl UpgradeLine {
         self.0.text("upgrade") == "chat"
     }
 
+    /// Whether the client looks for any free device. That upgrade is no [`Upgrade`].
+    pub(crate) fn is_any(&self) -> bool {
+        self.0.text("upgrade") == "any"
+    }
+
+    /// Whether the client is `warren runner`. That upgrade is no [`Upgrade`].
+    pub(crate) fn is_runner(&self) -> bool {
+        self.0.text("upgrade") == "runner"
+    }
+
     pub(crate) fn into_fields(self) -> JsonValue {
         self.0
     }
@@ -82,7 +92,7 @@ impl UpgradeLine {
             }
             "resolve" => Ok(Upgrade::Resolve(peer()?)),
             word @ ("fleet" | "members") => Ok(Upgrade::Fleet { or_members: word == "members" }),
-            _ => Err(bad("'upgrade' is one of open, forward, serve, resolve, fleet and members")),
+            _ => Err(bad("'upgrade' is one of open, forward, serve, any, resolve, fleet and members")),
         }
     }
 

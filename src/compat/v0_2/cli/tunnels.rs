@@ -119,6 +119,9 @@ twins! {
 impl From<Ask> for live::Ask {
     fn from(Ask { timeout, bootstrap, control, peer, name }: Ask) -> Self {
         live::Ask {
+            any: false,
+            tag: Vec::new(),
+            room: None,
             timeout,
             json: false,
             state_dir: None,

@@ -41,7 +41,6 @@ fn what_the_list_does_not_name_is_closed() {
 }
 
 #[test]
-#[cfg(feature = "private")]
 fn an_invitation_with_a_name_is_closed() {
     let invite = |name: &str| Command::Invite {
         room: None,
@@ -49,5 +48,7 @@ fn an_invitation_with_a_name_is_closed() {
         name: name.parse().ok(),
         terms: Default::default(),
     };
-    assert!(invite("").is_allowed_remotely() && !invite("ada").is_allowed_remotely());
+    assert!(invite("").is_allowed_remotely());
+    // Without private rooms, a name in an invitation has no effect.
+    assert_eq!(invite("ada").is_allowed_remotely(), !crate::base::features::PRIVATE.is_built);
 }

@@ -51,6 +51,8 @@ pub(crate) struct Header {
     pub(crate) backlog: u64,
     /// The `--offline-after` of an announcement's author, if the author sends heartbeats.
     pub(crate) offline_after: Option<OfflineAfter>,
+    /// The encoded profile of an announcement's author, if the room is private and the author has `exec`.
+    pub(crate) profile: Option<Vec<u8>>,
 }
 
 impl Header {
@@ -102,6 +104,7 @@ impl Unverified {
             release: content.release.clone(),
             backlog: content.backlog,
             offline_after: OfflineAfter::new(content.offline_after.into()),
+            profile: if features::EXEC.is_built { content.profile.clone() } else { None },
             lead: content.lead,
             is_borrowed: content.borrowed,
             echoes: content.echoes.clone(),

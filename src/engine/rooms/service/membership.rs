@@ -23,6 +23,7 @@ mod exclusion;
 mod names;
 mod peers;
 mod presence;
+mod profiles;
 mod roster_editor;
 mod rosters;
 mod topics;
@@ -44,7 +45,8 @@ use super::{
 };
 use crate::{
     base::{
-        features, logs,
+        features::{self, Optional},
+        logs,
         model::{
             Nick, Room,
             leaf::{LeafRoom, LinkState},
@@ -67,6 +69,7 @@ pub(crate) struct Membership {
     admissions: Admissions,
     names: Names,
     moderation: Moderation,
+    profiles: Optional<profiles::Profiles, { features::EXEC.is_built as usize }>,
     codecs: Codecs,
     outlet: Outlet,
     /// Events for the other parts, which [`Rooms`](super::Rooms) passes on after each step.
@@ -116,6 +119,7 @@ impl Membership {
             admissions: Admissions::new(local),
             names: Names::new(local, nick),
             moderation: Moderation::new(settings),
+            profiles: Optional::new(profiles::Profiles::default),
             codecs: Codecs::new(settings.plain),
             outlet: Outlet::new(event_bus, settings.logs_problems),
             events: VecDeque::new(),

@@ -417,6 +417,7 @@ impl Publisher {
             if membership.is_private(room) {
                 header.release = env!("CARGO_PKG_VERSION").into();
                 header.backlog = *backlog;
+                header.profile = membership.encode_profile(room);
             }
         } else if body.retained() != 0 {
             header.version = version_to_exceed.next(header.shown_time(time));

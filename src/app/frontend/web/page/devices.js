@@ -14,7 +14,7 @@ import { app, ask, on, rooms } from "./state.js";
  * @property {Fields} device Its entry in the answer to `devices`.
  * @property {Author} author The author that its messages have.
  * @property {string} name
- * @property {string} about Its role, group and room.
+ * @property {string} about Its role, group, room and tags.
  * @property {string[]} faults
  * @property {string} words The text that the filter searches, in lower case.
  */
@@ -77,11 +77,20 @@ function faultsOf({ faults = [], overdue, waiting, reason }) {
 }
 
 /**
+ * Returns whether a board of `warren exec` is busy, and for whom. The text is empty for other devices.
+ * @param {Fields} device
+ */
+function jobOf({ online, board, busy, caller }) {
+  if (busy) return caller ? `busy for ${visible(caller)}` : "busy";
+  return board && online ? "free" : "";
+}
+
+/**
  * @param {Fields} device
  * @returns {Row}
  */
 function rowOf(device) {
-  const { room, peerId, role, group, local, waiting, path, version } = device;
+  const { room, peerId, role, group, local, waiting, path, version, tags = [] } = device;
   const isLeaf = role === "leaf" && !local;
   // A board that waits may claim the name of a leaf, but the values under that name are not its own.
   const author = isLeaf && !waiting ? { room, peerId: app.me.peerId, device: device.name } : { room, peerId };
@@ -89,9 +98,10 @@ function rowOf(device) {
   const name = isNamed ? visible(device.name) : short(peerId);
   // A member's name may be a nickname, which anybody can take.
   const id = local ? "this node" : isNamed && !author.device && short(peerId);
-  const about = [role, visible(group), id, app.me.rooms.length > 1 && room].filter(Boolean).join(" · ");
+  const about = [role, visible(group), id, app.me.rooms.length > 1 && room, ...tags].filter(Boolean).join(" · ");
   const faults = faultsOf(device);
-  const words = [name, about, room, device.online ? "online" : "offline", path, version, ...faults].join(" ").toLowerCase();
+  const words = [name, about, room, device.online ? "online" : "offline", jobOf(device), path, version, ...faults]
+    .join(" ").toLowerCase();
   return { device, author, name, about, faults, words };
 }
 
@@ -134,7 +144,7 @@ function cellsOf({ device, author, name, about, faults }) {
   const title = el("bdi", name);
   return [
     el("th", { scope: "row" }, local || waiting ? title : button(room + peerId, openActions, title), " ", el("bdi.soft", about)),
-    el("td.status", statusOf(device)),
+    el("td.status", statusOf(device), jobOf(device) && el("div.soft", el("bdi", jobOf(device)))),
     el("td.path", device.path),
     el("td.version", device.version && el("bdi", device.version)),
     el("td.backlog", device.backlog >= 0 && counted(device.backlog)),

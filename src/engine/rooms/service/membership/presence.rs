@@ -227,6 +227,11 @@ impl Membership {
             if features::HAS_LEASES {
                 self.outlet.push(RoomEvent::Card(*author, card.clone()));
             }
+            if features::EXEC.is_built && self.is_private(room) {
+                self.profiles.with(|profiles| {
+                    profiles.on_announcement(*author, header.profile.as_deref(), clocks.now())
+                });
+            }
             self.outlet.push(RoomEvent::Addresses(room.clone(), *author, addrs.clone()));
         }
         self.note_broker(envelope, header.place, header.is_broker);

@@ -1,0 +1,18 @@
+//! Implements `warren exec`, which runs a program on another machine, and `warren runner`, which runs it there.
+//!
+//! A *job* is one run of a program, a *board* is a node that accepts jobs, and its *runner* is the process that
+//! runs them, one at a time. The two nodes find a free board (see `control::search`), and then only carry the
+//! bytes between the *caller* and the runner.
+//!
+//! - `caller`: describes the job, uploads its files, and streams its input and outputs.
+//! - `runner`: caches the files, starts and kills the processes, and returns the results.
+//! - `wire`: the protocol between the two.
+//! - `executable`: the architecture and the loader of a program.
+
+mod caller;
+mod executable;
+mod runner;
+mod wire;
+
+pub use self::runner::{Account, StartJob};
+pub(crate) use self::{caller::run_program, runner::run_jobs};

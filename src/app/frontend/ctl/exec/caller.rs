@@ -1,0 +1,169 @@
+//! Implements `warren exec`: finds a board, gives it the job, and turns the job's end into an exit code.
+
+mod environment;
+mod manifest;
+mod outputs;
+mod results;
+mod session;
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use smol::future::block_on;
+
+use self::{
+    manifest::Manifest,
+    outputs::Outputs,
+    results::Results,
+    session::{Ending, Session},
+};
+use super::wire::Exit;
+use crate::{
+    app::{
+        cli::Exec,
+        frontend::{
+            ctl::{
+                CtlError,
+                any::{Claimed, Query, print_details},
+                pubsub::{parse_timeout, seconds},
+            },
+            json::Reading,
+        },
+    },
+    base::{on_thread, standard_streams::print_error},
+    engine::{settings::Service, tunnels::limits::FLEET_NODES},
+};
+
+// The exit codes are those of `timeout` and of shells.
+const TIMED_OUT: u8 = 124;
+const FAILED: u8 = 125;
+const SIGNALLED: u8 = 128;
+const BROKEN_PIPE: u8 = SIGNALLED + 13;
+
+/// How long a caller waits for a board before it says so.
+const QUIET_WAIT: Duration = Duration::from_secs(1);
+
+/// A job, with the limit of `--wait`.
+struct Call {
+    manifest: Manifest,
+    wait: Option<Duration>,
+}
+
+/// Runs the program on a board, and returns the exit code. Only a wrong command line is an error, and any other
+/// failure is printed here.
+pub(crate) fn run_program(args: Exec) -> Result<u8, CtlError> {
+    if args.all && args.on.is_some() {
+        return Err(CtlError::Usage("give one of --on and --all".into()));
+    }
+    let mut query =
+        Query::new(&Service::exec().to_string(), args.control.clone(), args.room.as_deref(), &args.tag)?;
+    query.device.clone_from(&args.on);
+    let wait = seconds("wait", args.wait.as_deref())?;
+    let timeout = parse_timeout(args.timeout.clone(), 0)?;
+    let manifest = match Manifest::new(&args, timeout) {
+        Err(CtlError::Failed(why)) => return Ok(report(CtlError::Failed(why))),
+        manifest => manifest?,
+    };
+    query.tags.extend(manifest.architecture.map(String::from));
+    let call = Call { manifest, wait };
+    let result = on_thread::start_reactor()
+        .map_err(no_thread)
+        .and_then(|()| if args.all { run_on_all(call, &query) } else { call.run_on_one(query, None) });
+    Ok(result.unwrap_or_else(report))
+}
+
+/// Runs the job on all boards that fit, and returns the highest exit code.
+fn run_on_all(call: Call, query: &Query) -> Result<u8, CtlError> {
+    let call = Arc::new(call);
+    let mut code = 0;
+    // A node has tunnels to only so many peers at once.
+    for boards in query.list()?.chunks(FLEET_NODES) {
+        let mut jobs = Vec::new();
+        for board in boards {
+            let call = call.clone();
+            let mut query = query.clone();
+            query.device = Some(board.text("peerId").into());
+            let name = board.text("name").to_owned();
+            let run = move || call.run_on_one(query, Some(&name)).unwrap_or_else(report);
+            jobs.push(on_thread::begin(run).map_err(no_thread)?);
+        }
+        for job in jobs {
+            code = code.max(block_on(job).unwrap_or(FAILED));
+        }
+    }
+    Ok(code)
+}
+
+impl Call {
+    /// Runs the job on the first free board that accepts it. `label` is the board's name if other boards run the
+    /// job too. Their outputs and results are then kept apart, and none gets input or signals.
+    fn run_on_one(&self, mut query: Query, label: Option<&str>) -> Result<u8, CtlError> {
+        loop {
+            let Claimed { peer, name, socket } = match self.claim(&query) {
+                // The boards that have declined were reported already.
+                Err(CtlError::Refused(_)) if !query.except.is_empty() => return Ok(FAILED),
+                claimed => claimed?,
+            };
+            let results =
+                Results::new(&self.manifest.job.results, label.map(|name| results::folder_of(name, &peer)));
+            let session = Session::new(&self.manifest, &name, Outputs::new(label), results);
+            match session.run(socket, label.is_none()) {
+                Ending::Exited { exit, has_all_results } => {
+                    let code = self.exit_code(&exit, &name);
+                    return Ok(if code == 0 && !has_all_results { FAILED } else { code });
+                }
+                Ending::OutputClosed => return Ok(BROKEN_PIPE),
+                // The program has not started, so another board may try.
+                Ending::Declined(why) => print_error(&format!("{name} cannot run the program: {why}")),
+                // The program may have run, and may have touched hardware, so the job is not repeated.
+                Ending::Failed(why) => {
+                    return Err(CtlError::Failed(format!("the job on {name} has failed: {why}")));
+                }
+            }
+            if query.device.is_some() {
+                return Ok(FAILED);
+            }
+            query.except.push(peer);
+        }
+    }
+
+    /// Waits for a free board, and says so if that takes long.
+    fn claim(&self, query: &Query) -> Result<Claimed, CtlError> {
+        let began = Instant::now();
+        let mut last_report = String::new();
+        query.claim(self.wait, &mut |awaited| {
+            // The names after the semicolon change often, and are not worth a further line.
+            let kind = awaited.split(';').next().unwrap_or_default();
+            if began.elapsed() >= QUIET_WAIT && kind != last_report {
+                print_error(&format!("waiting for {awaited}"));
+                last_report = kind.into();
+            }
+        })
+    }
+
+    /// Returns the exit code for the end of a job, and explains it unless it is the program's own.
+    fn exit_code(&self, exit: &Exit, board: &str) -> u8 {
+        let (code, why) = if exit.is_timed_out {
+            (TIMED_OUT, "was killed, because it took longer than --timeout allows".into())
+        } else if exit.is_abandoned {
+            (FAILED, "was killed, because the board had lost contact with this command".into())
+        } else if exit.signal != 0 {
+            (SIGNALLED | exit.signal as u8, format!("was ended by signal {}", exit.signal))
+        } else {
+            return u8::try_from(exit.code).unwrap_or(u8::MAX);
+        };
+        print_error(&format!("the program on {board} {why}"));
+        code
+    }
+}
+
+fn report(error: CtlError) -> u8 {
+    print_error(&print_details(error).to_string());
+    FAILED
+}
+
+fn no_thread(error: std::io::Error) -> CtlError {
+    CtlError::Failed(format!("the system refuses a thread ({error})"))
+}

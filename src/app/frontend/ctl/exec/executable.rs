@@ -1,0 +1,32 @@
+//! Reads what a program needs of a machine: its architecture and its loader.
+
+mod elf;
+
+use std::{fs::File, io, os::unix::fs::FileExt};
+
+/// The number of bytes at the start of a script in which Linux looks for the interpreter.
+const SHEBANG_BYTES: usize = 256;
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Executable {
+    /// The tag of the boards that can run the program. `None` for a script, or for an unknown processor.
+    pub(super) architecture: Option<&'static str>,
+    /// The path of the dynamic loader, or of a script's interpreter.
+    pub(super) loader: Option<String>,
+}
+
+impl Executable {
+    /// Examines a file. Fails if it is neither an ELF program nor a script.
+    pub(super) fn read(file: &File) -> io::Result<Self> {
+        let mut start = [0; SHEBANG_BYTES];
+        let length = file.read_at(&mut start, 0)?;
+        if let Some(line) = start[..length].strip_prefix(b"#!") {
+            let loader =
+                String::from_utf8_lossy(line).trim_start().split([' ', '\t', '\n']).next().map(String::from);
+            return Ok(Executable { architecture: None, loader });
+        }
+        elf::read(file).ok_or_else(|| {
+            io::Error::other("it is neither a program for Linux nor a script that begins with #!")
+        })
+    }
+}

@@ -1,0 +1,70 @@
+//! Looks up the user that jobs run as. A static program has no name service, so this reads the files in `/etc`.
+
+use crate::base::files;
+
+/// The identity of a user, for starting a program.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Account {
+    pub name: String,
+    pub user: u32,
+    pub group: u32,
+    /// The supplementary groups, such as those that give access to a board's hardware.
+    pub groups: Vec<u32>,
+}
+
+impl Account {
+    /// Finds a user by name or number.
+    pub(super) fn find(word: &str) -> Result<Self, String> {
+        let account =
+            Self::parse(word, &files::system_text("/etc/passwd"), &files::system_text("/etc/group"));
+        match account {
+            None => Err(format!("--user '{word}' is not in /etc/passwd; create that user first")),
+            Some(_) if !rustix::process::geteuid().is_root() => {
+                Err(format!("--user '{word}' needs root; use sudo"))
+            }
+            Some(account) => Ok(account),
+        }
+    }
+
+    fn parse(word: &str, users: &str, groups: &str) -> Option<Self> {
+        let mut account = users.lines().find_map(|line| {
+            let [name, _, user, group] = fields(line)?;
+            if word != name && word != user {
+                return None;
+            }
+            Some(Account {
+                name: name.into(),
+                user: user.parse().ok()?,
+                group: group.parse().ok()?,
+                groups: Vec::new(),
+            })
+        })?;
+        for [_, _, group, members] in groups.lines().filter_map(fields) {
+            if members.split(',').any(|member| member == account.name) {
+                account.groups.extend(group.parse::<u32>());
+            }
+        }
+        Some(account)
+    }
+}
+
+/// Returns the first four fields of a line.
+fn fields(line: &str) -> Option<[&str; 4]> {
+    let mut fields = line.split(':');
+    Some([fields.next()?, fields.next()?, fields.next()?, fields.next()?])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_user_has_its_own_groups_and_no_others() {
+        let users = "root:x:0:0::/:/bin/sh\nbroken\njobs:x:990:991::/:/bin/false\n";
+        let groups = "sudo:x:27:jobsite\ngpio:x:997:pi,jobs\njobs:x:991:\n";
+        let expected = Some(Account { name: "jobs".into(), user: 990, group: 991, groups: vec![997] });
+        assert_eq!(Account::parse("jobs", users, groups), expected);
+        assert_eq!(Account::parse("990", users, groups), expected);
+        assert_eq!(Account::parse("job", users, groups), None);
+    }
+}

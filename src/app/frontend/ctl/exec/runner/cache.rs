@@ -1,0 +1,234 @@
+//! The programs and data that a board keeps between jobs, each in a file that is named by its SHA-256.
+//!
+//! A file is verified when it arrives, and again at its first use after the runner's start, since a power cut
+//! may have damaged it. It then gets a fixed modification time, so that a later write to it shows without hashing.
+
+use std::{
+    fs::{self, File},
+    io::{self, Write},
+    path::PathBuf,
+    time::{Duration, SystemTime},
+};
+
+use ring::digest::{Context, SHA256};
+
+use crate::{
+    app::frontend::{
+        ctl::exec::wire::{self, FileEntry, JOB_FILES},
+        json::hex,
+    },
+    base::{files, flat::FlatMap},
+    engine::transfers::check_space,
+};
+
+/// Maximum number of cached files. It limits the memory of the index, and the inodes that tiny files take.
+const CACHED_FILES: usize = 2 * JOB_FILES;
+
+/// The modification time of a verified file, in 2001. Every file system can store it exactly.
+const VERIFIED_AT: Duration = Duration::from_secs(1_000_000_000);
+
+/// The name of the file that is being received.
+const PARTIAL: &str = "partial";
+
+pub(super) struct Cache {
+    dir: PathBuf,
+    max_bytes: u64,
+    used_bytes: u64,
+    /// The files by name.
+    entries: FlatMap<String, Entry>,
+    /// The number of the current job, counted from 1.
+    job: u64,
+}
+
+struct Entry {
+    size: u64,
+    /// The number of the last job that has used the file, or 0 if it has not been verified yet.
+    last_job: u64,
+}
+
+impl Cache {
+    pub(super) fn open(dir: PathBuf, max_bytes: u64) -> io::Result<Self> {
+        files::make_private_dir(&dir)?;
+        let mut cache = Cache { dir, max_bytes, used_bytes: 0, entries: FlatMap::default(), job: 0 };
+        // The file exists only if the runner was killed during an upload.
+        let _ = fs::remove_file(cache.dir.join(PARTIAL));
+        for entry in fs::read_dir(&cache.dir)? {
+            let entry = entry?;
+            cache.insert(entry.file_name().to_string_lossy().into(), entry.metadata()?.len());
+        }
+        cache.trim();
+        Ok(cache)
+    }
+
+    pub(super) fn exists(&self) -> bool {
+        self.dir.exists()
+    }
+
+    pub(super) fn path_of(&self, file: &FileEntry) -> PathBuf {
+        self.dir.join(hex(&file.hash))
+    }
+
+    /// Begins a job. The files that it finds or adds are not evicted for its other files.
+    pub(super) fn begin_job(&mut self) {
+        self.job += 1;
+    }
+
+    /// Whether the cache has an intact copy of a file. A damaged copy is removed.
+    pub(super) fn has(&mut self, file: &FileEntry) -> bool {
+        let name = hex(&file.hash);
+        let path = self.path_of(file);
+        let Some(entry) = self.entries.get_mut(&name) else { return false };
+        let is_intact = |was_verified: bool| -> io::Result<bool> {
+            let copy = files::open(&path)?;
+            let metadata = copy.metadata()?;
+            if was_verified && metadata.modified()? == SystemTime::UNIX_EPOCH + VERIFIED_AT {
+                return Ok(metadata.len() == file.size);
+            }
+            Ok(wire::hash(&copy)?.0 == file.hash && mark_verified(&copy).is_ok())
+        };
+        if is_intact(entry.last_job > 0).unwrap_or(false) {
+            entry.last_job = self.job;
+            return true;
+        }
+        self.remove(&name);
+        false
+    }
+
+    /// Evicts files until `new_bytes` fit into the cache, and the disk has space for `copied_bytes` besides. A job
+    /// may be larger than the whole cache if the disk has the space.
+    pub(super) fn make_room(&mut self, new_bytes: u64, copied_bytes: u64) -> io::Result<()> {
+        while self.used_bytes.saturating_add(new_bytes) > self.max_bytes && self.evict_before(self.job) {}
+        let needed_bytes = new_bytes.saturating_add(copied_bytes);
+        let dir = File::open(&self.dir)?;
+        while needed_bytes > 0 && check_space(&dir, needed_bytes).is_err() {
+            if !self.evict_before(self.job) {
+                let megabytes = needed_bytes.div_ceil(1_000_000);
+                return Err(io::Error::other(format!(
+                    "the board's disk is too full for the job's {megabytes} MB"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Receives a file. Each call of `receive` has to pass the next piece to its argument.
+    pub(super) fn add(&mut self, file: &FileEntry, receive: &mut Receive<'_>) -> io::Result<()> {
+        let partial = self.dir.join(PARTIAL);
+        let mut write = || {
+            let mut copy = File::create(&partial)?;
+            let mut digest = Context::new(&SHA256);
+            let mut remaining = file.size;
+            while remaining > 0 {
+                receive(&mut |piece| {
+                    remaining = remaining.checked_sub(piece.len() as u64).ok_or_else(wire::violation)?;
+                    digest.update(piece);
+                    copy.write_all(piece)
+                })?;
+            }
+            if digest.finish().as_ref() != file.hash {
+                let path = String::from_utf8_lossy(&file.path);
+                return Err(io::Error::other(format!("'{path}' has changed while it was sent")));
+            }
+            mark_verified(&copy)?;
+            fs::rename(&partial, self.path_of(file))
+        };
+        // If the file cannot be removed, the next upload replaces it.
+        write().inspect_err(|_| _ = fs::remove_file(&partial))?;
+        self.insert(hex(&file.hash), file.size);
+        Ok(())
+    }
+
+    /// Evicts files until the cache is within its bounds. Call it after each job.
+    pub(super) fn trim(&mut self) {
+        while (self.used_bytes > self.max_bytes || self.entries.len() > CACHED_FILES)
+            && self.evict_before(u64::MAX)
+        {}
+    }
+
+    /// Evicts the file that was unused for longest, unless that has been used since the job with this number.
+    /// Returns whether a file was evicted.
+    fn evict_before(&mut self, job: u64) -> bool {
+        let oldest = self.entries.iter().min_by_key(|(_, entry)| entry.last_job);
+        let Some((name, _)) = oldest.filter(|(_, entry)| entry.last_job < job) else { return false };
+        self.remove(&name.clone());
+        true
+    }
+
+    fn insert(&mut self, name: String, size: u64) {
+        self.used_bytes += size;
+        self.entries.insert(name, Entry { size, last_job: self.job });
+    }
+
+    fn remove(&mut self, name: &String) {
+        self.used_bytes -= self.entries.remove(name).map_or(0, |entry| entry.size);
+        // The file may have been deleted by hand.
+        let _ = fs::remove_file(self.dir.join(name));
+    }
+}
+
+/// The source of a file's content. It passes one piece to the given function.
+pub(super) type Receive<'a> = dyn FnMut(&mut dyn FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> + 'a;
+
+fn mark_verified(file: &File) -> io::Result<()> {
+    file.set_modified(SystemTime::UNIX_EPOCH + VERIFIED_AT)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::files::TestDir;
+
+    fn entry(content: &str) -> FileEntry {
+        let hash = ring::digest::digest(&SHA256, content.as_bytes()).as_ref().to_vec();
+        FileEntry { path: b"a".to_vec(), hash, size: content.len() as u64, is_executable: false }
+    }
+
+    /// Runs a job with one file, and returns whether the file was cached.
+    fn run(cache: &mut Cache, content: &str) -> bool {
+        let file = entry(content);
+        cache.begin_job();
+        let was_cached = cache.has(&file);
+        if !was_cached {
+            cache.make_room(file.size, 0).expect("space");
+            cache.add(&file, &mut |write| write(content.as_bytes())).expect("intact");
+        }
+        assert_eq!(fs::read_to_string(cache.path_of(&file)).expect("there"), content);
+        cache.trim();
+        was_cached
+    }
+
+    #[test]
+    fn the_file_that_was_unused_for_longest_gives_way() {
+        let dir = TestDir::new();
+        let mut cache = Cache::open(dir.0.clone(), 8).expect("opens");
+        let hits = ["aaaa", "bbbb", "aaaa", "cccc", "aaaa", "bbbb"].map(|content| run(&mut cache, content));
+        assert_eq!(hits, [false, false, true, false, true, false]);
+        assert!(!run(&mut cache, "larger than the cache"));
+        assert_eq!(fs::read_dir(&dir.0).expect("a folder").count(), 0);
+    }
+
+    #[test]
+    fn a_changed_file_is_never_used() {
+        let dir = TestDir::new();
+        let mut cache = Cache::open(dir.0.clone(), 100).expect("opens");
+        run(&mut cache, "good");
+        let path = cache.path_of(&entry("good"));
+        fs::write(&path, "evil").expect("written");
+        assert!(!run(&mut cache, "good"));
+        // A power cut damages a file without changing its time.
+        fs::write(&path, "\0\0\0\0").expect("written");
+        mark_verified(&File::open(&path).expect("opens")).expect("a time");
+        assert!(!run(&mut Cache::open(dir.0.clone(), 100).expect("opens"), "good"));
+        assert!(run(&mut Cache::open(dir.0.clone(), 100).expect("opens"), "good"));
+    }
+
+    #[test]
+    fn an_upload_with_another_hash_leaves_nothing() {
+        let dir = TestDir::new();
+        let mut cache = Cache::open(dir.0.clone(), 100).expect("opens");
+        for content in ["evil", "too long"] {
+            assert!(cache.add(&entry("good"), &mut |write| write(content.as_bytes())).is_err());
+            assert_eq!(fs::read_dir(&dir.0).expect("a folder").count(), 0);
+        }
+    }
+}

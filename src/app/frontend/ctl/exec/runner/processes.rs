@@ -1,0 +1,107 @@
+//! Waits for the processes of a job, and kills them.
+//!
+//! The runner is a *subreaper*: a process whose parent exits becomes its child. So a process cannot leave the
+//! job by forking twice or by starting a session, and all children of the runner belong to the current job.
+
+use std::{
+    fs, io,
+    os::unix::ffi::OsStrExt,
+    path::Path,
+    thread,
+    time::{Duration, Instant},
+};
+
+use futures::StreamExt;
+use rustix::{
+    io::Errno,
+    process::{self, Pid, Signal, WaitOptions, WaitStatus},
+};
+
+use crate::base::{on_thread, standard_streams::print_error};
+
+/// The environment variable that has a job's working directory. It identifies the job's processes after their
+/// runner was killed.
+pub(super) const JOB_VARIABLE: &str = "WARREN_JOB";
+
+/// How long the runner tries to kill a job's processes. Only one that hangs in a driver, or that has become
+/// another user's, survives that.
+const KILL_TIME: Duration = Duration::from_secs(10);
+
+/// Maximum pause between two rounds of killing.
+const KILL_PAUSE: Duration = Duration::from_millis(50);
+
+pub(super) struct Processes {
+    /// Receives SIGCHLD.
+    exits: async_signal::Signals,
+    /// Whether the kernel has made this process a subreaper. qemu-user refuses that.
+    is_subreaper: bool,
+}
+
+impl Processes {
+    /// Makes this process a subreaper.
+    pub(super) fn new() -> io::Result<Self> {
+        let is_subreaper = process::set_child_subreaper(Some(process::getpid())).is_ok();
+        on_thread::start_reactor()?;
+        Ok(Processes { exits: async_signal::Signals::new(&[async_signal::Signal::Child][..])?, is_subreaper })
+    }
+
+    /// Waits until a job's program has exited. Orphans that exit meanwhile are reaped.
+    pub(super) async fn wait_for(&self, program: Pid) -> WaitStatus {
+        loop {
+            match process::wait(WaitOptions::NOHANG) {
+                Ok(Some((child, status))) if child == program => return status,
+                Ok(Some(_)) => {}
+                _ => _ = (&self.exits).next().await,
+            }
+        }
+    }
+
+    /// Kills all processes of the job with this program and working directory.
+    pub(super) fn kill_job(&self, program: Pid, work_dir: &Path) {
+        // The group dies at one stroke, so that its members cannot go on forking. It is usually gone already.
+        let _ = process::kill_process_group(program, Signal::KILL);
+        kill_descendants();
+        if !self.is_subreaper {
+            kill_left_over(work_dir);
+        }
+    }
+}
+
+/// Kills and reaps all descendants of this process. Each round kills the children, whose own children the next
+/// round finds.
+pub(super) fn kill_descendants() {
+    let began = Instant::now();
+    let own_id = process::getpid().to_string();
+    loop {
+        match process::wait(WaitOptions::NOHANG) {
+            Err(Errno::CHILD) => return,
+            _ if began.elapsed() > KILL_TIME => return print_error("a process of a job cannot be killed"),
+            Ok(Some(_)) => continue,
+            _ => {}
+        }
+        // The fields after the program's name are the state and the parent.
+        kill_where("stat", &|stat| {
+            let after_name = stat.rsplit(|byte| *byte == b')').next().unwrap_or_default();
+            after_name.trim_ascii().split(|byte| *byte == b' ').nth(1) == Some(own_id.as_bytes())
+        });
+        thread::sleep(began.elapsed().min(KILL_PAUSE));
+    }
+}
+
+/// Kills the processes that are left of the job with this working directory.
+pub(super) fn kill_left_over(work_dir: &Path) {
+    let variable = [JOB_VARIABLE.as_bytes(), b"=", work_dir.as_os_str().as_bytes()].concat();
+    kill_where("environ", &|environment| environment.split(|byte| *byte == 0).any(|entry| entry == variable));
+}
+
+/// Kills each process whose file of this name in `/proc` satisfies the predicate.
+fn kill_where(file: &str, predicate: &dyn Fn(&[u8]) -> bool) {
+    for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
+        if let Some(pid) = entry.file_name().to_str().and_then(|name| Pid::from_raw(name.parse().ok()?))
+            && fs::read(entry.path().join(file)).is_ok_and(|content| predicate(&content))
+        {
+            // The process may have exited meanwhile.
+            let _ = process::kill_process(pid, Signal::KILL);
+        }
+    }
+}

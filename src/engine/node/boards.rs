@@ -1,0 +1,165 @@
+//! Connects [`Boards`](crate::engine::boards::Boards) to the rest of the node: publishes this node's profile,
+//! and lists the devices that a caller may give a job or a request.
+//!
+//! A *profile* has a node's tags, and says whether it runs the jobs of `warren exec`.
+
+use std::time::{Duration, Instant};
+
+use libp2p::PeerId;
+
+use super::Node;
+use crate::{
+    base::{
+        flat::FlatMap,
+        model::{PeerName, Role, Room, label},
+    },
+    engine::{
+        api::{
+            Refusal,
+            boards::{Candidate, Candidates, Presence, Scope},
+            devices::{DeviceRole, DeviceStatus},
+            internal::BoardRequest,
+        },
+        rooms::limits::PRESENCE_INTERVAL,
+        settings::Grantee,
+        tunnels::Tunnels,
+    },
+};
+
+/// How long after its start a member may still be unknown to the others. Each of them answers its first
+/// announcement within this time.
+const INTRODUCTION_TIME: Duration = PRESENCE_INTERVAL;
+
+impl Node {
+    /// Announces this node's profile if it has changed.
+    pub(super) fn poll_boards(&mut self, now: Instant) {
+        let Some(boards) = self.boards.get_mut() else { return };
+        let is_board = self.tunnels.get().is_some_and(Tunnels::accepts_jobs);
+        let Some(profile) = boards.poll(is_board, now) else { return };
+        self.rooms.membership_mut().set_profile(profile, now);
+        if let Some(leaves) = self.leaves.get_mut() {
+            leaves.leaf.report_profile(profile, &mut leaves.links, now);
+        }
+    }
+
+    pub(super) fn on_board_request(&mut self, request: BoardRequest) {
+        let Some(boards) = self.boards.get_mut() else { return };
+        match request {
+            BoardRequest::Candidates(scope, responder) => responder.send(self.candidates(&scope)),
+            BoardRequest::OwnTags(responder) => responder.send(Ok(boards.tags())),
+            BoardRequest::Report(event) => boards.on_event(event, Instant::now()),
+        }
+    }
+
+    /// Lists the devices in a scope.
+    fn candidates(&mut self, scope: &Scope) -> Result<Candidates, Refusal> {
+        let fleet = self.reloads.config().tunnels.fleet.clone();
+        let rooms = self.rooms_in_scope(scope, &fleet)?;
+        let mut devices: Vec<Candidate> = Vec::new();
+        let mut is_owner = false;
+        for device in self.devices().list(&rooms) {
+            let is_usable = !matches!(device.role, DeviceRole::Member(Role::Keeper))
+                && device.waiting_reason.is_none()
+                && (fleet.is_empty()
+                    || scope.device.is_some()
+                    || fleet.contains(&Grantee::Peer(device.peer))
+                    || fleet.contains(&Grantee::Room(device.room.clone())));
+            if device.is_local {
+                is_owner |= matches!(device.role, DeviceRole::Member(Role::Owner));
+            } else if is_usable {
+                devices.push(candidate_of(device));
+            }
+        }
+        if let Some(name) = &scope.device {
+            devices = vec![self.chosen_device(name, scope, devices, &fleet)?];
+        } else if scope.room.is_none() {
+            for grantee in &fleet {
+                if let Grantee::Peer(peer) = grantee
+                    && *peer != self.rooms.membership().local()
+                {
+                    devices.push(self.named_candidate(*peer));
+                }
+            }
+        }
+        // A device may be in several rooms, and in the fleet by its peer ID too.
+        let mut seen = FlatMap::default();
+        devices.retain(|device| std::mem::replace(seen.get_or_insert(device.peer, true), false));
+        let is_new = !rooms.is_empty() && !is_owner && self.api.started.elapsed() < INTRODUCTION_TIME;
+        Ok(Candidates { devices, is_joining: is_new || self.rooms.membership().is_newcomer() })
+    }
+
+    /// Returns the private rooms whose members may be candidates. Any member can claim to be a board, so the
+    /// node never chooses among several rooms by itself.
+    fn rooms_in_scope(&self, scope: &Scope, fleet: &[Grantee]) -> Result<Vec<Room>, Refusal> {
+        let membership = self.rooms.membership();
+        let mut rooms = membership.room_names().to_vec();
+        rooms.retain(|room| membership.is_private(room) && !membership.is_keeper_of(room));
+        match &scope.room {
+            Some(room) if rooms.contains(room) => Ok(vec![room.clone()]),
+            Some(room) if membership.room_names().contains(room) => Err(Refusal::NotPrivate(room.clone())),
+            Some(room) => Err(Refusal::NotInRoom(room.clone())),
+            None if rooms.len() == 1 || !fleet.is_empty() || scope.device.is_some() => Ok(rooms),
+            None if rooms.is_empty() => Err(Refusal::Tunnel(
+                "this node is in no private room and has no --fleet, so it knows no devices to choose from"
+                    .into(),
+            )),
+            None => {
+                let names: Vec<&str> = rooms.iter().map(Room::as_str).collect();
+                let names = label::list(&names, names.len());
+                Err(Refusal::Tunnel(format!(
+                    "this node is in several private rooms, {names}; choose one with --room"
+                )))
+            }
+        }
+    }
+
+    /// Resolves the name of the one device that the user has chosen. `members` are the devices of the private
+    /// rooms in the scope. The name must not be the nickname of a stranger in a public room.
+    fn chosen_device(
+        &mut self,
+        name: &PeerName,
+        scope: &Scope,
+        members: Vec<Candidate>,
+        fleet: &[Grantee],
+    ) -> Result<Candidate, Refusal> {
+        let peer = self.directory().resolve_and_address(name)?;
+        if let Some(mut member) = members.into_iter().find(|member| member.peer == peer) {
+            if member.presence == Presence::Offline {
+                member.presence = Presence::Expected;
+            }
+            return Ok(member);
+        }
+        let is_trusted = matches!(name, PeerName::Id(_))
+            || self.rooms.membership().contact_name(&peer).is_some()
+            || fleet.contains(&Grantee::Peer(peer));
+        match &scope.room {
+            None if is_trusted => Ok(self.named_candidate(peer)),
+            None => Err(Refusal::Tunnel(format!(
+                "'{name}' is only a nickname, which anybody can take; name a contact, a member of a private room or a peer ID"
+            ))),
+            Some(room) => Err(Refusal::Tunnel(format!("'{name}' is not a device of the room '{room}'"))),
+        }
+    }
+
+    /// Describes a peer that the user has named, and that need not be in any room.
+    fn named_candidate(&mut self, peer: PeerId) -> Candidate {
+        let name = self.directory().name_of(&peer);
+        Candidate {
+            peer,
+            name: name.map_or_else(|| label::short(&peer), |name| label::name(name.as_str())),
+            presence: Presence::Expected,
+            announced: self.rooms.membership().announced_by(&peer),
+        }
+    }
+}
+
+fn candidate_of(device: DeviceStatus) -> Candidate {
+    let DeviceStatus { peer, name, role, is_online, announced, .. } = device;
+    let presence = match role {
+        _ if is_online => Presence::Expected,
+        DeviceRole::Leaf => Presence::Unreachable,
+        DeviceRole::Member(_) => Presence::Offline,
+    };
+    let name = name.map_or_else(|| label::short(&peer), |name| label::name(name.as_str()));
+    Candidate { peer, name, presence, announced }
+}

@@ -1,0 +1,92 @@
+//! The *profiles* that members of private rooms announce: their tags, and whether they run jobs. Also this node's
+//! own profile, which its announcements carry. This module takes the time as an argument.
+
+use std::time::{Duration, Instant};
+
+use libp2p::PeerId;
+
+use super::Membership;
+use crate::{
+    base::{
+        flat::FlatMap,
+        model::{Room, limits::MEMBERS, profile::Profile},
+    },
+    engine::{api::boards::Announced, settings::Grantee},
+};
+
+/// Minimum time between two announcements that only report a change of this node's profile.
+const PROFILE_PAUSE: Duration = Duration::from_secs(1);
+
+/// Maximum number of remembered profiles: those of two full rooms.
+const PROFILES: usize = 2 * MEMBERS;
+
+#[derive(Default)]
+pub(super) struct Profiles {
+    own: Profile,
+    /// The latest announcement of each member, with its time.
+    heard: FlatMap<PeerId, (Instant, Announced)>,
+}
+
+impl Profiles {
+    /// Records a member's announcement. `profile` is `None` if the member's warren has no `exec`.
+    pub(super) fn on_announcement(&mut self, peer: PeerId, profile: Option<&[u8]>, now: Instant) {
+        let announced =
+            profile.map_or(Announced::NoProfile, |bytes| Announced::Profile(Profile::decode(bytes)));
+        self.heard.insert(peer, (now, announced));
+        if self.heard.len() > PROFILES
+            && let Some((&oldest, _)) = self.heard.iter().min_by_key(|(_, (heard_at, _))| *heard_at)
+        {
+            self.heard.remove(&oldest);
+        }
+    }
+
+    fn announced_by(&self, peer: &PeerId) -> Announced {
+        self.heard.get(peer).map(|(_, announced)| announced.clone()).unwrap_or_default()
+    }
+}
+
+impl Membership {
+    /// Sets this node's profile, and announces it to the private rooms.
+    pub(crate) fn set_profile(&mut self, profile: &Profile, now: Instant) {
+        self.profiles.with(|profiles| profiles.own.clone_from(profile));
+        for (room, state) in self.joined.iter_mut() {
+            if self.privacy.is_private(room) {
+                state.presence.announcer_mut().hurry(now, PROFILE_PAUSE);
+            }
+        }
+    }
+
+    /// Encodes this node's profile for a private room. The peer whose job is running is named only to its own
+    /// rooms.
+    pub(crate) fn encode_profile(&self, room: &Room) -> Option<Vec<u8>> {
+        let is_member = |peer: &PeerId| self.includes(&Grantee::Room(room.clone()), peer);
+        Some(self.profiles.get()?.own.encode(&is_member))
+    }
+
+    /// Returns the latest profile of a member, or of this node.
+    pub(crate) fn announced_by(&self, peer: &PeerId) -> Announced {
+        match self.profiles.get() {
+            Some(profiles) if *peer == self.local => Announced::Profile(profiles.own.clone()),
+            Some(profiles) => profiles.announced_by(peer),
+            None => Announced::Nothing,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_table_forgets_the_member_that_was_heard_first() {
+        let now = Instant::now();
+        let mut profiles = Profiles::default();
+        let first = PeerId::random();
+        profiles.on_announcement(first, None, now);
+        assert_eq!(profiles.announced_by(&first), Announced::NoProfile);
+        for _ in 0..PROFILES {
+            profiles.on_announcement(PeerId::random(), Some(&[]), now + PROFILE_PAUSE);
+        }
+        assert_eq!(profiles.announced_by(&first), Announced::Nothing);
+    }
+}
