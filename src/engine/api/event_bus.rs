@@ -46,6 +46,8 @@ struct Readers {
     /// The indices of the subscribers that may want something from the node: the broker, and the readers that
     /// are behind. Each turn of the node's loop visits only these.
     demanding: Vec<usize>,
+    /// The number of the current round of [`EventBus::catch_up`].
+    refill_round: u64,
     /// The number of events that were dropped for readers that have since unsubscribed.
     missed: u64,
     /// The node's rooms in order, each with whether it is private, which events do not say.
@@ -74,8 +76,8 @@ pub(super) struct Reader {
     feeds: Vec<Feed>,
     /// Wakes the node when the reader is ready for more of the history.
     node_waker: Option<Waker>,
-    /// Whether the reader has had its turn in the current round of [`EventBus::catch_up`].
-    was_refilled_in_round: bool,
+    /// The first round of [`EventBus::catch_up`] in which the reader may have another turn.
+    next_refill_round: u64,
 }
 
 impl EventBus {
@@ -170,6 +172,7 @@ impl EventBus {
     ///
     /// If more than [`REFILLS_PER_TURN`] readers are ready, they take turns in rounds.
     pub(crate) fn catch_up(&self, refill: &mut dyn FnMut(&mut Feed, &mut Queue)) {
+        let round = self.0.lock().refill_round;
         let mut refills = 0;
         self.visit_demanding_readers(&mut |reader| {
             if !reader.queue.needs_refill() {
@@ -177,10 +180,10 @@ impl EventBus {
             }
             // A paused reader is never put off, since nothing would wake the node for it.
             if reader.can_catch_up() {
-                if reader.was_refilled_in_round || refills == REFILLS_PER_TURN {
+                if reader.next_refill_round > round || refills == REFILLS_PER_TURN {
                     return;
                 }
-                reader.was_refilled_in_round = true;
+                reader.next_refill_round = round + 1;
                 refills += 1;
             }
             let Reader { queue, feeds, .. } = reader;
@@ -192,10 +195,12 @@ impl EventBus {
             if let Some(last) = feeds.pop() {
                 feeds.insert(0, last);
             }
-            reader.was_refilled_in_round &= reader.is_demanding();
+            if !reader.is_demanding() {
+                reader.next_refill_round = 0;
+            }
         });
         if refills < REFILLS_PER_TURN {
-            self.visit_demanding_readers(&mut |reader| reader.was_refilled_in_round = false);
+            self.0.lock().refill_round = round + 1;
         }
     }
 
@@ -445,7 +450,7 @@ impl EventBus {
             queue,
             feeds: Vec::new(),
             node_waker: None,
-            was_refilled_in_round: false,
+            next_refill_round: 0,
         }));
         readers.subscribers.push(reader.clone());
         EventReader(reader)

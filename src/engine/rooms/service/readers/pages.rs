@@ -93,17 +93,19 @@ impl Page {
         }
     }
 
-    /// Drops the entries beyond about `max_bytes`. The next page then begins with them.
+    /// Drops the entries beyond about `max_bytes`. The next page then begins with them. `usize::MAX` means no
+    /// limit.
     fn shortened_to(mut self, max_bytes: usize) -> Self {
+        // A detour cannot be continued in the middle.
+        if max_bytes == usize::MAX || self.is_detour {
+            return self;
+        }
         let mut bytes = 0;
         let last_kept = self.entries.iter().position(|entry| {
             bytes += size_of::<Entry>() + entry.size();
             bytes >= max_bytes
         });
-        // A detour cannot be continued in the middle.
-        if let Some(last_kept) = last_kept
-            && !self.is_detour
-        {
+        if let Some(last_kept) = last_kept {
             self.has_more |= last_kept + 1 < self.entries.len();
             self.entries.truncate(last_kept + 1);
             self.entries.shrink_to_fit();
