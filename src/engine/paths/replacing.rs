@@ -90,7 +90,7 @@ impl Paths {
         network: &dyn Network,
         now: Instant,
     ) {
-        if report.has_timed_out {
+        if report.symptom == Symptom::Timeout {
             self.replacing.timed_out = Some((report, now));
             return;
         }
@@ -131,7 +131,8 @@ impl Paths {
         timed_out.take_if(|(_, lost_at)| now > *lost_at + RETURN_AFTER_TIMEOUT);
         if let Some((report, _)) = timed_out.take_if(|(report, _)| connections.table.is_relayed(&report.peer))
         {
-            self.on_path_report(PathReport { has_timed_out: false, ..report }, connections, network, now);
+            // The peer is there, so the timeout means that its packets have vanished.
+            self.on_path_report(PathReport { symptom: Symptom::Void, ..report }, connections, network, now);
         }
     }
 

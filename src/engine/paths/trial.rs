@@ -81,6 +81,16 @@ pub(super) async fn judge(mut measure: impl Measure) -> Verdict {
 /// with many lost packets (`Loss`), or that almost nothing gets through (`Void`).
 pub(super) struct SymptomPauses([(Instant, Duration); 3]);
 
+/// Returns the index of a symptom in [`SymptomPauses`]. A timeout starts a trial only as a `Void`, so the two
+/// share a pause.
+fn pause_index(symptom: Symptom) -> usize {
+    match symptom {
+        Symptom::Trickle => 0,
+        Symptom::Loss => 1,
+        Symptom::Void | Symptom::Timeout => 2,
+    }
+}
+
 impl SymptomPauses {
     pub(super) fn new(now: Instant) -> Self {
         SymptomPauses([(now, Duration::ZERO); _])
@@ -88,7 +98,7 @@ impl SymptomPauses {
 
     /// Whether a symptom may start a trial now.
     pub(super) fn allows(&self, symptom: Symptom, now: Instant) -> bool {
-        let (since, pause) = self.0[symptom as usize];
+        let (since, pause) = self.0[pause_index(symptom)];
         now >= since + pause
     }
 
@@ -96,14 +106,14 @@ impl SymptomPauses {
     pub(super) fn pause_all_symptoms(&mut self, now: Instant) {
         for symptom in [Symptom::Trickle, Symptom::Loss, Symptom::Void] {
             self.pause_symptom(symptom, now);
-            let (_, pause) = &mut self.0[symptom as usize];
+            let (_, pause) = &mut self.0[pause_index(symptom)];
             *pause = SLOW_PAUSE.max(*pause);
         }
     }
 
     /// Ignores a symptom for a time that grows while the symptom keeps coming back.
     pub(super) fn pause_symptom(&mut self, symptom: Symptom, now: Instant) {
-        let (since, pause) = &mut self.0[symptom as usize];
+        let (since, pause) = &mut self.0[pause_index(symptom)];
         let is_recurring = now < *since + *pause + TRIAL_PAUSE.most;
         *since = now;
         *pause = TRIAL_PAUSE.after(if is_recurring { *pause } else { Duration::ZERO });
@@ -159,5 +169,14 @@ mod tests {
             assert!(pauses.allows(Symptom::Void, now));
         }
         assert_eq!(trials, 52);
+    }
+
+    #[test]
+    fn a_timeout_shares_the_pause_of_a_void() {
+        let now = Instant::now();
+        let mut pauses = SymptomPauses::new(now);
+        pauses.pause_symptom(Symptom::Void, now);
+        assert!(!pauses.allows(Symptom::Timeout, now));
+        assert!(pauses.allows(Symptom::Loss, now));
     }
 }

@@ -48,6 +48,8 @@ pub enum Symptom {
     Loss,
     /// Nothing is acknowledged, or most of what is sent is lost.
     Void,
+    /// The connection has timed out. Usually the peer is just gone then, and the path is not at fault.
+    Timeout,
 }
 
 /// A report that a connection shows a symptom.
@@ -58,8 +60,6 @@ pub struct PathReport {
     /// Whether the connection's packets currently vanish. The connection keeps this flag up to date after the
     /// report. If it is false, packets arrive, and data that is late only waits for the peer.
     pub is_void: Arc<AtomicBool>,
-    /// Whether the report is only that the connection has timed out. Usually the peer is just gone then.
-    pub has_timed_out: bool,
 }
 
 /// Holds the latest report of a transport, and the waker of the task that waits for reports. A report that is

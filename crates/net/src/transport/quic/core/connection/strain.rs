@@ -107,8 +107,7 @@ impl ConnectionState {
             && let Some(symptom) = monitor.gauge.end_period(counters, now)
         {
             monitor.is_void.store(stays_void || symptom == Symptom::Void, Relaxed);
-            let has_timed_out = false;
-            self.report(symptom, has_timed_out);
+            self.report(symptom);
         }
     }
 
@@ -118,23 +117,20 @@ impl ConnectionState {
     /// arrived. This is reported, because it is the only symptom that this node sees if large packets vanish
     /// on their way here. The connection may time out before that reset comes, which is reported as well.
     pub(super) fn on_lost(&mut self, reason: ConnectionError) {
-        let has_timed_out = matches!(reason, ConnectionError::TimedOut);
-        if (has_timed_out || matches!(reason, ConnectionError::Reset)) && self.end_reason.is_none() {
-            self.report(Symptom::Void, has_timed_out);
+        if self.end_reason.is_none() {
+            match reason {
+                ConnectionError::TimedOut => self.report(Symptom::Timeout),
+                ConnectionError::Reset => self.report(Symptom::Void),
+                _ => {}
+            }
         }
         self.mark_lost(reason);
     }
 
-    fn report(&self, symptom: Symptom, has_timed_out: bool) {
+    fn report(&self, symptom: Symptom) {
         if let Some(PathMonitor { peer, reports, is_void, .. }) = &self.path_monitor {
             let ip = self.remote.ip().to_canonical();
-            reports.report(PathReport {
-                peer: *peer,
-                ip,
-                symptom,
-                is_void: Arc::clone(is_void),
-                has_timed_out,
-            });
+            reports.report(PathReport { peer: *peer, ip, symptom, is_void: Arc::clone(is_void) });
         }
     }
 }
