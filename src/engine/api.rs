@@ -36,6 +36,7 @@ mod refusal;
 mod requests;
 pub(crate) mod revising;
 pub(crate) mod roster;
+pub(crate) mod route;
 mod scanning;
 pub(crate) mod search;
 #[cfg_attr(not(feature = "metrics"), path = "api/inert/snapshot.rs")]

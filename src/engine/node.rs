@@ -38,6 +38,7 @@ mod network;
 pub(crate) mod paired_rooms;
 mod pairing;
 mod path_events;
+mod pings;
 mod pressure;
 mod relaying;
 mod reload;
@@ -77,6 +78,7 @@ use self::{
     leaf_links::LeafLinks,
     listening::Listening,
     monitoring::Readiness,
+    pings::Pings,
     relaying::Relaying,
     reload::Reloads,
     remembered::Remembered,
@@ -146,6 +148,8 @@ pub struct Node {
     leaves: LeafLinks,
     /// Detects silent members quickly, with `--offline-after`.
     pulse: Optional<Pulse, { features::PULSE.is_built as usize }>,
+    /// The round trips that clients have asked to measure.
+    pings: Optional<Pings, { features::CONTROL.is_built as usize }>,
     /// Counts the bytes received and sent.
     traffic: transport::traffic::Traffic,
     /// The peers that the node has seen, so that their names still work while they are offline.
@@ -264,6 +268,7 @@ impl Node {
         handle.faults = config.faults.clone();
         // The paths of the state files, if the node has any.
         let kept = config.kept.as_ref();
+        let transfer_dirs = kept.map(|kept| [&*kept.transfers, &*kept.files]);
         let faults = &config.faults;
         let now = Instant::now();
         let mut seen = Seen::default();
@@ -288,6 +293,7 @@ impl Node {
             large_values,
             leaves: LeafLinks::new(kept, &key, &handle, &streams, now),
             pulse: Optional::new(|| Pulse::new(config.offline_after, &streams, now)),
+            pings: Optional::new(|| Pings::new(&streams)),
             traffic,
             seen,
             contacts: Contacts::open(kept, faults),
@@ -295,10 +301,7 @@ impl Node {
             meeting,
             mail,
             traversal: Box::new(traversal),
-            transfers: Optional::new(|| {
-                let dirs = kept.map(|kept| [&*kept.transfers, &*kept.files]);
-                Transfers::new(dirs, &streams, &event_bus, faults)
-            }),
+            transfers: Optional::new(|| Transfers::new(transfer_dirs, &streams, &event_bus, faults)),
             dht: Dht::new(config, local, &streams),
             relaying: Relaying::new(&streams, config.is_relay),
             tunnels,
@@ -454,7 +457,8 @@ impl Node {
             LoopEvent::Meeting(event) => self.meeting.on_event(event, Instant::now()),
             LoopEvent::Dht(event) => self.on_dht(event),
             LoopEvent::Snapshot(request) => snapshot::answer(self, request),
-            LoopEvent::Timer => {}
+            LoopEvent::Ping(ping) if features::CONTROL.is_built => self.on_ping_ended(&ping, Instant::now()),
+            LoopEvent::Ping(_) | LoopEvent::Timer => {}
         }
     }
 

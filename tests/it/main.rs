@@ -96,6 +96,8 @@ mod pairing;
 mod pasting;
 #[cfg(feature = "default")]
 mod people;
+#[cfg(feature = "default")]
+mod ping;
 #[cfg(feature = "private")]
 mod private;
 mod private_only;

@@ -16,6 +16,7 @@ mod large;
 mod leaves;
 pub(super) mod outbox;
 pub(super) mod pairing;
+mod ping;
 mod revising;
 pub(super) mod roster;
 mod row;

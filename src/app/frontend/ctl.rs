@@ -24,6 +24,7 @@ mod orders;
 mod own_node;
 mod page;
 mod pairing;
+mod ping;
 mod pubsub;
 mod recovery;
 mod requests;

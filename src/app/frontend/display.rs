@@ -169,6 +169,31 @@ pub(super) fn peers(view: &View<'_>) -> Vec<String> {
     })
 }
 
+/// Formats the answer to `ping`, as in `pi (…RzfL4S): 12.4 ms, direct by TCP at /ip4/192.0.2.1/tcp/4001`.
+pub(super) fn pong(pong: &JsonValue) -> String {
+    let ms = pong.number("rttMs").unwrap_or_default();
+    text::one_line(&format!("{}: {ms} ms, {}", name_or_id(pong), route(pong)))
+}
+
+/// Formats the reason for which a ping was relayed.
+pub(super) fn why_relayed(pong: &JsonValue) -> String {
+    text::one_line(&format!("relayed because {}", pong.text("advice")))
+}
+
+/// Formats the path to a peer. The transport and the address are those of the relay, if there is one.
+fn route(route: &JsonValue) -> String {
+    let way = match json::value::field(route, "relay") {
+        Some(relay) => format!("through the relay {}", name_or_id(relay)),
+        None => "direct".into(),
+    };
+    format!("{way} by {} at {}", route.text("transport"), route.text("addr"))
+}
+
+/// Like [`label`], but only the end of the peer ID for a peer without a name, which is usual for a relay.
+fn name_or_id(peer: &JsonValue) -> String {
+    if peer.has("nick") { label(peer) } else { text::short(&peer.text("peerId")) }
+}
+
 pub(super) fn muted(view: &View<'_>) -> Vec<String> {
     view.each("muted", &peer)
 }

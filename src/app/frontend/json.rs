@@ -19,10 +19,13 @@ mod object;
 mod outbox;
 mod reading;
 mod roster;
+mod route;
 mod status;
 mod transfers;
 mod upgrade;
 pub(super) mod value;
+
+use std::time::Duration;
 
 use libp2p::{Multiaddr, PeerId};
 
@@ -214,6 +217,8 @@ fn answer_object(name: &str, id: Option<&str>, answer: &Answer) -> Object {
         Answer::Status { .. } => status::answer(ok, answer),
         Answer::Nat(info) => nat_info(ok, info),
         Answer::Peer(peer, nick) => ok.show("peerId", peer).maybe("nick", nick.as_ref()),
+        Answer::Pong(_) if !features::CONTROL.is_built => ok,
+        Answer::Pong(pong) => route::pong(ok, pong),
         Answer::Direct(..) | Answer::Inbox(_) if !features::MAIL.is_built => ok,
         Answer::Direct(message, copies) => mail::sent(ok, message, copies),
         Answer::Inbox(messages) => mail::inbox(ok, messages),
@@ -406,7 +411,11 @@ fn traffic(object: Object, bytes: Option<&[u64; 2]>) -> Object {
     }
 }
 
-/// Encodes a peer. Its round-trip time is given in milliseconds, rounded to two decimals.
+/// Converts a round-trip time to milliseconds, rounded to two decimals.
+fn milliseconds(time: Duration) -> f64 {
+    (time.as_secs_f64() * 1e5).round() / 100.0
+}
+
 fn peer_info(info: &PeerInfo, bytes: Option<&[u64; 2]>) -> String {
     let object = Object::new()
         .show("peerId", &info.peer)
@@ -414,7 +423,7 @@ fn peer_info(info: &PeerInfo, bytes: Option<&[u64; 2]>) -> String {
         .array("addrs", addresses(&info.addrs))
         .text("direction", direction(info.inbound))
         .text("path", path(info.is_relayed))
-        .maybe_number("rttMs", info.rtt.map(|rtt| (rtt.as_secs_f64() * 1e5).round() / 100.0))
+        .maybe_number("rttMs", info.rtt.map(milliseconds))
         .maybe("agent", info.agent.as_ref());
     traffic(object, bytes).line()
 }
@@ -526,6 +535,7 @@ fn code(refusal: &Refusal) -> &'static str {
         Refusal::Dial { .. } => "dial",
         Refusal::NotConnected(_) => "not_connected",
         Refusal::PeerName(_) | Refusal::Itself(_) => "no_such_peer",
+        Refusal::Ping(_) => "ping",
         Refusal::Tunnel(_) => "tunnel",
         Refusal::Mute(_) => "mute",
         Refusal::Mail(_) => "direct",

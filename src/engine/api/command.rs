@@ -26,6 +26,7 @@ use super::{
     part::Part,
     revising::{FoundLine, ReviseRequest},
     roster::{IfPrivate, IssuedInvitation, RosterAnswer, RosterCommand},
+    route::Pong,
     search::Search,
     transfers::{FileCommand, Transfer, UploadDetails},
     tunnels::TunnelCommand,
@@ -156,6 +157,8 @@ pub(crate) enum Command {
     Tunnel(TunnelCommand),
     /// Resolve a name to a peer, in the same way as for a direct message.
     WhoIs(PeerName),
+    /// Measure one round trip to a peer, which is dialled if necessary. Without a `timeout`, the node chooses one.
+    Ping { peer: PeerName, timeout: Option<Duration> },
     /// Start a pairing, whose outcome follows as `Event::Pairing`. `None` only cancels this client's pairing.
     Pair(Option<Box<PairRequest>>),
     /// Change the nickname.
@@ -270,6 +273,7 @@ impl Command {
                     _
                 )
                 | Command::WhoIs(_)
+                | Command::Ping { .. }
                 | Command::Nick(_)
                 | Command::Peers
                 | Command::Rooms
@@ -403,6 +407,8 @@ pub(crate) enum Answer {
     Removed { peer: PeerId, companions: Vec<PeerId> },
     /// To `Command::Mute`, `Command::Unmute` and `Command::WhoIs`: the peer to which the name resolved.
     Peer(PeerId, Option<Nick>),
+    /// To `Command::Ping`.
+    Pong(Box<Pong>),
     /// To `MailCommand::Send`, with the copies for a person's other devices.
     Direct(Box<Direct>, Vec<Direct>),
     /// To `MailCommand::Inbox`, the oldest first.

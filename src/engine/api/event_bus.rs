@@ -446,12 +446,8 @@ impl EventBus {
             skips_earlier: readers.skips_earlier,
             ..Queue::default()
         };
-        let reader = Arc::new(Mutex::new(Reader {
-            queue,
-            feeds: Vec::new(),
-            node_waker: None,
-            next_refill_round: 0,
-        }));
+        let reader =
+            Arc::new(Mutex::new(Reader { queue, feeds: Vec::new(), node_waker: None, next_refill_round: 0 }));
         readers.subscribers.push(reader.clone());
         EventReader(reader)
     }

@@ -38,3 +38,14 @@ pub const HISTORY_SHOWN_MOST: usize = 1000;
 
 /// Maximum size of the words of a search, in bytes: a long sentence. Each word costs a pass over each text.
 pub(crate) const SEARCH_WORD_BYTES: usize = 256;
+
+/// How long a ping waits for its answer by default. That is enough for a dial through a relay.
+pub(crate) const PING_WAIT: Duration = Duration::from_secs(10);
+
+/// The longest timeout that a client may give a ping. The ping occupies the client's connection for that long,
+/// even if the client has been interrupted.
+pub(crate) const PING_WAIT_MOST: Duration = Duration::from_secs(120);
+
+/// For how long a new relayed connection is reported as one that may still become direct. The first attempt
+/// and the first guessing of ports have usually ended by then, and later attempts rarely succeed.
+pub(crate) const PUNCHING_TIME: Duration = Duration::from_secs(10);

@@ -54,6 +54,9 @@ pub(crate) enum Refusal {
     Dial { addr: Multiaddr, why: String },
     #[error("not connected to {0}")]
     NotConnected(PeerId),
+    /// A ping was not answered, or could not be sent. The text says why.
+    #[error("{0}")]
+    Ping(String),
     /// A name means no peer, or several.
     #[error("{0}")]
     PeerName(PeerNameError),

@@ -78,6 +78,7 @@ impl Node {
             | Command::Typing(..)
             | Command::File(..)
             | Command::Tunnel(..)
+            | Command::Ping { .. }
             | Command::WhoIs(..) => return self.on_peer_request(request),
             Command::Mainline(_) | Command::MainlineChoice if !features::MAINLINE.is_built => {
                 Err(Refusal::NotBuilt(features::MAINLINE.noun))
@@ -270,6 +271,10 @@ impl Node {
                 Account::Tunnels.switch();
                 let directory = &mut Directory::new(&self.rooms, &self.leaves, &mut self.seen);
                 return self.tunnels.with(|tunnels| tunnels.on_command(command, &answer, directory));
+            }
+            Command::Ping { peer, timeout } if features::CONTROL.is_built => {
+                let Err(refusal) = self.ping(&peer, timeout, &answer) else { return };
+                Err(refusal)
             }
             Command::WhoIs(name) => {
                 let directory = Directory::new(&self.rooms, &self.leaves, &mut self.seen);

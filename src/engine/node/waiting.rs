@@ -10,7 +10,12 @@ use futures::{FutureExt, StreamExt};
 use libp2p::{Stream, swarm::SwarmEvent};
 use smol::future;
 
-use super::{Node, behaviour::BehaviourEvent, reload};
+use super::{
+    Node,
+    behaviour::BehaviourEvent,
+    pings::{Ping, Pings},
+    reload,
+};
 use crate::{
     base::{accounts::Account, bell::Bell},
     engine::{
@@ -56,6 +61,8 @@ pub(super) enum LoopEvent {
     Leaves(leaves::Event),
     /// An event of the heartbeats that detect silent members.
     Pulse(StreamEvent<PulseResult>),
+    /// A client's ping was answered, or has timed out.
+    Ping(Box<Ping>),
     /// A peer asks this relay for the IP addresses at the other ends of its circuits.
     Attestation(Caller, Stream),
     /// A request to this relay's rendezvous point, or for an AutoNAT dial-back.
@@ -135,6 +142,7 @@ impl Node {
             (Account::Node, pin!(self.pulse.next(Pulse::next).map(LoopEvent::Pulse))),
             (Account::Connections, pin!(self.connections.next().map(LoopEvent::Connection))),
             (Account::Connections, pin!(self.paths.next(Paths::next).map(LoopEvent::Path))),
+            (Account::Node, pin!(self.pings.next(Pings::next).map(LoopEvent::Ping))),
             (Account::Node, pin!(self.reloads.read().map(LoopEvent::Reread))),
             (Account::Nat, pin!(self.traversal.next().map(LoopEvent::Traversal))),
             (

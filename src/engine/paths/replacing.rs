@@ -136,6 +136,11 @@ impl Paths {
         }
     }
 
+    /// Whether QUIC to a peer is refused at present.
+    pub(crate) fn is_shunned(&self, peer: &PeerId) -> bool {
+        self.replacing.shuns.iter().any(|shun| shun.peer == *peer)
+    }
+
     /// Sends a packet on the direct QUIC connection to a peer that has just connected through a relay.
     ///
     /// That peer may have given up the direct connection. Any packet then provokes a reset, whereas the next

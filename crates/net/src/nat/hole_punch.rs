@@ -67,6 +67,18 @@ struct Attempts {
     dialled_at: Option<Instant>,
     /// Dials that are still in progress.
     dials: Vec<ConnectionId>,
+    /// What has prevented a UDP punch, if that is known.
+    obstacle: Option<PunchObstacle>,
+}
+
+/// A reason for which a UDP punch cannot even be tried.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PunchObstacle {
+    /// Both NATs choose ports that cannot be guessed.
+    RandomPorts,
+    /// No relay that the user has configured confirms the peer's IP address.
+    NotAttested,
 }
 
 /// The result of a DCUtR exchange: the peer's addresses, or an error.
@@ -203,6 +215,12 @@ impl HolePunch {
         self.observed.iter()
     }
 
+    /// Returns what has prevented a UDP punch to a relayed peer, if that is known.
+    #[doc(hidden)]
+    pub fn obstacle(&self, peer: &PeerId) -> Option<PunchObstacle> {
+        self.relayed.get(peer)?.obstacle
+    }
+
     /// Resumes each peer's first UDP punch if it was postponed. Call this when STUN has classified the NAT.
     pub fn resume(&mut self, now: Instant) {
         for (_, attempts) in self.relayed.iter_mut() {
@@ -278,6 +296,11 @@ impl HolePunch {
                 self.udp.on_proposal(caller.peer, *stream, view);
             }
             Event::Udp(StreamEvent::Done(punched)) => {
+                if let Some((peer, obstacle)) = punched.obstacle()
+                    && let Some(attempts) = self.relayed.get_mut(&peer)
+                {
+                    attempts.obstacle = Some(obstacle);
+                }
                 match self.udp.on_punched(punched, view, metrics, actions) {
                     // The punch could not start, and is repeated at `due`.
                     Some((peer, Some(due))) => self.postpone(peer, due),

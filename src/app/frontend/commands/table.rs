@@ -374,6 +374,7 @@ pub(super) static TABLE: &[Row] = &[
         .answer_template("{@lines}|nobody is muted")
         .chat("muted", "list the muted peers")
         .chat_answer_template("muted:\n  {@lines}|nobody is muted; /mute PEER hides what a peer says"),
+    super::ping::PING.only_with(features::CONTROL),
     command("connect", |f| Ok(Command::Connect(f.parsed("addr")?)))
         .takes(&[operand("addr", "multiaddr of a peer").json_field("addr")])
         .shell(Group::Node, "connect", "Dial an address once.")

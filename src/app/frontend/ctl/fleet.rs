@@ -96,6 +96,11 @@ impl Addressee {
         features::FLEET.is_built && self.is_all
     }
 
+    /// Returns the value of `--timeout`.
+    pub(super) fn timeout(&self) -> Option<Duration> {
+        self.answer_timeout
+    }
+
     /// Whether `--peer` was not given.
     pub(super) fn is_local(&self) -> bool {
         self.peer.is_none()

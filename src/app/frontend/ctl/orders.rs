@@ -21,7 +21,7 @@ use super::{
     input::InputLines,
     is_terminal,
     job::Job,
-    limits, mail, mainline, print, print_json, recovery, transfers, unless_closed,
+    limits, mail, mainline, ping, print, print_json, recovery, transfers, unless_closed,
 };
 use crate::{
     app::{
@@ -77,6 +77,7 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
         "overview" => return overview(&job),
         "send" => return send(&job),
         "listen" => return listen(&job),
+        "ping" => return ping::run(&job),
         "search" if features::HISTORY.is_built => return export::search(&job),
         "export" if features::HISTORY.is_built => return export::export(&job),
         "msg" if features::MAIL.is_built => return mail::send(&job),

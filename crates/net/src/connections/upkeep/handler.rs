@@ -438,7 +438,7 @@ pub async fn ping_once(mut stream: Stream) -> io::Result<()> {
 }
 
 /// Sends a ping, and returns the time until it is back.
-pub(super) async fn ping(stream: &mut Stream) -> io::Result<Duration> {
+pub async fn ping(stream: &mut Stream) -> io::Result<Duration> {
     let mut sent = [0; PING_BYTES];
     let mut returned = [0; PING_BYTES];
     sent.fill_with(|| fastrand::u8(..));

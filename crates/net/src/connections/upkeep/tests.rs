@@ -265,10 +265,10 @@ fn answers_after_a_check<B: NetworkBehaviour>(answerer: Swarm<B>) -> bool {
         let mut streams = Vec::new();
         for _ in 0..2 {
             let mut stream = control.open_stream(peer, PING).await.expect("a stream");
-            handler::ping(&mut stream).await.expect("a pong");
+            ping(&mut stream).await.expect("a pong");
             streams.push(stream);
         }
-        handler::ping(&mut streams[0]).await.is_ok()
+        ping(&mut streams[0]).await.is_ok()
     };
     let ask = async {
         while !matches!(asker.select_next_some().await, SwarmEvent::ConnectionEstablished { .. }) {}

@@ -33,6 +33,11 @@ impl StunService {
 
     pub fn refresh(&self) {}
 
+    #[doc(hidden)]
+    pub fn has_servers(&self) -> bool {
+        false
+    }
+
     pub fn named_servers(&self, _: Instant) -> Vec<NamedHost> {
         Vec::new()
     }

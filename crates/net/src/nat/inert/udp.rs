@@ -22,6 +22,12 @@ pub struct UdpPunch;
 
 pub enum Punched {}
 
+impl Punched {
+    pub(crate) fn obstacle(&self) -> Option<(PeerId, super::PunchObstacle)> {
+        match *self {}
+    }
+}
+
 pub(crate) mod approach {
     use super::{Action, Instant, Multiaddr, PeerId, PunchCounter};
 

@@ -126,6 +126,12 @@ impl StunService {
         }
     }
 
+    /// Whether any server is being asked, be it a configured one or a peer.
+    #[doc(hidden)]
+    pub fn has_servers(&self) -> bool {
+        !self.servers_in_use.is_empty()
+    }
+
     /// Returns the status of the servers that the user configured.
     pub fn named_servers(&self, now: Instant) -> Vec<NamedHost> {
         let unused = |name: &ServerName| {

@@ -27,7 +27,7 @@ use crate::{
     address::Endpoint,
     nat::{
         Action, View,
-        hole_punch::{HolePunch, limits},
+        hole_punch::{HolePunch, PunchObstacle, limits},
         limits::{PUNCH_SEARCH, PUNCH_SEARCH_BACKOFF},
         report::quic_addr,
         stun::{self, verdict::Verdict},
@@ -92,6 +92,17 @@ pub struct Punched {
     pub(super) searched: Option<Ipv4Addr>,
     /// Handed back for the next punch.
     pub(super) datagrams: Datagrams,
+}
+
+impl Punched {
+    /// Returns the peer and the obstacle, if one has prevented the punch.
+    pub(crate) fn obstacle(&self) -> Option<(PeerId, PunchObstacle)> {
+        match self.path {
+            Err(Error::TooManyPorts) => Some((self.peer, PunchObstacle::RandomPorts)),
+            Err(Error::NotAttested) => Some((self.peer, PunchObstacle::NotAttested)),
+            _ => None,
+        }
+    }
 }
 
 impl HolePunch {
