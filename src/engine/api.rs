@@ -78,7 +78,7 @@ pub(crate) use self::{
     part::{Part, Upload},
     queue::Item,
     requests::{Line, Queued, Request},
-    transfers::{UploadDetails, obstacle},
+    transfers::{Pace, UploadDetails, obstacle},
     tunnels::{Calls, Failure, Reason},
     values::line_id,
 };

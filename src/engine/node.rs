@@ -428,7 +428,10 @@ impl Node {
             LoopEvent::Traversal(event) => self.on_traversal(event),
             LoopEvent::Transfers(event) => {
                 let directory = &Directory::new(&self.rooms, &self.leaves, &mut self.seen);
-                self.transfers.with(|transfers| transfers.on_event(event, directory))
+                self.transfers.with(|transfers| {
+                    transfers.update_routes(&self.connections.table, directory);
+                    transfers.on_event(event, directory)
+                })
             }
             LoopEvent::Rooms(result) => self.on_rooms(result),
             LoopEvent::Blobs(event) => {

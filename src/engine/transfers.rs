@@ -9,6 +9,7 @@
 //! - `service`: the list of transfers, and which job runs next.
 //! - `worker`: the jobs, which do all disk I/O and hashing, each on a thread of its own.
 //! - `record`: the state of a transfer that survives a restart.
+//! - `rate`: how fast a transfer runs.
 //! - `listing`: the entries of a folder to send.
 //! - `part`: an incompletely received file or folder.
 //! - `unpacker`: fills an incomplete folder, under the names that `placer` chooses.
@@ -21,6 +22,7 @@ pub(crate) mod limits;
 mod listing;
 mod part;
 mod placer;
+mod rate;
 mod record;
 mod service;
 mod unpacker;

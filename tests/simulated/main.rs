@@ -22,6 +22,7 @@ mod receipts;
 mod restarts;
 mod retained_versions;
 mod room;
+mod seeing;
 mod separated_owners;
 mod simulation;
 mod slow_members;

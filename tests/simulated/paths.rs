@@ -66,7 +66,7 @@ impl Tunnel {
 }
 
 /// Starts `warren relay`, and returns its QUIC address.
-fn start_relay(world: &mut World, relay: MachineId) -> String {
+pub(crate) fn start_relay(world: &mut World, relay: MachineId) -> String {
     // It is the first machine. A relay has to be told that peers can dial such a private address.
     let mut args = vec!["relay", "--json", "--no-stdin", "--no-mdns", "--no-portmap", "--port", "4001"];
     args.extend(["--external", "/ip4/10.0.0.1/udp/4001/quic-v1", "--external", "/ip4/10.0.0.1/tcp/4001"]);

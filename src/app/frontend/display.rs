@@ -404,9 +404,9 @@ pub(super) fn transfer(transfer: &JsonValue) -> String {
 pub(super) fn transfer_state(transfer: &JsonValue) -> String {
     // A `partial` transfer is that of a folder of which some files were omitted or renamed.
     text::one_line(&match (transfer.text("state"), transfer.text("cause")) {
-        ("running", cause) => {
+        ("running", _) => {
             let percent = count(transfer, "offset") * 100 / count(transfer, "size").max(1);
-            format!("running, {percent} %{}{cause}", if cause.is_empty() { "" } else { "; " })
+            format!("running, {percent} %{}", transfer_pace(transfer))
         }
         ("done", _) if transfer.text("direction") == "inbound" => {
             format!("saved as {}", transfer.text("path"))
@@ -418,6 +418,25 @@ pub(super) fn transfer_state(transfer: &JsonValue) -> String {
         (state, "") => state.into(),
         (state, cause) => format!("{state} ({cause})"),
     })
+}
+
+/// Formats what follows the percentage of a running transfer: its rate, the time left, any cause of delay, and
+/// its path. The path comes last, since a progress line is cut off at the edge of the terminal.
+pub(super) fn transfer_pace(transfer: &JsonValue) -> String {
+    let mut pace = String::new();
+    if transfer.has("bytesPerSecond") {
+        pace += &format!(", {}", text::rate(count(transfer, "bytesPerSecond")));
+    }
+    if transfer.has("secondsLeft") {
+        pace += &format!(", {} left", text::rough_time(count(transfer, "secondsLeft")));
+    }
+    if transfer.has("cause") {
+        pace += &format!("; {}", transfer.text("cause"));
+    }
+    if let Some(connection) = json::value::field(transfer, "connection") {
+        pace += &format!("; {}", route(connection));
+    }
+    text::one_line(&pace)
 }
 
 /// Returns a numeric field as an integer, or 0 if it is missing.
@@ -558,6 +577,30 @@ mod tests {
         ] {
             let page = "http://pi:8080/peer#warren:";
             assert_eq!(without_addresses(&format!("{page}{invitation}")), format!("{page}{wanted}"));
+        }
+    }
+
+    #[test]
+    fn a_running_transfer_has_its_rate_the_time_left_and_its_path() {
+        let state = |more: &str| {
+            let line = format!(r#"{{"state":"running","size":400,"offset":100{more}}}"#);
+            transfer_state(&json::read(&line).expect("an object"))
+        };
+        assert_eq!(state(""), "running, 25 %");
+        assert_eq!(state(r#","cause":"slow""#), "running, 25 %; slow");
+        let relay = r#""relay":{"peerId":"16Uiu2HAmABCDEF"},"transport":"TCP","addr":"/ip4/192.0.2.1/tcp/1""#;
+        assert_eq!(
+            state(&format!(r#","bytesPerSecond":1250000,"secondsLeft":80,"connection":{{{relay}}}"#)),
+            "running, 25 %, 1.2 MB/s, 1 min 20 s left; through the relay …ABCDEF by TCP at /ip4/192.0.2.1/tcp/1"
+        );
+        for (rate, shown) in [(0, "0 B/s"), (999, "999 B/s"), (4096, "4.0 kB/s"), (2_500_000_000, "2.5 GB/s")]
+        {
+            assert_eq!(text::rate(rate), shown);
+        }
+        for (seconds, shown) in
+            [(59, "59 s"), (3599, "59 min 59 s"), (3660, "1 h 1 min"), (90_000, "1 d 1 h")]
+        {
+            assert_eq!(text::rough_time(seconds), shown);
         }
     }
 

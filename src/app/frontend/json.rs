@@ -112,8 +112,9 @@ pub(crate) fn event_line(event: &Event) -> String {
         }
         Event::RoomTyping { room, peer, nick } => member("room_typing", room, peer, nick.as_ref()).line(),
         Event::Transfer { .. } if !features::TRANSFERS.is_built => String::new(),
-        Event::Transfer { transfer, is_progress } => {
-            transfers::transfer(Object::event(if *is_progress { "file_progress" } else { "file" }), transfer)
+        Event::Transfer { transfer, is_progress, pace } => {
+            let event = Object::event(if *is_progress { "file_progress" } else { "file" });
+            transfers::transfer(event, transfer, Some(pace))
         }
         Event::Nat(_) if !features::STUN.is_built => String::new(),
         Event::Nat(summary) => nat(Object::event("nat"), summary).line(),
@@ -210,8 +211,8 @@ fn answer_object(name: &str, id: Option<&str>, answer: &Answer) -> Object {
         Answer::Following(room, cursor, filter) => {
             following(ok.show("room", room).maybe("filter", filter.as_ref()), cursor)
         }
-        Answer::Transfers(_) if !features::TRANSFERS.is_built => ok,
-        Answer::Transfers(all) => transfers::list(ok, all),
+        Answer::Transfers(..) if !features::TRANSFERS.is_built => ok,
+        Answer::Transfers(all, paces) => transfers::list(ok, all, paces),
         Answer::WhoAmI(me) => who_am_i(ok, me),
         Answer::Stats { stats, traffic: bytes, .. } => traffic(self::stats(ok, stats), Some(bytes)),
         Answer::Status { .. } => status::answer(ok, answer),

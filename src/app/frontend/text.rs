@@ -81,6 +81,32 @@ pub(super) fn bar(offset: u64, size: u64) -> String {
     format!("[{}] {percent} %", &"##########.........."[empty_cells..][..10])
 }
 
+/// Formats a rate in decimal units, as in `1.2 MB/s`.
+pub(super) fn rate(bytes_per_second: u64) -> String {
+    for (factor, unit) in [(1_000_000_000, "GB"), (1_000_000, "MB"), (1000, "kB")] {
+        if bytes_per_second >= factor {
+            let tenths = bytes_per_second / (factor / 10);
+            return format!("{}.{} {unit}/s", tenths / 10, tenths % 10);
+        }
+    }
+    format!("{bytes_per_second} B/s")
+}
+
+/// Formats a time in its two largest units, as in `1 min 20 s`.
+pub(super) fn rough_time(seconds: u64) -> String {
+    let minutes = seconds / 60;
+    let hours = minutes / 60;
+    if hours >= 24 {
+        format!("{} d {} h", hours / 24, hours % 24)
+    } else if hours > 0 {
+        format!("{hours} h {} min", minutes % 60)
+    } else if minutes > 0 {
+        format!("{minutes} min {} s", seconds % 60)
+    } else {
+        format!("{seconds} s")
+    }
+}
+
 /// Formats a nickname with the end of the peer ID. `is_taken` means that another member used the name first.
 pub(super) fn label(peer: &dyn Display, nick: &str, is_taken: bool) -> String {
     format!("{}{} ({})", if is_taken { "another " } else { "" }, name(nick), short(peer))

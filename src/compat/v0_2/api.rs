@@ -320,7 +320,7 @@ twins! {
 
 twins! {
     enum Answer, live::Answer {
-        Done, Sent { room, id }, WhoAmI(a), Transfers(a), Nat(a), Joined { room, is_private },
+        Done, Sent { room, id }, WhoAmI(a), Transfers(a; Vec::new()), Nat(a), Joined { room, is_private },
         Peer(a, b), Direct(a; Vec::new()), Inbox(a), Fleet(a), Muted(a), Reloaded(a),
     }
     [
@@ -364,7 +364,8 @@ twins! {
         PathChanged { peer, addr, is_relayed }, PeerDisconnected { peer, cause }, RoomFounded(a),
         RoomOpened(a), MemberJoined { room, peer, nick }, MemberRenamed { room, peer, nick },
         MemberLeft { room, peer, nick; reason: live::Departure::Goodbye }, Message(a), Data(a), Said(a), Mail(a),
-        Transfer { transfer, is_progress }, Nat(a), Reachability { verdict, addrs }, Problem(a), Stopped,
+        Transfer { transfer, is_progress; pace: Box::default() }, Nat(a), Reachability { verdict, addrs },
+        Problem(a), Stopped,
     }
     lists History()
     else _ => Option<Event>: None

@@ -28,7 +28,7 @@ use super::{
     roster::{IfPrivate, IssuedInvitation, RosterAnswer, RosterCommand},
     route::Pong,
     search::Search,
-    transfers::{FileCommand, Transfer, UploadDetails},
+    transfers::{FileCommand, Pace, Transfer, UploadDetails},
     tunnels::TunnelCommand,
 };
 use crate::{
@@ -345,8 +345,9 @@ pub(crate) enum Answer {
     Following(Room, Cursor, Option<Pattern>),
     /// To `Command::WhoAmI`.
     WhoAmI(WhoAmI),
-    /// To `Command::File`: the affected transfer, or all transfers, the oldest first.
-    Transfers(Vec<Transfer>),
+    /// To `Command::File`: the affected transfer, or all transfers, the oldest first. The second list has the
+    /// pace of each transfer in the same order, or is empty.
+    Transfers(Vec<Transfer>, Vec<Pace>),
     /// To `Command::Stats`.
     Stats {
         stats: Box<Stats>,

@@ -8,7 +8,7 @@ use std::{ops::Range, sync::Arc, time::Duration};
 use libp2p::{Multiaddr, PeerId};
 
 use super::{
-    OutboxLine, WhoAmI,
+    OutboxLine, Pace, WhoAmI,
     mail::MailEvent,
     pairing::PairOutcome,
     roster::{IfPrivate, OwnersChanged},
@@ -95,7 +95,7 @@ pub(crate) enum Event {
     /// An event about direct messages.
     Mail(Box<MailEvent>),
     /// A file transfer has changed. If `is_progress`, only its offset has changed.
-    Transfer { transfer: Box<Transfer>, is_progress: bool },
+    Transfer { transfer: Box<Transfer>, is_progress: bool, pace: Box<Pace> },
     /// A pairing has finished. There is no event if its client cancelled it.
     Pairing(Box<PairOutcome>),
     /// The type of the node's NAT, as far as it is known now.

@@ -283,8 +283,9 @@ pub(super) fn size(event: &Event) -> usize {
             MailEvent::Direct(message) => size_of_val(message) + message.text.len(),
             other => size_of_val(other),
         },
-        Event::Transfer { transfer, .. } => {
-            size_of_val(&**transfer) + transfer.name.len() + transfer.path.len() + transfer.cause.len()
+        Event::Transfer { transfer, pace, .. } => {
+            let text_bytes = transfer.name.len() + transfer.path.len() + transfer.cause.len();
+            size_of_val(&**transfer) + size_of_val(&**pace) + text_bytes
         }
         Event::Problem(text) | Event::Withdrawn(text) => text.len(),
         Event::Line(line) => size_of_val(&**line) + line.content.size(),

@@ -2,6 +2,7 @@
 
 use libp2p::PeerId;
 
+use super::route::Route;
 use crate::base::{
     files::traits::FileMetadata,
     model::{Nick, PeerName},
@@ -75,6 +76,23 @@ impl Transfer {
     /// Such a transfer counts as failed, because programs rely on [`TransferState::Done`] meaning complete.
     pub(crate) fn exceptions(&self) -> Option<&str> {
         if self.state == TransferState::Failed { self.cause.strip_prefix(obstacle::PARTIAL) } else { None }
+    }
+}
+
+/// How fast a transfer runs, and by which path. Only a running transfer has these values.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Pace {
+    /// The rate of the last few seconds. `None` until that is known.
+    pub(crate) bytes_per_second: Option<u64>,
+    /// The best connection to the peer, to which a transfer moves within seconds.
+    pub(crate) route: Option<Route>,
+}
+
+impl Pace {
+    /// Returns the time that the rest of `transfer` takes at this rate, rounded up. `None` if it does not move.
+    pub(crate) fn seconds_left(&self, transfer: &Transfer) -> Option<u64> {
+        let rate = self.bytes_per_second.filter(|rate| *rate > 0)?;
+        Some(transfer.size.saturating_sub(transfer.offset).div_ceil(rate))
     }
 }
 

@@ -161,7 +161,7 @@ impl Handle {
     /// Sends [`FileCommand::List`].
     pub(crate) async fn transfers(&self) -> Result<Vec<Transfer>, Refusal> {
         let command = Command::File(FileCommand::List, UploadDetails::default());
-        answer!(self.request(command).await, Answer::Transfers(transfers) => transfers)
+        answer!(self.request(command).await, Answer::Transfers(transfers, _) => transfers)
     }
 
     /// Sends [`ContactCommand::Rights`] for all peers.

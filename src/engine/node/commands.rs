@@ -284,9 +284,10 @@ impl Node {
             Command::File(command, details) => {
                 Account::Transfers.switch();
                 let directory = &mut Directory::new(&self.rooms, &self.leaves, &mut self.seen);
-                return self
-                    .transfers
-                    .with(|transfers| transfers.on_command(command, details, answer, directory));
+                return self.transfers.with(|transfers| {
+                    transfers.update_routes(&self.connections.table, directory);
+                    transfers.on_command(command, details, answer, directory)
+                });
             }
             _ => Err(Refusal::LocalOnly),
         };

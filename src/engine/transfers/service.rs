@@ -43,7 +43,7 @@ use crate::{
     engine::{
         api::{
             self, Answer, EventBus, FileCommand, Refusal, Transfer, TransferState as State, UploadDetails,
-            obstacle, reply,
+            obstacle, reply, route::Route,
         },
         directory::Directory,
         limits::FILE_BYTES,
@@ -52,6 +52,7 @@ use crate::{
     },
     net::{
         CircuitLimit,
+        connections::table::ConnectionTable,
         protocols::{Protocol, StreamEvent, Streams},
     },
 };
@@ -293,13 +294,22 @@ impl Transfers {
                     slot.has_progress = true;
                 }
                 if let Some(record) = report.record {
-                    slot.on_report(record);
+                    slot.on_report(record, Instant::now());
                 }
             }
             Event::Changed => {}
         }
         self.set_leaf_nicks(directory);
         self.advance(rooms);
+    }
+
+    /// Notes the current path of each unfinished transfer. The node calls this before it passes on an event or
+    /// a command.
+    pub(crate) fn update_routes(&mut self, table: &ConnectionTable, directory: &Directory<'_>) {
+        for slot in self.slots.iter_mut().filter(|slot| !slot.state().has_ended()) {
+            slot.route =
+                Route::find(table, &slot.record.transfer.peer, None, &|peer| directory.name_of(peer));
+        }
     }
 
     /// Sets the nicknames of leaves in their transfers. A *leaf* is a node that is linked to one member
@@ -467,16 +477,19 @@ impl Transfers {
         self.set_leaf_nicks(directory);
         match self.run_command(command, details, directory) {
             Ok(Some(slot)) if slot.state() == State::Preparing => slot.client = Some(client),
-            Ok(Some(slot)) => reply(&client, Ok(Answer::Transfers(vec![describe(slot, rooms)]))),
+            Ok(Some(slot)) => reply(&client, Ok(Answer::Transfers(vec![describe(slot, rooms)], Vec::new()))),
             Ok(None) => {
                 // Each transfer is inserted so that the list stays sorted by number.
                 let mut all: Vec<Transfer> = Vec::new();
+                let mut paces = Vec::new();
+                let now = Instant::now();
                 for slot in &self.slots {
                     let earlier =
                         all.iter().filter(|other| other.number < slot.record.transfer.number).count();
                     all.insert(earlier, describe(slot, rooms));
+                    paces.insert(earlier, slot.pace(now));
                 }
-                reply(&client, Ok(Answer::Transfers(all)));
+                reply(&client, Ok(Answer::Transfers(all, paces)));
             }
             Err(refusal) => reply(&client, Err(refusal)),
         }
@@ -602,7 +615,7 @@ impl Transfers {
                 // Other clients need not learn of a mistyped path, so the failure counts as shown.
                 slot.reported_state.get_or_insert(state);
             } else {
-                reply(&client, Ok(Answer::Transfers(vec![transfer])));
+                reply(&client, Ok(Answer::Transfers(vec![transfer], Vec::new())));
             }
         }
         let is_progress = std::mem::take(&mut slot.has_progress);
@@ -620,7 +633,8 @@ impl Transfers {
                     transfer.cause
                 );
             }
-            self.event_bus.emit(api::Event::Transfer { transfer, is_progress });
+            let pace = Box::new(slot.pace(Instant::now()));
+            self.event_bus.emit(api::Event::Transfer { transfer, is_progress, pace });
         }
     }
 }

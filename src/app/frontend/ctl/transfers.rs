@@ -327,7 +327,10 @@ impl Sender<'_> {
                 "done" => print_progress(&display::transfer(transfer))?,
                 state => {
                     progress.get_or_insert_with(|| match (state, transfer.text("cause")) {
-                        ("running", "") => text::bar(count(transfer, "offset"), count(transfer, "size")),
+                        ("running", "") => {
+                            text::bar(count(transfer, "offset"), count(transfer, "size"))
+                                + &display::transfer_pace(transfer)
+                        }
                         ("offered", _) => "waiting for the peer to accept it".into(),
                         ("waiting", "") => "waiting until the peer can be reached".into(),
                         _ => transfer_state(transfer),

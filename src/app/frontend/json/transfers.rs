@@ -1,13 +1,13 @@
 //! The JSON of file transfers: reads the details of an upload from a command, and encodes the state of
 //! transfers.
 
-use super::{BadLine, Fields, direction, nicknamed, object::Object};
+use super::{BadLine, Fields, direction, nicknamed, object::Object, route};
 use crate::{
     base::{
         features,
         files::traits::{FileMetadata, Kind},
     },
-    engine::api::{Transfer, UploadDetails},
+    engine::api::{Pace, Transfer, UploadDetails},
 };
 
 impl Fields {
@@ -28,13 +28,17 @@ impl Fields {
     }
 }
 
-pub(super) fn list(object: Object, transfers: &[Transfer]) -> Object {
-    object.array("files", transfers.iter().map(|one| transfer(Object::new(), one)))
+/// Adds the list of transfers. `paces` has the pace of each, in the same order.
+pub(super) fn list(object: Object, transfers: &[Transfer], paces: &[Pace]) -> Object {
+    object.array(
+        "files",
+        transfers.iter().enumerate().map(|(at, one)| transfer(Object::new(), one, paces.get(at))),
+    )
 }
 
-pub(super) fn transfer(object: Object, transfer: &Transfer) -> String {
+pub(super) fn transfer(object: Object, transfer: &Transfer, pace: Option<&Pace>) -> String {
     let object = object.number("transfer", transfer.number).show("peerId", &transfer.peer);
-    nicknamed(object, transfer.nick.as_ref())
+    let object = nicknamed(object, transfer.nick.as_ref())
         .text("direction", direction(transfer.is_inbound))
         .text("name", &transfer.name)
         .number("size", transfer.size)
@@ -43,6 +47,23 @@ pub(super) fn transfer(object: Object, transfer: &Transfer) -> String {
         // The exceptions are the files of a folder that were omitted or renamed.
         .flag_if("partial", transfer.exceptions().is_some())
         .maybe("path", Some(&transfer.path).filter(|path| !path.is_empty()))
-        .maybe("cause", Some(&transfer.cause).filter(|cause| !cause.is_empty()))
-        .line()
+        .maybe("cause", Some(&transfer.cause).filter(|cause| !cause.is_empty()));
+    match pace {
+        Some(pace) => add_pace(object, transfer, pace).line(),
+        None => object.line(),
+    }
+}
+
+/// Adds the rate, the time left and the path. The path is an object of its own, since `path` names the file.
+fn add_pace(mut object: Object, transfer: &Transfer, pace: &Pace) -> Object {
+    if let Some(rate) = pace.bytes_per_second {
+        object = object.number("bytesPerSecond", rate);
+    }
+    if let Some(seconds) = pace.seconds_left(transfer) {
+        object = object.number("secondsLeft", seconds);
+    }
+    if let Some(route) = &pace.route {
+        object = object.raw("connection", &route::fields(Object::new(), route).line());
+    }
+    object
 }

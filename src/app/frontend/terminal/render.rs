@@ -42,7 +42,7 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
         }
         // libp2p describes even an orderly close as an error, so the cause is left to the log.
         Event::PeerDisconnected { peer, .. } => format!("* disconnected from {}", short(peer)),
-        Event::Transfer { transfer, is_progress: false } if features::TRANSFERS.is_built => {
+        Event::Transfer { transfer, is_progress: false, .. } if features::TRANSFERS.is_built => {
             self::transfer(transfer, &display::transfer(&json::read(&json::event_line(event))?), style)
         }
         Event::Nat(_) if !features::STUN.is_built => return None,

@@ -6,7 +6,12 @@
 //! The sender *offers* the file, again after each interruption, and the receiver replies with a *verdict*. An
 //! *upload* is a file whose bytes a client passes to this node for sending.
 
-use std::{io, pin::Pin, sync::Arc, time::Duration};
+use std::{
+    io,
+    pin::Pin,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use async_channel::Sender;
 use futures::AsyncWriteExt;
@@ -16,9 +21,10 @@ use super::ReplySender;
 use crate::{
     base::{backoff::Backoff, delay::Delay, files::traits::Kind, timeout::timeout},
     engine::{
-        api::{FileCommand, Transfer, TransferState as State, obstacle},
+        api::{FileCommand, Pace, Transfer, TransferState as State, obstacle, route::Route},
         transfers::{
             limits,
+            rate::RateMeter,
             record::Record,
             wire::{Offer, OfferStatus, Reply, Version},
             worker::Job,
@@ -63,6 +69,9 @@ pub(super) struct Slot {
     /// A handle that keeps the connection to the peer open. At the sender, it also makes the node dial the
     /// peer.
     pub(super) lease: Option<Arc<Lease>>,
+    /// The path to the peer, as of the latest event or command.
+    pub(super) route: Option<Route>,
+    rate_meter: RateMeter,
     /// The pause before the next offer.
     retry_pause: Duration,
     /// The offset that the receiver last asked for.
@@ -138,6 +147,8 @@ impl Slot {
             wait: None,
             has_unknown_size: false,
             lease: None,
+            route: None,
+            rate_meter: RateMeter::default(),
             retry_pause: Duration::ZERO,
             confirmed_offset: 0,
         }
@@ -145,6 +156,14 @@ impl Slot {
 
     pub(super) fn state(&self) -> State {
         self.record.transfer.state
+    }
+
+    /// Returns the rate and the path, which are empty unless the transfer is running.
+    pub(super) fn pace(&self, now: Instant) -> Pace {
+        if self.state() != State::Running {
+            return Pace::default();
+        }
+        Pace { bytes_per_second: self.rate_meter.rate(now), route: self.route.clone() }
     }
 
     /// Whether the slot may be reused for another transfer.
@@ -217,10 +236,13 @@ impl Slot {
     }
 
     /// Adopts the worker's copy of the record.
-    pub(super) fn on_report(&mut self, record: Record) {
+    pub(super) fn on_report(&mut self, record: Record, now: Instant) {
         // A cancelled transfer stays cancelled, unless the file was complete before that.
         if !self.state().has_ended() || record.has_arrived() {
             self.record = record;
+            if self.state() == State::Running {
+                self.rate_meter.record(self.record.transfer.offset, now);
+            }
             if self.state().has_ended() {
                 self.on_ended();
             }

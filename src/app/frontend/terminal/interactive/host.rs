@@ -176,7 +176,11 @@ impl Host<'_> {
         }
         if let Ok(all) = node.transfers().await {
             for transfer in all.into_iter().filter(|transfer| transfer.state == TransferState::Offered) {
-                events.push(Event::Transfer { transfer: Box::new(transfer), is_progress: false });
+                events.push(Event::Transfer {
+                    transfer: Box::new(transfer),
+                    is_progress: false,
+                    pace: Box::default(),
+                });
             }
         }
         // With `true`, this reads the direct messages without marking them as read.

@@ -10,6 +10,8 @@ import { app, ask, emit, on, want } from "./state.js";
 
 /** Ms that a browser gets to begin saving a file. */
 const SAVING = 60_000;
+/** Ms between two requests for the list while a transfer runs. A transfer that stalls sends no event with its falling rate. */
+const REFRESH = 5000;
 
 /** @type {Map<number, Fields>} By their number. */
 let transfers = new Map();
@@ -76,6 +78,33 @@ const plain = (text) => text
 /** @param {Fields} file */
 const isOffered = ({ direction, state }) => direction === "inbound" && state === "offered";
 
+/**
+ * A time in its two largest units, as "1 min 20 s".
+ * @param {number} seconds
+ */
+function roughTime(seconds) {
+  const minutes = Math.floor(seconds / 60);
+  const hours = Math.floor(minutes / 60);
+  if (hours >= 24) return `${Math.floor(hours / 24)} d ${hours % 24} h`;
+  if (hours) return `${hours} h ${minutes % 60} min`;
+  return minutes ? `${minutes} min ${seconds % 60} s` : `${seconds} s`;
+}
+
+/**
+ * The rate, the time left and the path of a running transfer, as far as they are known.
+ * @param {Fields} file
+ */
+function paceOf({ bytesPerSecond, secondsLeft, connection }) {
+  const parts = [];
+  if (bytesPerSecond !== undefined) parts.push(`${sized(bytesPerSecond)}/s`);
+  if (secondsLeft !== undefined) parts.push(`${roughTime(secondsLeft)} left`);
+  if (connection) {
+    const { relay, transport } = connection;
+    parts.push(`${relay ? `through the relay ${label(relay)}` : "direct"} by ${transport}`);
+  }
+  return parts.join(", ");
+}
+
 /** @param {Fields} file */
 function rowOf(file) {
   const { transfer, state, size, path, cause } = file;
@@ -90,7 +119,8 @@ function rowOf(file) {
     button(key, act, text, { ariaLabel: `${text} ${name}` });
   const bar = (isLoading || /preparing|running/.test(state)) && el("progress", { ariaLabel: name });
   const about = el("span.soft", `${sized(size)} ${isInbound ? "from" : "to"} ${label(file)}: ${how}`);
-  return el("div.file", { id: "file" + transfer }, icon("file"), el("span.lines", el("bdi", name), about, bar),
+  const pace = state === "running" && el("span.soft.pace");
+  return el("div.file", { id: "file" + transfer }, icon("file"), el("span.lines", el("bdi", name), about, bar, pace),
     isOffer && action("Accept", "accept_file"),
     isHere && !isLoading && action("Download", "download", () => download(file)),
     !/done|cancelled|failed/.test(state) && action(isOffer ? "Decline" : "Cancel", "cancel_file"));
@@ -101,10 +131,13 @@ function draw() {
   const offers = files.filter(isOffered).length;
   // Progress is set afterwards, so that it leaves the buttons in place and no click is lost.
   for (const bar of $("filelist").querySelectorAll("progress")) bar.removeAttribute("value");
+  for (const pace of $("filelist").querySelectorAll(".pace")) pace.replaceChildren();
   list("filelist", files.map(rowOf), "No file was sent or received yet.");
-  for (const { transfer, offset, size } of files) {
+  for (const file of files) {
+    const { transfer, offset, size } = file;
     const part = (downloads.get(transfer) ?? offset) / size || 0;
     $("file" + transfer).querySelector("progress")?.setAttribute("value", part);
+    $("file" + transfer).querySelector(".pace")?.append(paceOf(file));
   }
   write("offers-count", offers ? String(offers) : "");
 }
@@ -132,10 +165,13 @@ on("file", (file) => {
   if (file.partial) toast(`${fileName(file)} arrived with exceptions. See Files.`);
   else if (file.state === "failed") toast(`${fileName(file)}: ${plain(file.cause || "failed")}`);
 });
-on("looked", async () => {
+on("looked", refresh);
+setInterval(() => [...transfers.values()].some(({ state }) => state === "running") && refresh(), REFRESH);
+
+async function refresh() {
   const { files } = await ask("files");
   if (!files) return;
   $("to-files").hidden = false;
   transfers = new Map(files.map((file) => [file.transfer, file]));
   draw();
-});
+}
