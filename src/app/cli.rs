@@ -16,7 +16,7 @@ mod spec;
 mod subcommands;
 mod table;
 
-pub(crate) use self::subcommands::{Backup, Down, Exec, Pair, Restore, Runner, Up};
+pub(crate) use self::subcommands::{Backup, Down, Exec, Logs, Pair, Restart, Restore, Runner, Up};
 pub use self::{
     completions::NoCompletions,
     spec::{Mode, Needs},

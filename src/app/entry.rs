@@ -49,7 +49,7 @@ use crate::{
 struct Process {
     /// Gives freed memory back to the system.
     trim: Option<fn()>,
-    /// Replaces this process by OpenSSH. It returns only if that fails.
+    /// Replaces this process by another program, such as OpenSSH. It returns only if that fails.
     ssh: fn(&[String]) -> io::Error,
     /// Starts a child process.
     spawn: Spawn,
@@ -119,6 +119,12 @@ static SUBCOMMANDS: &[(Grammar, Run)] = &[
     (cli::Down::GRAMMAR, |given, process| {
         clients::client(features::PAIRING, || ctl::down(cli::Down::new(&given.own), process.spawn))
     }),
+    (cli::Restart::GRAMMAR, |given, process| {
+        clients::client(features::PAIRING, || ctl::restart(cli::Restart::new(&given.own), process.spawn))
+    }),
+    (cli::Logs::GRAMMAR, |given, process| {
+        clients::logs(cli::Logs::new(&given.own), process.spawn, process.ssh)
+    }),
     (Publish::GRAMMAR, |given, _| clients::publish(Publish::new(&given.own))),
     (Subscribe::GRAMMAR, |given, _| clients::subscribe(Subscribe::new(&given.own))),
     (Invite::GRAMMAR, |given, _| clients::invite(Invite::new(&given.own))),
@@ -159,7 +165,7 @@ static SUBCOMMANDS: &[(Grammar, Run)] = &[
 /// Runs a command line, without the program's name.
 ///
 /// The functions need unsafe code, which the library forbids: `trim` gives freed memory back to the system,
-/// `ssh` replaces the process by OpenSSH, `spawn` starts a child, and `start_job` the program of a job.
+/// `ssh` replaces the process by another program, `spawn` starts a child, and `start_job` the program of a job.
 pub fn main(
     args: &[String],
     trim: Option<fn()>,

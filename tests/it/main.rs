@@ -124,6 +124,8 @@ mod saved;
 #[cfg(feature = "default")]
 mod search;
 #[cfg(feature = "default")]
+mod service;
+#[cfg(feature = "default")]
 mod spellings;
 #[cfg(feature = "default")]
 mod store;

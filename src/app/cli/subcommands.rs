@@ -84,6 +84,31 @@ arguments! {
 }
 
 arguments! {
+    /// Restart the service of 'warren up'. The command returns when the node answers again.
+    struct Restart = subcommand("restart").with_help_word().needs(features::PAIRING);
+
+    /// the state directory of the node that is meant
+    state_dir: Option<String> = value("dir");
+
+    /// print JSON
+    json: bool = switch();
+}
+
+arguments! {
+    /// Print the log of the service of 'warren up'.
+    struct Logs = subcommand("logs").with_help_word().needs(features::PAIRING);
+
+    /// also print new lines, until interrupted
+    follow: bool = switch().short('f');
+
+    /// how many lines, the latest ones (default: 50)
+    lines: Option<String> = value("n").short('n');
+
+    /// the state directory of the node that is meant
+    state_dir: Option<String> = value("dir");
+}
+
+arguments! {
     /// Examine the network of this machine: its addresses, its NAT and its router, and which peers it can reach directly.
     struct Nat = subcommand("nat").with_help_word();
 

@@ -44,7 +44,11 @@ pub(crate) use self::{
     pubsub::send_to_room,
     requests::{answer_requests, ask_peer},
     subscriber::print_room,
-    up::{down, up},
+    up::{
+        down,
+        maintenance::{logs_command, restart},
+        up,
+    },
 };
 pub use crate::base::spawn::Spawn;
 

@@ -1,5 +1,5 @@
-//! Starts other programs for `warren ssh`, `warren serve` and `warren runner`. `main` passes these functions
-//! to the library, which cannot start a process by itself.
+//! Starts other programs for commands such as `warren ssh` and `warren serve`. `main` passes these functions to
+//! the library, which cannot start a process by itself.
 //!
 //! The words of a command are strings in which bytes that are not UTF-8 are escaped. `decode` restores them.
 
@@ -17,10 +17,11 @@ use warren::entry::Account;
 
 use super::os_text::decode;
 
-/// Replaces this process by ssh, and returns only if that fails. The first of `words` is the program's name,
-/// and the others are its arguments.
+/// Replaces this process by a program such as ssh, and returns only if that fails. The first of `words` is the
+/// program's name, and the others are its arguments.
 pub(crate) fn ssh(words: &[String]) -> io::Error {
-    Command::new("ssh").args(words.iter().skip(1).map(decode)).exec()
+    let Some((program, args)) = words.split_first() else { return io::ErrorKind::InvalidInput.into() };
+    Command::new(decode(program)).args(args.iter().map(decode)).exec()
 }
 
 /// Starts the command `words` in its own process group, with the given standard input and output. `variable`

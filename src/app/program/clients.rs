@@ -127,6 +127,20 @@ pub(crate) fn ssh(args: cli::Ssh, execute: fn(&[String]) -> io::Error) -> Result
     })
 }
 
+/// Implements `warren logs`. `execute` replaces this process with the reader of the log, so that an interrupt
+/// reaches that reader. It only returns if that fails.
+pub(crate) fn logs(
+    args: cli::Logs,
+    spawn: ctl::Spawn,
+    execute: fn(&[String]) -> io::Error,
+) -> Result<(), Fault> {
+    client(features::PAIRING, || {
+        let command = ctl::logs_command(args, spawn)?;
+        let error = execute(&command);
+        Err(CtlError::Failed(format!("cannot run '{}': {error}", command.join(" "))))
+    })
+}
+
 /// Implements `warren serve`.
 pub(crate) fn serve(args: cli::Serve, spawn: ctl::Spawn) -> Result<(), Fault> {
     client(features::REQUESTS, || ctl::answer_requests(args, spawn))

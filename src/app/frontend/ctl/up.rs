@@ -12,6 +12,7 @@
 
 mod changes;
 mod hub;
+pub(super) mod maintenance;
 mod names;
 
 use std::{
