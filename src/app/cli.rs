@@ -28,7 +28,9 @@ pub(crate) use self::{
     options::node_grammar,
     parser::{PROGRAM_OPTIONS, Parser, parse_options},
     spec::{Spec, Times, operand, switch, value},
-    subcommands::{Ask, Completions, Ctl, Forward, Id, Invite, Nat, Page, Publish, Serve, Ssh, Subscribe},
+    subcommands::{
+        Ask, Completions, Ctl, Forward, Id, Invite, Nat, Page, Publish, Serve, Ssh, Subscribe, Wake,
+    },
     table::NodeOptions,
 };
 

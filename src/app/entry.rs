@@ -142,6 +142,9 @@ static SUBCOMMANDS: &[(Grammar, Run)] = &[
     (Forward::GRAMMAR, |given, process| {
         clients::forward(Forward::new(&process.allow_shared_node(given).own))
     }),
+    (cli::Wake::GRAMMAR, |given, process| {
+        clients::wake(cli::Wake::new(&process.allow_shared_node(given).own))
+    }),
     (Serve::GRAMMAR, |given, process| clients::serve(Serve::new(&given.own), process.spawn)),
     (Ask::GRAMMAR, |given, process| clients::ask(Ask::new(&process.allow_shared_node(given).own))),
     (cli::Exec::GRAMMAR, |given, _| clients::exec(cli::Exec::new(&given.own))),

@@ -113,12 +113,13 @@ pub const STATE: Target = Target(&[
     (rooms::history::database::fuzzing::damaged, rooms::history::database::fuzzing::samples),
 ]);
 
-/// Lines of a chat, of the control socket, and of `pub` and `sub`.
+/// Lines of a chat, of the control socket, and of `pub` and `sub`. Also the clients of the SOCKS port.
 pub const TYPED: Target = Target(&[
     (frontend::fuzzing::chat, frontend::fuzzing::chats),
     (frontend::fuzzing::json_line, frontend::fuzzing::json_lines),
     (frontend::fuzzing::escaped, frontend::fuzzing::escapes),
     (frontend::fuzzing::cursor_file, frontend::fuzzing::cursor_files),
+    (frontend::socks::fuzzing::client, frontend::socks::fuzzing::clients),
 ]);
 
 impl Target {

@@ -357,7 +357,12 @@ impl fmt::Debug for Stream {
 /// Returns the error kind and the text for a stream that could not be opened.
 fn explain(reason: Reason) -> (ErrorKind, &'static str) {
     match reason {
-        Reason::Denied | Reason::Refused => {
+        Reason::Denied
+        | Reason::Refused
+        | Reason::Unreachable
+        | Reason::UnknownName
+        | Reason::ThisMachine
+        | Reason::Broadcast => {
             (ErrorKind::Denied, "it has no such service, or does not allow this node to use it")
         }
         Reason::Busy => (ErrorKind::Limit, "there are too many streams; try again later"),

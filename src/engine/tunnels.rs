@@ -12,6 +12,7 @@
 //! - `session`: the protocol and its wire format, without I/O.
 //! - `endpoint`: the socket of a channel.
 //! - `link`: the current stream of a tunnel, and the opening of the next one.
+//! - `permissions`: connects the channels that a peer may open. `lan` and `lookups` help with those into a subnet.
 //! - `gate`: delays new channels while memory is exhausted.
 //! - `forwards`: the ports that the configuration forwards.
 
@@ -19,8 +20,12 @@ mod driver;
 pub(crate) mod endpoint;
 mod forwards;
 mod gate;
+pub(crate) mod lan;
 pub(crate) mod limits;
 mod link;
+mod lookups;
+mod permissions;
+mod refusal;
 mod service;
 pub(crate) mod session;
 

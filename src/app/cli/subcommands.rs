@@ -462,6 +462,9 @@ arguments_with_peers! {
     /// forward standard input and output instead of a local port, as the ProxyCommand of ssh, scp, rsync or git
     stdio: bool = switch().everyday();
 
+    /// run a SOCKS5 proxy at this port of loopback, which leads into the peer's network: '--socks 1080 router'
+    socks: Option<String> = value("port").everyday();
+
     ..PEER_OPTIONS;
 
     /// the node's socket (default: as for `warren status`)
@@ -470,8 +473,28 @@ arguments_with_peers! {
     /// the state directory of the node that is meant
     state_dir: Option<String> = value("dir");
 
-    /// the local port, then PEER:PORT; a port is like 22, 53/udp or 192.168.1.9:80, and on loopback unless it has an address
+    /// the local port, then PEER:PORT; a port is like 22, 53/udp, 192.168.1.9:80 or nas.lan:80, and on loopback unless it has a host
     ports: Vec<String> = operand();
+}
+
+arguments_with_peers! {
+    /// Wake a PC through the router of its home. The router has to allow its whole network, as by
+    /// 'warren allow NAME 192.168.1.0/24'. If no node runs on this machine, this command runs one.
+    struct Wake = subcommand("wake").in_group(Group::Machines).needs(features::CONTROL);
+
+    ..PEER_OPTIONS;
+
+    /// the node's socket (default: as for `warren status`)
+    control: Option<String> = value("path");
+
+    /// the state directory of the node that is meant
+    state_dir: Option<String> = value("dir");
+
+    /// contact or peer ID of a node in the PC's network
+    router: String = operand();
+
+    /// the PC's MAC address, as 00:11:22:aa:bb:cc
+    mac: String = operand();
 }
 
 arguments_with_peers! {

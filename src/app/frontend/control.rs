@@ -12,6 +12,7 @@
 mod clients;
 mod dispatch;
 pub(super) mod passing;
+mod proxy;
 pub(crate) mod runners;
 mod search;
 mod slots;

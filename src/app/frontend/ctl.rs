@@ -34,6 +34,7 @@ pub(crate) mod sockets;
 mod subscriber;
 mod transfers;
 mod up;
+mod wake;
 
 pub use self::own_node::OwnNode;
 pub(crate) use self::pairing::{pair_own_node, pair_running_node};
@@ -49,6 +50,7 @@ pub(crate) use self::{
         maintenance::{logs_command, restart},
         up,
     },
+    wake::wake_device,
 };
 pub use crate::base::spawn::Spawn;
 

@@ -119,6 +119,14 @@ pub(crate) fn forward(args: cli::Forward) -> Result<(), Fault> {
     })
 }
 
+/// Implements `warren wake`.
+pub(crate) fn wake(args: cli::Wake) -> Result<(), Fault> {
+    client(features::FORWARD, || {
+        let options = node_options(args.mainline, &args.mainline_node)?;
+        ctl::wake_device(args, &|wanted| own_node(wanted, &options))
+    })
+}
+
 /// Implements `warren ssh`. `execute` replaces this process with `ssh`, and only returns if that fails.
 pub(crate) fn ssh(args: cli::Ssh, execute: fn(&[String]) -> io::Error) -> Result<(), Fault> {
     client(features::FORWARD, || {

@@ -4,6 +4,8 @@
 //! its *holder* is the peer or the private room that has it. A *roster* is the member list of a private room,
 //! with the names that the room's owners have given.
 
+use std::time::Duration;
+
 use crate::{
     base::model::Nick,
     engine::settings::{Grantee, contacts::Right, naming::Naming},
@@ -21,8 +23,8 @@ pub(crate) enum ContactCommand {
     Remove(String),
     /// List the permissions of one holder, or of all.
     Rights(Option<String>),
-    /// Grant and store these permissions.
-    Allow(String, Vec<Right>),
+    /// Grant and store these permissions. With a duration, they expire.
+    Allow(String, Vec<Right>, Option<Duration>),
     /// Revoke these stored permissions, or all if the list is empty.
     Disallow(String, Vec<Right>),
 }
@@ -44,6 +46,8 @@ pub(crate) struct Holder {
     pub(crate) rights: Vec<String>,
     /// The stored permissions that are tied to the holder's roster name, whether they currently apply or not.
     pub(crate) by_name: Vec<String>,
+    /// The stored permissions that expire, each with the time that it has left.
+    pub(crate) expiring: Vec<(Right, Duration)>,
     /// The roster names to which the name in the command resolved.
     pub(crate) namings: Vec<Naming>,
     /// The permissions from the command line and the configuration file.

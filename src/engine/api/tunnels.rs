@@ -106,4 +106,13 @@ pub(crate) enum Reason {
     TimedOut = 4,
     /// The peer does not speak the protocol, or violates it.
     Unsupported = 5,
+    /// No device answers at the address. Only a peer with a permission for a subnet gets this reason and the next
+    /// two. Releases before 0.6 take all from here on for `Lost`.
+    Unreachable = 6,
+    /// The router knows no device with that name.
+    UnknownName = 7,
+    /// The address is one of the router's own, which no subnet includes.
+    ThisMachine = 8,
+    /// The address is for broadcast or multicast.
+    Broadcast = 9,
 }

@@ -16,6 +16,7 @@ use crate::{
         features,
         model::{
             Nick,
+            dating::Steady,
             limits::NICK_BYTES,
             relation::{Relation, With},
         },
@@ -27,6 +28,7 @@ use crate::{
         settings::{
             Grantee, Kept,
             contacts::{self, Contact, ContactList, Grant, Right},
+            expiry::{Expiry, Reading},
             naming::{Naming, Validity},
         },
     },
@@ -53,6 +55,8 @@ pub(crate) struct Paired {
     address_save_due: Option<Instant>,
     /// The earliest time for the next such write.
     earliest_address_save: Option<Instant>,
+    /// When a permission expires, or the time that it has left must be written.
+    expiry_review_due: Option<Instant>,
     /// Removed contacts, and when to close the connections to each, the earliest first.
     pending_disconnects: Vec<(PeerId, Instant)>,
     /// The permissions that were revoked while the file could not be read. They are revoked again when it is
@@ -72,6 +76,7 @@ impl Paired {
             is_changed: false,
             address_save_due: None,
             earliest_address_save: None,
+            expiry_review_due: None,
             pending_disconnects: Vec::new(),
             revoked_while_unreadable: Vec::new(),
         }
@@ -101,8 +106,8 @@ impl Paired {
         for Contact { name, peer, secret, .. } in since_start.contacts {
             let _ = self.add(self.choose_unused_name(&name, &peer), peer, secret);
         }
-        for Grant { to, right, namings, .. } in since_start.rights {
-            let _ = self.grant_while_named(&to, &[right], &namings);
+        for Grant { to, right, namings, expiry, .. } in since_start.rights {
+            let _ = self.grant_while_named(&to, &[right], &namings, expiry);
         }
         true
     }
@@ -182,21 +187,22 @@ impl Paired {
 
     /// Grants all of `rights`, or none if there would be too many.
     pub(crate) fn grant_all(&mut self, grantee: &Grantee, rights: &[Right]) -> Result<(), Refusal> {
-        self.grant_while_named(grantee, rights, &[])
+        self.grant_while_named(grantee, rights, &[], None)
     }
 
     /// Like [`Self::grant_all`], but the permissions last only while the grantee keeps the names `namings` in
-    /// the rosters (member lists) of private rooms. If the grantee already has one of the permissions,
-    /// `namings` replaces the names on which it depended.
+    /// the rosters (member lists) of private rooms, and until their `expiry`. If the grantee already has one
+    /// of the permissions, these conditions replace its earlier ones.
     pub(crate) fn grant_while_named(
         &mut self,
         to: &Grantee,
         rights: &[Right],
         namings: &[Naming],
+        expiry: Option<Expiry>,
     ) -> Result<(), Refusal> {
         let before = self.list.rights.clone();
         for &right in rights {
-            let new = Grant::new(to.clone(), right, namings.into());
+            let new = Grant { expiry: expiry.clone(), ..Grant::new(to.clone(), right, namings.into()) };
             match self.list.rights.iter_mut().find(|grant| grant.to == *to && grant.right == right) {
                 Some(grant) => *grant = new,
                 None => self.list.rights.push(new),
@@ -231,6 +237,34 @@ impl Paired {
             self.withdraw(&grant.to, &[grant.right]);
         }
         ended
+    }
+
+    pub(crate) fn has_expiring_grants(&self) -> bool {
+        self.list.rights.iter().any(|grant| grant.expiry.is_some())
+    }
+
+    /// Revokes and returns the permissions that have expired, and stores how long the others still last.
+    pub(crate) fn review_expiries(&mut self, clocks: Reading, now: Instant) -> Vec<Grant> {
+        let mut must_save = false;
+        let mut expired = Vec::new();
+        self.expiry_review_due = None;
+        for grant in &mut self.list.rights {
+            let Some(expiry) = &mut grant.expiry else { continue };
+            must_save |= expiry.update(clocks);
+            if expiry.left(clocks.steady).is_zero() {
+                expired.push(grant.clone());
+            } else {
+                let due = now.checked_add(expiry.next_update_in(clocks.steady));
+                self.expiry_review_due = self.expiry_review_due.into_iter().chain(due).min();
+            }
+        }
+        for grant in &expired {
+            self.withdraw(&grant.to, &[grant.right]);
+        }
+        if must_save {
+            self.save();
+        }
+        expired
     }
 
     /// Revokes permissions of a grantee, or all of them if `rights` is empty.
@@ -290,7 +324,8 @@ impl Paired {
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
-        self.address_save_due.into_iter().chain(self.pending_disconnects.first().map(|(_, due)| *due)).min()
+        let disconnect_due = self.pending_disconnects.first().map(|(_, due)| *due);
+        [self.address_save_due, self.expiry_review_due, disconnect_due].into_iter().flatten().min()
     }
 
     /// Writes new addresses if that is due. Returns a removed contact whose connections should be closed now.
@@ -307,9 +342,13 @@ impl Paired {
         Some(peer)
     }
 
-    /// Writes any pending addresses, and waits until the file is written.
-    pub(crate) async fn end(&mut self) {
-        if self.address_save_due.is_some() {
+    /// Writes any pending addresses and the time that permissions have left, and waits until the file is
+    /// written.
+    pub(crate) async fn end(&mut self, now: Steady) {
+        for expiry in self.list.rights.iter_mut().filter_map(|grant| grant.expiry.as_mut()) {
+            expiry.stop(now);
+        }
+        if self.address_save_due.is_some() || self.has_expiring_grants() {
             self.save();
         }
         self.file.flush().await;

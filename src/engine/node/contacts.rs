@@ -9,7 +9,7 @@
 //! A *grantee* is the peer or room that gets a permission, and a `Holder` describes a grantee with its
 //! permissions. A *roster* is the member list of a private room.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use async_channel::Sender;
 use libp2p::{PeerId, Swarm};
@@ -23,7 +23,9 @@ use crate::{
         model::{Nick, Room},
     },
     engine::{
-        api::{Answer, ContactCommand, Holder, Refusal, reply, reply_when_stored, roster::LeafAccess},
+        api::{
+            Answer, ContactCommand, Holder, Reason, Refusal, reply, reply_when_stored, roster::LeafAccess,
+        },
         directory::{Directory, Paired, Seen, leaves::LeafList},
         limits,
         peering::Connections,
@@ -31,10 +33,11 @@ use crate::{
         settings::{
             Config, FileRule, Grantee, Kept, Service, TunnelConfig,
             contacts::{self, ContactList, Grant, Right},
+            expiry::{Expiry, Reading},
             naming::Naming,
         },
         transfers::Transfers,
-        tunnels::Tunnels,
+        tunnels::{Tunnels, lan},
     },
     net::connections::address_book::Book,
 };
@@ -72,6 +75,15 @@ impl Context<'_> {
         Directory::new(self.rooms, self.leaves, self.seen)
     }
 
+    fn read_clocks(&self) -> Reading {
+        let clocks = self.rooms.clocks();
+        Reading {
+            time_ms: clocks.time().ms().cast_signed(),
+            is_confirmed: clocks.is_confirmed(),
+            steady: clocks.steady(),
+        }
+    }
+
     /// Cancels the file transfers from a grantee that were accepted automatically, and that the user would
     /// have to accept now.
     fn cancel_automatic_transfers(&mut self, grantee: &Grantee) {
@@ -104,6 +116,7 @@ impl Contacts {
         if features::PAIRING.is_built {
             self.paired.fill_address_book(&mut cx.connections.book, Instant::now());
             self.paired.review_names(&|naming| cx.rooms.membership().validity(naming));
+            self.review_expiries(cx, Instant::now());
         }
         self.apply(cx);
     }
@@ -124,6 +137,7 @@ impl Contacts {
         if !features::PAIRING.is_built {
             return;
         }
+        self.review_expiries(cx, now);
         if std::mem::take(&mut self.paired.is_changed) {
             self.apply(cx);
             // A new contact is the last in the list. It sent its addresses before it became a contact.
@@ -138,8 +152,22 @@ impl Contacts {
     }
 
     /// Waits until the file is written.
-    pub(super) async fn flush(&mut self) {
-        features::run_if(|| features::PAIRING.is_built, self.paired.end()).await;
+    pub(super) async fn flush(&mut self, rooms: &Rooms) {
+        features::run_if(|| features::PAIRING.is_built, self.paired.end(rooms.clocks().steady())).await;
+    }
+
+    /// Revokes the permissions that have expired.
+    fn review_expiries(&mut self, cx: &mut Context<'_>, now: Instant) {
+        if !self.paired.has_expiring_grants() {
+            return;
+        }
+        for Grant { to, right, .. } in self.paired.review_expiries(cx.read_clocks(), now) {
+            logs::info!("the permission '{right}' of {to} has expired");
+            self.apply(cx);
+            if right == Right::Files {
+                cx.cancel_automatic_transfers(&to);
+            }
+        }
     }
 
     /// Stores the best known addresses of a peer, if it is a contact.
@@ -294,14 +322,21 @@ impl Contacts {
                 let (peer, _) = self.resolve_contact(&word, cx)?;
                 return Ok(self.remove(peer, cx));
             }
-            ContactCommand::Allow(word, rights) => self.allow(&word, &rights, cx)?,
+            ContactCommand::Allow(word, rights, duration) => self.allow(&word, &rights, duration, cx)?,
             ContactCommand::Disallow(word, rights) => self.disallow(&word, &rights, cx)?,
         };
         Ok(vec![self.holder(grantee, cx)])
     }
 
-    /// Grants and stores permissions for the grantee that `word` names, and returns that grantee.
-    fn allow(&mut self, word: &str, rights: &[Right], cx: &mut Context<'_>) -> Result<Grantee, Refusal> {
+    /// Grants and stores permissions for the grantee that `word` names, and returns that grantee. With a
+    /// `duration`, they expire.
+    fn allow(
+        &mut self,
+        word: &str,
+        rights: &[Right],
+        duration: Option<Duration>,
+        cx: &mut Context<'_>,
+    ) -> Result<Grantee, Refusal> {
         let (grantee, namings) = self.resolve_grantee(word, cx)?;
         let membership = cx.rooms.membership();
         match &grantee {
@@ -323,7 +358,17 @@ impl Contacts {
         if rights.contains(&Right::Exec) && !features::EXEC.is_built {
             return Err(Refusal::NotBuilt(features::EXEC.noun));
         }
-        self.paired.grant_while_named(&grantee, rights, &namings)?;
+        for right in rights {
+            if let Right::Subnet(subnet) = right
+                && subnet.host().is_some_and(|ip| lan::check_other_device(ip) == Err(Reason::ThisMachine))
+            {
+                return Err(Refusal::Contact(format!(
+                    "'{subnet}' is this machine, which no subnet includes; name each port, as 22 or ADDRESS:80"
+                )));
+            }
+        }
+        let expiry = duration.map(|duration| Expiry::after(duration, cx.read_clocks()));
+        self.paired.grant_while_named(&grantee, rights, &namings, expiry)?;
         self.review_named_rights(cx);
         Ok(grantee)
     }
@@ -425,6 +470,7 @@ impl Contacts {
             is_connected: false,
             rights: Vec::new(),
             by_name: Vec::new(),
+            expiring: Vec::new(),
             configured: configured_permissions(cx.config, &grantee),
             namings: Vec::new(),
             warning: None,
@@ -435,6 +481,9 @@ impl Contacts {
             }
             if !grant.namings.is_empty() {
                 holder.by_name.push(grant.right.to_string());
+            }
+            if let Some(expiry) = &grant.expiry {
+                holder.expiring.push((grant.right, expiry.left(cx.rooms.clocks().steady())));
             }
         }
         if features::EXEC.is_built
@@ -465,6 +514,7 @@ fn combine_permissions(config: &Config, list: &ContactList) -> (TunnelConfig, Ve
         let mut grant = |service| tunnels.grants.push((service, grantee.clone()));
         match right {
             Right::Port(port) => grant(Service::Port(*port)),
+            Right::Subnet(subnet) => grant(Service::subnet(subnet)),
             Right::Operator => {
                 grant(Service::Control);
                 grant(Service::Metrics);
@@ -489,7 +539,7 @@ fn configured_permissions(config: &Config, grantee: &Grantee) -> Vec<String> {
             Service::Port(port) => permissions.push(Right::Port(*port).to_string()),
             Service::Control => permissions.push(Right::Operator.to_string()),
             _ if features::EXEC.is_built && service.is_exec() => permissions.push(Right::Exec.to_string()),
-            _ => {}
+            _ => permissions.extend(service.as_subnet().map(|subnet| subnet.to_string())),
         }
     }
     if let Some(rule) = config.file_rules.iter().find(|rule| rule.from == *grantee) {
@@ -538,11 +588,11 @@ mod tests {
         let is_served = |cx: &Context<'_>| cx.tunnels.get().expect("built").has_grants_to(&Grantee::Peer(pi));
         node(&config()).with_contacts(|contacts, cx| {
             contacts.add(nick("pi"), pi, [1; 32]).expect("a free name");
-            assert_eq!(contacts.allow("pi", &[Right::Operator], cx), Ok(Grantee::Peer(pi)));
+            assert_eq!(contacts.allow("pi", &[Right::Operator], None, cx), Ok(Grantee::Peer(pi)));
             assert!(is_served(cx));
             assert!(contacts.remove(pi, cx).is_empty());
             assert!(!is_served(cx));
-            assert_eq!(contacts.allow("pi", &[Right::Operator], cx), Err(no_contact("pi")));
+            assert_eq!(contacts.allow("pi", &[Right::Operator], None, cx), Err(no_contact("pi")));
         });
     }
 

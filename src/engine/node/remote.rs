@@ -57,7 +57,7 @@ pub(super) fn exec_refusal(
 ) -> Option<Refusal> {
     let has_exec = |room: Option<&Room>| room.is_some_and(|room| holders.rooms.contains(room));
     let grants_exec = match command {
-        Command::Contact(ContactCommand::Allow(_, rights)) => rights.contains(&Right::Exec),
+        Command::Contact(ContactCommand::Allow(_, rights, _)) => rights.contains(&Right::Exec),
         Command::Contact(ContactCommand::Rename(..)) => holders.has_contact_names,
         Command::Pair(Some(request)) => {
             request.rights.contains(&Right::Exec)

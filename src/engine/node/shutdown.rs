@@ -93,7 +93,7 @@ impl Node {
         self.large_values.end().await;
         self.leaves.flush().await;
         self.mail.run(|mail| mail.end(&mut self.seen)).await;
-        self.contacts.flush().await;
+        self.contacts.flush(&self.rooms).await;
         // `choices` has the user's choices for the next start.
         self.choices.flush().await;
         self.api.shutdown.saved().get_or_init(|| ());

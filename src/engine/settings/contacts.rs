@@ -13,13 +13,14 @@
 //! former NAME PEER
 //! allow RIGHT GRANTEE
 //! named RIGHT PEER ROOM NAME              valid while the peer has that name; one line for each room that gives it
+//! until END LEFT LINE                     an `allow` or `named` line that expires; see `expiry.rs`
 //! ```
 
 use std::{fmt, str::FromStr};
 
 use libp2p::{Multiaddr, PeerId};
 
-use super::{Grantee, Port, naming::Naming};
+use super::{Grantee, Port, expiry::Expiry, naming::Naming, subnet::Subnet};
 use crate::{
     base::{
         base64, logs,
@@ -60,11 +61,12 @@ pub(crate) struct Grant {
     /// Whether the permission is suspended because one of `namings` is not known to be true at present. A new
     /// or loaded grant with namings is suspended until they are checked. This is not stored.
     pub(crate) is_paused: bool,
+    pub(crate) expiry: Option<Expiry>,
 }
 
 impl Grant {
     pub(crate) fn new(to: Grantee, right: Right, namings: Vec<Naming>) -> Self {
-        Grant { to, right, is_paused: !namings.is_empty(), namings }
+        Grant { to, right, is_paused: !namings.is_empty(), namings, expiry: None }
     }
 }
 
@@ -78,11 +80,13 @@ pub(crate) struct Contact {
     pub(crate) addrs: Vec<Multiaddr>,
 }
 
-/// A permission that the user gives to a peer. Written as a port, `files`, `operator` or `exec`.
+/// A permission that the user gives to a peer. Written as a port, a subnet, `files`, `operator` or `exec`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Right {
     /// The peer may connect to this port through a tunnel.
     Port(Port),
+    /// The peer may connect to the other devices of this network.
+    Subnet(Subnet),
     /// The peer's files are accepted without confirmation.
     Files,
     /// The peer may control this node.
@@ -132,12 +136,14 @@ impl ContactList {
         for (name, peer) in &self.former {
             text += &format!("former {name} {peer}\n");
         }
-        for Grant { to, right, namings, .. } in &self.rights {
+        for Grant { to, right, namings, expiry, .. } in &self.rights {
+            // The expiry is part of the line, so that neither damage nor an older release can drop it alone.
+            let until = expiry.as_ref().map(|expiry| format!("until {expiry} ")).unwrap_or_default();
             if namings.is_empty() {
-                text += &format!("allow {right} {to}\n");
+                text += &format!("{until}allow {right} {to}\n");
             }
             for naming in namings {
-                text += &format!("named {right} {naming}\n");
+                text += &format!("{until}named {right} {naming}\n");
             }
         }
         text
@@ -174,19 +180,12 @@ impl ContactList {
         let line = line.split_once(" # ").map_or(line, |(before, _)| before.trim_end());
         let (kind, rest) = line.split_once(' ')?;
         let (word, rest) = rest.split_once(' ')?;
-        if kind == "allow" && self.grant_line_count() < limits::GRANTS {
-            self.rights.push(Grant::new(rest.parse().ok()?, word.parse().ok()?, Vec::new()));
-            return Some(());
+        if kind == "until" {
+            let (left, grant) = rest.split_once(' ')?;
+            return self.add_grant(grant, Some(Expiry::parse(word, left)?));
         }
-        if kind == "named" && self.grant_line_count() < limits::GRANTS {
-            let naming = Naming::parse(rest)?;
-            let right = word.parse().ok()?;
-            let to = Grantee::Peer(naming.peer);
-            match self.rights.iter_mut().find(|grant| grant.to == to && grant.right == right) {
-                Some(grant) => grant.namings.push(naming),
-                None => self.rights.push(Grant::new(to, right, vec![naming])),
-            }
-            return Some(());
+        if kind == "allow" || kind == "named" {
+            return self.add_grant(line, None);
         }
         let mut words = rest.split(' ');
         let name = name(word).ok()?;
@@ -202,6 +201,24 @@ impl ContactList {
                 self.contacts.push(Contact { name, peer, secret, addrs: addrs.collect() });
             }
             _ => return None,
+        }
+        Some(())
+    }
+
+    /// Adds the permission of an `allow` or `named` line.
+    fn add_grant(&mut self, line: &str, expiry: Option<Expiry>) -> Option<()> {
+        let (kind, rest) = line.split_once(' ')?;
+        let (right, rest) = rest.split_once(' ')?;
+        let right = right.parse().ok()?;
+        let (to, naming) = match kind {
+            _ if self.grant_line_count() >= limits::GRANTS => return None,
+            "allow" => (rest.parse().ok()?, None),
+            "named" => Naming::parse(rest).map(|naming| (Grantee::Peer(naming.peer), Some(naming)))?,
+            _ => return None,
+        };
+        match self.rights.iter_mut().find(|grant| grant.to == to && grant.right == right) {
+            Some(grant) if naming.is_some() => grant.namings.extend(naming),
+            _ => self.rights.push(Grant { expiry, ..Grant::new(to, right, Vec::from_iter(naming)) }),
         }
         Some(())
     }
@@ -241,8 +258,10 @@ impl FromStr for Right {
             "exec" => Ok(Right::Exec),
             _ => match text.parse::<Port>() {
                 Ok(port) if port.addr.port() != 0 => Ok(Right::Port(port)),
+                _ if Subnet::is_meant(text) => text.parse().map(Right::Subnet),
                 _ => Err(format!(
-                    "'{text}' is not a right; give files, operator, exec, or a port as 22, 53/udp or 192.168.1.9:80"
+                    "'{text}' is not a right; give files, operator, exec, a port as 22, 53/udp or 192.168.1.9:80, \
+                     or a network as 192.168.1.0/24"
                 )),
             },
         }
@@ -256,6 +275,7 @@ impl fmt::Display for Right {
                 let text = port.to_string();
                 f.write_str(text.strip_prefix("127.0.0.1:").unwrap_or(&text))
             }
+            Right::Subnet(subnet) => subnet.fmt(f),
             Right::Files => f.write_str("files"),
             Right::Operator => f.write_str("operator"),
             Right::Exec => f.write_str("exec"),
@@ -278,11 +298,13 @@ mod tests {
         let (pi, old, secret) = (PeerId::random(), PeerId::random(), base64::encode_url(&[7; 32]));
         let text = format!(
             "{HEADER}contact büro {pi} {secret} /ip4/192.0.2.1/tcp/1\nformer nas {old}\n\
-            allow 53/udp {pi}\nallow 192.168.1.9:80 {old}\nallow files room family\n"
+            allow 53/udp {pi}\nallow 192.168.1.9:80 {old}\nallow files room family\n\
+            until 1800000000000 5000 allow 192.168.1.0/24 {pi}\n"
         );
         for (damage, is_damaged) in [
             (String::new(), false),
             ("allow operator room fam".into(), true),
+            (format!("until 1800000000000 soon allow 22 {pi}\n"), true),
             (format!("contact eve {old} AAAA\n"), true),
             (format!("contact e:ve {old} {secret}\nallow all {old}\n\u{fffd}\n"), true),
         ] {

@@ -9,7 +9,7 @@ use std::{fmt, net::SocketAddr, str::FromStr};
 
 use libp2p::PeerId;
 
-use super::{ConfigError, Grantee, at_most, grantee::rule_parts};
+use super::{ConfigError, Grantee, at_most, grantee::rule_parts, lan_service::LanService, subnet::Subnet};
 use crate::{
     base::{features, model::spelling},
     engine::limits,
@@ -20,6 +20,10 @@ const EXEC: &str = "/exec";
 
 /// The prefix of a service's name in a call of `warren ask --any`.
 const ANY_PREFIX: &str = "/any/";
+
+/// The prefix of the name under which a permission for a subnet is listed among the services. No channel can
+/// have such a name.
+const SUBNET_PREFIX: &str = "/subnet/";
 
 /// The values of `--allow-forward`, `--operator`, `--allow-exec` and `--fleet`.
 #[derive(Clone, Debug, Default)]
@@ -79,7 +83,11 @@ impl TunnelConfig {
                 if port.is_empty() || dir.is_some() {
                     return Err(format!("'{value}' is not like '22 from PEER'"));
                 }
-                config.grants.push((Service::Port(port.parse()?), grantee(peer)?));
+                let service = match port.parse() {
+                    Err(_) if Subnet::is_meant(port) => Service::subnet(&port.parse()?),
+                    port => Service::Port(port?),
+                };
+                config.grants.push((service, grantee(peer)?));
                 Ok(())
             })?;
             parse_each("operator", operator, &mut |value| {
@@ -205,6 +213,17 @@ impl Service {
         Service::Named(EXEC.into())
     }
 
+    /// Returns the entry of [`TunnelConfig::grants`] that stands for the devices of a subnet.
+    pub(crate) fn subnet(subnet: &Subnet) -> Self {
+        Service::Named(format!("{SUBNET_PREFIX}{subnet}"))
+    }
+
+    /// The inverse of [`Self::subnet`].
+    pub(crate) fn as_subnet(&self) -> Option<Subnet> {
+        let Service::Named(name) = self else { return None };
+        name.strip_prefix(SUBNET_PREFIX)?.parse().ok()
+    }
+
     /// Parses the name that a caller gives to find any free device: `/exec`, or the name of a program's service.
     /// The result is a *pooled* service: the callee first sends its tags, and then signals when it is free.
     pub(crate) fn pooled(name: &str) -> Result<Self, String> {
@@ -236,7 +255,8 @@ impl Service {
 
     /// Whether this is a result of [`Self::pooled`].
     pub(crate) fn is_pooled(&self) -> bool {
-        features::EXEC.is_built && matches!(self, Service::Named(name) if name.starts_with('/'))
+        features::EXEC.is_built
+            && matches!(self, Service::Named(name) if name == EXEC || name.starts_with(ANY_PREFIX))
     }
 
     pub fn is_udp(&self) -> bool {
@@ -251,7 +271,10 @@ impl FromStr for Service {
         match text {
             "/control" => Ok(Service::Control),
             "/metrics" => Ok(Service::Metrics),
-            _ => text.parse().map(Service::Port).or_else(|_| Service::named(text)),
+            _ => match LanService::parse(text) {
+                Some(lan_service) => Ok(lan_service.service()),
+                None => text.parse().map(Service::Port).or_else(|_| Service::named(text)),
+            },
         }
     }
 }
@@ -290,7 +313,9 @@ mod tests {
         for text in ["[::1]:53/udp", "/control", "cpu.temp"] {
             assert_eq!(name(text).as_deref(), Ok(text));
         }
-        for text in ["", "65536", "22/sctp", "nas:80", "/other", "/exec", "/any/a", "a b"] {
+        for text in
+            ["", "65536", "22/sctp", "nas:80", "/other", "/exec", "/any/a", "/subnet/10.0.0.0/8", "a b"]
+        {
             assert!(name(text).is_err_and(|why| why.contains(&format!("'{text}'"))), "{text}");
         }
     }

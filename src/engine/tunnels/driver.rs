@@ -10,7 +10,6 @@
 //! acknowledged them. Its *queue* is the part that is not yet written to the stream.
 
 use std::{
-    net::Ipv4Addr,
     pin::Pin,
     sync::{
         Arc,
@@ -24,16 +23,18 @@ use futures::{StreamExt, channel::mpsc};
 use libp2p::{PeerId, Stream};
 
 use super::{
-    endpoint::{PollResources, TunnelEnd, on_other_loopback},
+    endpoint::{PollResources, TunnelEnd},
     gate::MemoryGate,
     limits,
     link::{Link, LinkError, Opener},
-    session::{Admission, Channel, Session},
+    lookups::Lookups,
+    permissions::{Permission, Permissions},
+    session::Session,
 };
 use crate::{
     base::{delay::Delay, features, logs, memory},
     engine::{
-        api::{Calls, Reason},
+        api::Reason,
         limits::{TUNNEL_CALLS, TUNNEL_PLACES, TUNNEL_READ_BYTES},
         ports,
         settings::Service,
@@ -44,16 +45,6 @@ use crate::{
         transport::{Carrier, Carriers},
     },
 };
-
-/// Allows the peer to use one service.
-pub(super) struct Permission {
-    pub(super) service: Service,
-    /// The frontend that handles the service's calls (the channels opened to it), unless the service is a
-    /// port.
-    pub(super) calls: Option<Arc<dyn Calls>>,
-    /// Whether a port on 127.0.0.1 may also be reached on ::1.
-    pub(super) includes_ipv6: bool,
-}
 
 /// A message from the node to a tunnel. The tunnel ends when the node closes the queue.
 pub(super) enum TunnelInput {
@@ -81,7 +72,8 @@ pub(super) struct Tunnel {
     carrier: Option<Carrier>,
     /// Opens new streams. Only the initiator has one.
     opener: Option<Opener>,
-    permissions: Vec<Permission>,
+    permissions: Permissions,
+    lookups: Lookups,
     /// The bytes that all tunnels of the node hold.
     total_memory: Arc<AtomicUsize>,
     /// This tunnel's part of `total_memory`.
@@ -126,7 +118,8 @@ impl Tunnel {
             session,
             link: None,
             opener: is_initiator.then(Opener::default),
-            permissions: Vec::new(),
+            permissions: Permissions::default(),
+            lookups: Lookups::default(),
             total_memory: memory,
             own_memory: 0,
             buffer: Vec::new(),
@@ -150,6 +143,7 @@ impl Tunnel {
         // accept it.
         let read_result = self.poll_read(cx);
         self.poll_carrier(now, cx);
+        self.lookups.poll(now, cx);
         let mut channels_due = self.poll_channels(now, cx);
         inputs_result.and(read_result)?;
         // While the queue is short and the stream accepts all of it, refill the queue from the channels at
@@ -204,12 +198,15 @@ impl Tunnel {
                     }
                 }
                 TunnelInput::Permissions(permissions) => {
-                    for (channel, _) in &mut self.session.channels {
-                        if find_permission(&permissions, &channel.service).is_none() {
+                    if !self.permissions.replace(permissions) {
+                        continue;
+                    }
+                    // A channel without a socket is checked when it gets one.
+                    for (channel, endpoint) in &mut self.session.channels {
+                        if endpoint.is_some() && !self.permissions.allow(&channel.service) {
                             channel.abort(Reason::Denied, &mut self.session.log);
                         }
                     }
-                    self.permissions = permissions;
                 }
             }
         }
@@ -297,6 +294,7 @@ impl Tunnel {
             peer,
             session: Session { channels, log, .. },
             permissions,
+            lookups,
             buffer,
             last_active,
             total_memory,
@@ -322,11 +320,14 @@ impl Tunnel {
         let count_before = channels.len();
         channels.retain_mut(|(channel, endpoint)| {
             if endpoint.is_none() {
-                if channel.reset.is_none() && !gate.admits(&channel.service) {
+                let Poll::Ready(resolved) = permissions.resolve(channel, lookups, now, cx) else {
+                    return true;
+                };
+                if resolved.is_ok() && channel.reset.is_none() && !gate.admits(&channel.service) {
                     due = due.into_iter().chain([now + memory::limits::RETRY]).min();
                     return true;
                 }
-                let connected = connect(*peer, channel, permissions, free_bytes, now);
+                let connected = resolved.and_then(|()| permissions.connect(*peer, channel, free_bytes, now));
                 logs::debug!("{peer} opens {:?}: {:?}", channel.service, connected.as_ref().map(drop));
                 match connected {
                     Ok(connected) => *endpoint = Some(connected),
@@ -419,46 +420,4 @@ impl Future for Tunnel {
         }
         Poll::Pending
     }
-}
-
-/// Connects a channel that the peer has opened to its local service. `free_bytes` is the memory that is left
-/// for all tunnels.
-fn connect(
-    peer: PeerId,
-    channel: &Channel,
-    permissions: &[Permission],
-    free_bytes: usize,
-    now: Instant,
-) -> Result<TunnelEnd, Reason> {
-    let Permission { service, calls, includes_ipv6 } =
-        find_permission(permissions, &channel.service).ok_or(Reason::Denied)?;
-    if channel.reset.is_some() {
-        return Err(Reason::Denied);
-    }
-    // A channel is *extra* if its service has many already. Extra channels are refused early, to leave some
-    // memory and file descriptors for the first channels of each service.
-    let is_scarce = || free_bytes < limits::TUNNEL_BYTES / 8 || ports::spare_files() == 0;
-    if free_bytes == 0 || channel.admission == Admission::Extra && is_scarce() {
-        return Err(Reason::Busy);
-    }
-    // The frontend learns from the channel's own name whether the call is pooled.
-    let service = match service {
-        Service::Named(_) if features::EXEC.is_built => &Service::Named(channel.service.clone()),
-        _ => service,
-    };
-    TunnelEnd::for_service(peer, service, calls.as_deref(), *includes_ipv6, now)
-}
-
-/// Returns the permission that covers the service with this name.
-fn find_permission<'a>(permissions: &'a [Permission], name: &str) -> Option<&'a Permission> {
-    let service = Service::of_channel(name)?;
-    let granted = |service: &Service| permissions.iter().find(|permission| permission.service == *service);
-    granted(&service).or_else(|| match &service {
-        // A port without an address means loopback, so a permission for ::1 covers it too. The channel then
-        // leads to ::1.
-        Service::Port(port) if port.addr.ip() == Ipv4Addr::LOCALHOST => {
-            granted(&Service::Port(on_other_loopback(port)))
-        }
-        _ => None,
-    })
 }

@@ -26,6 +26,7 @@ use socket2::{Domain, Socket, Type};
 use self::datagrams::Flow;
 use super::{
     limits,
+    refusal::refusal,
     session::{Channel, SendLog},
 };
 use crate::{
@@ -85,6 +86,8 @@ pub(super) struct TunnelEnd {
     /// The same port on the other loopback address, to be tried if nothing listens on this one. TCP tries it
     /// once, and UDP may switch back and forth.
     other_loopback: Option<Port>,
+    /// Whether the socket leads to a device of a subnet.
+    is_for_device: bool,
     /// The state of the datagrams, if the socket is UDP.
     flow: Flow,
     /// When data last moved.
@@ -124,7 +127,7 @@ impl TunnelEnd {
                     other_loopback = Some(on_other_loopback(port));
                 }
                 let connected = connect(port).or_else(|e| connect(&other_loopback.take().ok_or(e)?));
-                (connected.map_err(|_| Reason::Refused)?, None)
+                (connected.map_err(|e| connect_failure(&e, port.is_udp, false))?, None)
             }
             (_, Some(calls)) if calls.is_open() && (!service.is_pooled() || calls.takes_pooled_calls()) => {
                 let (ours, socket) =
@@ -137,7 +140,15 @@ impl TunnelEnd {
         Ok(TunnelEnd { other_loopback, ..end })
     }
 
-    fn new(
+    /// Creates the responder's end for a device that a subnet covers.
+    pub(super) fn for_device(port: Port, now: Instant) -> Result<Self, Reason> {
+        let is_for_device = true;
+        let socket = connect(&port).map_err(|e| connect_failure(&e, port.is_udp, is_for_device))?;
+        let end = Self::new(Arc::new(socket), Service::Port(port), None, now).map_err(|_| Reason::Busy)?;
+        Ok(TunnelEnd { is_for_device, ..end })
+    }
+
+    pub(super) fn new(
         socket: Arc<Socket>,
         service: Service,
         failure: Option<Arc<Failure>>,
@@ -155,6 +166,7 @@ impl TunnelEnd {
             is_reset: false,
             other_loopback: None,
             is_shut_down: false,
+            is_for_device: false,
             flow: Flow::default(),
             last_active: now,
         })
@@ -286,7 +298,7 @@ impl TunnelEnd {
             (None, false) => match self.socket.poll_write(cx, |socket| check_connected(socket)) {
                 Poll::Ready(Ok(_)) => channel.accept(log),
                 Poll::Ready(Err(_)) if self.try_other_loopback() => cx.waker().wake_by_ref(),
-                Poll::Ready(Err(_)) => return Err(Reason::Refused),
+                Poll::Ready(Err(e)) => return Err(connect_failure(&e, self.is_udp(), self.is_for_device)),
                 Poll::Pending => {}
             },
             _ => {}
@@ -338,36 +350,6 @@ impl TunnelEnd {
     }
 }
 
-/// Returns the refusal that explains why a channel was not opened, and what the user can do.
-pub(super) fn refusal(local: &PeerId, peer: PeerId, service: &Service, reason: Reason) -> Refusal {
-    let why = match (reason, service) {
-        (Reason::Denied, Service::Named(name)) => &format!(
-            "not allowed or not served; that machine needs 'warren serve {name} --from {local} -- COMMAND'"
-        ),
-        (Reason::Denied, Service::Port(port)) => {
-            let port = port.to_string();
-            let port = port.strip_prefix("127.0.0.1:").unwrap_or(&port);
-            // A shell would treat the brackets of an IPv6 address as a pattern.
-            let word = if port.starts_with('[') { &format!("\"{port}\"") } else { port };
-            &format!(
-                "not allowed; on that machine, type 'warren allow {local} {word}', or configure allow-forward"
-            )
-        }
-        (Reason::Denied, _) => &format!(
-            "not allowed; on that machine, type 'warren allow {local} operator', or configure operator"
-        ),
-        (Reason::Refused, _) => "nothing listens there",
-        (Reason::Busy, _) => "too many connections; try again later",
-        (Reason::TimedOut, _) => {
-            "no answer; check that it runs and still has this contact; reaching it takes a common room or relay, \
-            or for contacts --mainline at both ends"
-        }
-        (Reason::Unsupported, _) => "its warren is too old, or was built without this",
-        (Reason::Lost, _) => "the connection was lost",
-    };
-    Refusal::Tunnel(format!("'{service}' at {peer}: {why}"))
-}
-
 /// Sets a socket's options, and registers it for polling.
 fn register(socket: Arc<Socket>) -> io::Result<PolledSocket> {
     // Disable Nagle's algorithm: the program at the other end has already waited to fill its segments, if it
@@ -397,6 +379,16 @@ fn connect(port: &Port) -> io::Result<Socket> {
     match socket.connect(&port.addr.into()) {
         Err(e) if Errno::from_io_error(&e) != Some(Errno::INPROGRESS) => Err(e),
         _ => Ok(socket),
+    }
+}
+
+/// Returns the reason for which a socket could not be connected.
+fn connect_failure(error: &io::Error, is_udp: bool, is_for_device: bool) -> Reason {
+    match error.kind() {
+        // The kernel refuses this unless the socket has asked for broadcasts.
+        io::ErrorKind::PermissionDenied if is_udp => Reason::Broadcast,
+        kind if is_for_device && kind != io::ErrorKind::ConnectionRefused => Reason::Unreachable,
+        _ => Reason::Refused,
     }
 }
 

@@ -13,6 +13,9 @@ use crate::base::{flat::FlatMap, memory::Usage};
 /// Number of channels of one peer to one service that never wait for memory. A browser opens six for a page.
 const GUARANTEED_CHANNELS: usize = 6;
 
+/// Number of services that have such channels. A permission for a subnet covers any number of services.
+const GUARANTEED_SERVICES: usize = 16;
+
 /// The number of channels of each service, or `None` if no channel has to wait.
 pub(super) struct MemoryGate(Option<FlatMap<String, usize>>);
 
@@ -35,6 +38,9 @@ impl MemoryGate {
     /// Counts a channel of `service`, and returns whether it may have a socket.
     pub(super) fn admits(&mut self, service: &str) -> bool {
         let Some(counts) = &mut self.0 else { return true };
+        if counts.len() >= GUARANTEED_SERVICES && counts.keys().all(|counted| counted != service) {
+            return false;
+        }
         let count = counts.get_or_insert(service.into(), 0);
         *count += 1;
         *count <= GUARANTEED_CHANNELS
@@ -60,5 +66,12 @@ mod tests {
             let mut gate = MemoryGate::new(Some(usage), &channels);
             assert_eq!(["80", "22"].map(|service| gate.admits(service)), expected);
         }
+    }
+
+    #[test]
+    fn without_memory_a_scan_of_a_subnet_waits() {
+        let mut gate = MemoryGate(Some(FlatMap::default()));
+        let admitted = (0..100).filter(|port| gate.admits(&format!("192.168.1.20:{port}"))).count();
+        assert_eq!(admitted, GUARANTEED_SERVICES);
     }
 }

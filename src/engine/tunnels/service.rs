@@ -23,11 +23,13 @@ use libp2p::{PeerId, Stream};
 use smol::future::or;
 
 use super::{
-    driver::{Permission, Tunnel, TunnelInput},
-    endpoint::{Initiator, Reply, TunnelEnd, refusal},
+    driver::{Tunnel, TunnelInput},
+    endpoint::{Initiator, Reply, TunnelEnd},
     forwards::Forward,
     limits,
     link::{EXPRESS, PROTOCOL},
+    permissions::Permission,
+    refusal::refusal,
     session::REFUSAL,
 };
 use crate::{

@@ -511,8 +511,17 @@ impl Channel {
 impl Reason {
     /// Decodes the value of a reset frame. An unknown value counts as `Lost`.
     fn of(value: u32) -> Self {
-        let known = [Reason::Lost, Reason::Denied, Reason::Refused, Reason::Busy, Reason::TimedOut];
-        known.get(value as usize).copied().unwrap_or(Reason::Lost)
+        let known = [
+            Reason::Denied,
+            Reason::Refused,
+            Reason::Busy,
+            Reason::TimedOut,
+            Reason::Unreachable,
+            Reason::UnknownName,
+            Reason::ThisMachine,
+            Reason::Broadcast,
+        ];
+        known.into_iter().find(|reason| *reason as u32 == value).unwrap_or(Reason::Lost)
     }
 }
 

@@ -9,7 +9,9 @@
 //! slash command. The answer is shown by the function of `.answer_lines` and by the templates of
 //! `.answer_template` and, in a chat, `.chat_answer_template`; `View::fill` defines their syntax.
 
-use super::row::{Row, command, operand, switch, variant_of};
+use std::time::Duration;
+
+use super::row::{Row, command, operand, option, switch, variant_of};
 use crate::{
     app::{
         cli::{Group, Spec, Times},
@@ -19,11 +21,15 @@ use crate::{
             text,
         },
     },
+    base::model::spelling,
     engine::{
         api::{Command, ContactCommand},
         settings::contacts::{self, Right},
     },
 };
+
+/// Maximum duration of a permission. Its end stays far from the limits of the clocks' arithmetic.
+const PERMISSION_YEARS: u64 = 10;
 
 const PEER: Spec =
     operand("peer", "name of a contact, of a device in a roster or of a leaf, a peer ID, or 'room NAME' for the members of a private room")
@@ -31,7 +37,7 @@ const PEER: Spec =
         .times(Times::Optional);
 const RIGHTS: Spec = operand(
     "right",
-    "a port, as 22, 53/udp or 192.168.1.9:80; files, which then arrive without being accepted; operator; or exec, which lets the peer run any program",
+    "a port, as 22, 53/udp or 192.168.1.9:80; other devices, as 192.168.1.0/24 or 192.168.1.9:8000-8100; files, which then arrive without being accepted; operator; or exec, which lets the peer run any program",
 )
 .json_field("rights")
 .times(Times::Optional);
@@ -58,6 +64,7 @@ pub(super) const CONTACTS: Row = command("contacts", contacts)
 pub(super) const ALLOW: Row = command("allow", allow)
     .takes(&[
         switch("undo", "revoke these permissions instead, or all of them"),
+        option("for", "time", "let these permissions expire after this time, as 1d").json_field("validFor"),
         PEER,
         RIGHTS.times(Times::Many),
     ])
@@ -101,10 +108,29 @@ fn contacts(fields: &Fields) -> Result<Command, BadLine> {
 }
 
 fn allow(fields: &Fields) -> Result<Command, BadLine> {
+    let duration = fields.optional("validFor")?.map(duration).transpose()?;
     Ok(Command::Contact(match rights(fields)? {
-        rights if rights.is_empty() => ContactCommand::Rights(fields.optional("peer")?.map(quote)),
-        rights => ContactCommand::Allow(peer(fields)?, rights),
+        rights if !rights.is_empty() => ContactCommand::Allow(peer(fields)?, rights, duration),
+        _ if duration.is_some() => {
+            return Err(BadLine::new(
+                "bad_value",
+                "a time needs a permission, as in '--for 1d laptop 22'".into(),
+            ));
+        }
+        _ => ContactCommand::Rights(fields.optional("peer")?.map(quote)),
     }))
+}
+
+fn duration(text: &str) -> Result<Duration, BadLine> {
+    let allowed_seconds = 1..=PERMISSION_YEARS * 365 * 24 * 60 * 60;
+    spelling::time(text, 0).filter(|time| allowed_seconds.contains(&time.as_secs())).ok_or_else(|| {
+        let hint = spelling::ambiguity_of_time(text);
+        let why = format!(
+            "'{}' is no time for a permission; give one from 1s to {PERMISSION_YEARS}y with its unit, as 2h or 1d{hint}",
+            quote(text)
+        );
+        BadLine::new("bad_value", why)
+    })
 }
 
 /// Returns the field `peer`. `quote` adds no quotation marks: it truncates a value that is too long for a
@@ -161,6 +187,10 @@ fn permission_lines(view: &View<'_>) -> Vec<String> {
         }
         if !paused.is_empty() {
             line = line + "; paused until its room confirms its name: " + &paused.join(", ");
+        }
+        for expiring in holder.list("expiring") {
+            let left = text::rough_time(expiring.number("secondsLeft").unwrap_or_default() as u64);
+            line += &format!("; {} expires in {left}", expiring.text("right"));
         }
         line
     })

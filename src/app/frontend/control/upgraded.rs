@@ -9,20 +9,25 @@ use std::{
     future::poll_fn,
     os::fd::{AsFd, OwnedFd},
     sync::Arc,
+    task::Poll,
 };
 
+use futures::{StreamExt, stream::FuturesUnordered};
 use libp2p::PeerId;
 use smol::future;
 use socket2::Socket;
 
-use super::{dispatch::Dispatcher, passing};
+use super::{dispatch::Dispatcher, passing, proxy};
 use crate::{
-    app::frontend::json::{self, Upgrade, UpgradeLine},
+    app::frontend::{
+        json::{self, Upgrade, UpgradeLine},
+        socks,
+    },
     base::{features, model::PeerName},
     engine::{
         api::{Answer, Command, Handle, OpenChannel, Refusal, TunnelCommand},
         ports::{self, Listener},
-        settings::{Grantee, Port, Service, naming::Naming},
+        settings::{Grantee, Port, Service, lan_service::LanService, naming::Naming},
     },
     net::transport::readiness::PolledSocket,
 };
@@ -119,6 +124,10 @@ impl UpgradedClient {
     /// Opens a channel to the peer for each connection to the local port, until the client disconnects.
     async fn forward(&self, peer: PeerId, service: Service, listen: Port) -> Result<(), Refusal> {
         let mut listen = Port { is_udp: service.is_udp(), ..listen };
+        let is_proxy = LanService::of(&service) == Some(LanService::Socks);
+        if is_proxy {
+            socks::check_address(&listen).map_err(Refusal::Tunnel)?;
+        }
         // `false`: a port at 127.0.0.1 is not also bound at ::1.
         let mut sockets = if self.passes_sockets { Vec::new() } else { ports::bind(&mut listen, false)? };
         let mut client = self.watch()?;
@@ -128,10 +137,24 @@ impl UpgradedClient {
             sockets.first().ok_or_else(no_socket)?;
         }
         let mut listeners = Listener::all(sockets, peer, &service)?;
+        // The clients of a proxy that have no channel yet.
+        let mut proxy_clients = FuturesUnordered::new();
         loop {
-            let accepted = async { Some(poll_fn(|cx| Listener::poll_all(&mut listeners, cx)).await) };
+            let accepted = poll_fn(|cx| {
+                while let Poll::Ready(Some(())) = proxy_clients.poll_next_unpin(cx) {}
+                Listener::poll_all(&mut listeners, cx).map(Some)
+            });
             let client_is_done = async { read_byte(&mut client, &mut Vec::new()).await.and(None) };
             match future::or(client_is_done, accepted).await {
+                Some(Ok(open)) if is_proxy => {
+                    let (reply, answers) = async_channel::bounded(1);
+                    Listener::add(&mut listeners, answers);
+                    proxy_clients.push(async move {
+                        let result = proxy::serve(open.socket, peer, self.handle.clone()).await;
+                        // The listener yields a refusal as an error. It never closes the queue.
+                        let _ = reply.try_send(result.map(|()| Answer::Done));
+                    });
+                }
                 Some(Ok(open)) => {
                     let answers = self.handle.enqueue(Command::Tunnel(TunnelCommand::Open(open))).await?;
                     Listener::add(&mut listeners, answers);

@@ -1,7 +1,7 @@
 //! Implements `warren forward` and `warren ssh`, which reach a port of a peer through the local node.
 //!
-//! `forward` passes the node either a listening socket or, with `--stdio`, a socket for one connection. `ssh`
-//! runs OpenSSH with `warren forward --stdio` as its `ProxyCommand`.
+//! `forward` passes the node either a listening socket or, with `--stdio`, a socket for one connection. With
+//! `--socks`, the node serves that socket as a proxy. `ssh` runs OpenSSH with `warren forward --stdio` as its `ProxyCommand`.
 //!
 //! A *channel* is a byte stream to a service of a peer, and an `Upgrade` is the request that makes the node
 //! open one or listen for a forwarded port. If no node is running, `Start` starts a temporary one.
@@ -34,6 +34,7 @@ use crate::{
         cli::{Forward, Ssh, ssh_option_words},
         frontend::{
             json::{Object, Reading, Upgrade},
+            socks::{self, autoconfig},
             stdio,
         },
     },
@@ -46,34 +47,108 @@ use crate::{
     engine::{
         limits::{GOODBYE, TUNNEL_READ_BYTES},
         ports,
-        settings::{Port, Service},
+        settings::{Port, Service, lan_service::LanService},
         tunnels::limits::TUNNEL_PATIENCE,
     },
 };
 
+/// The arguments of `warren forward`.
+struct Route<'a> {
+    /// The peer, as the user has named it.
+    name: &'a str,
+    listen: Port,
+    /// Whether `listen` was written without an IP address, and so means loopback in both IP families.
+    is_localhost: bool,
+    service: Service,
+}
+
+impl<'a> Route<'a> {
+    fn parse(args: &'a Forward) -> Result<Self, String> {
+        let usage = || {
+            let words = args.ports.join(" ");
+            format!("'{words}' is not like '2222 PEER:22', '--stdio PEER:22' or '--socks 1080 PEER'")
+        };
+        let (local, name, target) = match (&*args.ports, args.stdio, &args.socks) {
+            ([name], false, Some(local)) if !name.contains(':') => (local.as_str(), name.as_str(), None),
+            ([.., target], _, None) => {
+                let (name, target) = target.split_once(':').ok_or_else(usage)?;
+                match (&*args.ports, args.stdio) {
+                    ([_], true) => ("0", name, Some(target)),
+                    ([local, _], false) => (local.as_str(), name, Some(target)),
+                    _ => return Err(usage()),
+                }
+            }
+            _ => return Err(usage()),
+        };
+        let host_and_number = |target: &'a str| {
+            let (host, number) = target.split_once(':')?;
+            let is_name = host.contains(|c: char| c.is_ascii_alphabetic()) && target.parse::<Port>().is_err();
+            is_name.then_some((host, number.parse().ok()?))
+        };
+        let lan_service = match target.map(|target| (target, host_and_number(target))) {
+            Some((port, None)) => {
+                let ([listen, port], is_localhost) = Port::ends(local, port)?;
+                return Ok(Route { name, listen, is_localhost, service: Service::Port(port) });
+            }
+            Some((_, Some((host, number)))) => LanService::host(host, number)?,
+            None => LanService::Socks,
+        };
+        let ([listen, _], is_localhost) = Port::ends(local, local)?;
+        if lan_service == LanService::Socks {
+            socks::check_address(&listen)?;
+        } else if listen.is_udp {
+            return Err(format!(
+                "'{local}' is a UDP port, which needs the device's address instead of its name"
+            ));
+        }
+        Ok(Route { name, listen, is_localhost, service: lan_service.service() })
+    }
+
+    /// Returns the line that says that the port listens at `listen`.
+    fn describe(&self, listen: &str, peer_id: &str) -> String {
+        match LanService::of(&self.service) {
+            Some(LanService::Host(host, port)) => {
+                format!("forwarding {listen} to {host}:{port} at {peer_id}")
+            }
+            Some(_) => format!(
+                "SOCKS5 proxy at {listen} into the network of {}; a browser can use http://{listen}{}",
+                self.name,
+                autoconfig::PATH
+            ),
+            None => format!("forwarding {listen} to {} at {peer_id}", self.service),
+        }
+    }
+}
+
+/// Replaces the error of a node before 0.6, which takes the services of [`LanService`] for invalid names.
+pub(super) fn explain_old_node(error: CtlError) -> CtlError {
+    match error {
+        CtlError::Refused(refusal)
+            if refusal.is("bad_value") && refusal.why.contains("name of a service") =>
+        {
+            CtlError::Failed(
+                "the node that runs is too old for this; restart it with warren 0.6 or later".into(),
+            )
+        }
+        error => error,
+    }
+}
+
 /// Forwards a local port until interrupted. With `--stdio`, forwards standard input and output until the
 /// connection closes.
 pub(crate) fn forward_port(args: Forward, start: Start<'_>) -> Result<(), CtlError> {
-    let usage = || {
-        CtlError::Usage(format!("'{}' is not like '2222 PEER:22' or '--stdio PEER:22'", args.ports.join(" ")))
-    };
-    let (local, target) = match (&*args.ports, args.stdio) {
-        ([target], true) => ("0", target),
-        ([local, target], false) => (local.as_str(), target),
-        _ => return Err(usage()),
-    };
-    let (name, port) = target.split_once(':').ok_or_else(usage)?;
+    let route = Route::parse(&args).map_err(CtlError::Usage)?;
+    let Route { name, mut listen, is_localhost, .. } = route;
     let peer: PeerName = name.parse()?;
-    let ([mut listen, port], is_localhost) = Port::ends(local, port).map_err(CtlError::Usage)?;
     let connect_to_node = |start| node(args.control.clone(), &args.bootstrap, start);
     let (mut client, is_temporary) = connect_to_node(start)?;
     if args.stdio {
-        return join_stdio(client, &Upgrade::Open(peer, Service::Port(port)));
+        return join_stdio(client, &Upgrade::Open(peer, route.service)).map_err(explain_old_node);
     }
     // Bind the port here, so that it stays bound while the node restarts. If this process may not bind it,
     // the node tries instead.
     let mut sockets = ports::bind(&mut listen, is_localhost).unwrap_or_default();
-    let upgrade = Upgrade::Forward(peer, Service::Port(port), listen);
+    let upgrade = Upgrade::Forward(peer, route.service.clone(), listen);
     let answer = match client.upgrade_with(&upgrade, &sockets) {
         // A node of 0.2 binds the port itself.
         Err(CtlError::Refused(refusal)) if refusal.is("tunnel") && !sockets.is_empty() && !is_temporary => {
@@ -81,14 +156,14 @@ pub(crate) fn forward_port(args: Forward, start: Start<'_>) -> Result<(), CtlErr
             client = connect_to_node(start)?.0;
             client.upgrade(&upgrade)
         }
-        answer => answer,
+        answer => answer.map_err(explain_old_node),
     }?;
     let id = answer.value.text("peerId");
     let listen = answer.value.text("listen");
-    print_progress(&if args.json { answer.line } else { format!("forwarding {listen} to {port} at {id}") })?;
+    print_progress(&if args.json { answer.line } else { route.describe(listen, id) })?;
     // Reconnect by peer ID, since a nickname may mean another peer after a restart.
     let upgrade =
-        Upgrade::Forward(id.parse()?, Service::Port(port), listen.parse().map_err(CtlError::Usage)?);
+        Upgrade::Forward(id.parse()?, route.service.clone(), listen.parse().map_err(CtlError::Usage)?);
     loop {
         match client.next_event(io::stderr().as_fd(), None) {
             Ok(Some(error)) => print_error(&error.value.text("message").replace(id, name)),

@@ -41,7 +41,7 @@ use crate::{
         model::{PeerName, Room},
         standard_streams::{print_error, waiting, write},
     },
-    engine::api::Command,
+    engine::api::{Command, ContactCommand},
 };
 
 /// Maximum length of the answer to `warren devices --peer`. It is enough for 4,096 *leaves* (devices that
@@ -144,6 +144,9 @@ fn json_command_name(name: &str, job: &Job<'_>) -> Result<&'static str, CtlError
         "mute" if is_undo && has_peer => Ok("unmute"),
         "mute" if is_undo => Err(CtlError::NobodyToUnmute),
         "mute" if !has_peer => Ok("muted"),
+        "allow" if is_undo && job.has("for") => Err(CtlError::Usage(
+            "--undo revokes at once; to revoke later, allow again with --for alone".into(),
+        )),
         "allow" if is_undo && has_peer => Ok("disallow"),
         "allow" if is_undo => {
             Err(CtlError::Usage("--undo needs a peer; 'warren allow' lists those with permissions".into()))
@@ -188,6 +191,7 @@ fn prepare(
     match command {
         Command::Join(room) => client.enable_room_warnings(room),
         Command::Devices(_) => client.line_bytes = client.line_bytes.max(DEVICES_LINE_BYTES),
+        Command::Contact(ContactCommand::Allow(_, _, Some(_))) => check_expiry(client)?,
         Command::Roster(..) if name == "revoke" => super::check_terms(client, "revoke a single invitation")?,
         // Send the invitation in canonical form: a node of 0.2 cannot parse one that a mail program has
         // wrapped.
@@ -201,6 +205,18 @@ fn prepare(
         _ => {}
     }
     Ok(command_json)
+}
+
+/// Fails if the node is older than 0.6, and would give a permission with `--for` for ever. Only such a node
+/// accepts the probe, which grants nothing.
+fn check_expiry(client: &mut ControlClient) -> Result<(), CtlError> {
+    match client.ask(&Object::command("allow").text("validFor", "1s")) {
+        Ok(_) => Err(CtlError::Failed(
+            "the node that runs cannot let a permission expire; restart it with warren 0.6 or later".into(),
+        )),
+        Err(CtlError::Refused(_)) => Ok(()),
+        Err(error) => Err(error),
+    }
 }
 
 /// Asks for confirmation at a terminal if leaving would delete messages of which the node has the only copy.

@@ -1,10 +1,15 @@
 //! Encodes contacts, which are peers that the user has paired with, and their permissions as JSON. The schema
 //! calls permissions `rights`.
 
+use std::time::Duration;
+
 use super::{object::Object, value::string};
 use crate::{
     base::features,
-    engine::{api::Holder, settings::Grantee},
+    engine::{
+        api::Holder,
+        settings::{Grantee, contacts::Right},
+    },
 };
 
 /// Adds the holders of permissions to an answer, and a note if there is a warning about a permission.
@@ -22,7 +27,8 @@ pub(super) fn list(ok: Object, holders: &[Holder]) -> Object {
 /// a small device that reaches a room through this node.
 ///
 /// There are three lists of permissions: `rights` are the stored ones that apply now, `byName` those that are
-/// tied to the peer's name in a member list, and `configured` those from the node's options.
+/// tied to the peer's name in a member list, and `configured` those from the node's options. `expiring`
+/// says how long the stored ones with an end still last.
 ///
 /// `namings` are the entries of member lists that match the name which the user gave in the command.
 pub(super) fn holder(holder: &Holder) -> String {
@@ -36,6 +42,15 @@ pub(super) fn holder(holder: &Holder) -> String {
         [("rights", &holder.rights), ("byName", &holder.by_name), ("configured", &holder.configured)]
     {
         object = object.array(name, rights.iter().map(|right| string(right)));
+    }
+    if !holder.expiring.is_empty() {
+        let expiring = |(right, left): &(Right, Duration)| {
+            Object::new()
+                .show("right", right)
+                .number("secondsLeft", (left.as_millis() as u64).div_ceil(1000))
+                .line()
+        };
+        object = object.array("expiring", holder.expiring.iter().map(expiring));
     }
     if !holder.namings.is_empty() {
         object = object.array("namings", holder.namings.iter().map(|naming| string(&naming.to_string())));

@@ -50,5 +50,5 @@ fn an_invitation_with_a_name_is_closed() {
     };
     assert!(invite("").is_allowed_remotely());
     // Without private rooms, a name in an invitation has no effect.
-    assert_eq!(invite("ada").is_allowed_remotely(), !crate::base::features::PRIVATE.is_built);
+    assert_eq!(invite("ada").is_allowed_remotely(), !features::PRIVATE.is_built);
 }

@@ -77,6 +77,11 @@ impl Clocks {
         self.hybrid.time()
     }
 
+    /// Whether NTP or a neighbour agrees with the system clock.
+    pub(crate) fn is_confirmed(&self) -> bool {
+        self.hybrid.is_confirmed()
+    }
+
     pub(super) fn hybrid(&self) -> &PersistentClock {
         &self.hybrid
     }

@@ -21,6 +21,7 @@ use super::{Channel, OPEN, OPEN_EXTRA, PLACES, SendLog, Session};
 use crate::engine::{
     api::Reason,
     limits::{SERVICE_CHANNELS, TUNNEL_PLACES},
+    settings::lan_service::LanService,
     tunnels::limits,
 };
 
@@ -167,8 +168,10 @@ impl Channel {
     /// Handles a reset from the other end. A channel to a port that is refused as busy waits and retries. A
     /// channel to any other service fails, so that its caller learns that the service's queue is full.
     pub(super) fn on_reset(&mut self, reason: Reason, is_initiator: bool) {
-        // The name of a port begins with a number or an IP address. `[` opens an IPv6 address.
-        let is_port = self.service.starts_with(|first: char| first.is_ascii_digit() || first == '[');
+        // The name of a port begins with a number or an IP address, or has the name of a host. `[` opens an
+        // IPv6 address.
+        let is_port = self.service.starts_with(|first: char| first.is_ascii_digit() || first == '[')
+            || LanService::is_host(&self.service);
         match reason {
             Reason::Busy if is_initiator && is_port && !self.is_accepted => self.wait(Admission::Refused),
             _ => self.reset = Some(reason),

@@ -19,7 +19,7 @@ function drawPerson() {
   const { peer, room, isBrowser } = chosen;
   const { peerId } = peer;
   const holder = holders.find((other) => keyOf(other) === keyOf(peer));
-  const { name, rights = [], configured = [] } = holder || {};
+  const { name, rights = [], configured = [], expiring = [] } = holder || {};
   const choice = (text, act, className = "") => button(text + keyOf(peer) + room?.name, () => {
     $("person").close();
     return act();
@@ -37,8 +37,12 @@ function drawPerson() {
   ]);
   const withdraw = (right) =>
     iconButton("close", () => want("disallow", { peer: keyOf(chosen.peer), rights: right }), "Withdraw: " + right);
+  const withEnd = (right) => {
+    const left = expiring.find((other) => other.right === right)?.secondsLeft;
+    return left === undefined ? right : `${right} (until ${new Date(Date.now() + left * 1000).toLocaleString()})`;
+  };
   list("rights", [
-    ...rights.map((right) => el("div.row", el("span.lines", right), app.mayGrant && withdraw(right))),
+    ...rights.map((right) => el("div.row", el("span.lines", withEnd(right)), app.mayGrant && withdraw(right))),
     ...configured.map((right) => el("div", right, " (by the configuration)")),
   ], "Nothing but to write and to offer files.");
   reveal({ holder, allowing: app.mayGrant });

@@ -1,0 +1,64 @@
+//! The explanations that users get when a channel to a peer's service cannot be opened.
+
+use libp2p::PeerId;
+
+use crate::engine::{
+    api::{Reason, Refusal},
+    settings::{Port, Service, contacts::Right, lan_service::LanService},
+};
+
+/// Returns the refusal that explains why a channel was not opened, and what the user can do.
+pub(super) fn refusal(local: &PeerId, peer: PeerId, service: &Service, reason: Reason) -> Refusal {
+    let lan_service = LanService::of(service);
+    let why = match (reason, service) {
+        (Reason::Denied, _) if lan_service.is_some() => &format!(
+            "not allowed; on that machine, which needs warren 0.6, type 'warren allow {local} NETWORK' with {}",
+            match lan_service {
+                Some(LanService::Host(..)) => "the address or the network of that device",
+                _ => "its whole network, as 192.168.1.0/24",
+            }
+        ),
+        (Reason::Denied, Service::Named(name)) => &format!(
+            "not allowed or not served; that machine needs 'warren serve {name} --from {local} -- COMMAND'"
+        ),
+        (Reason::Denied, Service::Port(port)) => &format!(
+            "not allowed; on that machine, type 'warren allow {local} {}', or configure allow-forward",
+            port_word(port)
+        ),
+        (Reason::Denied, _) => &format!(
+            "not allowed; on that machine, type 'warren allow {local} operator', or configure operator"
+        ),
+        (Reason::Refused, _) => "nothing listens there",
+        (Reason::Unreachable, _) => "no device answers there",
+        (Reason::UnknownName, _) => "that machine knows no device with this name",
+        (Reason::ThisMachine, _) => &format!(
+            "not allowed, since no subnet includes that machine itself; there, type 'warren allow {local} {}'",
+            match service {
+                Service::Port(port) => port_word(port),
+                _ => "ADDRESS:PORT".into(),
+            }
+        ),
+        (Reason::Broadcast, _) => "broadcasts are not forwarded; 'warren wake ROUTER MAC' wakes a PC",
+        (Reason::Busy, _) => "too many connections; try again later",
+        (Reason::TimedOut, _) => {
+            "no answer; check that it runs and still has this contact; reaching it takes a common room or relay, \
+            or for contacts --mainline at both ends"
+        }
+        (Reason::Unsupported, _) => "its warren is too old, or was built without this",
+        (Reason::Lost, _) => "the connection was lost",
+    };
+    let what = match lan_service {
+        Some(LanService::Host(name, port)) => format!("'{name}:{port}'"),
+        Some(LanService::Wake(_)) => "waking a device".into(),
+        Some(LanService::Networks) => "the list of networks".into(),
+        _ => format!("'{service}'"),
+    };
+    Refusal::Tunnel(format!("{what} at {peer}: {why}"))
+}
+
+/// Returns a port as it is typed in `warren allow`.
+fn port_word(port: &Port) -> String {
+    let word = Right::Port(*port).to_string();
+    // A shell would treat the brackets of an IPv6 address as a pattern.
+    if word.starts_with('[') { format!("\"{word}\"") } else { word }
+}
