@@ -186,6 +186,9 @@ fn check(options: NodeOptions) -> Result<Config, ConfigError> {
             if options.plain { "plain" } else { "mqtt-public" },
         ));
     }
+    if features::FAMILY_RELAY.is_built && options.relay_members && options.no_relaying {
+        return Err(ConfigError::Conflict("relay-members", "no-relaying"));
+    }
     match options.mode {
         cli::Mode::Run => check_node(options, &[DEFAULT_ROOM], None),
         cli::Mode::Relay => check_relay(options),
@@ -304,6 +307,7 @@ fn common(options: &NodeOptions) -> CommonSettings {
         no_discovery: options.no_discovery,
         no_portmap: options.no_portmap,
         no_relaying: options.no_relaying,
+        relay_members: options.relay_members,
         metered: options.metered,
     }
 }

@@ -73,6 +73,12 @@ pub(crate) const HAS_LARGE: bool = HISTORY.is_built;
 pub(crate) const LEAVES: Feature =
     Feature { name: "history", is_built: HISTORY.is_built && PAIRING.is_built, noun: "leaves" };
 
+/// Support for `--relay-members`, with which a node relays for its members and contacts without a quota.
+pub(crate) const FAMILY_RELAY: Feature = Feature {
+    is_built: RELAY_SERVER.is_built && PRIVATE.is_built,
+    ..if PRIVATE.is_built { RELAY_SERVER } else { PRIVATE }
+};
+
 /// Whether the users of this build can reply, edit and delete. Every build applies the edits and deletions of others.
 pub(crate) const HAS_EDITING: bool = HISTORY.is_built;
 

@@ -53,6 +53,7 @@ mod shutdown;
 mod snapshot;
 #[cfg(test)]
 mod tests;
+mod throttling;
 mod timer;
 mod waiting;
 
@@ -84,6 +85,7 @@ use self::{
     remembered::Remembered,
     review::FaultReview,
     shutdown::Shutdown,
+    throttling::Throttling,
     timer::Timer,
     waiting::{LoopEvent, Wakers},
 };
@@ -170,6 +172,8 @@ pub struct Node {
     dht: Dht,
     /// The services that this node offers as a relay.
     relaying: Relaying,
+    /// The reports about circuits that a relay slows down.
+    throttling: Optional<Throttling, { throttling::IS_BUILT as usize }>,
     /// Connects local sockets to the ports and services of peers.
     tunnels: Optional<Tunnels, { features::HAS_TUNNELS as usize }>,
     /// The tags and jobs of this node and of other members.
@@ -303,7 +307,8 @@ impl Node {
             traversal: Box::new(traversal),
             transfers: Optional::new(|| Transfers::new(transfer_dirs, &streams, &event_bus, faults)),
             dht: Dht::new(config, local, &streams),
-            relaying: Relaying::new(&streams, config.is_relay),
+            relaying: Relaying::new(&streams, config),
+            throttling: Optional::new(|| Throttling::new(&streams)),
             tunnels,
             boards: Optional::new(|| Boards::new(&config.tags, !config.no_runner)),
             reloads: Reloads::new(config),
@@ -324,6 +329,9 @@ impl Node {
         let abridgers = self.rooms.membership().abridgers();
         self.swarm.behaviour_mut().mesh.abridge(local, abridgers);
         self.dht.begin(self.exposure.is_relay(), &self.swarm, &self.connections);
+        if let Some(sender) = self.throttling.get().and_then(Throttling::report_sender) {
+            self.swarm.behaviour_mut().set_throttle_reports(sender);
+        }
         self.guess_networks();
         self.listen(config)?;
         self.rooms.begin();
@@ -450,6 +458,9 @@ impl Node {
                 let limits = &self.reloads.config().relay_limits;
                 self.relaying.on_service(request, limits, &mut self.traversal.autonat, &self.connections)
             }
+            LoopEvent::Throttling(event) => self.throttling.with(|throttling| {
+                throttling.on_event(event, &self.connections.table, &self.api.faults, Instant::now())
+            }),
             LoopEvent::Pulse(event) => {
                 self.pulse.with(|pulse| pulse.on_event(event, &mut self.rooms, Instant::now()))
             }
@@ -491,6 +502,7 @@ impl Node {
         self.poll_listening(now);
         self.with_contacts(|contacts, cx| contacts.poll(cx, now));
         self.poll_pairing(now);
+        relaying::poll_contacts(&mut self.rooms, &mut self.swarm);
         self.connections.is_strained =
             self.timer.is_starved(now) || self.pulse.get().is_some_and(Pulse::is_strained);
         self.browsers.renew_webtransport(self.swarm.behaviour_mut(), self.timer.wall_clock());

@@ -53,6 +53,7 @@ pub(crate) use self::{
 use crate::{
     base::{
         faults::FaultList,
+        features,
         logs::LogConfig,
         model::{DiskKeep, Keep, Nick, OfflineAfter, Room, Secret},
     },
@@ -170,8 +171,8 @@ pub(crate) struct Config {
     pub(crate) forwards: Vec<ForwardRule>,
     /// Run as a relay.
     pub(crate) is_relay: bool,
-    /// Unless `is_relay`, relay for the members of private rooms while peers can dial this node.
-    pub(crate) relays_for_members: bool,
+    /// How the node relays for the members of its private rooms, unless `is_relay`.
+    pub(crate) member_relaying: MemberRelaying,
     /// Limits on what a relay gives to its peers.
     pub(crate) relay_limits: RelayLimits,
     /// The paths of the state files, or `None` for a temporary identity.
@@ -248,7 +249,22 @@ pub(crate) struct Config {
     pub(crate) faults: FaultList,
 }
 
+/// How a node that is no `warren relay` relays for the members of its private rooms.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum MemberRelaying {
+    Off,
+    /// Within a small quota, and only while peers can dial the node. This is the default.
+    Limited,
+    /// Without a quota, and also for contacts: `--relay-members`.
+    Family,
+}
+
 impl Config {
+    /// Whether the node is a *family's relay*, which relays for its members and contacts without a quota.
+    pub(crate) fn is_family_relay(&self) -> bool {
+        features::FAMILY_RELAY.is_built && self.member_relaying == MemberRelaying::Family
+    }
+
     /// Whether the lobby is among the rooms because an option names it, and not by default.
     pub(crate) fn has_explicit_lobby(&self) -> bool {
         self.source.has_explicit_rooms && self.rooms.iter().any(is_lobby)

@@ -1,6 +1,6 @@
 //! A member that peers can dial relays for the members of its private rooms, and for nobody else.
 
-use crate::net::{Node, free_port, until};
+use crate::net::{Dir, Node, finish, free_port, until};
 
 /// A node that founds the room `den`, and an invitation. `is_dialable`: it knows its external address.
 fn host(is_dialable: bool, options: &[&str]) -> (Node, String) {
@@ -54,6 +54,13 @@ fn members_reserve_by_themselves_and_strangers_get_nothing() {
     assert_eq!(relays(&mut ada), [pi.peer.clone()]);
     pi.done("leave", &[("room", "den")]);
     pi.until_gauge("reservations", 0);
+}
+
+#[test]
+fn relaying_for_members_cannot_be_both_on_and_off() {
+    let ended = finish(&Dir::new(), &["run", "--check", "--relay-members", "--no-relaying"]);
+    assert_eq!(ended.code, Some(2), "{ended:?}");
+    assert!(ended.stderr.contains("--relay-members") && ended.stderr.contains("--no-relaying"), "{ended:?}");
 }
 
 #[test]

@@ -6,6 +6,7 @@ mod device_names;
 mod devices;
 mod edits;
 mod ephemeral_members;
+mod family_relay;
 mod holes;
 mod late_messages;
 mod leaves;

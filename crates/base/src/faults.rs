@@ -281,7 +281,11 @@ impl Reporter {
 
     /// Reports an intermittent fault. It is active until it has not occurred for [`limits::FAULT_LAPSE`].
     pub fn report_intermittent(&self, subject: &dyn Display, message: String) {
-        let until = Instant::now() + limits::FAULT_LAPSE;
+        self.begin_until(subject, message, Instant::now() + limits::FAULT_LAPSE);
+    }
+
+    /// Begins a fault that ends at `until`, unless it is reported again before that.
+    pub fn begin_until(&self, subject: &dyn Display, message: String, until: Instant) {
         self.insert(subject, &message, Some(Probe::Until(until)));
     }
 

@@ -3,7 +3,7 @@
 //!
 //! [`client`] and [`reservations`] use relays, and [`server`] makes this node one. A relay also offers
 //! [`attestation`], by which it confirms the IP address of a peer, and a [`rendezvous`] point, at which peers
-//! find each other's addresses.
+//! find each other's addresses. With [`throttling`], it notifies the ends of a circuit that it slows down.
 //!
 //! Source: libp2p/specs, relay/circuit-v2.md.
 
@@ -18,6 +18,7 @@ pub mod rendezvous;
 pub mod reservations;
 pub mod server;
 pub mod settings;
+pub mod throttling;
 
 use libp2p::StreamProtocol;
 

@@ -274,6 +274,10 @@ options! {
     /// do not request port mappings from the home router (PCP, NAT-PMP, UPnP)
     no_portmap: bool = switch();
 
+    /// relay for the members of private rooms and for contacts without a quota, and serve STUN; peers have to be able to
+    /// dial this node
+    relay_members: bool = switch().only(Mode::Run).needs(features::FAMILY_RELAY);
+
     /// do not relay for the members of private rooms, as a node that peers can dial otherwise does
     no_relaying: bool = switch().only(Mode::Run).needs(CommonSettings::RELAYING);
 

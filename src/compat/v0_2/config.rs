@@ -163,8 +163,8 @@ twins! {
         lan, dht, portmap, no_discovery, allow, deny, author_rate, mail, file_rules, tunnels, is_relay,
         relay_limits, kept, private_rooms, identity, needs_key_file, identity_out, publish, stdin, json,
         plain, keep, history, mdns, log, control, source, metrics, web, web_origins, mqtt;
-        live: false, mainline: Default::default(), relays_for_members: true, is_metered: false,
-        offline_after: None, has_output: true,
+        live: false, mainline: Default::default(), member_relaying: live::MemberRelaying::Limited,
+        is_metered: false, offline_after: None, has_output: true,
         name_notes: Default::default(), disk: Default::default(), has_explicit_sync: false,
         mdns_interfaces: Vec::new(), invitation_addrs: Vec::new(), web_hosts: Vec::new(),
         inviters: Vec::new(), remembers: false, is_interactive: false, mqtt_files: Default::default(),

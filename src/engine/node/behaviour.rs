@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use futures::channel::mpsc;
 use libp2p::{
     Multiaddr, PeerId,
     identity::Keypair,
@@ -15,13 +16,13 @@ use libp2p::{
 use crate::net::discovery::mdns;
 use crate::{
     base::features,
-    engine::settings::Config,
+    engine::settings::{Config, MemberRelaying},
     net::{
         connections::{admission::Admission, table::AGENT, upkeep},
         external_names::ExternalNames,
         gossip,
         protocols::streams,
-        relay::{self, limits},
+        relay::{self, RelayLimits, limits, server::Role, throttling::ThrottledCircuit},
         scope::{self, Networks},
         transport::handshakes::Handshakes,
         unread::Budget,
@@ -106,12 +107,26 @@ impl Behaviour {
         if features::HAS_BROWSERS { self.upkeep.browsers.all(local, &is_used) } else { Vec::new() }
     }
 
-    /// Gives a public relay the memory budget for received data that has not been read yet. The relay raises
-    /// the budget for each circuit.
+    /// Gives a public relay or a family's relay the memory budget for received data that has not been read
+    /// yet. The relay raises the budget for each circuit.
     pub(super) fn set_unread_budget(&mut self, budget: Arc<Budget>) {
-        if let Some(relay) = self.relay_server_mut().filter(|relay| !relay.is_for_members()) {
+        if let Some(relay) = self.relay_server_mut()
+            && (relay.is_for_family() || !relay.is_for_members())
+        {
             relay.set_unread(budget);
         }
+    }
+
+    /// Sets the channel on which the relay reports the circuits that it throttles.
+    pub(super) fn set_throttle_reports(&mut self, sender: mpsc::Sender<ThrottledCircuit>) {
+        if let Some(relay) = self.relay_server_mut() {
+            relay.set_throttle_reports(sender);
+        }
+    }
+
+    /// Whether this node was started with `--relay-members`.
+    pub(super) fn is_family_relay(&self) -> bool {
+        self.relay_server().is_some_and(relay::server::Behaviour::is_for_family)
     }
 
     /// Whether a peer has a reservation or a circuit at this relay, or is a leaf of this node: a device that
@@ -153,10 +168,10 @@ impl Behaviour {
         }
     }
 
-    /// Records whether a private room of this node lists a connected peer.
-    pub(super) fn set_private_member(&mut self, peer: PeerId, is_listed: bool) {
+    /// Sets what a connected peer may request, if this node relays only for its members.
+    pub(super) fn set_relay_role(&mut self, peer: PeerId, role: Role) {
         if let Some(relay) = self.relay_server_mut() {
-            relay.set_member(peer, is_listed);
+            relay.set_role(peer, role);
         }
     }
 
@@ -202,13 +217,16 @@ impl Behaviour {
     }
 }
 
-/// Creates the relay server: a public one, one for the members of private rooms, or none.
+/// Creates the relay server: a public one, a family's, one for the members of private rooms, or none.
 fn relay_server(key: &Keypair, config: &Config) -> Option<relay::server::Behaviour> {
     let local = key.public().to_peer_id();
     if config.is_relay {
         return Some(relay::server::Behaviour::new(local, config.relay_limits));
     }
-    (features::PRIVATE.is_built && config.relays_for_members)
+    if config.is_family_relay() {
+        return Some(relay::server::Behaviour::for_family(local));
+    }
+    (features::PRIVATE.is_built && config.member_relaying == MemberRelaying::Limited)
         .then(|| relay::server::Behaviour::for_members(local))
 }
 
@@ -225,6 +243,9 @@ fn local_discovery(key: &Keypair, config: &Config) -> Option<mdns::Behaviour> {
 
 /// Returns the maximum number of connections; see [`Admission`].
 fn max_connections(config: &Config) -> usize {
+    if config.is_family_relay() {
+        return RelayLimits::FOR_FAMILY.connections() as usize;
+    }
     let runs_relay = config.is_relay && features::RELAY_SERVER.is_built;
     let maximum = if runs_relay { config.relay_limits.connections() } else { limits::CONNECTIONS };
     maximum as usize

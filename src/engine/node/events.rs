@@ -403,7 +403,10 @@ impl Node {
                     self.dht.on_left(room);
                 }
                 rooms::RoomEvent::Neighbour(_, peer) => self.swarm.behaviour_mut().on_member(peer),
-                rooms::RoomEvent::Addresses(..) => self.pulse.with(|pulse| pulse.on_announcement(now)),
+                rooms::RoomEvent::Addresses(_, peer, _) => {
+                    self.pulse.with(|pulse| pulse.on_announcement(now));
+                    relaying::on_announcement(*peer, &self.rooms, self.swarm.behaviour_mut());
+                }
                 // A card names the peer's mailbox, which stores its direct messages while it is offline.
                 rooms::RoomEvent::Card(peer, card) if features::HAS_LEASES => {
                     let mut directory = Directory::new(&self.rooms, &self.leaves, &mut self.seen);
@@ -419,6 +422,8 @@ impl Node {
             self.tunnels.with(|tunnels| tunnels.review(&self.rooms));
             self.drop_mail_for_removed();
             relaying::update_members(&self.rooms, &mut self.swarm);
+            // An owner may have listed this node, to which a family's relay has refused a reservation so far.
+            self.swarm.behaviour_mut().relay_client.retry_connected(now);
         }
     }
 

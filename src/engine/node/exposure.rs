@@ -6,6 +6,7 @@
 use libp2p::Multiaddr;
 
 use crate::{
+    base::features,
     engine::{api::Forwarding, settings::Config},
     net::{
         connections::containers::is_of_containers,
@@ -18,6 +19,8 @@ use crate::{
 pub(super) struct Exposure {
     /// Whether the node runs as a relay, at addresses that peers know.
     is_relay: bool,
+    /// Whether the node has `--relay-members`, and so is of no use unless peers can dial it.
+    is_family_relay: bool,
     /// Whether the user has configured external addresses.
     has_external_addrs: bool,
     /// Whether a peer at a public IPv4 address has dialled the node.
@@ -30,6 +33,7 @@ impl Exposure {
     pub(super) fn new(config: &Config) -> Self {
         Exposure {
             is_relay: config.is_relay,
+            is_family_relay: config.is_family_relay(),
             has_external_addrs: !config.external.is_empty(),
             was_dialled: false,
             container_addrs: Vec::new(),
@@ -100,7 +104,7 @@ impl Exposure {
         verdict: Reachability,
         router: Option<&RouterReport>,
     ) -> Option<Forwarding> {
-        if !self.is_relay {
+        if !(self.is_relay || features::RELAY_SERVER.is_built && self.is_family_relay) {
             return None;
         }
         match verdict {
@@ -135,7 +139,10 @@ mod tests {
     use libp2p::PeerId;
 
     use super::*;
-    use crate::{engine::node::tests::config, tests::addr};
+    use crate::{
+        engine::{node::tests::config, settings::MemberRelaying},
+        tests::addr,
+    };
 
     fn relay() -> Exposure {
         Exposure::new(&Config { is_relay: true, ..config() })
@@ -166,6 +173,13 @@ mod tests {
         assert!(relay().missing_forwarding(Reachability::Unreachable, None).is_some());
         assert!(relay().missing_forwarding(Reachability::Reachable, None).is_none());
         assert!(Exposure::new(&config()).missing_forwarding(Reachability::Unreachable, None).is_none());
+    }
+
+    #[test]
+    fn an_unreachable_relay_of_a_family_needs_a_forwarded_port_too() {
+        let config = Config { member_relaying: MemberRelaying::Family, ..config() };
+        let forwarding = Exposure::new(&config).missing_forwarding(Reachability::Unreachable, None);
+        assert_eq!(forwarding.is_some(), config.is_family_relay());
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! Handles relays: this node as a relay for others, and the peers that offer to relay for this node.
 //!
 //! The circuits themselves are in `net/relay`. [`Relaying`] owns the services that a relay offers beside
-//! circuits. An ordinary member can relay too, but only for the members of its private rooms.
+//! circuits. An ordinary member can relay too, but only for the members of its private rooms. With
+//! `--relay-members`, it is a *family's relay*, which has no quota, and also serves its contacts.
 //!
 //! A relay's *attestation* tells a peer the IP addresses at the other ends of its circuits.
 
@@ -12,20 +13,21 @@ use libp2p::{Multiaddr, PeerId, Stream, Swarm, swarm::ConnectionId};
 use super::behaviour::Behaviour;
 use crate::{
     base::{
-        faults::FaultList,
+        faults::{FaultList, Kind, faults},
         features::{self, Optional},
     },
     engine::{
         peering::Connections,
         relay_services::{Refusals, RelayServices, ServiceRequest},
         rooms::Rooms,
+        settings::Config,
     },
     net::{
         connections::table::{AGENT, ConnectionTable},
         introduction::Introduction,
         nat::autonat::AutoNat,
         protocols::{Caller, Streams},
-        relay::{Attestor, RelayLimits, attestation},
+        relay::{Attestor, RelayLimits, attestation, server::Role},
         scope::{self, Networks},
     },
 };
@@ -39,14 +41,19 @@ pub(super) struct Relaying {
     services: Optional<RelayServices, { features::RELAY_SERVER.is_built as usize }>,
     /// Whether the node runs as `warren relay`. Otherwise the services are not offered.
     is_relay: bool,
+    /// For a family's relay, the numbers of refused reservations and circuits at the latest review.
+    family_refusals: Option<[u32; 2]>,
 }
 
 impl Relaying {
-    pub(super) fn new(streams: &Streams, is_relay: bool) -> Self {
+    pub(super) fn new(streams: &Streams, config: &Config) -> Self {
+        let is_relay = config.is_relay;
+        let is_family_relay = config.is_family_relay();
         Relaying {
-            attestor: Optional::new(|| Attestor::new(streams, is_relay)),
+            attestor: Optional::new(|| Attestor::new(streams, is_relay || is_family_relay)),
             services: Optional::new(|| RelayServices::new(streams, is_relay)),
             is_relay,
+            family_refusals: is_family_relay.then_some([0; 2]),
         }
     }
 
@@ -97,6 +104,14 @@ impl Relaying {
         if self.is_relay {
             self.services.with(|services| services.review(refused, faults));
         }
+        if RELAYS_FOR_MEMBERS
+            && let Some(reported) = &mut self.family_refusals
+            && std::mem::replace(reported, refused) != refused
+        {
+            let message = "this relay has refused a member or an invited peer, which has reached a limit of \
+                           circuits or requests; for higher limits, run 'warren relay'";
+            faults!(faults, Kind::OverBudget).report_intermittent(&"relay", message.into());
+        }
     }
 
     /// Returns the number of registrations at the rendezvous point, and the refusals of each kind of request.
@@ -106,11 +121,55 @@ impl Relaying {
     }
 }
 
-/// Relays for a connected peer if it is a member of a private room of this node, and otherwise stops relaying
-/// for it.
+/// Starts or stops relaying for a connected peer, according to its current relation to this node.
 pub(super) fn update_member(peer: PeerId, rooms: &Rooms, behaviour: &mut Behaviour) {
-    if RELAYS_FOR_MEMBERS {
-        behaviour.set_private_member(peer, rooms.membership().lists(&peer));
+    if !RELAYS_FOR_MEMBERS {
+        return;
+    }
+    let role = if behaviour.is_family_relay() {
+        role_in_family(&peer, rooms)
+    } else if rooms.membership().lists(&peer) {
+        // Only the circuits of invited peers depend on the rooms.
+        Role::Member(Vec::new())
+    } else {
+        Role::Stranger
+    };
+    behaviour.set_relay_role(peer, role);
+}
+
+/// Returns the role of a peer at a family's relay.
+fn role_in_family(peer: &PeerId, rooms: &Rooms) -> Role {
+    let membership = rooms.membership();
+    let mut member_of = Vec::new();
+    let mut invited_to = Vec::new();
+    for access in membership.open_private_rooms() {
+        if access.is_listed_or_ephemeral(peer) || access.grants(peer) {
+            member_of.push(*access.id());
+        } else if access.is_lasting_member(peer) {
+            // The peer is a newcomer, which waits for an owner to list it.
+            invited_to.push(*access.id());
+        }
+    }
+    if !member_of.is_empty() || membership.contact_name(peer).is_some() {
+        Role::Member(member_of)
+    } else if !invited_to.is_empty() {
+        Role::Invited(invited_to)
+    } else {
+        Role::Stranger
+    }
+}
+
+/// Handles a peer's announcement in a room. With its first one, a newcomer proves its invitation.
+pub(super) fn on_announcement(peer: PeerId, rooms: &Rooms, behaviour: &mut Behaviour) {
+    if behaviour.is_family_relay() {
+        update_member(peer, rooms, behaviour);
+    }
+}
+
+/// Applies any change of the contacts, whom only a family's relay serves.
+pub(super) fn poll_contacts(rooms: &mut Rooms, swarm: &mut Swarm<Behaviour>) {
+    if swarm.behaviour().is_family_relay() && rooms.membership_mut().take_contacts_changed() {
+        update_members(rooms, swarm);
     }
 }
 
@@ -151,7 +210,8 @@ pub(super) fn on_relay_found(
 }
 
 /// Whether a peer that offers to relay is an ordinary member rather than a `warren relay`. Both report
-/// warren's agent name, but only a `warren relay` offers the attestation protocol.
+/// warren's agent name, but an ordinary member does not offer the attestation protocol. A family's relay
+/// offers it, so that all versions prefer that relay as they do a `warren relay`, and ask it for STUN.
 fn is_member_relay(info: &Introduction) -> bool {
     features::PRIVATE.is_built
         && info.agent_version.starts_with(AGENT)
@@ -184,23 +244,27 @@ mod tests {
 
     use super::*;
     use crate::{
-        base::faults::Kind,
+        engine::{node::tests::config, settings::MemberRelaying},
         net::protocols::streams,
         tests::{addr, peer},
     };
 
-    fn reports_refusals(is_relay: bool, refused: [u32; 2]) -> bool {
+    fn reports_refusals(config: &Config, refused: [u32; 2]) -> bool {
         let streams = Streams::new(streams::Behaviour::default().control(), Arc::default());
         let faults = FaultList::default();
-        Relaying::new(&streams, is_relay).review_refusals(refused, &faults);
+        Relaying::new(&streams, config).review_refusals(refused, &faults);
         faults.has(Kind::OverBudget)
     }
 
     #[test]
     fn refusals_are_a_fault_of_a_relay_but_not_of_a_member() {
-        assert!(reports_refusals(true, [1, 0]));
-        assert!(!reports_refusals(true, [0, 0]));
-        assert!(!reports_refusals(false, [1, 0]));
+        let relay = Config { is_relay: true, ..config() };
+        assert!(reports_refusals(&relay, [1, 0]));
+        assert!(!reports_refusals(&relay, [0, 0]));
+        assert!(!reports_refusals(&config(), [1, 0]));
+        let family = Config { member_relaying: MemberRelaying::Family, ..config() };
+        assert_eq!(reports_refusals(&family, [0, 1]), RELAYS_FOR_MEMBERS);
+        assert!(!reports_refusals(&family, [0, 0]));
     }
 
     #[test]

@@ -49,7 +49,7 @@ pub(crate) fn nat(config: &Config) -> nat::Settings<'_> {
         listen: &config.listen,
         external: &config.external,
         transports: config.transports,
-        is_relay: config.is_relay,
+        is_relay: config.is_relay || config.is_family_relay(),
         portmap: config.portmap,
         stun_servers: &config.stun_servers,
         relays: &config.relays,

@@ -15,6 +15,7 @@ use super::{
     behaviour::BehaviourEvent,
     pings::{Ping, Pings},
     reload,
+    throttling::{self, Throttling},
 };
 use crate::{
     base::{accounts::Account, bell::Bell},
@@ -67,6 +68,8 @@ pub(super) enum LoopEvent {
     Attestation(Caller, Stream),
     /// A request to this relay's rendezvous point, or for an AutoNAT dial-back.
     Service(ServiceRequest),
+    /// A circuit through this relay, or one of this node, is throttled.
+    Throttling(throttling::Event),
     /// A peer has opened a stream for forwarded ports.
     Tunnel(Caller, Box<Stream>),
     Pairing(crate::engine::pairing::Event),
@@ -166,7 +169,8 @@ impl Node {
             (Account::Discovery, pin!(self.meeting.next().map(LoopEvent::Meeting))),
             (Account::Node, pin!(api.event_bus.wait_for_demand().map(|()| LoopEvent::Timer))),
             (Account::Rooms, pin!(self.leaves.next().map(LoopEvent::Leaves))),
-            // These two come late, because strangers can keep them busy.
+            // These three come late, because strangers can keep them busy.
+            (Account::Node, pin!(self.throttling.next(Throttling::next).map(LoopEvent::Throttling))),
             (Account::Discovery, pin!(service.map(LoopEvent::Service))),
             (Account::Discovery, pin!(self.dht.next().map(LoopEvent::Dht))),
             // The timer comes last. Every event is followed by a poll, which also does the overdue work.

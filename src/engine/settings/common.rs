@@ -10,7 +10,7 @@ use crate::{
         model::Keep,
     },
     engine::settings::{
-        Config, ConfigError, ControlSocket, IdentitySource, MailConfig, MainlineConfig,
+        Config, ConfigError, ControlSocket, IdentitySource, MailConfig, MainlineConfig, MemberRelaying,
         addresses::{addresses, check_listenable, dialable, external, is_loopback, relays, without_peer},
         error::NotBuilt,
         rooms::named_rooms,
@@ -34,6 +34,7 @@ pub(crate) struct CommonSettings {
     pub(crate) no_discovery: bool,
     pub(crate) no_portmap: bool,
     pub(crate) no_relaying: bool,
+    pub(crate) relay_members: bool,
     pub(crate) metered: bool,
 }
 
@@ -88,7 +89,7 @@ impl CommonSettings {
             dht: (!self.no_discovery).then_some(DhtNetwork::Private),
             no_discovery: self.no_discovery,
             is_metered: self.metered,
-            relays_for_members: !self.no_relaying,
+            member_relaying: self.member_relaying(),
             mainline: MainlineConfig::off(),
             mesh_sizes: limits::MESH,
             keep,
@@ -140,6 +141,16 @@ impl CommonSettings {
             tags: Vec::new(),
             no_runner: false,
         })
+    }
+
+    fn member_relaying(&self) -> MemberRelaying {
+        if self.no_relaying {
+            MemberRelaying::Off
+        } else if self.relay_members {
+            MemberRelaying::Family
+        } else {
+            MemberRelaying::Limited
+        }
     }
 
     /// Returns the addresses to listen at, and whether they were set explicitly.

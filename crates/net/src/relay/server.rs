@@ -10,9 +10,10 @@
 //! panic. That is why warren has its own. Source: libp2p/specs, relay/circuit-v2.md. Vouchers, which no
 //! client checks, are omitted.
 //!
-//! An ordinary node can be a *relay for members*. It serves only the peers that the caller marks as members,
-//! which are those that the node's private rooms list, and only while it has an external address. Other peers
-//! do not see the protocol; a member learns through identify when the protocol appears.
+//! An ordinary node can be a *relay for members*. It serves only the peers to which the caller gives a
+//! [`Role`], and only while it has an external address. Other peers do not see the protocol; a member learns
+//! through identify when the protocol appears. A *family's relay* is a relay for members that needs no
+//! external address, and exempts its members from the limits per network and on data.
 //!
 //! Many limits apply per *network*, which is an IPv4 /24 or IPv6 /48.
 
@@ -21,6 +22,7 @@ mod circuit;
 mod handler;
 mod message;
 mod quota;
+mod role;
 
 use std::{
     collections::{HashMap, HashSet, VecDeque},
@@ -31,6 +33,7 @@ use std::{
     time::Instant,
 };
 
+use futures::channel::mpsc;
 use libp2p::{
     Multiaddr, PeerId,
     core::{Endpoint, transport::PortUse},
@@ -42,14 +45,18 @@ use libp2p::{
 };
 use warren_base::{delay::Delay, logs, task::wake};
 
-pub use self::budget::Standing;
 use self::{
     budget::SharedBudgets,
     handler::{CircuitOffer, Handler, HandlerCommand, HandlerEvent},
     message::HopRequest,
     quota::{CircuitId, PeerBuckets, Quota, QuotaRefusal},
 };
-use super::{RelayLimits as Limits, limits, proto::Status};
+pub use self::{budget::Standing, role::Role};
+use super::{
+    RelayLimits as Limits, limits,
+    proto::Status,
+    throttling::{QuotaKind, ThrottledCircuit},
+};
 use crate::{
     own_addresses::OwnAddresses,
     scope::{self, Networks},
@@ -60,8 +67,7 @@ use crate::{
 pub struct Behaviour {
     local: PeerId,
     limits: Limits,
-    /// Whether the relay serves only the peers marked by [`Self::set_member`].
-    is_for_members: bool,
+    audience: Audience,
     /// The current reservations and circuits, and the rules for granting more.
     quota: Quota,
     /// Numbers of reservations and of circuits that were rejected by a limit. They wrap around.
@@ -80,11 +86,24 @@ pub struct Behaviour {
     external_addrs: OwnAddresses,
     /// The node's memory budget for unread stream data, which grows with the number of circuits.
     unread: Option<Arc<Budget>>,
+    /// The channel on which circuits report that they are throttled.
+    throttle_reports: Option<mpsc::Sender<ThrottledCircuit>>,
     /// Actions for the swarm.
     actions: VecDeque<ToSwarm<Event, HandlerCommand>>,
     /// Fires when the next reservation expires.
     timer: Delay,
     waker: Option<Waker>,
+}
+
+/// Whom a relay serves.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Audience {
+    /// All peers.
+    Public,
+    /// The peers that have a [`Role`], within a small quota.
+    Members,
+    /// The peers that have a [`Role`]. Only invited peers have a quota.
+    Family,
 }
 
 /// A connected peer.
@@ -95,10 +114,10 @@ struct PeerState {
     /// The token buckets that limit the rate of the peer's requests.
     buckets: PeerBuckets,
     /// Which data budget the peer's circuits use: that of strangers, that of members, or none. Unlike
-    /// `is_member`, it is never lowered, and also applies at a public relay.
+    /// `role`, it is never lowered. A family's relay ignores it.
     standing: Standing,
-    /// Whether the caller has marked the peer as a member.
-    is_member: bool,
+    /// What the peer may request from a relay for members.
+    role: Role,
     /// Whether a relay for members currently offers the protocol on this peer's connections.
     is_offered: bool,
 }
@@ -117,7 +136,7 @@ impl Behaviour {
         Self {
             local,
             limits,
-            is_for_members: false,
+            audience: Audience::Public,
             quota: Quota::new(limits),
             refused: [0; 2],
             budgets: SharedBudgets::new(&limits),
@@ -127,45 +146,109 @@ impl Behaviour {
             networks: Networks::default(),
             external_addrs: OwnAddresses::new(limits::RELAY_ADDRESSES, limits::CIRCUIT_MESSAGE_BYTES / 2),
             unread: None,
+            throttle_reports: None,
             actions: VecDeque::new(),
             timer: Delay::never(),
             waker: None,
         }
     }
 
-    /// Creates a relay that serves only the peers marked by [`Self::set_member`].
+    /// Creates a relay that serves only the peers that have a role; see [`Self::set_role`].
     #[doc(hidden)]
     pub fn for_members(local: PeerId) -> Self {
-        Self { is_for_members: true, ..Self::new(local, Limits::FOR_MEMBERS) }
+        Self { audience: Audience::Members, ..Self::new(local, Limits::FOR_MEMBERS) }
     }
 
+    /// Like [`Self::for_members`], but the members have no quota.
+    #[doc(hidden)]
+    pub fn for_family(local: PeerId) -> Self {
+        Self { audience: Audience::Family, ..Self::new(local, Limits::FOR_FAMILY) }
+    }
+
+    /// Whether the relay serves only the peers that have a role. That includes a family's relay.
     #[doc(hidden)]
     pub fn is_for_members(&self) -> bool {
-        self.is_for_members
+        self.audience != Audience::Public
     }
 
-    /// Marks a connected peer as a member or not. A former member that has a reservation or a circuit is
-    /// disconnected. Has no effect on a public relay.
     #[doc(hidden)]
-    pub fn set_member(&mut self, peer: PeerId, is_member: bool) {
-        if !self.is_for_members {
+    pub fn is_for_family(&self) -> bool {
+        self.audience == Audience::Family
+    }
+
+    /// Sets the channel on which circuits report that they are throttled.
+    #[doc(hidden)]
+    pub fn set_throttle_reports(&mut self, sender: mpsc::Sender<ThrottledCircuit>) {
+        self.throttle_reports = Some(sender);
+    }
+
+    /// Sets the role of a connected peer. A peer that has a reservation or a circuit which the roles no
+    /// longer allow is disconnected. Has no effect on a public relay.
+    #[doc(hidden)]
+    pub fn set_role(&mut self, peer: PeerId, role: Role) {
+        if !self.is_for_members() {
             return;
         }
         let Some(peer_state) = self.peers.get_mut(&peer) else { return };
         peer_state.standing = peer_state.standing.max(Standing::Member);
-        let was_member = std::mem::replace(&mut peer_state.is_member, is_member);
-        if was_member && !is_member && self.active_peers.contains(&peer) {
-            self.actions
-                .push_back(ToSwarm::CloseConnection { peer_id: peer, connection: CloseConnection::All });
+        if peer_state.role == role {
+            return;
+        }
+        let is_demoted = role.is_below(&peer_state.role);
+        peer_state.role = role;
+        let mut unauthorised = Vec::new();
+        if is_demoted {
+            if self.active_peers.contains(&peer) {
+                unauthorised.push(peer);
+            }
+        } else {
+            // The peer's rooms may have changed, and with them the members that an invitation reaches.
+            unauthorised.extend(self.quota.sources_of(peer).filter(|source| !self.may_reach(source, &peer)));
+            let has_lost_room =
+                |target: PeerId| self.role(&target).is_member() && !self.may_reach(&peer, &target);
+            if self.quota.targets_of(peer).any(has_lost_room) {
+                unauthorised.push(peer);
+            }
+        }
+        for peer_id in unauthorised {
+            self.actions.push_back(ToSwarm::CloseConnection { peer_id, connection: CloseConnection::All });
         }
         self.update_offers();
     }
 
+    fn role(&self, peer: &PeerId) -> &Role {
+        self.peers.get(peer).map_or(&Role::Stranger, |peer_state| &peer_state.role)
+    }
+
+    /// Whether the roles of two peers allow a circuit from `source` to `target`.
+    fn may_reach(&self, source: &PeerId, target: &PeerId) -> bool {
+        self.role(source).may_reach(self.role(target))
+    }
+
+    /// Checks a request against the audience of this relay.
+    fn authorise(&self, peer: &PeerId, request: &HopRequest) -> Result<(), QuotaRefusal> {
+        if !self.is_for_members() {
+            return Ok(());
+        }
+        if !self.peers.get(peer).is_some_and(|peer_state| peer_state.is_offered) {
+            return Err(QuotaRefusal::NotServed);
+        }
+        match request {
+            HopRequest::Reserve if self.role(peer).is_member() => Ok(()),
+            HopRequest::Reserve => Err(QuotaRefusal::NotServed),
+            HopRequest::Connect(target) if self.may_reach(peer, target) => Ok(()),
+            // A peer that is offline gets the same answer, so an invited peer does not learn who is online
+            // outside its room.
+            HopRequest::Connect(_) => Err(QuotaRefusal::NoReservation),
+        }
+    }
+
     /// Notifies the handlers of each peer that has started or stopped being served.
     fn update_offers(&mut self) {
-        let is_dialable = self.external_addrs.iter().next().is_some();
+        // By running a family's relay, the user states that peers can dial it.
+        let is_dialable = self.is_for_family() || self.external_addrs.iter().next().is_some();
         for (peer, peer_state) in &mut self.peers {
-            let is_offered = is_dialable && peer_state.is_member;
+            let is_offered = is_dialable && peer_state.role != Role::Stranger;
             if peer_state.is_offered != is_offered {
                 peer_state.is_offered = is_offered;
                 for id in peer_state.connections.keys() {
@@ -181,7 +264,7 @@ impl Behaviour {
     /// Creates the handler of a new connection. Relayed connections are not served, since circuits cannot be
     /// nested. At a relay for members, a handler serves nothing until it gets `HandlerCommand::Serve`.
     fn handler(&self, is_relayed: bool) -> Handler {
-        Handler::new(self.limits, !is_relayed && !self.is_for_members)
+        Handler::new(self.limits, !is_relayed && !self.is_for_members())
     }
 
     /// Changes the limits. Existing reservations and circuits stay; the limits of a circuit apply to peers that connect
@@ -252,16 +335,16 @@ impl Behaviour {
     fn on_request(&mut self, peer: PeerId, connection: ConnectionId, stream: Stream, request: HopRequest) {
         let now = Instant::now();
         self.expire(now);
+        let authorised = self.authorise(&peer, &request);
         let Some(peer_state) = self.peers.get_mut(&peer) else { return };
         let ip = peer_state.connections.get(&connection).copied().flatten();
         // The IP address under which the peer counts for the limits per network. A peer in a local network is
-        // exempt, and has none.
-        let origin = ip.filter(|ip| !self.networks.is_neighbour(*ip));
-        let allowed = if self.is_for_members && !peer_state.is_offered {
-            Err(QuotaRefusal::NotServed)
-        } else {
-            self.quota.admit(&peer, &request, &mut peer_state.buckets, origin, now)
-        };
+        // exempt, and has none. So is a member at a family's relay, which also frees it from the data budget.
+        let is_family = self.audience == Audience::Family && peer_state.role.is_member();
+        let origin = if is_family { None } else { ip.filter(|ip| !self.networks.is_neighbour(*ip)) };
+        let is_invited = peer_state.role.is_invited();
+        let allowed =
+            authorised.and_then(|()| self.quota.admit(&peer, &request, &mut peer_state.buckets, origin, now));
         let response = match request {
             HopRequest::Reserve => {
                 allowed.and_then(|()| self.quota.reserve((peer, connection), origin, now)).map(|()| {
@@ -271,8 +354,10 @@ impl Behaviour {
             }
             HopRequest::Connect(target) => {
                 let target_connection = self.connection_for_circuit(&target);
+                let connect = if is_invited { Quota::connect_small } else { Quota::connect };
+                let source = (peer, connection);
                 match allowed
-                    .and_then(|()| self.quota.connect((peer, connection), origin, target, target_connection))
+                    .and_then(|()| connect(&mut self.quota, source, origin, target, target_connection))
                 {
                     Ok(circuit) => return self.offer(circuit, peer, stream),
                     Err(refusal) => Err(refusal),
@@ -321,13 +406,28 @@ impl Behaviour {
     /// Starts forwarding if the target accepted the circuit, and closes the circuit otherwise.
     fn on_offer_answered(&mut self, circuit: CircuitId, target: Option<Stream>) {
         let Some(target) = target else { return self.close(circuit) };
-        let Some([(peer, connection), _]) = self.quota.ends(circuit) else { return };
-        if let Some(source) = self.waiting_sources.remove(&circuit) {
-            let standing = self.peers.get(&peer).map(|peer_state| peer_state.standing).unwrap_or_default();
-            // The meter charges the circuit's data to the budget of the source's network.
-            let meter = Box::new(self.budgets.meter(self.quota.origin(circuit), standing));
-            self.notify_handler(peer, connection, HandlerCommand::Forward { circuit, source, target, meter });
+        let Some([(peer, connection), (target_peer, _)]) = self.quota.ends(circuit) else { return };
+        let Some(source) = self.waiting_sources.remove(&circuit) else { return };
+        let is_small = self.quota.is_small(circuit);
+        let standing = match self.peers.get(&peer) {
+            Some(peer_state) if !is_small => peer_state.standing,
+            _ => Standing::Stranger,
+        };
+        // The meter charges the circuit's data to the budget of the source's network.
+        let mut meter = Box::new(self.budgets.meter(self.quota.origin(circuit), standing));
+        if let Some(sender) = &self.throttle_reports {
+            let quota = match self.audience {
+                Audience::Public => QuotaKind::Public,
+                Audience::Members => QuotaKind::Members,
+                Audience::Family => QuotaKind::Invited,
+            };
+            meter.report_to(sender.clone(), ThrottledCircuit { ends: [peer, target_peer], quota });
         }
+        self.notify_handler(
+            peer,
+            connection,
+            HandlerCommand::Forward { circuit, source, target, meter, is_small },
+        );
     }
 
     /// Removes a circuit that has ended or that its target rejected. A source that is still waiting gets an

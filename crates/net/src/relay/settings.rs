@@ -2,7 +2,8 @@
 //!
 //! A *reservation* lets a peer be reached through the relay, and a *circuit* is a stream that the relay
 //! forwards between two peers. A *network* is an IPv4 /24 or IPv6 /48. A *relay for members* is an ordinary
-//! node that relays only for the members of its private rooms. It has smaller, fixed limits.
+//! node that relays only for the members of its private rooms. It has smaller, fixed limits. A *family's
+//! relay* is a relay for members whose user has lifted the limits on data and time.
 
 use std::time::Duration;
 
@@ -27,6 +28,17 @@ const MEMBER_CIRCUITS_PER_PEER: usize = 8;
 
 /// Hourly budget in MiB for one network at a relay for members. Enough for chat, ssh and some photos.
 const MEMBER_NETWORK_MIB: u64 = 64;
+
+/// Data limit of an invited peer's circuit in MiB, in each direction. Enough for a room's roster and its
+/// recent chat, but not for files.
+const INVITED_CIRCUIT_MIB: u64 = 1;
+
+/// Duration of an invited peer's circuit. An owner that is online lists a newcomer within seconds.
+const INVITED_CIRCUIT_TIME: Duration = Duration::from_secs(10 * 60);
+
+/// Hourly budget in MiB for the invited peers of one network, who could otherwise open one small circuit
+/// after another.
+const INVITED_NETWORK_MIB: u64 = 8;
 
 // A node never closes a connection with a reservation or a circuit to make space for another. So those may
 // take at most a third of its connections.
@@ -76,6 +88,25 @@ impl RelayLimits {
         network_bytes: (MEMBER_NETWORK_MIB << 20) / limits::RELAY_MEMBER_PART as u64,
     };
 
+    /// The limits of a family's relay. Its circuits have no limits, and their number is that of a public
+    /// relay on the smallest machine, which bounds the memory. Only invited peers have a budget.
+    #[doc(hidden)]
+    pub const FOR_FAMILY: Self = Self {
+        reservations: limits::RELAY_RESERVATIONS as usize,
+        circuits: limits::RELAY_CIRCUITS as usize,
+        circuits_per_peer: limits::RELAY_CIRCUITS_PER_PEER as usize,
+        circuit_time: Duration::from_secs(limits::RELAY_CIRCUIT_MINUTES_MOST * 60),
+        circuit_bytes: limits::RELAY_CIRCUIT_MIB_MOST << 20,
+        network_bytes: INVITED_NETWORK_MIB << 20,
+    };
+
+    /// The limits of an invited peer's circuit at a family's relay.
+    pub(crate) const FOR_INVITED: Self = Self {
+        circuit_time: INVITED_CIRCUIT_TIME,
+        circuit_bytes: INVITED_CIRCUIT_MIB << 20,
+        ..Self::FOR_FAMILY
+    };
+
     /// Returns the default limits, scaled to a memory `budget` in bytes. `most_peers` is the number of peers
     /// for which the process has file descriptors.
     #[doc(hidden)]
@@ -116,6 +147,14 @@ impl RelayLimits {
 mod tests {
     use super::*;
     use warren_base::memory::machine::Machine;
+
+    #[test]
+    fn a_familys_relay_limits_only_the_circuits_of_invited_peers() {
+        assert_eq!(RelayLimits::FOR_FAMILY.byte_limit(), None);
+        assert_eq!(RelayLimits::FOR_FAMILY.time_limit(), None);
+        assert_eq!(RelayLimits::FOR_INVITED.byte_limit(), Some(1 << 20));
+        assert_eq!(RelayLimits::FOR_INVITED.time_limit(), Some(INVITED_CIRCUIT_TIME));
+    }
 
     #[test]
     fn the_defaults_follow_the_memory_of_the_machine() {

@@ -206,6 +206,16 @@ impl Behaviour {
         self.reservations.set_for_members(relay, is_for_members);
     }
 
+    /// Cancels the backoff of the connected relays, because a relay that has refused this node may serve it
+    /// now.
+    #[doc(hidden)]
+    pub fn retry_connected(&mut self, now: Instant) {
+        for relay in self.connections.keys() {
+            self.reservations.on_reached(relay, now);
+        }
+        wake(&mut self.waker);
+    }
+
     /// Records why a dial of this peer failed, whatever the dial's purpose was.
     pub fn on_dial_error(&mut self, peer: &PeerId, cause: &dyn Fn() -> HostError, now: Instant) {
         self.reservations.on_error(peer, cause, now);

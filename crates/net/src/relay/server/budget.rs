@@ -11,6 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures::channel::mpsc;
 use warren_base::{
     delay::Delay,
     flat::FlatMap,
@@ -20,7 +21,7 @@ use warren_base::{
 };
 
 use crate::{
-    relay::{RelayLimits as Limits, limits},
+    relay::{RelayLimits as Limits, limits, throttling::ThrottledCircuit},
     scope::Prefix,
     shares::Origin,
 };
@@ -110,6 +111,7 @@ impl SharedBudgets {
             throttle: None,
             uncharged_bytes: 0,
             pause: Delay::never(),
+            reporter: None,
         }
     }
 }
@@ -126,9 +128,33 @@ pub struct Meter {
     uncharged_bytes: usize,
     /// Fires when a throttled circuit may carry more.
     pause: Delay,
+    reporter: Option<Reporter>,
+}
+
+/// Reports to the node that a circuit is throttled.
+#[derive(Debug)]
+struct Reporter {
+    sender: mpsc::Sender<ThrottledCircuit>,
+    circuit: ThrottledCircuit,
+    /// When the latest report was sent.
+    reported_at: Option<Instant>,
 }
 
 impl Meter {
+    /// Makes the meter send `circuit` every [`limits::THROTTLE_NOTICE_INTERVAL`] while it holds data back.
+    pub(super) fn report_to(&mut self, sender: mpsc::Sender<ThrottledCircuit>, circuit: ThrottledCircuit) {
+        self.reporter = Some(Reporter { sender, circuit, reported_at: None });
+    }
+
+    /// Reports that the circuit has to wait, unless that was reported recently.
+    fn report_throttling(&mut self, now: Instant) {
+        let Some(reporter) = &mut self.reporter else { return };
+        let is_due = reporter.reported_at.is_none_or(|at| now >= at + limits::THROTTLE_NOTICE_INTERVAL);
+        if is_due && reporter.sender.try_send(reporter.circuit).is_ok() {
+            reporter.reported_at = Some(now);
+        }
+    }
+
     pub(super) fn is_of_stranger(&self) -> bool {
         matches!(self.account, Some((_, Standing::Stranger)))
     }
@@ -136,10 +162,12 @@ impl Meter {
     /// Waits until the circuit may carry more, and returns how many bytes, up to `max_bytes`.
     pub(super) fn poll(&mut self, max_bytes: usize, cx: &mut Context<'_>) -> Poll<usize> {
         loop {
-            match self.allowed_bytes(max_bytes, Instant::now()) {
+            let now = Instant::now();
+            match self.allowed_bytes(max_bytes, now) {
                 Ok(allowed) => return Poll::Ready(allowed),
                 Err(due) => self.pause.set(Some(due)),
             }
+            self.report_throttling(now);
             ready!(Pin::new(&mut self.pause).poll(cx));
         }
     }
@@ -199,8 +227,13 @@ impl Meter {
 
 #[cfg(test)]
 mod tests {
+    use futures::{FutureExt, StreamExt};
+
     use super::*;
-    use crate::tests::origin as ip;
+    use crate::{
+        relay::throttling::QuotaKind,
+        tests::{origin as ip, peer},
+    };
 
     const MIB: usize = 1024 * KIB;
 
@@ -253,6 +286,26 @@ mod tests {
         assert!((max_bytes - MIB..=max_bytes + MIB).contains(&members), "{members}");
         assert!(carry(&mut meter(Standing::Named), now, now) >= 1000 * MIB);
         assert!(carry(&mut budgets.meter(None, Standing::Stranger), now, now) >= 1000 * MIB, "a neighbour");
+    }
+
+    #[test]
+    fn a_circuit_is_reported_only_while_it_waits_and_at_an_interval() {
+        let (sender, mut reports) = mpsc::channel(0);
+        let mut next_report = || reports.next().now_or_never().flatten();
+        let circuit = ThrottledCircuit { ends: [peer(1), peer(2)], quota: QuotaKind::Public };
+        let mut meter = budgets(1).meter(ip("203.0.113.1"), Standing::Stranger);
+        meter.report_to(sender, circuit);
+        let cx = &mut Context::from_waker(std::task::Waker::noop());
+        while let Poll::Ready(allowed) = meter.poll(limits::RELAY_BUFFER, cx) {
+            assert_eq!(next_report(), None);
+            meter.count(allowed);
+        }
+        assert_eq!(next_report(), Some(circuit));
+        let first = meter.reporter.as_ref().and_then(|reporter| reporter.reported_at).expect("a report");
+        meter.report_throttling(first + limits::THROTTLE_NOTICE_INTERVAL / 2);
+        assert_eq!(next_report(), None);
+        meter.report_throttling(first + limits::THROTTLE_NOTICE_INTERVAL);
+        assert_eq!(next_report(), Some(circuit));
     }
 
     #[test]

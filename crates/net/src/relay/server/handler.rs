@@ -67,8 +67,8 @@ pub enum HandlerCommand {
     /// Offer the peer a circuit.
     Offer(CircuitOffer),
     /// The target accepted the circuit: report that to the source, and forward. `meter` charges the data to
-    /// the hourly budget of the source's network.
-    Forward { circuit: CircuitId, source: Stream, target: Stream, meter: Box<Meter> },
+    /// the hourly budget of the source's network. `is_small` is set for the circuit of an invited peer.
+    Forward { circuit: CircuitId, source: Stream, target: Stream, meter: Box<Meter>, is_small: bool },
 }
 
 /// An event from the handler to the behaviour.
@@ -138,14 +138,23 @@ impl Handler {
     }
 
     /// Confirms a circuit to its source, and forwards its data until it ends.
-    fn forward(&mut self, circuit: CircuitId, mut source: Stream, mut target: Stream, meter: Meter) {
+    fn forward(
+        &mut self,
+        circuit: CircuitId,
+        mut source: Stream,
+        mut target: Stream,
+        meter: Meter,
+        is_small: bool,
+    ) {
         // Only the circuits of room members and of peers that are exempt from budgets become bulk streams,
         // which may use larger windows and thus more memory.
-        if !meter.is_of_stranger() {
+        if !meter.is_of_stranger() && !is_small {
             crate::unread::bulk::mark_bulk(&mut source);
             crate::unread::bulk::mark_bulk(&mut target);
         }
-        let limits = self.limits;
+        // Only the source learns the limits of a small circuit. The target would take them for the limits of
+        // all its circuits at this relay.
+        let limits = if is_small { Limits::FOR_INVITED } else { self.limits };
         let task = async move {
             let connected = message::connected(&limits);
             let written = async {
@@ -194,9 +203,9 @@ impl ConnectionHandler for Handler {
                 self.tasks.push(with_timeout(task, TaskResult::Responded).boxed());
             }
             HandlerCommand::Offer(offer) => self.offers.push_back(offer),
-            HandlerCommand::Forward { circuit, source, target, meter } => {
+            HandlerCommand::Forward { circuit, source, target, meter, is_small } => {
                 self.requests = self.requests.saturating_sub(1);
-                self.forward(circuit, source, target, *meter);
+                self.forward(circuit, source, target, *meter, is_small);
             }
         }
     }

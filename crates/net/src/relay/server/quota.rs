@@ -43,8 +43,8 @@ pub(super) enum QuotaRefusal {
     Itself,
     /// The peer or its network sent too many requests lately.
     RateLimited,
-    /// The relay serves only the members of its node's private rooms, and the peer is no longer one, or the
-    /// relay is no longer dialable.
+    /// The relay serves only the members of its node's private rooms, and the roles of the peer and its
+    /// target do not allow the request, or the relay is no longer dialable.
     NotServed,
 }
 
@@ -82,6 +82,8 @@ struct Circuit {
     target: End,
     /// The IP address of the source, which requested the circuit.
     origin: Origin,
+    /// Whether the source was only invited when it requested the circuit.
+    is_small: bool,
 }
 
 impl Circuit {
@@ -230,8 +232,52 @@ impl Quota {
         }
         let id = self.next_id;
         self.next_id = self.next_id.wrapping_add(1);
-        self.circuits.insert(id, Circuit { source, target: (target, connection), origin });
+        self.circuits.insert(id, Circuit { source, target: (target, connection), origin, is_small: false });
         Ok(id)
+    }
+
+    /// Like [`Self::connect`], for a source that is only invited. Such circuits share a few of the slots.
+    pub(super) fn connect_small(
+        &mut self,
+        source: End,
+        origin: Origin,
+        target: PeerId,
+        connection: Option<ConnectionId>,
+    ) -> Result<CircuitId, QuotaRefusal> {
+        let (source_peer, _) = source;
+        let small = self.circuits.values().filter(|circuit| circuit.is_small);
+        let from_source = small.clone().filter(|circuit| circuit.source_peer() == source_peer).count();
+        if from_source >= limits::INVITED_CIRCUITS_PER_PEER
+            || !has_slot(origin, limits::INVITED_CIRCUITS, small.map(|circuit| circuit.origin))
+        {
+            return Err(QuotaRefusal::Full);
+        }
+        let id = self.connect(source, origin, target, connection)?;
+        if let Some(circuit) = self.circuits.get_mut(&id) {
+            circuit.is_small = true;
+        }
+        Ok(id)
+    }
+
+    /// Whether a circuit comes from [`Self::connect_small`].
+    pub(super) fn is_small(&self, id: CircuitId) -> bool {
+        self.circuits.get(&id).is_some_and(|circuit| circuit.is_small)
+    }
+
+    /// Returns the sources of the circuits to a peer.
+    pub(super) fn sources_of(&self, target: PeerId) -> impl Iterator<Item = PeerId> {
+        self.circuits
+            .values()
+            .filter(move |circuit| circuit.target_peer() == target)
+            .map(Circuit::source_peer)
+    }
+
+    /// Returns the targets of the circuits from a peer.
+    pub(super) fn targets_of(&self, source: PeerId) -> impl Iterator<Item = PeerId> {
+        self.circuits
+            .values()
+            .filter(move |circuit| circuit.source_peer() == source)
+            .map(Circuit::target_peer)
     }
 
     /// Returns the IP address of a circuit's source, unless the source is exempt from the per-network limits.

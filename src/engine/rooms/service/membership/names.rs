@@ -32,6 +32,8 @@ pub(super) struct Names {
     /// The look of `nick`.
     own_look: Look,
     contacts: Vec<ContactName>,
+    /// Whether `contacts` was replaced since the last [`Self::take_contacts_changed`].
+    has_contact_change: bool,
     /// For each room, the looks of the names in its roster. A member without a roster name is marked if its
     /// nickname has one of these looks.
     roster_looks: Vec<(Room, Vec<Look>)>,
@@ -46,7 +48,14 @@ struct ContactName {
 
 impl Names {
     pub(super) fn new(local: PeerId, nick: Nick) -> Self {
-        Names { local, own_look: own_look(&nick), nick, contacts: Vec::new(), roster_looks: Vec::new() }
+        Names {
+            local,
+            own_look: own_look(&nick),
+            nick,
+            contacts: Vec::new(),
+            has_contact_change: false,
+            roster_looks: Vec::new(),
+        }
     }
 
     /// Returns this node's nickname.
@@ -61,10 +70,16 @@ impl Names {
 
     /// Replaces the list of contacts.
     pub(super) fn set_contacts(&mut self, contacts: &[Contact]) {
+        self.has_contact_change = true;
         self.contacts.clear();
         for Contact { peer, name, .. } in contacts {
             self.contacts.push(ContactName { peer: *peer, name: name.clone(), look: look_of(name) });
         }
+    }
+
+    /// Returns whether the contacts were replaced since the last call.
+    pub(super) fn take_contacts_changed(&mut self) -> bool {
+        std::mem::take(&mut self.has_contact_change)
     }
 
     /// Returns the name that the user has given to a peer, if the peer is a contact.

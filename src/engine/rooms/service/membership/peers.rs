@@ -103,6 +103,11 @@ impl Membership {
         self.names.set_contacts(contacts);
     }
 
+    /// Returns whether the contacts may have changed since the last call.
+    pub(crate) fn take_contacts_changed(&mut self) -> bool {
+        self.names.take_contacts_changed()
+    }
+
     /// Returns the name that the user has given to a peer, if the peer is a contact.
     #[inline]
     pub(crate) fn contact_name(&self, peer: &PeerId) -> Option<Nick> {

@@ -12,7 +12,7 @@ use crate::{
     },
     engine::{
         api::{Refusal, roster::Roster},
-        rooms::service::clocks::Clocks,
+        rooms::{private::Access, service::clocks::Clocks},
         settings::{
             Grantee,
             naming::{Naming, Validity},
@@ -60,6 +60,11 @@ impl Membership {
         self.privacy.lists(peer, self.room_names())
     }
 
+    /// Returns the keys and the state of each private room that this node is in and has access to.
+    pub(crate) fn open_private_rooms(&self) -> impl Iterator<Item = &Access> {
+        self.room_names().iter().filter_map(|room| self.privacy.private_rooms.get(room))
+    }
+
     /// Whether a permission that is given to `grantee`, which is one peer or all members of a room, applies
     /// to a peer.
     pub(crate) fn includes(&self, grantee: &Grantee, peer: &PeerId) -> bool {
@@ -93,8 +98,8 @@ impl Membership {
     /// Checks whether a device still has the name in `naming`. Only joined rooms count, since other rosters
     /// may be outdated.
     pub(crate) fn validity(&self, naming: &Naming) -> Validity {
-        let mut open = self.room_names().iter().filter_map(|room| self.privacy.private_rooms.get(room));
-        open.find(|access| *access.id() == naming.room)
+        self.open_private_rooms()
+            .find(|access| *access.id() == naming.room)
             .map_or(Validity::Unknown, |access| access.validity(naming))
     }
 

@@ -33,6 +33,20 @@ fn circuits_use_the_connection_of_the_latest_reservation_request() {
     }
 }
 
+#[test]
+fn invited_peers_get_few_circuits_and_leave_the_others_to_members() {
+    let mut quota = Quota::new(Limits::FOR_FAMILY);
+    reserve(&mut quota, 0..1, None, Instant::now());
+    let (target, connection) = end(0);
+    let mut connect_small =
+        |from| quota.connect_small(end(from), at(from, 1), target, Some(connection)).is_ok();
+    assert_eq!((0..10).filter(|_| connect_small(1)).count(), limits::INVITED_CIRCUITS_PER_PEER);
+    let of_others = (2..100).filter(|from| connect_small(*from)).count();
+    assert_eq!(limits::INVITED_CIRCUITS_PER_PEER + of_others, limits::INVITED_CIRCUITS);
+    let of_member = connect(&mut quota, 100, None, 0).expect("a free slot");
+    assert!(quota.is_small(0) && !quota.is_small(of_member));
+}
+
 /// Requests a circuit between two peers, each with the connection of its number.
 fn connect(quota: &mut Quota, from: usize, origin: Origin, to: usize) -> Result<CircuitId, QuotaRefusal> {
     let (target, connection) = end(to);
