@@ -116,7 +116,15 @@ pub(crate) fn up(mut args: Up, spawn: Spawn) -> Result<(), CtlError> {
     }
     setup.name_node(&mut client, &status)?;
     setup.choose_discovery(&mut client, &status, invitation.is_some())?;
+    // A relay for members gives a reservation only once this node has become a member.
+    let becomes_member = invitation.as_ref().is_some_and(makes_member);
+    if !becomes_member {
+        await_reservation(&mut client, &status);
+    }
     setup.join_or_pair(&mut client, invitation, os_text::encode(&socket))?;
+    if becomes_member {
+        await_reservation(&mut client, &status);
+    }
     for line in names::describe(&mut client, config.as_ref().and_then(|config| config.kept.as_ref()))? {
         setup.report_progress(&line)?;
     }
@@ -515,16 +523,7 @@ impl Setup {
         if self.args.mainline {
             client.ask(&Object::command("mainline").text("state", "on"))?;
         }
-        // `named` lists the hosts that the user has configured: bootstrap peers, relays and STUN servers.
-        if status.list("named").iter().any(|host| host.text("kind") != "stun") {
-            let has_reservation = &mut || {
-                client.ask(&Object::command("nat")).is_ok_and(|nat| !nat.value.list("relays").is_empty())
-            };
-            if !poll_until(RELAY_RESERVATION_WAIT, has_reservation) {
-                print_error(
-                    "no relay has given this node a place yet; 'warren status' says whether it needs one",
-                );
-            }
+        if has_named_peers(status) {
             return Ok(());
         }
         let prompt = if is_invited || self.args.json {
@@ -636,6 +635,28 @@ impl Drop for TemporaryNode {
             let _ = kill_process(self.child, Signal::TERM)
                 .and_then(|()| waitpid(Some(self.child), WaitOptions::empty()));
         }
+    }
+}
+
+/// Whether a node's status lists a bootstrap peer or a relay that the user has configured.
+fn has_named_peers(status: &JsonValue) -> bool {
+    status.list("named").iter().any(|host| host.text("kind") != "stun")
+}
+
+/// Whether an invitation is for a member or an owner, and not for a leaf or a keeper.
+fn makes_member(invitation: &Invitation) -> bool {
+    invitation.secret.as_ref().is_some_and(|secret| !secret.is_leaf && secret.role != Role::Keeper)
+}
+
+/// Waits briefly for a reservation if the node has a bootstrap peer or a relay, and warns if it gets none.
+fn await_reservation(client: &mut ControlClient, status: &JsonValue) {
+    if !has_named_peers(status) {
+        return;
+    }
+    let has_reservation =
+        &mut || client.ask(&Object::command("nat")).is_ok_and(|nat| !nat.value.list("relays").is_empty());
+    if !poll_until(RELAY_RESERVATION_WAIT, has_reservation) {
+        print_error("no relay has given this node a place yet; 'warren status' says whether it needs one");
     }
 }
 
