@@ -7,6 +7,7 @@
         the Pi ─┤       └─ NAT ─ bob's PC
     the new PC ─┘
 
+ada's home is home.example.net, and its router forwards port 4001 to the Pi.
 Each page gets a new lab, from which nothing leads out, and its `sh` blocks run in order, line by line. The server
 runs `warren relay` unless the page has commands for the server. The Pi runs sshd. In a page:
 
@@ -43,7 +44,7 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "tests/system"))
 from pylab import machines, script
 from pylab.checks import Failed, soon
-from pylab.homes import behind_nat
+from pylab.homes import behind_nat, forward_ports
 from pylab.script import ROOT
 from pylab.servers import sshd
 from pylab.spaces import Host, Process
@@ -65,6 +66,7 @@ UNSHARE = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--
 # Runs in the lab's folder.
 SETUP = r"""
 printf '127.0.0.1 localhost\n%s relay.example.net collector.example.net\n' "$RELAY" >hosts
+printf '%s home.example.net\n' "$ADAS_HOME" >>hosts
 mount --bind hosts /etc/hosts
 # Hides the init script through which `warren up` would reach procd.
 [ ! -d /etc/init.d ] || mount -t tmpfs tmpfs /etc/init.d
@@ -160,6 +162,7 @@ class Lab(machines.Lab):
         home, away = (behind_nat(Host(self.internet), network=f"192.168.{number}") for number in (2, 3))
         spaces = {"ada": home.host(), "pi": home.host(), "bob": away.host(), "server": Host(self.internet)}
         spaces["new"] = home.host()
+        forward_ports(home, spaces["pi"], machines.PORT)
         self.machines = {name: self.machine(name, space) for name, space in spaces.items()}
         self.terminals: list[Terminal] = []
         self.variables = {"PATH": f"{folder}/bin:/usr/sbin:/usr/bin:/sbin:/bin", "TERM": "xterm", "LANG": "C.UTF-8"}
@@ -169,6 +172,7 @@ class Lab(machines.Lab):
         subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/run"], check=True)
         ssh = shlex.join(sshd(self.machines["pi"]))
         given = {"WARREN": self.warren, "RELAY": spaces["server"].address, "SSH_OPTIONS": ssh}
+        given["ADAS_HOME"] = home.switch.address
         subprocess.run(["sh", "-ec", SETUP], cwd=folder, env=self.variables | given, check=True)
         for machine in ("ada", "bob", "pi"):
             self.variables[machine.upper()] = self.call(machine, "warren id --short")[1].split()[-1]

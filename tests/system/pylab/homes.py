@@ -60,6 +60,24 @@ def behind_nat(gateway: Space, kind: str = "port-restricted", network: str = "19
     return Lan(gateway, network)
 
 
+def forward_ports(lan: Lan, host: Space, *ports: int) -> None:
+    """Forwards TCP and UDP ports of the gateway's public address to a host, also from inside (hairpinning).
+
+    The gateway has to be a port-restricted one from `behind_nat`."""
+    packets = f"meta l4proto {{ tcp, udp }} th dport {{ {', '.join(map(str, ports))} }}"
+    lan.switch.nft(
+        "table ip forwarded {",
+        "chain inward { type nat hook prerouting priority dstnat - 1",
+        f"ip daddr != {lan.network}.0/24 fib daddr type local {packets} dnat to {host.address}",
+        "}",
+        "chain hairpin { type nat hook postrouting priority srcnat - 1",
+        f"ip saddr {lan.network}.0/24 ct status dnat masquerade",
+        "}",
+        "}",
+        "insert rule ip home forwarding ct status dnat accept",
+    )
+
+
 class Home:
     """A host behind a gateway, on the Internet with delay."""
 
