@@ -10,6 +10,7 @@ Callbacks and handlers are coroutine functions. Cancelling a read loses no messa
 
 import os
 from collections.abc import Awaitable, Callable, Iterable
+from typing import Generic, TypeVar
 
 from ._core import client, limits, members, service, subscription
 from ._core.runtime import AsyncioRuntime
@@ -18,13 +19,45 @@ from .models import Gap, Member, MemberChange, Message, Request
 
 __all__ = ["Client", "MemberWatch", "Service", "Subscription", "connect"]
 
+_Item = TypeVar("_Item")
+_Self = TypeVar("_Self")
+
 
 async def connect(control: str | os.PathLike[str] | None = None, *, private_only: bool = False) -> "Client":
     """Connect to the node that runs on this machine. See `warren.connect`."""
     return Client(await client.Client.connect(AsyncioRuntime(), control, private_only))
 
 
-class Client:
+class _Closable:
+    """A context manager that calls `close` at the end of the block."""
+
+    async def close(self) -> None:
+        raise NotImplementedError
+
+    async def __aenter__(self: _Self) -> _Self:
+        return self
+
+    async def __aexit__(self, *exception: object) -> None:
+        await self.close()
+
+
+class _Reader(_Closable, Generic[_Item]):
+    """An asynchronous iterator over the results of `_next`, which ends when it is closed."""
+
+    async def _next(self) -> _Item:
+        raise NotImplementedError
+
+    def __aiter__(self: _Self) -> _Self:
+        return self
+
+    async def __anext__(self) -> _Item:
+        try:
+            return await self._next()
+        except ClosedError:
+            raise StopAsyncIteration from None
+
+
+class Client(_Closable):
     """A client of the local node, created by `connect`. The tasks of one event loop can share it."""
 
     def __init__(self, core: client.Client) -> None:
@@ -106,14 +139,8 @@ class Client:
         """Close the client with its subscriptions, watches and services, and wait for running callbacks."""
         await self._core.close()
 
-    async def __aenter__(self) -> "Client":
-        return self
 
-    async def __aexit__(self, *exception: object) -> None:
-        await self.close()
-
-
-class Subscription:
+class Subscription(_Reader[Message]):
     """An asynchronous iterator over messages, which ends when it is closed. Created by `Client.subscribe`."""
 
     def __init__(self, core: subscription.Subscription) -> None:
@@ -136,23 +163,11 @@ class Subscription:
         """Unsubscribe, and wait for a running callback. A reader in another task gets `ClosedError`."""
         await self._core.close()
 
-    def __aiter__(self) -> "Subscription":
-        return self
-
-    async def __anext__(self) -> Message:
-        try:
-            return await self.next_msg()
-        except ClosedError:
-            raise StopAsyncIteration from None
-
-    async def __aenter__(self) -> "Subscription":
-        return self
-
-    async def __aexit__(self, *exception: object) -> None:
-        await self.close()
+    async def _next(self) -> Message:
+        return await self.next_msg()
 
 
-class MemberWatch:
+class MemberWatch(_Reader[MemberChange]):
     """An asynchronous iterator over the changes of a room's members. Created by `Client.watch_members`."""
 
     def __init__(self, core: members.MemberWatch) -> None:
@@ -166,23 +181,11 @@ class MemberWatch:
         """Stop watching."""
         await self._core.close()
 
-    def __aiter__(self) -> "MemberWatch":
-        return self
-
-    async def __anext__(self) -> MemberChange:
-        try:
-            return await self.next_change()
-        except ClosedError:
-            raise StopAsyncIteration from None
-
-    async def __aenter__(self) -> "MemberWatch":
-        return self
-
-    async def __aexit__(self, *exception: object) -> None:
-        await self.close()
+    async def _next(self) -> MemberChange:
+        return await self.next_change()
 
 
-class Service:
+class Service(_Closable):
     """A service that answers requests in the background. Created by `Client.serve`."""
 
     def __init__(self, core: service.Service) -> None:
@@ -195,9 +198,3 @@ class Service:
     async def close(self) -> None:
         """Withdraw the service, and wait for running handlers."""
         await self._core.close()
-
-    async def __aenter__(self) -> "Service":
-        return self
-
-    async def __aexit__(self, *exception: object) -> None:
-        await self.close()

@@ -3,7 +3,7 @@
 import inspect
 import os
 from collections.abc import Awaitable, Callable, Iterable
-from typing import TypeVar
+from typing import Generic, TypeVar
 
 from ._core import client, limits, members, service, subscription
 from ._core.runtime import BlockingRuntime, run_blocking
@@ -11,7 +11,9 @@ from .errors import ClosedError
 from .models import Gap, Member, MemberChange, Message, Request
 
 _Argument = TypeVar("_Argument")
+_Item = TypeVar("_Item")
 _Result = TypeVar("_Result")
+_Self = TypeVar("_Self")
 
 
 def connect(control: str | os.PathLike[str] | None = None, *, private_only: bool = False) -> "Client":
@@ -29,7 +31,36 @@ def connect(control: str | os.PathLike[str] | None = None, *, private_only: bool
     return Client(run_blocking(client.Client.connect(BlockingRuntime(), control, private_only)))
 
 
-class Client:
+class _Closable:
+    """A context manager that calls `close` at the end of the block."""
+
+    def close(self) -> None:
+        raise NotImplementedError
+
+    def __enter__(self: _Self) -> _Self:
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
+
+
+class _Reader(_Closable, Generic[_Item]):
+    """An iterator over the results of `_next`, which ends when it is closed."""
+
+    def _next(self) -> _Item:
+        raise NotImplementedError
+
+    def __iter__(self: _Self) -> _Self:
+        return self
+
+    def __next__(self) -> _Item:
+        try:
+            return self._next()
+        except ClosedError:
+            raise StopIteration from None
+
+
+class Client(_Closable):
     """A client of the local node, created by `connect`. It reconnects by itself after a restart of the node."""
 
     def __init__(self, core: client.Client) -> None:
@@ -159,14 +190,8 @@ class Client:
         """Close the client with its subscriptions, watches and services, and wait for running callbacks."""
         run_blocking(self._core.close())
 
-    def __enter__(self) -> "Client":
-        return self
 
-    def __exit__(self, *exception: object) -> None:
-        self.close()
-
-
-class Subscription:
+class Subscription(_Reader[Message]):
     """An iterator over messages, which ends when it is closed. Created by `Client.subscribe`.
 
     Without a callback, the subscription works only while it is being read: its backlog stays in the node's history,
@@ -193,23 +218,11 @@ class Subscription:
         """Unsubscribe, and wait for a running callback. A reader in another thread gets `ClosedError`."""
         run_blocking(self._core.close())
 
-    def __iter__(self) -> "Subscription":
-        return self
-
-    def __next__(self) -> Message:
-        try:
-            return self.next_msg()
-        except ClosedError:
-            raise StopIteration from None
-
-    def __enter__(self) -> "Subscription":
-        return self
-
-    def __exit__(self, *exception: object) -> None:
-        self.close()
+    def _next(self) -> Message:
+        return self.next_msg()
 
 
-class MemberWatch:
+class MemberWatch(_Reader[MemberChange]):
     """An iterator over the changes of a room's members. Created by `Client.watch_members`."""
 
     def __init__(self, core: members.MemberWatch) -> None:
@@ -223,23 +236,11 @@ class MemberWatch:
         """Stop watching."""
         run_blocking(self._core.close())
 
-    def __iter__(self) -> "MemberWatch":
-        return self
-
-    def __next__(self) -> MemberChange:
-        try:
-            return self.next_change()
-        except ClosedError:
-            raise StopIteration from None
-
-    def __enter__(self) -> "MemberWatch":
-        return self
-
-    def __exit__(self, *exception: object) -> None:
-        self.close()
+    def _next(self) -> MemberChange:
+        return self.next_change()
 
 
-class Service:
+class Service(_Closable):
     """A service that answers requests in the background. Created by `Client.serve`."""
 
     def __init__(self, core: service.Service) -> None:
@@ -252,12 +253,6 @@ class Service:
     def close(self) -> None:
         """Withdraw the service, and wait for running handlers."""
         run_blocking(self._core.close())
-
-    def __enter__(self) -> "Service":
-        return self
-
-    def __exit__(self, *exception: object) -> None:
-        self.close()
 
 
 def _as_coroutine_function(function: Callable[[_Argument], _Result]) -> Callable[[_Argument], Awaitable[_Result]]:
