@@ -113,6 +113,17 @@ class Node:
         eventually(lambda: self.sees(guest) and guest.sees(self))
         return guest
 
+    def invite_board(self, nick, *options):
+        """Like `invite`, for a node that runs the jobs of all members. Also wait until it has announced that."""
+        board = self.invite(nick, "--allow-exec", "room den", *options)
+        eventually(lambda: self.device(board).get("board"))
+        return board
+
+    def device(self, other):
+        """Return this node's entry for another node in the answer to `devices`."""
+        devices = self.call(cmd="devices")["devices"]
+        return next((device for device in devices if device["peerId"] == other.peer_id), {})
+
     def _identity(self):
         assert self.process.poll() is None, (self.home / "log").read_text()
         try:

@@ -30,12 +30,13 @@ from .errors import (
     TooManyClientsError,
     WarrenError,
 )
-from .models import Gap, Member, MemberChange, Message, Request
+from .models import Device, Gap, Member, MemberChange, Message, Request
 
 __all__ = [
     "AccessDeniedError",
     "Client",
     "ClosedError",
+    "Device",
     "Gap",
     "GapError",
     "InvalidArgumentError",

@@ -15,7 +15,7 @@ from typing import Generic, TypeVar
 from ._core import client, limits, members, service, subscription
 from ._core.runtime import AsyncioRuntime
 from .errors import ClosedError
-from .models import Gap, Member, MemberChange, Message, Request
+from .models import Device, Gap, Member, MemberChange, Message, Request
 
 __all__ = ["Client", "MemberWatch", "Service", "Subscription", "connect"]
 
@@ -134,6 +134,10 @@ class Client(_Closable):
     async def watch_members(self, room: str) -> "MemberWatch":
         """Watch members come and go. The watch begins with a change `joined` for each member that is online."""
         return MemberWatch(await self._core.start(members.MemberWatch(self._core.node, room)))
+
+    async def devices(self, room: str | None = None) -> list[Device]:
+        """Return the devices of a room or of all rooms, including this node and those that are offline."""
+        return await self._core.devices(room)
 
     async def close(self) -> None:
         """Close the client with its subscriptions, watches and services, and wait for running callbacks."""

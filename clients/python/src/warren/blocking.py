@@ -8,7 +8,7 @@ from typing import Generic, TypeVar
 from ._core import client, limits, members, service, subscription
 from ._core.runtime import BlockingRuntime, run_blocking
 from .errors import ClosedError
-from .models import Gap, Member, MemberChange, Message, Request
+from .models import Device, Gap, Member, MemberChange, Message, Request
 
 _Argument = TypeVar("_Argument")
 _Item = TypeVar("_Item")
@@ -185,6 +185,10 @@ class Client(_Closable):
     def watch_members(self, room: str) -> "MemberWatch":
         """Watch members come and go. The watch begins with a change `joined` for each member that is online."""
         return MemberWatch(run_blocking(self._core.start(members.MemberWatch(self._core.node, room))))
+
+    def devices(self, room: str | None = None) -> list[Device]:
+        """Return the devices of a room or of all rooms, including this node and those that are offline."""
+        return run_blocking(self._core.devices(room))
 
     def close(self) -> None:
         """Close the client with its subscriptions, watches and services, and wait for running callbacks."""

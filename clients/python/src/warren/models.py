@@ -85,3 +85,34 @@ class MemberChange:
     kind: Literal["joined", "left", "renamed"]
     member: Member
     reason: str | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Device:
+    """A member or leaf of a room, as `warren devices` lists it.
+
+    Attributes:
+        room: The room. A device that is in several rooms has an entry for each.
+        peer_id: The device's peer ID.
+        name: A leaf's name. For a member, its name in the roster, or else its nickname or shortened peer ID.
+        role: `owner`, `member`, `keeper` or `leaf`.
+        local: Whether the device is the client's own node.
+        online: Whether the device is online.
+        tags: The tags that the device has announced, including a board's architectures.
+        board: Whether the device runs the jobs of `exec`.
+        busy: Whether the device is running a job.
+        caller: The name of that job's caller, if the caller is in this room.
+        caller_id: The peer ID of that job's caller, if the caller is in this room.
+    """
+
+    room: str
+    peer_id: str
+    name: str
+    role: str
+    local: bool
+    online: bool
+    tags: tuple[str, ...]
+    board: bool
+    busy: bool
+    caller: str | None
+    caller_id: str | None

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from typing import TypeVar
 
 from ..errors import NodeUnavailableError, TooManyClientsError
-from ..models import Member, Message
+from ..models import Device, Member, Message
 from . import discovery, limits, protocol, requests, subjects
 from .commands import Commands
 from .download import Download
@@ -79,6 +79,10 @@ class Client:
 
     async def members(self, room: str) -> list[Member]:
         return protocol.members_from(await self.commands.query({"cmd": "rooms"}), room)
+
+    async def devices(self, room: str | None) -> list[Device]:
+        answer = await self.commands.query({"cmd": "devices", "room": room})
+        return [protocol.device_from(entry) for entry in answer["devices"]]
 
     async def retained(self, path: str) -> list[Message]:
         room, pattern = subjects.split_pattern(path)

@@ -5,7 +5,7 @@ import json
 from typing import Any
 
 from .. import errors
-from ..models import Gap, Member, Message
+from ..models import Device, Gap, Member, Message
 
 # A command, an answer or an event.
 Json = dict[str, Any]
@@ -97,3 +97,19 @@ def members_from(answer: Json, room: str) -> list[Member]:
         if entry["room"] == room:
             return [member_from(member) for member in entry["members"]]
     raise errors.NotInRoomError(f"the node is not in '{room}'; join it with 'warren join'", "not_in_room")
+
+
+def device_from(entry: Json) -> Device:
+    return Device(
+        room=entry["room"],
+        peer_id=entry["peerId"],
+        name=entry["name"],
+        role=entry["role"],
+        local=entry.get("local", False),
+        online=entry["online"],
+        tags=tuple(entry.get("tags", ())),
+        board=entry.get("board", False),
+        busy=entry.get("busy", False),
+        caller=entry.get("caller"),
+        caller_id=entry.get("callerId"),
+    )
