@@ -30,7 +30,7 @@ from .errors import (
     TooManyClientsError,
     WarrenError,
 )
-from .models import Device, Gap, Member, MemberChange, Message, Request
+from .models import Device, Gap, Member, MemberChange, Message, Request, Response
 
 __all__ = [
     "AccessDeniedError",
@@ -52,6 +52,7 @@ __all__ = [
     "PayloadTooLargeError",
     "RefusedError",
     "Request",
+    "Response",
     "RoomNotOpenError",
     "Service",
     "ServiceError",

@@ -15,7 +15,7 @@ from typing import Generic, TypeVar
 from ._core import client, limits, members, service, subscription
 from ._core.runtime import AsyncioRuntime
 from .errors import ClosedError
-from .models import Device, Gap, Member, MemberChange, Message, Request
+from .models import Device, Gap, Member, MemberChange, Message, Request, Response
 
 __all__ = ["Client", "MemberWatch", "Service", "Subscription", "connect"]
 
@@ -114,6 +114,18 @@ class Client(_Closable):
     ) -> bytes:
         """Send a request to a service of another node, and return the response. See `warren.Client.request`."""
         return await self._core.request(peer, service, data, timeout)
+
+    async def request_any(
+        self,
+        service: str,
+        data: bytes = b"",
+        *,
+        tags: str | Iterable[str] = (),
+        room: str | None = None,
+        timeout: float | None = limits.REQUEST_TIMEOUT,
+    ) -> Response:
+        """Send a request to one free device that offers a service. See `warren.Client.request_any`."""
+        return await self._core.request_any(service, data, tags, room, timeout)
 
     async def serve(
         self,

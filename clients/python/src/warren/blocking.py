@@ -8,7 +8,7 @@ from typing import Generic, TypeVar
 from ._core import client, limits, members, service, subscription
 from ._core.runtime import BlockingRuntime, run_blocking
 from .errors import ClosedError
-from .models import Device, Gap, Member, MemberChange, Message, Request
+from .models import Device, Gap, Member, MemberChange, Message, Request, Response
 
 _Argument = TypeVar("_Argument")
 _Item = TypeVar("_Item")
@@ -157,6 +157,33 @@ class Client(_Closable):
             OutcomeUnknownError, TimeoutError: The service may have handled the request.
         """
         return run_blocking(self._core.request(peer, service, data, timeout))
+
+    def request_any(
+        self,
+        service: str,
+        data: bytes = b"",
+        *,
+        tags: str | Iterable[str] = (),
+        room: str | None = None,
+        timeout: float | None = limits.REQUEST_TIMEOUT,
+    ) -> Response:
+        """Send up to 1 MiB to one free device that offers a service, like `warren ask --any`.
+
+        While all such devices are busy, the request waits. It is never sent twice, even if the device fails.
+
+        Args:
+            service: The name that was given to `serve` or `warren serve` on the devices.
+            data: The request.
+            tags: The tags that the device must all have.
+            room: The private room whose members to ask. The default is the node's fleet, or its only private room.
+            timeout: How many seconds the search and the exchange may take together.
+
+        Raises:
+            ServiceUnavailableError: The request was not sent, because no device fits or none was free in time.
+            ServiceError: The service has answered with an error.
+            OutcomeUnknownError, TimeoutError: The service may have handled the request.
+        """
+        return run_blocking(self._core.request_any(service, data, tags, room, timeout))
 
     def serve(
         self,

@@ -45,7 +45,12 @@ class GapError(WarrenError):
 
 
 class ServiceError(WarrenError):
-    """A service has answered a request with an error. A handler can raise it to choose the text."""
+    """A service has answered a request with an error. A handler can raise it to choose the text.
+
+    After `request_any`, `sender` is the peer ID of the device that answered.
+    """
+
+    sender: str | None = None
 
 
 class RefusedError(WarrenError):
@@ -81,4 +86,4 @@ class RoomNotOpenError(RefusedError):
 
 
 class ServiceUnavailableError(RefusedError):
-    """The peer is unknown or unreachable, or does not offer the service to this node."""
+    """The peer is unknown or unreachable, or does not offer the service to this node, or no device was free."""

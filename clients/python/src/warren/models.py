@@ -64,6 +64,15 @@ class Request:
 
 
 @dataclass(frozen=True, slots=True)
+class Response:
+    """The response to `request_any`, with its payload and the peer ID and name of the device that answered."""
+
+    data: bytes
+    sender: str
+    name: str
+
+
+@dataclass(frozen=True, slots=True)
 class Member:
     """An online member of a room, with its nickname if that is known."""
 

@@ -1,12 +1,12 @@
 """Ties a client's connections together, so that closing the client closes them all."""
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from typing import TypeVar
 
 from ..errors import NodeUnavailableError, TooManyClientsError
-from ..models import Device, Member, Message
+from ..models import Device, Member, Message, Response
 from . import discovery, limits, protocol, requests, subjects
 from .commands import Commands
 from .download import Download
@@ -76,6 +76,12 @@ class Client:
     async def request(self, peer: str, service: str, data: bytes, timeout: float | None) -> bytes:
         with self._track(Link(self.node)) as link:
             return await requests.request(link, peer, service, data, timeout)
+
+    async def request_any(
+        self, service: str, data: bytes, tags: str | Iterable[str], room: str | None, timeout: float | None
+    ) -> Response:
+        with self._track(Link(self.node)) as link:
+            return await requests.request_any(link, service, data, protocol.tag_list(tags), room, timeout)
 
     async def members(self, room: str) -> list[Member]:
         return protocol.members_from(await self.commands.query({"cmd": "rooms"}), room)

@@ -60,6 +60,15 @@ class Link:
                 self.disconnect()
         return connection
 
+    def replace(self, connection: Connection) -> None:
+        """Close the current connection, and own one that the node has passed over it instead."""
+        self.disconnect()
+        self.connection = connection
+        # Another thread may have closed the link without seeing this connection.
+        if self._is_closed:
+            self.disconnect()
+        self.check_open()
+
     def disconnect(self) -> None:
         connection = self.connection
         self.connection = None

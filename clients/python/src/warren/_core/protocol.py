@@ -2,6 +2,7 @@
 
 import base64
 import json
+from collections.abc import Iterable
 from typing import Any
 
 from .. import errors
@@ -32,6 +33,15 @@ def encode(command: Json) -> bytes:
 def check_payload(data: object) -> None:
     if not isinstance(data, (bytes, bytearray, memoryview)):
         raise TypeError(f"a payload must be bytes, not {type(data).__name__}; use str(value).encode()")
+
+
+def tag_list(tags: str | Iterable[str]) -> list[str]:
+    """Return one tag or several as a list. The node validates their spelling."""
+    words = [tags] if isinstance(tags, str) else list(tags)
+    for word in words:
+        if not isinstance(word, str):
+            raise TypeError(f"a tag must be a string, not {type(word).__name__}")
+    return words
 
 
 def encode_payload(data: bytes) -> str:
