@@ -4,15 +4,16 @@
         async for message in await client.subscribe("den/+/temp"):
             print(message.data)
 
-Callbacks and handlers are coroutine functions. Cancelling a read loses no message. After a cancelled `publish` or
-`request`, it is unknown whether the message was sent.
+Callbacks and handlers are coroutine functions. Cancelling a read loses no message. After a cancelled `publish`,
+`request` or `request_any`, it is unknown whether the message was sent.
 """
 
-import os
-from collections.abc import Awaitable, Callable, Iterable
+import subprocess
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Generic, TypeVar
 
-from ._core import client, limits, members, service, subscription
+from ._core import client, job, limits, members, service, subscription
+from ._core.job import StrPath
 from ._core.runtime import AsyncioRuntime
 from .errors import ClosedError
 from .models import Device, Gap, Member, MemberChange, Message, Request, Response
@@ -23,9 +24,11 @@ _Item = TypeVar("_Item")
 _Self = TypeVar("_Self")
 
 
-async def connect(control: str | os.PathLike[str] | None = None, *, private_only: bool = False) -> "Client":
+async def connect(
+    control: StrPath | None = None, *, private_only: bool = False, executable: StrPath = "warren"
+) -> "Client":
     """Connect to the node that runs on this machine. See `warren.connect`."""
-    return Client(await client.Client.connect(AsyncioRuntime(), control, private_only))
+    return Client(await client.Client.connect(AsyncioRuntime(), control, private_only, executable))
 
 
 class _Closable:
@@ -139,6 +142,24 @@ class Client(_Closable):
         core = service.Service(self._core.node, self._core.commands, name, handler, allow, jobs)
         return Service(await self._core.start(core))
 
+    async def exec(
+        self,
+        args: StrPath | Sequence[StrPath],
+        *,
+        input: bytes = b"",
+        on: str | None = None,
+        tags: str | Iterable[str] = (),
+        room: str | None = None,
+        send: StrPath | Iterable[StrPath] = (),
+        fetch: StrPath | Iterable[StrPath] = (),
+        env: Mapping[str, str] | None = None,
+        timeout: float | None = None,
+        wait: float | None = None,
+    ) -> subprocess.CompletedProcess[bytes]:
+        """Run a program of this machine on a free board. Cancelling ends the job. See `warren.Client.exec`."""
+        options = job.options(on=on, tags=tags, room=room, send=send, fetch=fetch, env=env, timeout=timeout, wait=wait)
+        return await self._core.exec(args, input, options)
+
     async def members(self, room: str) -> list[Member]:
         """Return the other members of a room that are online."""
         return await self._core.members(room)
@@ -152,7 +173,7 @@ class Client(_Closable):
         return await self._core.devices(room)
 
     async def close(self) -> None:
-        """Close the client with its subscriptions, watches and services, and wait for running callbacks."""
+        """Close the client with its subscriptions, watches, services and jobs, and wait for running callbacks."""
         await self._core.close()
 
 

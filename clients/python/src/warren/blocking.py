@@ -1,11 +1,12 @@
 """The blocking API. A client can be shared between threads."""
 
 import inspect
-import os
-from collections.abc import Awaitable, Callable, Iterable
+import subprocess
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Generic, TypeVar
 
-from ._core import client, limits, members, service, subscription
+from ._core import client, job, limits, members, service, subscription
+from ._core.job import StrPath
 from ._core.runtime import BlockingRuntime, run_blocking
 from .errors import ClosedError
 from .models import Device, Gap, Member, MemberChange, Message, Request, Response
@@ -16,19 +17,20 @@ _Result = TypeVar("_Result")
 _Self = TypeVar("_Self")
 
 
-def connect(control: str | os.PathLike[str] | None = None, *, private_only: bool = False) -> "Client":
+def connect(control: StrPath | None = None, *, private_only: bool = False, executable: StrPath = "warren") -> "Client":
     """Connect to the node that runs on this machine.
 
     Args:
         control: The path of the node's control socket. The default is `$WARREN_CONTROL`, or else the first of the
             usual places at which a node answers.
         private_only: Refuse to publish or subscribe in a public room, as a mistyped name would otherwise do.
+        executable: The program `warren`, which only `Client.exec` needs. A name without a slash is looked up in `PATH`.
 
     Raises:
         NodeUnavailableError: No node is running, or it has too many clients even for a short command.
         AccessDeniedError: The node belongs to another user.
     """
-    return Client(run_blocking(client.Client.connect(BlockingRuntime(), control, private_only)))
+    return Client(run_blocking(client.Client.connect(BlockingRuntime(), control, private_only, executable)))
 
 
 class _Closable:
@@ -205,6 +207,48 @@ class Client(_Closable):
         core = service.Service(self._core.node, self._core.commands, name, _as_coroutine_function(handler), allow, jobs)
         return Service(run_blocking(self._core.start(core)))
 
+    def exec(
+        self,
+        args: StrPath | Sequence[StrPath],
+        *,
+        input: bytes = b"",
+        on: str | None = None,
+        tags: str | Iterable[str] = (),
+        room: str | None = None,
+        send: StrPath | Iterable[StrPath] = (),
+        fetch: StrPath | Iterable[StrPath] = (),
+        env: Mapping[str, str] | None = None,
+        timeout: float | None = None,
+        wait: float | None = None,
+    ) -> subprocess.CompletedProcess[bytes]:
+        """Run a program of this machine on a free board with `warren exec`, and return its exit code and outputs.
+
+        The program runs at most once, and its failure raises nothing. If signal N ends it, the exit code is 128 + N.
+        `stderr` also has warren's notices, such as that it waits for a board. `KeyboardInterrupt` and `close` end
+        the job.
+
+        Args:
+            args: The path of the program or script, and its arguments.
+            input: The program's standard input.
+            on: The name or peer ID of the board to use.
+            tags: The tags that the board must all have.
+            room: The private room of the boards. The default is the node's fleet, or its only private room.
+            send: Files and folders to copy into the program's working directory.
+            fetch: Files to copy from there into the current directory afterwards. A folder ends with a slash, and
+                must be a string, because `pathlib` drops that slash.
+            env: Further variables for the program. Other users of this machine can see them in the list of processes.
+            timeout: How many seconds the program may run.
+            wait: How many seconds to wait while all boards are busy.
+
+        Raises:
+            JobTimeoutError: The program was killed after `timeout`. This is warren's exit code 124.
+            JobError: No board fits, `wait` has passed, the node or the board was lost, or a file is missing. This is
+                warren's exit code 125. A job whose outputs exceed 64 MiB is also ended with this error.
+            InvalidArgumentError, ExecutableNotFoundError: The program has not run.
+        """
+        options = job.options(on=on, tags=tags, room=room, send=send, fetch=fetch, env=env, timeout=timeout, wait=wait)
+        return run_blocking(self._core.exec(args, input, options))
+
     def members(self, room: str) -> list[Member]:
         """Return the other members of a room that are online."""
         return run_blocking(self._core.members(room))
@@ -218,7 +262,7 @@ class Client(_Closable):
         return run_blocking(self._core.devices(room))
 
     def close(self) -> None:
-        """Close the client with its subscriptions, watches and services, and wait for running callbacks."""
+        """Close the client with its subscriptions, watches, services and jobs, and wait for running callbacks."""
         run_blocking(self._core.close())
 
 

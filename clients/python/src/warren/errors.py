@@ -53,6 +53,23 @@ class ServiceError(WarrenError):
     sender: str | None = None
 
 
+class ExecutableNotFoundError(WarrenError):
+    """The program `warren`, which `exec` needs, was not found or cannot be started."""
+
+
+class JobError(WarrenError):
+    """warren could not complete a job, whose program may have run. `stdout` and `stderr` are the outputs so far."""
+
+    def __init__(self, message: str, stdout: bytes = b"", stderr: bytes = b"") -> None:
+        super().__init__(message)
+        self.stdout = stdout
+        self.stderr = stderr
+
+
+class JobTimeoutError(JobError, TimeoutError):
+    """The board has killed a job's program, because it ran for longer than `timeout`."""
+
+
 class RefusedError(WarrenError):
     """An operation was refused, and had no effect. `code` is the error code of the JSON protocol."""
 

@@ -1,7 +1,7 @@
 """Ties a client's connections together, so that closing the client closes them all."""
 
-import os
-from collections.abc import Iterable, Iterator
+import subprocess
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import TypeVar
 
@@ -10,6 +10,7 @@ from ..models import Device, Member, Message, Response
 from . import discovery, limits, protocol, requests, subjects
 from .commands import Commands
 from .download import Download
+from .job import Job, StrPath
 from .node import Link, Node
 from .resource import Resource
 from .runtime import Runtime
@@ -22,19 +23,24 @@ Transfer = TypeVar("Transfer", Link, Download)
 class Client:
     """A connection for commands, and the resources that have connections of their own."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: Node, executable: StrPath) -> None:
         self.node = node
         self.commands = Commands(node)
         self.peer_id = ""
         self._resources: set[Resource] = set()
         self._transfers: set[Link | Download] = set()
+        self._executable = executable
+        self._jobs: set[Job] = set()
+        self._is_closing = False
 
     @classmethod
-    async def connect(cls, runtime: Runtime, control: str | os.PathLike[str] | None, private_only: bool) -> "Client":
+    async def connect(
+        cls, runtime: Runtime, control: StrPath | None, private_only: bool, executable: StrPath
+    ) -> "Client":
         """Connect to the first socket at which a node answers. All later connections use that same socket."""
         paths = discovery.socket_paths(control)
         for path in paths:
-            client = cls(Node(runtime, path, private_only))
+            client = cls(Node(runtime, path, private_only), executable)
             try:
                 client.peer_id = (await client.commands.query({"cmd": "whoami"}, wait=0))["peerId"]
                 return client
@@ -46,6 +52,10 @@ class Client:
         )
 
     async def close(self) -> None:
+        # Jobs end first, because a running callback may be waiting for one.
+        self._is_closing = True
+        for job in list(self._jobs):
+            job.close()
         # Running callbacks may still publish, so the connection for commands closes last.
         resources = list(self._resources)
         try:
@@ -82,6 +92,18 @@ class Client:
     ) -> Response:
         with self._track(Link(self.node)) as link:
             return await requests.request_any(link, service, data, protocol.tag_list(tags), room, timeout)
+
+    async def exec(
+        self, args: StrPath | Sequence[StrPath], input: bytes, options: list[str]
+    ) -> subprocess.CompletedProcess[bytes]:
+        job = Job(self.node, self._executable)
+        self._jobs.add(job)
+        try:
+            if self._is_closing:
+                job.close()
+            return await job.run(args, input, options)
+        finally:
+            self._jobs.discard(job)
 
     async def members(self, room: str) -> list[Member]:
         return protocol.members_from(await self.commands.query({"cmd": "rooms"}), room)

@@ -22,6 +22,14 @@ LINE_BYTES = 384 * 1024 * 1024
 # Size of one read from a socket. A subscription buffers one read, and the rest of its backlog stays in the node.
 READ_BYTES = 64 * 1024
 
+# Maximum size of a job's two outputs together. They are held in memory, which a program that prints without end
+# would otherwise exhaust. This is far more than the log of a test, and still fits a Pi.
+JOB_OUTPUT_BYTES = 64 * 1024 * 1024
+
+# Maximum length of the end of a job's standard error that is searched for warren's messages. The longest report
+# has a line for each of 20 devices.
+JOB_MESSAGE_BYTES = 32 * 1024
+
 # Length of the positions in a cursor at which the node is asked to merge them. The node's own part of a cursor has
 # up to 64 KiB, and both must fit into one line.
 CURSOR_POSITIONS_CHARS = 32 * 1024

@@ -2,7 +2,6 @@
 
 import asyncio
 import select
-import socket
 import threading
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
@@ -18,11 +17,18 @@ Join = Callable[[], Awaitable[None]]
 Lock = Callable[[], AbstractAsyncContextManager[Any]]
 
 
+class Pollable(Protocol):
+    """A socket, or a selector that stands for several pipes."""
+
+    def fileno(self) -> int:
+        """Return the file descriptor."""
+
+
 class Runtime(Protocol):
     """Everything in the client that waits."""
 
-    async def wait_ready(self, sock: socket.socket, for_writing: bool, timeout: float | None) -> bool:
-        """Wait until the socket is readable or writable. Return false if the timeout passes first."""
+    async def wait_ready(self, file: Pollable, for_writing: bool, timeout: float | None) -> bool:
+        """Wait until the file is readable or writable. Return false if the timeout passes first."""
 
     async def sleep(self, seconds: float) -> None:
         """Pause the caller."""
@@ -47,9 +53,9 @@ def run_blocking(work: Coroutine[Any, Any, T]) -> T:
 class BlockingRuntime:
     """Waits by blocking the calling thread."""
 
-    async def wait_ready(self, sock: socket.socket, for_writing: bool, timeout: float | None) -> bool:
+    async def wait_ready(self, file: Pollable, for_writing: bool, timeout: float | None) -> bool:
         poller = select.poll()
-        poller.register(sock, select.POLLOUT if for_writing else select.POLLIN)
+        poller.register(file, select.POLLOUT if for_writing else select.POLLIN)
         return bool(poller.poll(None if timeout is None else timeout * 1000))
 
     async def sleep(self, seconds: float) -> None:
@@ -78,7 +84,7 @@ class BlockingRuntime:
 class AsyncioRuntime:
     """Waits in the running event loop."""
 
-    async def wait_ready(self, sock: socket.socket, for_writing: bool, timeout: float | None) -> bool:
+    async def wait_ready(self, file: Pollable, for_writing: bool, timeout: float | None) -> bool:
         loop = asyncio.get_running_loop()
         result: asyncio.Future[bool] = loop.create_future()
 
@@ -88,12 +94,12 @@ class AsyncioRuntime:
 
         watch = loop.add_writer if for_writing else loop.add_reader
         unwatch = loop.remove_writer if for_writing else loop.remove_reader
-        watch(sock.fileno(), finish, True)
+        watch(file.fileno(), finish, True)
         timer = None if timeout is None else loop.call_later(timeout, finish, False)
         try:
             return await result
         finally:
-            unwatch(sock.fileno())
+            unwatch(file.fileno())
             if timer:
                 timer.cancel()
 

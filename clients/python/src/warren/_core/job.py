@@ -1,0 +1,190 @@
+"""Runs a program on a board, through `warren exec` as a subprocess."""
+
+import os
+import re
+import selectors
+import subprocess
+from collections.abc import Iterable, Mapping, Sequence
+
+from ..errors import ClosedError, ExecutableNotFoundError, InvalidArgumentError, JobError, JobTimeoutError
+from . import limits, protocol
+from .node import Node
+
+StrPath = str | os.PathLike[str]
+
+# The exit codes that `warren exec` has for itself. It prints a message with each.
+_INVALID_ARGUMENT = 2
+_TIMED_OUT = 124
+_FAILED = 125
+
+_MESSAGE_PREFIX = "warren: "
+_TIMEOUT_MESSAGE = re.compile(r"the program on .* took longer than --timeout")
+# Messages that do not explain an exit code.
+_NOTICE = re.compile(r"waiting for |'.*' is a link or a special file")
+# Problems that are reported also if the program then runs and fails by itself.
+_PROBLEM = re.compile(r"cannot fetch from |.* cannot run the program: ")
+
+
+def options(
+    *,
+    on: str | None,
+    tags: str | Iterable[str],
+    room: str | None,
+    send: StrPath | Iterable[StrPath],
+    fetch: StrPath | Iterable[StrPath],
+    env: Mapping[str, str] | None,
+    timeout: float | None,
+    wait: float | None,
+) -> list[str]:
+    """Return the options for `warren exec`, which validates them. With `=`, a value may begin with a dash."""
+    words = [f"--tag={tag}" for tag in protocol.tag_list(tags)]
+    words += [f"--send={path}" for path in _words(send)]
+    words += [f"--fetch={path}" for path in _words(fetch)]
+    for name, value in (env or {}).items():
+        if not isinstance(name, str) or not isinstance(value, str):
+            raise TypeError(f"the name and the value of the variable {name!r} must be strings")
+        if "=" in name:
+            raise InvalidArgumentError(f"'{name}' is not the name of a variable; leave out the '='")
+        words.append(f"--env={name}={value}")
+    for option, text in (("--on=", on), ("--room=", room)):
+        if text is not None:
+            words.append(option + text)
+    for option, seconds in (("--timeout=", timeout), ("--wait=", wait)):
+        if seconds is not None:
+            words.append(f"{option}{seconds * 1000.0:.0f}ms")
+    return words
+
+
+class Job:
+    """One process of `warren exec`. A board ends the job when that process is killed."""
+
+    def __init__(self, node: Node, executable: StrPath) -> None:
+        self._node = node
+        self._executable = os.fspath(executable)
+        self._process: subprocess.Popen[bytes] | None = None
+        self._is_closed = False
+
+    async def run(
+        self, args: StrPath | Sequence[StrPath], input: bytes, options: list[str]
+    ) -> subprocess.CompletedProcess[bytes]:
+        """Run the job to its end. No process is left, whatever interrupts this coroutine."""
+        protocol.check_payload(input)
+        words = _words(args)
+        if not words:
+            raise InvalidArgumentError("'args' is empty; give the path of a program, and then its arguments")
+        self._check_open()
+        with self._spawn(["exec", f"--control={self._node.path}", *options, "--", *words]) as process:
+            try:
+                self._process = process
+                # Another thread may have closed the job without seeing this process.
+                self._check_open()
+                stdout, stderr = await self._communicate(process, input)
+                # `warren exec` closes its outputs only by exiting, so this does not hold up an event loop.
+                code = process.wait()
+            finally:
+                self._kill()
+        if code < 0:
+            self._check_open()
+            raise JobError(f"'warren exec' was ended by signal {-code}; the program may have run", stdout, stderr)
+        _check_exit(code, stdout, stderr)
+        return subprocess.CompletedProcess(args, code, stdout, stderr)
+
+    def close(self) -> None:
+        """End the job. A call of `run` in another thread or task raises `ClosedError`."""
+        self._is_closed = True
+        self._kill()
+
+    def _kill(self) -> None:
+        if process := self._process:
+            # `warren exec` would pass SIGTERM on to the program, which could ignore it.
+            process.kill()
+            process.wait()
+
+    def _check_open(self) -> None:
+        if self._is_closed:
+            raise ClosedError("close() has been called, which ends all jobs; connect again")
+
+    def _spawn(self, arguments: list[str]) -> subprocess.Popen[bytes]:
+        pipe = subprocess.PIPE
+        try:
+            return subprocess.Popen([self._executable, *arguments], bufsize=0, stdin=pipe, stdout=pipe, stderr=pipe)
+        except (FileNotFoundError, NotADirectoryError, PermissionError) as error:
+            raise ExecutableNotFoundError(
+                f"cannot start '{self._executable}' ({error.strerror}); "
+                "put the program warren on PATH, or pass its path to connect() as 'executable'"
+            ) from error
+        except OSError as error:
+            raise JobError(f"cannot start '{self._executable}' ({error.strerror})") from error
+        except ValueError as error:
+            raise InvalidArgumentError(f"an argument, path or variable of the job is invalid ({error})") from error
+
+    async def _communicate(self, process: subprocess.Popen[bytes], input: bytes) -> tuple[bytes, bytes]:
+        """Write the input while reading both outputs, so that no full pipe can stall the program."""
+        assert process.stdin and process.stdout and process.stderr
+        unsent = memoryview(bytes(input))
+        stdout = bytearray()
+        stderr = bytearray()
+        os.set_blocking(process.stdin.fileno(), False)
+        with selectors.EpollSelector() as selector:
+            selector.register(process.stdin, selectors.EVENT_WRITE)
+            selector.register(process.stdout, selectors.EVENT_READ, stdout)
+            selector.register(process.stderr, selectors.EVENT_READ, stderr)
+            while selector.get_map():
+                # The selector's own descriptor is readable while any of the pipes is ready.
+                await self._node.runtime.wait_ready(selector, False, None)
+                for key, _ in selector.select(0):
+                    if key.fileobj is process.stdin:
+                        unsent = _write_some(key.fd, unsent)
+                        if not unsent:
+                            selector.unregister(process.stdin)
+                            process.stdin.close()
+                    elif data := os.read(key.fd, limits.READ_BYTES):
+                        key.data.extend(data)
+                    else:
+                        selector.unregister(key.fileobj)
+                if len(stdout) + len(stderr) > limits.JOB_OUTPUT_BYTES:
+                    text = f"the job has printed more than {limits.JOB_OUTPUT_BYTES} bytes; write a file, and fetch it"
+                    raise JobError(text, bytes(stdout), bytes(stderr))
+        return bytes(stdout), bytes(stderr)
+
+
+def _words(paths: StrPath | Iterable[StrPath]) -> list[str]:
+    if isinstance(paths, (str, os.PathLike)):
+        return [os.fsdecode(paths)]
+    return [os.fsdecode(path) for path in paths]
+
+
+def _write_some(pipe: int, data: memoryview) -> memoryview:
+    """Write as much as the pipe accepts, and return the rest. A program need not read all its input."""
+    try:
+        return data[os.write(pipe, data) :]
+    except BrokenPipeError:
+        return data[:0]
+
+
+def _check_exit(code: int, stdout: bytes, stderr: bytes) -> None:
+    """Raise if the exit code is warren's own. The program can exit with the same codes, but without the messages."""
+    if code not in (_INVALID_ARGUMENT, _TIMED_OUT, _FAILED):
+        return
+    messages = _final_messages(stderr)
+    if not messages:
+        return
+    if code == _FAILED:
+        raise JobError("\n".join(messages), stdout, stderr)
+    if code == _TIMED_OUT and _TIMEOUT_MESSAGE.search(messages[-1]):
+        raise JobTimeoutError(messages[-1], stdout, stderr)
+    if code == _INVALID_ARGUMENT and not _PROBLEM.match(messages[-1]):
+        raise InvalidArgumentError(messages[-1])
+
+
+def _final_messages(stderr: bytes) -> list[str]:
+    """Return the messages of warren that follow the program's standard error, without notices."""
+    messages = []
+    for line in reversed(stderr[-limits.JOB_MESSAGE_BYTES :].splitlines()):
+        # The first message can continue an incomplete line of the program.
+        _, prefix, message = line.decode(errors="replace").partition(_MESSAGE_PREFIX)
+        if not prefix:
+            break
+        if not _NOTICE.match(message):
+            messages.append(message)
+    return messages[::-1]
