@@ -6,12 +6,13 @@ A Python block runs on ada's PC, and must print what its comments `# prints: TEX
 
 import importlib.metadata
 import importlib.resources
+import os
 import re
 import sys
 import unittest
 from pathlib import Path
 
-from nodes import PATIENCE, TwoNodes
+from nodes import PATIENCE, WARREN, Node
 
 ROOT = Path(__file__).resolve().parents[3]
 PAGE = (ROOT / "docs/use/programs.md").read_text()
@@ -30,7 +31,18 @@ def code_lines(source):
     return "\n".join(line.strip().removeprefix("//!").strip() for line in source.splitlines())
 
 
-class PythonExamples(TwoNodes):
+class PythonExamples(unittest.TestCase):
+    def setUp(self) -> None:
+        self.ada = Node(self, "ada", "--remember")
+        self.pi = self.ada.invite_board("pi", "--tag", "camera")
+        programs = self.ada.home / "bin"
+        programs.mkdir()
+        (programs / "warren").symlink_to(WARREN)
+        self.ada.environment["PATH"] = f"{programs}:{os.environ['PATH']}"
+        # An example writes a file.
+        self.addCleanup(os.chdir, Path.cwd())
+        os.chdir(self.ada.home)
+
     def test_they_print_what_they_say(self):
         for _, code in blocks(PAGE + README, "python"):
             with self.subTest(code):
