@@ -31,5 +31,9 @@ fn main() -> ExitCode {
     let args = if PRIVATE.is_built { hidden_arguments::hide(args) } else { args };
     // The four functions need unsafe code, which the library forbids. They return freed memory to the
     // system, replace this process by ssh, and start a child or a job.
-    entry::main(&args, heap::TRIM, children::ssh, children::spawn, children::start_job)
+    let code = entry::main(&args, heap::TRIM, children::ssh, children::spawn, children::start_job);
+    if entry::is_interrupted(code) {
+        children::raise_interrupt();
+    }
+    code
 }

@@ -198,6 +198,12 @@ pub fn main(
     report_and_exit_code(print(&text).map_err(Fault::Stdio))
 }
 
+/// Whether `warren exec` has caught SIGINT, and `code` says that its job was ended by that. The process should then
+/// die of the signal, because a shell stops a loop or a script only in that case.
+pub fn is_interrupted(code: ExitCode) -> bool {
+    features::EXEC.is_built && ctl::exec::was_interrupted() && code == ExitCode::from(130)
+}
+
 /// Reports an invalid command line, and returns exit code 2, as is the convention on Unix.
 pub fn usage(message: &str) -> ExitCode {
     print_error(message);

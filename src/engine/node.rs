@@ -673,15 +673,6 @@ impl Node {
         })
     }
 
-    /// Returns why a page that may grant other permissions must not give a command, or `None` if it may.
-    fn exec_refusal(&self, command: &Command) -> Option<Refusal> {
-        let holders = remote::ExecHolders {
-            rooms: self.contacts.rooms_with_exec(self.reloads.config()),
-            has_contact_names: self.reloads.config().source.has_exec_names,
-        };
-        remote::exec_refusal(command, self.rooms.membership().room_names().first(), &holders)
-    }
-
     fn who_am_i(&self) -> WhoAmI {
         WhoAmI {
             peer: *self.swarm.local_peer_id(),

@@ -7,12 +7,14 @@ mod permissions;
 
 use std::{
     fs,
+    io::Read,
+    os::unix::process::ExitStatusExt,
     path::Path,
     process::{Command, Stdio},
     thread,
 };
 
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, kill_process};
 
 use crate::net::{Dir, Ended, Json, Node, PATIENCE, Program, finish_command, until, warren};
 
@@ -140,6 +142,38 @@ fn arguments_streams_and_the_exit_code_pass_unchanged() {
     let input = fs::File::open(dev.node.dir.file("input", &sent, 0o600)).expect("opens");
     let output = dev.job_command(&[], "cat").stdin(input).output().expect("runs");
     assert!(output.status.success() && output.stdout == sent, "{} bytes", output.stdout.len());
+}
+
+#[test]
+fn a_second_request_to_stop_ends_a_program_that_ignores_the_first() {
+    let mut dev = Machine::developer(&[]);
+    let _pi = dev.board("pi", &[]);
+    let command = dev.job_command(&[], "trap 'echo caught' TERM; echo ready; while :; do sleep 1; done");
+    let mut job = Program::spawn("exec", command, &dev.node.dir);
+    job.line_with("ready");
+    job.signal(Signal::TERM);
+    job.line_with("caught");
+    job.signal(Signal::TERM);
+    assert_eq!(job.ends_within(PATIENCE), Some(143));
+    assert_prints(&dev.job(&[], "echo free"), "free\n");
+}
+
+#[test]
+fn the_caller_dies_of_an_interrupt_that_has_ended_its_program() {
+    let mut dev = Machine::developer(&[]);
+    let _pi = dev.board("pi", &[]);
+    let mut job =
+        dev.job_command(&[], "echo ready; exec sleep 60").stdout(Stdio::piped()).spawn().expect("runs");
+    job.stdout.as_mut().expect("a pipe").read_exact(&mut [0; 6]).expect("a line");
+    kill_process(Pid::from_child(&job), Signal::INT).expect("runs still");
+    assert_eq!(job.wait().expect("ends").signal(), Some(Signal::INT.as_raw()));
+}
+
+#[test]
+fn a_job_whose_folder_is_deleted_still_reports_its_exit_code() {
+    let mut dev = Machine::developer(&[]);
+    let _pi = dev.board("pi", &[]);
+    assert_eq!(dev.job(&[], r#"rm -r "$(dirname "$WARREN_JOB")"; exit 3"#).code, Some(3));
 }
 
 #[test]

@@ -24,6 +24,15 @@ pub(crate) fn ssh(words: &[String]) -> io::Error {
     Command::new(decode(program)).args(args.iter().map(decode)).exec()
 }
 
+/// Ends this process by SIGINT, as that signal has ended the program of its job.
+pub(crate) fn raise_interrupt() {
+    // SAFETY: these calls take no pointers, and the default action needs no handler.
+    unsafe {
+        libc::signal(libc::SIGINT, libc::SIG_DFL);
+        libc::raise(libc::SIGINT);
+    }
+}
+
 /// Starts the command `words` in its own process group, with the given standard input and output. `variable`
 /// is a `NAME=VALUE` to add to its environment. This is the `Spawn` function of `base/spawn.rs`.
 pub(crate) fn spawn(

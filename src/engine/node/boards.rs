@@ -7,7 +7,10 @@ use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 
-use super::Node;
+use super::{
+    Node,
+    remote::{self, ExecHolders},
+};
 use crate::{
     base::{
         flat::FlatMap,
@@ -15,8 +18,8 @@ use crate::{
     },
     engine::{
         api::{
-            Refusal,
-            boards::{Candidate, Candidates, Presence, Scope},
+            Command, Refusal,
+            boards::{Announced, Candidate, Candidates, Presence, Scope},
             devices::{DeviceRole, DeviceStatus},
             internal::BoardRequest,
         },
@@ -49,6 +52,30 @@ impl Node {
             BoardRequest::OwnTags(responder) => responder.send(Ok(boards.tags())),
             BoardRequest::Report(event) => boards.on_event(event, Instant::now()),
         }
+    }
+
+    /// Returns why a page or an operator must not give a command, or `None` if they may.
+    pub(super) fn exec_refusal(&self, command: &Command) -> Option<Refusal> {
+        let holders = ExecHolders {
+            rooms: &|| self.rooms_with_exec(),
+            has_contact_names: self.reloads.config().source.has_exec_names,
+        };
+        remote::exec_refusal(command, self.rooms.membership().room_names().first(), &holders)
+    }
+
+    /// Returns the rooms whose members may run jobs here, and the private rooms that have a board. This node
+    /// cannot see the permissions of a board, so it assumes that the whole room has `exec` there.
+    fn rooms_with_exec(&self) -> Vec<Room> {
+        let mut rooms = self.contacts.rooms_with_exec(self.reloads.config());
+        let mut private_rooms = self.rooms.membership().room_names().to_vec();
+        private_rooms.retain(|room| self.rooms.membership().is_private(room));
+        for device in self.devices().list(&private_rooms) {
+            if !device.is_local && matches!(device.announced, Announced::Profile(profile) if profile.is_board)
+            {
+                rooms.push(device.room);
+            }
+        }
+        rooms
     }
 
     /// Lists the devices in a scope.

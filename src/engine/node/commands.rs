@@ -38,7 +38,7 @@ impl Node {
             return reply(&request.answer, Err(refusal));
         }
         if features::EXEC.is_built
-            && request.is_granting_page
+            && (request.is_remote || request.is_granting_page)
             && let Some(refusal) = self.exec_refusal(&request.command)
         {
             return reply(&request.answer, Err(refusal));

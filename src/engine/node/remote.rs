@@ -39,23 +39,23 @@ pub(super) fn refusal(
 }
 
 /// The grantees of the permission `exec` through which a further peer could get it.
-pub(super) struct ExecHolders {
-    /// The rooms whose members may run jobs.
-    pub(super) rooms: Vec<Room>,
+pub(super) struct ExecHolders<'a> {
+    /// Lists the rooms whose members may run jobs. Few commands need that.
+    pub(super) rooms: &'a dyn Fn() -> Vec<Room>,
     /// Whether the configuration grants the permission to a contact by its name.
     pub(super) has_contact_names: bool,
 }
 
-/// Returns why a page that may pair and grant permissions must not give a command, or `None` if it may.
+/// Returns why an operator, or a page even if it may pair and grant permissions, must not give a command.
 ///
 /// The permission `exec` is a shell on the node's machine, so no page may grant it. Nor may a page make a peer
 /// a member of a room that has the permission, or give a peer a contact's name that has it.
 pub(super) fn exec_refusal(
     command: &Command,
     default_room: Option<&Room>,
-    holders: &ExecHolders,
+    holders: &ExecHolders<'_>,
 ) -> Option<Refusal> {
-    let has_exec = |room: Option<&Room>| room.is_some_and(|room| holders.rooms.contains(room));
+    let has_exec = |room: Option<&Room>| room.is_some_and(|room| (holders.rooms)().contains(room));
     let grants_exec = match command {
         Command::Contact(ContactCommand::Allow(_, rights, _)) => rights.contains(&Right::Exec),
         Command::Contact(ContactCommand::Rename(..)) => holders.has_contact_names,
@@ -70,14 +70,15 @@ pub(super) fn exec_refusal(
         // Whoever has a room's recovery code can become its owner.
         Command::Roster(room, command) => match command.get().map(|command| &**command) {
             Some(RosterCommand::MakeCode) => has_exec(room.as_ref().or(default_room)),
-            Some(RosterCommand::Recover(_)) => !holders.rooms.is_empty(),
+            Some(RosterCommand::Recover(_)) => !(holders.rooms)().is_empty(),
             _ => false,
         },
         _ => false,
     };
     grants_exec.then(|| {
         Refusal::Contact(
-            "this could let a peer run programs on the node's machine; do it there, in a terminal".into(),
+            "this could let a peer run programs on a board; do it on the node's machine, in a terminal"
+                .into(),
         )
     })
 }
@@ -91,7 +92,7 @@ mod tests {
     fn a_page_cannot_rename_a_contact_if_a_name_has_the_permission_to_run_jobs() {
         let rename = Command::Contact(ContactCommand::Rename("eve".into(), nick("laptop")));
         for has_contact_names in [false, true] {
-            let holders = ExecHolders { rooms: Vec::new(), has_contact_names };
+            let holders = ExecHolders { rooms: &Vec::new, has_contact_names };
             assert_eq!(exec_refusal(&rename, None, &holders).is_some(), has_contact_names);
         }
     }

@@ -132,6 +132,7 @@ fn the_next_runner_cleans_up_after_one_that_was_killed() {
     let processes = Processes::of(&mut job);
     kill_process(processes.runner, Signal::KILL).expect("it runs");
     assert_eq!(job.ends_within(PATIENCE), Some(125));
+    until("the end of the job's processes, before any further caller", || processes.are_gone().then_some(()));
     assert_prints(&dev.job(&[], "echo free"), "free\n");
     until("the end of the job's processes", || processes.are_gone().then_some(()));
     pi.until_clean();

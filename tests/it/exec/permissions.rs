@@ -59,6 +59,24 @@ fn an_operator_can_neither_grant_jobs_nor_invite_to_a_room_that_has_them() {
 }
 
 #[test]
+fn an_operator_of_the_owner_cannot_invite_to_a_room_that_has_a_board() {
+    let mut dev = Machine::developer(&[]);
+    let operator = dev.member("operator", &[]);
+    assert_eq!(dev.run(&["allow", &operator.node.peer, "operator"]).code, Some(0));
+    let mut remote = Client::new(&operator.control());
+    remote
+        .write(format!("{{\"upgrade\":\"open\",\"peer\":\"{}\",\"service\":\"/control\"}}\n", dev.node.peer));
+    remote.until(|answer| answer.text("cmd") == "upgrade" && answer.text("event") == "ok");
+    let mut invite = || {
+        remote.write("{\"cmd\":\"invite\",\"room\":\"lab\",\"role\":\"member\"}\n");
+        remote.until(|answer| answer.text("cmd") == "invite")
+    };
+    assert_eq!(invite().text("event"), "ok");
+    let _pi = dev.board("pi", &[]);
+    assert!(invite().text("message").contains("run programs on a board"));
+}
+
+#[test]
 fn with_several_private_rooms_the_caller_has_to_choose_one() {
     let mut dev = Machine::developer(&[]);
     let _pi = dev.board("pi", &[]);

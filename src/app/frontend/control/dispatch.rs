@@ -86,8 +86,9 @@ impl Dispatcher {
         self.pass_calls_from(None, program).await;
     }
 
-    /// Like [`Self::pass_calls`], but begins with a result of [`Self::next_pooled`].
-    pub(super) async fn pass_calls_from(&mut self, mut first: Option<Call>, program: &PolledSocket) {
+    /// Like [`Self::pass_calls`], but begins with a result of [`Self::next_pooled`]. Returns whether the program
+    /// was busy with a call when it ended.
+    pub(super) async fn pass_calls_from(&mut self, mut first: Option<Call>, program: &PolledSocket) -> bool {
         let mut ordinary = pin!(self.ordinary.clone());
         let mut applications = pin!(self.pooled.clone());
         let mut pool: Optional<PooledCalls, { features::EXEC.is_built as usize }> =
@@ -118,7 +119,9 @@ impl Dispatcher {
                 Poll::Ready(call.map_or(Event::Ended, Event::Applied))
             })
             .await;
-            if matches!(event, Event::Requested | Event::Ended) && std::mem::take(&mut has_job) {
+            let has_job_ended =
+                matches!(event, Event::Requested | Event::Ended) && std::mem::take(&mut has_job);
+            if has_job_ended {
                 self.report(BoardEvent::JobEnded).await;
             }
             match event {
@@ -141,7 +144,7 @@ impl Dispatcher {
                         self.report(BoardEvent::JobStarted(peer)).await;
                     }
                 }
-                Event::Ended => return,
+                Event::Ended => return has_job_ended,
             }
         }
     }

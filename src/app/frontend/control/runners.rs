@@ -39,10 +39,12 @@ pub(crate) async fn serve_own(dir: Option<PathBuf>, handle: Handle) {
     let Some(spawn) = SPAWN.get() else { return };
     let Ok(mut dispatcher) = register(&handle).await else { return };
     while let Some(call) = dispatcher.next_pooled().await {
-        match start(*spawn, dir.as_ref()) {
-            Ok(runner) => dispatcher.pass_calls_from(Some(call), &runner).await,
-            Err(e) => logs::warn!("cannot start the runner of jobs: {e}"),
-        }
+        let mut first = Some(call);
+        // A runner that dies in a job is replaced at once, because its successor kills what is left of that job.
+        while let Ok(runner) =
+            start(*spawn, dir.as_ref()).inspect_err(|e| logs::warn!("cannot start the runner of jobs: {e}"))
+            && dispatcher.pass_calls_from(first.take(), &runner).await
+        {}
     }
 }
 

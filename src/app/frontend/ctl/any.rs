@@ -83,8 +83,8 @@ impl Query {
     }
 
     /// Lists all devices that fit, whether they are free or not. Each has a `peerId` and a `name`.
-    pub(super) fn list(&self) -> Result<Vec<JsonValue>, CtlError> {
-        let (_, answer) = self.search(Object::new().flag("list", true), None, &mut |_| {})?;
+    pub(super) fn list(&self, on_wait: &mut dyn FnMut(&str)) -> Result<Vec<JsonValue>, CtlError> {
+        let (_, answer) = self.search(Object::new().flag("list", true), None, on_wait)?;
         Ok(answer.list("devices").to_vec())
     }
 

@@ -15,4 +15,7 @@ mod runner;
 mod wire;
 
 pub use self::runner::{Account, StartJob};
-pub(crate) use self::{caller::run_program, runner::run_jobs};
+pub(crate) use self::{
+    caller::{run_program, signals::was_interrupted},
+    runner::run_jobs,
+};

@@ -275,11 +275,15 @@ impl Pool {
                 "runs a warren before 0.6, or one that was built without exec"
             }
             (State::Failed(Reason::Denied), _) if !self.is_exec => "does not serve it to this node",
+            (State::Failed(Reason::Denied), Announced::Profile(profile)) if profile.is_board => {
+                "runs no jobs for this node, only for others; it needs 'warren allow ... exec', or this node was removed"
+            }
             (State::Failed(Reason::Denied), Announced::Profile(profile)) if !profile.tags.is_empty() => {
                 "runs no jobs for this node; it needs 'warren allow ... exec', and with --no-runner a runner"
             }
             (State::Failed(Reason::Denied), _) => {
-                "runs no jobs for this node; it needs the full build of warren 0.6, and 'warren allow ... exec'"
+                "runs no jobs for this node; it needs the full build of warren 0.6, 'warren allow ... exec', \
+                 and with --no-runner a runner"
             }
             (State::Failed(Reason::Lost), _) => "has closed the connection; its log may say why",
             _ if candidate.presence == Presence::Expected => "does not answer",

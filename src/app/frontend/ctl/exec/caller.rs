@@ -5,6 +5,7 @@ mod manifest;
 mod outputs;
 mod results;
 mod session;
+pub(super) mod signals;
 
 use std::{
     sync::Arc,
@@ -79,7 +80,7 @@ fn run_on_all(call: Call, query: &Query) -> Result<u8, CtlError> {
     let call = Arc::new(call);
     let mut code = 0;
     // A node has tunnels to only so many peers at once.
-    for boards in query.list()?.chunks(FLEET_NODES) {
+    for boards in query.list(&mut wait_reporter())?.chunks(FLEET_NODES) {
         let mut jobs = Vec::new();
         for board in boards {
             let call = call.clone();
@@ -101,15 +102,26 @@ impl Call {
     /// job too. Their outputs and results are then kept apart, and none gets input or signals.
     fn run_on_one(&self, mut query: Query, label: Option<&str>) -> Result<u8, CtlError> {
         loop {
-            let Claimed { peer, name, socket } = match self.claim(&query) {
+            let Claimed { peer, name, socket } = match query.claim(self.wait, &mut wait_reporter()) {
                 // The boards that have declined were reported already.
                 Err(CtlError::Refused(_)) if !query.except.is_empty() => return Ok(FAILED),
+                // With `--all`, the headline that no board can run the program would be wrong.
+                Err(CtlError::Refused(refusal)) if label.is_some() => {
+                    return Err(CtlError::Failed(refusal.why.lines().next_back().unwrap_or_default().into()));
+                }
                 claimed => claimed?,
             };
             let results =
                 Results::new(&self.manifest.job.results, label.map(|name| results::folder_of(name, &peer)));
             let session = Session::new(&self.manifest, &name, Outputs::new(label), results);
-            match session.run(socket, label.is_none()) {
+            let ending = session.run(socket, label.is_none());
+            if let (Ending::Failed(_) | Ending::OutputClosed, Some(signal)) =
+                (&ending, signals::abandoning_signal())
+            {
+                print_error(&format!("the job on {name} is abandoned, and the board kills it"));
+                return Ok(SIGNALLED | signal);
+            }
+            match ending {
                 Ending::Exited { exit, has_all_results } => {
                     let code = self.exit_code(&exit, &name);
                     return Ok(if code == 0 && !has_all_results { FAILED } else { code });
@@ -129,20 +141,6 @@ impl Call {
         }
     }
 
-    /// Waits for a free board, and says so if that takes long.
-    fn claim(&self, query: &Query) -> Result<Claimed, CtlError> {
-        let began = Instant::now();
-        let mut last_report = String::new();
-        query.claim(self.wait, &mut |awaited| {
-            // The names after the semicolon change often, and are not worth a further line.
-            let kind = awaited.split(';').next().unwrap_or_default();
-            if began.elapsed() >= QUIET_WAIT && kind != last_report {
-                print_error(&format!("waiting for {awaited}"));
-                last_report = kind.into();
-            }
-        })
-    }
-
     /// Returns the exit code for the end of a job, and explains it unless it is the program's own.
     fn exit_code(&self, exit: &Exit, board: &str) -> u8 {
         let (code, why) = if exit.is_timed_out {
@@ -156,6 +154,20 @@ impl Call {
         };
         print_error(&format!("the program on {board} {why}"));
         code
+    }
+}
+
+/// Returns a function that says what this command waits for, once that takes long.
+fn wait_reporter() -> impl FnMut(&str) {
+    let began = Instant::now();
+    let mut last_report = String::new();
+    move |awaited| {
+        // The names after the semicolon change often, and are not worth a further line.
+        let kind = awaited.split(';').next().unwrap_or_default();
+        if began.elapsed() >= QUIET_WAIT && kind != last_report {
+            print_error(&format!("waiting for {awaited}"));
+            last_report = kind.into();
+        }
     }
 }
 

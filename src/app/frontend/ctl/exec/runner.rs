@@ -160,7 +160,7 @@ impl Runner {
     }
 
     /// Runs one job. When this returns, the job has no process left. Its last output and its results may still
-    /// be on their way, so that a slow caller does not keep the board busy.
+    /// be on their way while the next job runs.
     fn run(&mut self, peer: &str, socket: UnixStream) -> io::Result<()> {
         let (mut reader, writer) = wire::open(socket)?;
         let Started { job, dir, program, pipes } = match self.start(peer, &mut reader, &writer) {
@@ -265,6 +265,11 @@ fn command(job: &Job, path: &Path, dir: &JobDir, peer: &str) -> Command {
 fn explain_start_failure(error: io::Error, program: &Path) -> io::Error {
     let executable = fs::File::open(program).and_then(|file| Executable::read(&file)).unwrap_or_default();
     io::Error::other(match (Errno::from_io_error(&error), executable.loader) {
+        (Some(Errno::NOENT), Some(loader)) if executable.architecture.is_none() => {
+            format!(
+                "the board lacks '{loader}', which has to run it; check its first line, and that lines end without CR"
+            )
+        }
         (Some(Errno::NOENT), Some(loader)) => {
             format!(
                 "the board lacks '{loader}', which has to load it; install that, or build for a musl target"

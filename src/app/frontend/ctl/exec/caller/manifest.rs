@@ -88,7 +88,9 @@ impl Manifest {
     fn add_data(&mut self, source: &Path) -> Result<(), CtlError> {
         let failed =
             |path: &Path, e| CtlError::Failed(format!("cannot send '{}': {e}", os_text::encode(path)));
-        let target = inner_path(source).or_else(|| source.file_name().map(PathBuf::from));
+        let current_dir = std::env::current_dir().unwrap_or_default();
+        let relative = source.strip_prefix(current_dir).unwrap_or(source);
+        let target = inner_path(relative).or_else(|| source.file_name().map(PathBuf::from));
         let target =
             target.ok_or_else(|| failed(source, io::Error::other("give a path that ends with a name")))?;
         let parents: Vec<&Path> = target.ancestors().skip(1).collect();

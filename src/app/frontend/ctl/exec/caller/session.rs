@@ -7,25 +7,31 @@ use std::{
     io::{self, Read},
     os::unix::net::UnixStream,
     path::PathBuf,
+    thread,
+    time::Duration,
 };
 
 use async_channel::{Receiver, Sender};
-use futures::{StreamExt, channel::oneshot};
+use futures::channel::oneshot;
 use prost::Message;
-use rustix::event::{PollFd, PollFlags};
+use rustix::{
+    event::{PollFd, PollFlags},
+    io::Errno,
+};
 use smol::future::block_on;
 
-use super::{manifest::Manifest, outputs::Outputs, results::Results};
+use super::{manifest::Manifest, outputs::Outputs, results::Results, signals};
 use crate::{
-    app::frontend::ctl::exec::wire::{
-        self, CHUNK_BYTES, Exit, FrameReader, FrameWriter, INPUT_WINDOW, Kind, SIGNALS,
-    },
+    app::frontend::ctl::exec::wire::{self, CHUNK_BYTES, Exit, FrameReader, FrameWriter, INPUT_WINDOW, Kind},
     base::{
         files::{self, os_text},
         on_thread,
         standard_streams::print_error,
     },
 };
+
+/// How often a job that the user has put in the background checks whether it may read the terminal again.
+const BACKGROUND_PAUSE: Duration = Duration::from_millis(200);
 
 pub(super) struct Session<'a> {
     manifest: &'a Manifest,
@@ -109,12 +115,16 @@ impl<'a> Session<'a> {
                     self.has_started = true;
                     // Until now, the input was left for another board, and a signal would have ended this process.
                     if is_attached {
-                        forward_signals(writer.clone())?;
+                        signals::forward(writer.clone())?;
                     }
                     forward_input(is_attached, writer.clone(), window.clone())?;
                 }
                 (Kind::InputTaken, true) => _ = pieces_in_flight.try_recv(),
-                (Kind::Output | Kind::Errors, true) => self.outputs.write(kind == Kind::Errors, payload)?,
+                (Kind::Output | Kind::Errors, true) => {
+                    self.outputs.write(kind == Kind::Errors, payload).map_err(|e| {
+                        io::Error::new(e.kind(), format!("cannot write its output on this machine: {e}"))
+                    })?
+                }
                 (Kind::Result | Kind::FileData | Kind::ResultEnd, true) => self.receive_result(kind, payload),
                 (Kind::ResultError, true) => {
                     self.results.cancel();
@@ -185,9 +195,7 @@ fn upload(files: &[(PathBuf, u64)], writer: &FrameWriter) -> Result<(), String> 
 /// Starts to send standard input. If the job is not attached, or reading the terminal would stop this process,
 /// the program's input is empty.
 fn forward_input(is_attached: bool, writer: FrameWriter, window: Sender<()>) -> io::Result<()> {
-    let is_in_background =
-        rustix::termios::tcgetpgrp(io::stdin()).is_ok_and(|group| group != rustix::process::getpgrp());
-    if !is_attached || is_in_background {
+    if !is_attached || is_in_background() {
         // The job may have ended already. Otherwise the reader notices a broken connection.
         let _ = writer.send(Kind::Input, &[]);
         return Ok(());
@@ -203,35 +211,23 @@ fn forward_input(is_attached: bool, writer: FrameWriter, window: Sender<()>) -> 
     })
 }
 
+/// Whether standard input is a terminal that another process group has. Reading it would stop this process.
+fn is_in_background() -> bool {
+    rustix::termios::tcgetpgrp(io::stdin()).is_ok_and(|group| group != rustix::process::getpgrp())
+}
+
 /// Reads from standard input. An error counts as its end.
 fn read_input(buffer: &mut [u8]) -> usize {
     loop {
-        match io::stdin().read(buffer) {
-            Err(e) if matches!(e.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {
-                // If the wait fails, the next read does too.
-                let _ = rustix::event::poll(&mut [PollFd::new(&io::stdin(), PollFlags::IN)], None);
-            }
+        // If the wait fails, the read does too.
+        let _ = rustix::event::poll(&mut [PollFd::new(&io::stdin(), PollFlags::IN)], None);
+        if is_in_background() {
+            thread::sleep(BACKGROUND_PAUSE);
+            continue;
+        }
+        match rustix::io::read(io::stdin(), &mut *buffer) {
+            Err(Errno::AGAIN | Errno::INTR) => {}
             length => return length.unwrap_or(0),
         }
     }
-}
-
-/// Starts to send this process's signals to the program.
-fn forward_signals(writer: FrameWriter) -> io::Result<()> {
-    // `nohup` has the process ignore SIGHUP, which is the lowest bit of this mask and the first of `SIGNALS`.
-    let status = files::system_text("/proc/self/status");
-    let last_digit =
-        files::system_field(&status, "SigIgn:").and_then(|mask| mask.chars().next_back()?.to_digit(16));
-    let caught = &SIGNALS[last_digit.unwrap_or(0) as usize & 1..];
-    let mut signals = async_signal::Signals::new(
-        caught.iter().map(|(_, signal, _)| *signal).collect::<Vec<_>>().as_slice(),
-    )?;
-    on_thread::detach(move || {
-        while let Some(Ok(received)) = block_on(signals.next()) {
-            if let Some((name, ..)) = caught.iter().find(|(_, signal, _)| *signal == received) {
-                // The reader notices a broken connection.
-                let _ = writer.send(Kind::Signal, name.as_bytes());
-            }
-        }
-    })
 }

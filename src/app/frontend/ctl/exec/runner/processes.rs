@@ -17,7 +17,7 @@ use rustix::{
     process::{self, Pid, Signal, WaitOptions, WaitStatus},
 };
 
-use crate::base::{on_thread, standard_streams::print_error};
+use crate::base::{mutex::Mutex, on_thread, standard_streams::print_error};
 
 /// The environment variable that has a job's working directory. It identifies the job's processes after their
 /// runner was killed.
@@ -29,6 +29,9 @@ const KILL_TIME: Duration = Duration::from_secs(10);
 
 /// Maximum pause between two rounds of killing.
 const KILL_PAUSE: Duration = Duration::from_millis(50);
+
+/// The children that have outlasted `KILL_TIME`. Later jobs do not wait for them again.
+static SURVIVORS: Mutex<Vec<Pid>> = Mutex::new(Vec::new());
 
 pub(super) struct Processes {
     /// Receives SIGCHLD.
@@ -75,15 +78,24 @@ pub(super) fn kill_descendants() {
     loop {
         match process::wait(WaitOptions::NOHANG) {
             Err(Errno::CHILD) => return,
-            _ if began.elapsed() > KILL_TIME => return print_error("a process of a job cannot be killed"),
-            Ok(Some(_)) => continue,
+            Ok(Some((child, _))) if began.elapsed() <= KILL_TIME => {
+                SURVIVORS.lock().retain(|survivor| *survivor != child);
+                continue;
+            }
             _ => {}
         }
         // The fields after the program's name are the state and the parent.
-        kill_where("stat", &|stat| {
+        let children = kill_where("stat", &|stat| {
             let after_name = stat.rsplit(|byte| *byte == b')').next().unwrap_or_default();
             after_name.trim_ascii().split(|byte| *byte == b' ').nth(1) == Some(own_id.as_bytes())
         });
+        if !children.is_empty() && children.iter().all(|child| SURVIVORS.lock().contains(child)) {
+            return;
+        }
+        if began.elapsed() > KILL_TIME {
+            *SURVIVORS.lock() = children;
+            return print_error("a process of a job cannot be killed");
+        }
         thread::sleep(began.elapsed().min(KILL_PAUSE));
     }
 }
@@ -94,14 +106,17 @@ pub(super) fn kill_left_over(work_dir: &Path) {
     kill_where("environ", &|environment| environment.split(|byte| *byte == 0).any(|entry| entry == variable));
 }
 
-/// Kills each process whose file of this name in `/proc` satisfies the predicate.
-fn kill_where(file: &str, predicate: &dyn Fn(&[u8]) -> bool) {
+/// Kills each process whose file of this name in `/proc` satisfies the predicate, and returns them.
+fn kill_where(file: &str, predicate: &dyn Fn(&[u8]) -> bool) -> Vec<Pid> {
+    let mut found = Vec::new();
     for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
         if let Some(pid) = entry.file_name().to_str().and_then(|name| Pid::from_raw(name.parse().ok()?))
             && fs::read(entry.path().join(file)).is_ok_and(|content| predicate(&content))
         {
             // The process may have exited meanwhile.
             let _ = process::kill_process(pid, Signal::KILL);
+            found.push(pid);
         }
     }
+    found
 }

@@ -44,8 +44,13 @@ impl Report {
     ) -> io::Result<Self> {
         let (ended, handle) = io::pipe()?;
         let reporter = Reporter { writer, dir, owner };
-        // An error means that the caller is gone.
-        on_thread::detach(move || _ = reporter.run(&outputs, &ended, &results))?;
+        on_thread::detach(move || {
+            let writer = reporter.writer.clone();
+            // Usually the caller is gone. If not, it must not wait for a status that never comes.
+            if reporter.run(&outputs, &ended, &results).is_err() {
+                writer.shut_down();
+            }
+        })?;
         Ok(Report(handle))
     }
 

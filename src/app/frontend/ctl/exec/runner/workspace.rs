@@ -179,7 +179,11 @@ impl JobDir {
 
     /// Shuts out all other users, so that the next job cannot change the files while root reads them.
     pub(super) fn close(&self) -> io::Result<()> {
-        set_mode(&self.0, 0o700)
+        match set_mode(&self.0, 0o700) {
+            // Somebody has deleted the folder. Only its results are lost, which is reported for each.
+            Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
+            result => result,
+        }
     }
 }
 
