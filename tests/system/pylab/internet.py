@@ -22,7 +22,7 @@ from pylab.spaces import Space, family
 
 # Routers between two gateways.
 HOPS = 6
-# Each way, in seconds.
+# The default delay each way, in seconds.
 DELAY = 0.05
 
 TUNSETIFF, IFF_TUN_NO_PI = 0x400454CA, 0x1001
@@ -69,7 +69,8 @@ def with_ttl(packet: bytes, ttl: int) -> bytes:
 
 
 class Internet:
-    def __init__(self) -> None:
+    def __init__(self, delay: float = DELAY) -> None:
+        self.delay = delay
         self.lines: dict[int, Line] = {}
         self.routes: dict[bytes, Line] = {}
         self.under_way: collections.deque[tuple[float, Line, bytes]] = collections.deque()
@@ -140,9 +141,10 @@ class Internet:
         if ttl <= HOPS:
             # The backbone's kernel answers as a router does: time exceeded. It would accept a packet for itself.
             if self.routes.get(to) is not self.trunk:
-                self.under_way.append((now + DELAY, self.trunk, with_ttl(packet, 1)))
+                self.under_way.append((now + self.delay, self.trunk, with_ttl(packet, 1)))
             return
         if line.is_recorded:
             line.sent.append(Packet(now, to, int.from_bytes(udp[2:4]), udp[8:], len(packet)))
         if to in self.routes and to not in line.unreachable:
-            self.under_way.append((now + DELAY, line.detours.get(to, self.routes[to]), with_ttl(packet, ttl - HOPS)))
+            destination = line.detours.get(to, self.routes[to])
+            self.under_way.append((now + self.delay, destination, with_ttl(packet, ttl - HOPS)))

@@ -38,15 +38,18 @@ def mosquitto(machine: Machine[Network], port: int, *lines: str) -> Service:
     return Service(machine, f"mosquitto{port}", port, "mosquitto", "-c", f"{port}.conf")
 
 
-def sshd(machine: Machine[Network], ip: str = "127.0.0.1") -> list[str]:
-    """Starts it at port 22. Returns the options with which ssh gets in, and keeps away from the user's own files."""
+def sshd(machine: Machine[Network], ip: str = "127.0.0.1", *options: str) -> list[str]:
+    """Starts sshd at port 22, with further options.
+
+    Returns the options with which ssh gets in, and keeps away from the user's own files.
+    """
     key = machine.folder / "ssh-key"
     if not key.exists():
         machine.run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key)
     # Debian's sshd needs it, and only its service makes it.
     os.makedirs("/run/sshd", exist_ok=True)
     settings = [f"-oListenAddress={ip}", f"-oAuthorizedKeysFile={key}.pub", "-oStrictModes=no", "-oPidFile=none"]
-    machine.spawn("sshd", "/usr/sbin/sshd", "-D", "-e", "-f", os.devnull, "-h", key, *settings)
+    machine.spawn("sshd", "/usr/sbin/sshd", "-D", "-e", "-f", os.devnull, "-h", key, *settings, *options)
     until("sshd listens", lambda: machine.space.listens(22, ip))
     settings = ["-oBatchMode=yes", "-oStrictHostKeyChecking=accept-new", f"-oUserKnownHostsFile={key}.known"]
     return ["-F", os.devnull, "-i", str(key), *settings]
