@@ -30,7 +30,7 @@ mod peer_page;
 mod privacy;
 #[cfg_attr(not(feature = "terminal"), path = "frontend/inert/qr.rs")]
 mod qr;
-pub(crate) mod socks;
+mod socks;
 pub(crate) mod stdio;
 pub(crate) mod terminal;
 mod text;

@@ -119,7 +119,7 @@ pub const TYPED: Target = Target(&[
     (frontend::fuzzing::json_line, frontend::fuzzing::json_lines),
     (frontend::fuzzing::escaped, frontend::fuzzing::escapes),
     (frontend::fuzzing::cursor_file, frontend::fuzzing::cursor_files),
-    (frontend::socks::fuzzing::client, frontend::socks::fuzzing::clients),
+    (frontend::fuzzing::socks::client, frontend::fuzzing::socks::clients),
 ]);
 
 impl Target {

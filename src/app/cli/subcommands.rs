@@ -480,7 +480,10 @@ arguments_with_peers! {
 arguments_with_peers! {
     /// Wake a PC through the router of its home. The router has to allow its whole network, as by
     /// 'warren allow NAME 192.168.1.0/24'. If no node runs on this machine, this command runs one.
-    struct Wake = subcommand("wake").in_group(Group::Machines).needs(features::CONTROL);
+    struct Wake = subcommand("wake").with_help_word().in_group(Group::Machines).needs(features::CONTROL);
+
+    /// print JSON
+    json: bool = switch().everyday();
 
     ..PEER_OPTIONS;
 
@@ -624,7 +627,7 @@ arguments! {
 arguments! {
     /// Run the jobs of 'warren exec' as another user. A node normally runs them itself, as its own user. Start it with
     /// --no-runner instead, and run this as root: 'warren runner --user NAME --control SOCKET'.
-    struct Runner = subcommand("runner").in_group(Group::Machines).needs(features::EXEC);
+    struct Runner = subcommand("runner").with_help_word().in_group(Group::Machines).needs(features::EXEC);
 
     /// the user that jobs run as, with that user's groups; needs root (default: the user of this command)
     user: Option<String> = value("name");

@@ -2,8 +2,6 @@
 //! I/O. `control/proxy.rs` is the server.
 
 pub(super) mod autoconfig;
-#[cfg(any(test, feature = "fuzzing"))]
-pub(crate) mod fuzzing;
 #[cfg(test)]
 mod tests;
 
@@ -14,7 +12,7 @@ use crate::engine::{
     settings::{Port, Service, lan_service::LanService},
 };
 
-const VERSION: u8 = 5;
+pub(super) const VERSION: u8 = 5;
 
 const NO_AUTHENTICATION: u8 = 0;
 const NO_ACCEPTABLE_METHOD: u8 = 0xff;
@@ -142,7 +140,7 @@ pub(super) fn request(bytes: &[u8]) -> Parsed<Service> {
 fn named_service(name: &str, port: u16) -> Result<Service, String> {
     match name.trim_matches(['[', ']']).parse() {
         Ok(ip) => Ok(tcp_port(ip, port)),
-        Err(_) => LanService::host(name, port).map(|host| host.service()),
+        Err(_) => LanService::host(name, port).map(|host| Service::lan(&host)),
     }
 }
 

@@ -69,16 +69,14 @@ impl CommonSettings {
     ) -> Result<Config, ConfigError> {
         let mail = MailConfig::new(self.mailbox.as_slice(), &self.mailbox_for, self.no_typing)?;
         let (listen, is_listen_named) = self.listen_addresses(transports, default_listen)?;
-        // Peers on the network cannot dial a node that listens on the loopback interface only.
-        let is_on_network = !listen.iter().all(is_loopback);
-        let bootstrap = addresses("bootstrap", &self.bootstrap, &dialable)?;
-        let not_in_bootstrap = invitation_addrs.iter().filter(|addr| !bootstrap.contains(addr));
+        let is_on_network = is_on_network(&listen);
+        let (bootstrap, invitation_addrs) = self.bootstrap_addresses(invitation_addrs, &mail)?;
         Ok(Config {
             listen,
             is_listen_named,
             transports,
-            invitation_addrs: not_in_bootstrap.cloned().collect(),
-            bootstrap: [bootstrap, invitation_addrs, mail.mailbox.as_slice().to_vec()].concat(),
+            invitation_addrs,
+            bootstrap,
             relays: relays(&self.relay)?,
             external: addresses("external", &self.external, &external)?,
             batch_texts: named_rooms(&self.batch_texts, &[])?.rooms,
@@ -143,6 +141,17 @@ impl CommonSettings {
         })
     }
 
+    /// Returns all addresses to dial at the start, and those of them that only an invitation has.
+    fn bootstrap_addresses(
+        &self,
+        invitation_addrs: Vec<Multiaddr>,
+        mail: &MailConfig,
+    ) -> Result<(Vec<Multiaddr>, Vec<Multiaddr>), ConfigError> {
+        let named = addresses("bootstrap", &self.bootstrap, &dialable)?;
+        let only_invited = invitation_addrs.iter().filter(|addr| !named.contains(addr)).cloned().collect();
+        Ok(([named, invitation_addrs, mail.mailbox.as_slice().to_vec()].concat(), only_invited))
+    }
+
     fn member_relaying(&self) -> MemberRelaying {
         if self.no_relaying {
             MemberRelaying::Off
@@ -166,4 +175,9 @@ impl CommonSettings {
         }
         Ok((explicit.iter().map(without_peer).collect(), true))
     }
+}
+
+/// Whether peers on the network can dial the node. They cannot if it listens on the loopback interface only.
+fn is_on_network(listen: &[Multiaddr]) -> bool {
+    !listen.iter().all(is_loopback)
 }

@@ -1,9 +1,8 @@
 //! The services by which a peer reaches into a router's network, other than by an address.
 //!
-//! [`Service`] is released and cannot get new variants, so each of these travels as a `Service::Named` whose
+//! `Service` is released and cannot get new variants, so each of these travels as a `Service::Named` whose
 //! name no program can serve.
 
-use super::Service;
 use crate::{base::model::spelling, engine::limits};
 
 /// The domains in which no stranger can register a name. The list also goes into the proxy auto-configuration
@@ -78,20 +77,14 @@ impl LanService {
         }
     }
 
-    pub(crate) fn of(service: &Service) -> Option<Self> {
-        match service {
-            Service::Named(name) => Self::parse(name),
-            _ => None,
-        }
-    }
-
     /// Whether a channel's name is that of a [`Self::Host`].
     pub(crate) fn is_host(name: &str) -> bool {
         name.starts_with(HOST_PREFIX)
     }
 
-    pub(crate) fn service(&self) -> Service {
-        Service::Named(match self {
+    /// The inverse of [`Self::parse`].
+    pub(crate) fn name(&self) -> String {
+        match self {
             LanService::Host(name, port) => format!("{HOST_PREFIX}{name}:{port}"),
             LanService::Wake(mac) => {
                 let number = mac.iter().fold(0, |number, byte| number << 8 | u64::from(*byte));
@@ -99,7 +92,7 @@ impl LanService {
             }
             LanService::Networks => NETWORKS.into(),
             LanService::Socks => SOCKS.into(),
-        })
+        }
     }
 }
 
@@ -112,8 +105,8 @@ mod tests {
         let longest = "n".repeat(HOST_NAME_BYTES);
         for name in ["nas", "NAS.lan", "nas.lan.", "a.b.home.arpa", &longest] {
             let host = LanService::host(name, u16::MAX).expect(name);
-            assert!(host.service().to_string().len() <= limits::SERVICE_NAME_BYTES);
-            assert_eq!(LanService::of(&host.service()), Some(host));
+            assert!(host.name().len() <= limits::SERVICE_NAME_BYTES);
+            assert_eq!(LanService::parse(&host.name()), Some(host));
         }
         for name in ["", ".lan", "example.com", "nas.lan.example.com", "x.milan", "a..lan", "a b", "127.1"] {
             assert!(
@@ -131,7 +124,7 @@ mod tests {
         for mac in ["00:11:22:aa:bb:cc", "00-11-22-AA-BB-CC", "0011.22aa.bbcc", "001122aabbcc"] {
             assert_eq!(LanService::wake(mac).as_ref(), Ok(&wake));
         }
-        assert_eq!(LanService::of(&wake.service()), Some(wake));
+        assert_eq!(LanService::parse(&wake.name()), Some(wake));
         for mac in ["", "00:11:22:aa:bb", "+0:11:22:aa:bb:cc", "00:11:22:aa:bb:cg"] {
             assert!(LanService::wake(mac).is_err_and(|why| why.contains(&format!("'{mac}'"))), "{mac}");
         }

@@ -2,9 +2,12 @@
 //!
 //! This module only compares addresses and ports. `tunnels/lan.rs` excludes this machine's own addresses.
 
-use std::{fmt, net::IpAddr, str::FromStr};
+use std::{
+    fmt,
+    net::{IpAddr, SocketAddr},
+    str::FromStr,
+};
 
-use super::Port;
 use crate::{
     base::model::spelling,
     net::scope::{Prefix, PrefixError},
@@ -48,8 +51,8 @@ impl Subnet {
     }
 
     /// Whether the address, the port and the protocol all match.
-    pub(crate) fn covers(&self, port: &Port) -> bool {
-        self.network.contains(port.addr.ip().to_canonical()) && self.has_port(port.addr.port(), port.is_udp)
+    pub(crate) fn covers(&self, addr: SocketAddr, is_udp: bool) -> bool {
+        self.network.contains(addr.ip().to_canonical()) && self.has_port(addr.port(), is_udp)
     }
 
     pub(crate) fn has_port(&self, number: u16, is_udp: bool) -> bool {
@@ -224,7 +227,7 @@ mod tests {
 
             let ip = address(bits ^ (1 << (127 - flipped_bit)), is_ipv6);
             let expected = flipped_bit >= length && (first..=first + more).contains(&number) && is_udp == allows_udp;
-            let covers = |ip: IpAddr| subnet.covers(&Port { addr: (ip, number).into(), is_udp });
+            let covers = |ip: IpAddr| subnet.covers((ip, number).into(), is_udp);
             prop_assert_eq!(covers(ip), expected);
             prop_assert!(!covers(address(bits, !is_ipv6)));
             if let IpAddr::V4(ip) = ip {

@@ -224,6 +224,16 @@ impl Service {
         name.strip_prefix(SUBNET_PREFIX)?.parse().ok()
     }
 
+    pub(crate) fn lan(service: &LanService) -> Self {
+        Service::Named(service.name())
+    }
+
+    /// The inverse of [`Self::lan`].
+    pub(crate) fn as_lan(&self) -> Option<LanService> {
+        let Service::Named(name) = self else { return None };
+        LanService::parse(name)
+    }
+
     /// Parses the name that a caller gives to find any free device: `/exec`, or the name of a program's service.
     /// The result is a *pooled* service: the callee first sends its tags, and then signals when it is free.
     pub(crate) fn pooled(name: &str) -> Result<Self, String> {
@@ -272,7 +282,7 @@ impl FromStr for Service {
             "/control" => Ok(Service::Control),
             "/metrics" => Ok(Service::Metrics),
             _ => match LanService::parse(text) {
-                Some(lan_service) => Ok(lan_service.service()),
+                Some(lan_service) => Ok(Service::lan(&lan_service)),
                 None => text.parse().map(Service::Port).or_else(|_| Service::named(text)),
             },
         }

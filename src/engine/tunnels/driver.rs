@@ -29,7 +29,7 @@ use super::{
     link::{Link, LinkError, Opener},
     lookups::Lookups,
     permissions::{Permission, Permissions},
-    session::Session,
+    session::{Channel, Session},
 };
 use crate::{
     base::{delay::Delay, features, logs, memory},
@@ -42,7 +42,7 @@ use crate::{
     net::{
         limits::STREAM_PATIENCE,
         protocols::Lease,
-        transport::{Carrier, Carriers},
+        transport::{Carrier, Carriers, Route},
     },
 };
 
@@ -308,11 +308,7 @@ impl Tunnel {
         log.set_window_from_free_bytes(free_bytes);
         log.limit_window(memory::window(), total_bytes);
         let mut gate = MemoryGate::new(usage, channels);
-        let has_flows = channels.iter().any(|(_, endpoint)| endpoint.as_ref().is_some_and(TunnelEnd::is_udp));
-        let route = match (carrier, peer_tag) {
-            (Some(carrier), Some(tag)) if has_flows => carrier.route(tag, cx),
-            _ => None,
-        };
+        let route = datagram_route(carrier.as_mut(), peer_tag, channels, cx);
         let was_route_full = route.as_ref().is_some_and(|route| route.is_full);
         let mut resources = PollResources { buffer, route, was_route_full };
         let mut channel_bytes = 0;
@@ -420,4 +416,15 @@ impl Future for Tunnel {
         }
         Poll::Pending
     }
+}
+
+/// Returns the way for datagrams outside the link, if the peer accepts them and any channel carries UDP.
+fn datagram_route<'a>(
+    carrier: Option<&'a mut Carrier>,
+    peer_tag: Option<u32>,
+    channels: &[(Channel, Option<TunnelEnd>)],
+    cx: &mut Context<'_>,
+) -> Option<Route<'a>> {
+    let has_flows = channels.iter().any(|(_, endpoint)| endpoint.as_ref().is_some_and(TunnelEnd::is_udp));
+    if has_flows { carrier?.route(peer_tag?, cx) } else { None }
 }

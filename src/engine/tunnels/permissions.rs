@@ -164,7 +164,7 @@ impl Permissions {
         if let ip @ IpAddr::V4(_) = port.addr.ip().to_canonical() {
             port.addr = SocketAddr::new(ip, port.addr.port());
         }
-        if !self.subnets.iter().any(|subnet| subnet.covers(&port)) {
+        if !self.subnets.iter().any(|subnet| subnet.covers(port.addr, port.is_udp)) {
             return Err(Reason::Denied);
         }
         lan::check_other_device(port.addr.ip()).map(|()| port)
@@ -199,5 +199,5 @@ fn answer(service: &LanService, text: &str, now: Instant) -> Result<TunnelEnd, R
     let pair = Socket::pair(Domain::UNIX, Type::STREAM.nonblocking(), None);
     let (ours, mut theirs) = pair.map_err(|_| Reason::Busy)?;
     theirs.write_all(text.as_bytes()).map_err(|_| Reason::Busy)?;
-    TunnelEnd::new(Arc::new(ours), service.service(), None, now).map_err(|_| Reason::Busy)
+    TunnelEnd::new(Arc::new(ours), Service::lan(service), None, now).map_err(|_| Reason::Busy)
 }

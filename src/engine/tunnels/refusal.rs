@@ -9,7 +9,7 @@ use crate::engine::{
 
 /// Returns the refusal that explains why a channel was not opened, and what the user can do.
 pub(super) fn refusal(local: &PeerId, peer: PeerId, service: &Service, reason: Reason) -> Refusal {
-    let lan_service = LanService::of(service);
+    let lan_service = service.as_lan();
     let why = match (reason, service) {
         (Reason::Denied, _) if lan_service.is_some() => &format!(
             "not allowed; on that machine, which needs warren 0.6, type 'warren allow {local} NETWORK' with {}",

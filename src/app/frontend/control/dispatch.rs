@@ -130,7 +130,9 @@ impl Dispatcher {
                     idle_workers = idle_workers.saturating_add(1);
                 }
                 Event::Applied(call) => {
-                    if let Some(pool) = pool.get_mut() {
+                    if features::EXEC.is_built
+                        && let Some(pool) = pool.get_mut()
+                    {
                         pool.greet(call, &self.handle.own_tags().await.unwrap_or_default());
                     }
                 }

@@ -124,7 +124,7 @@ async fn send_autoconfig(client: &Socket, router: PeerId, handle: &Handle) -> Re
 async fn ask_networks(peer: PeerId, handle: &Handle) -> Result<String, String> {
     let (ours, theirs) = Socket::pair(Domain::UNIX, Type::STREAM, None).map_err(|e| e.to_string())?;
     let ours = PolledSocket::new(Arc::new(ours)).map_err(|e| e.to_string())?;
-    let service = LanService::Networks.service();
+    let service = Service::lan(&LanService::Networks);
     let open = OpenChannel { peer, service, socket: Arc::new(theirs), greeting: String::new() };
     let failure = Arc::new(Failure::default());
     handle.open_stream(open, failure.clone()).await.map_err(|refusal| refusal.to_string())?;

@@ -101,12 +101,12 @@ impl<'a> Route<'a> {
                 "'{local}' is a UDP port, which needs the device's address instead of its name"
             ));
         }
-        Ok(Route { name, listen, is_localhost, service: lan_service.service() })
+        Ok(Route { name, listen, is_localhost, service: Service::lan(&lan_service) })
     }
 
     /// Returns the line that says that the port listens at `listen`.
     fn describe(&self, listen: &str, peer_id: &str) -> String {
-        match LanService::of(&self.service) {
+        match self.service.as_lan() {
             Some(LanService::Host(host, port)) => {
                 format!("forwarding {listen} to {host}:{port} at {peer_id}")
             }

@@ -1,6 +1,7 @@
 use proptest::{collection::vec, prelude::*, test_runner::RngSeed};
 
-use super::{fuzzing::feed, *};
+use super::*;
+use crate::app::frontend::fuzzing::socks::{client, feed};
 
 fn connect(kind: u8, address: &[u8], port: u16) -> Vec<u8> {
     [&[VERSION, CONNECT, 0, kind], address, &port.to_be_bytes()].concat()
@@ -74,6 +75,6 @@ proptest! {
 
     #[test]
     fn any_request_is_refused_or_leads_to_a_port(kind in 0..6u8, rest in vec(any::<u8>(), 0..300)) {
-        fuzzing::client(&[&[VERSION, 1, NO_AUTHENTICATION, VERSION, CONNECT, 0, kind], &rest[..]].concat());
+        client(&[&[VERSION, 1, NO_AUTHENTICATION, VERSION, CONNECT, 0, kind], &rest[..]].concat());
     }
 }

@@ -99,6 +99,8 @@ pub(crate) fn run_jobs(options: Options, start_job: StartJob) -> Result<(), CtlE
     let mut runner = Runner::new(&options, start_job)?;
     if env::var_os(OWN_RUNNER_VARIABLE).is_some() {
         let node = io::stdin().as_fd().try_clone_to_owned().map_err(CtlError::Stdio)?;
+        // Opening the directory cleans up after a runner that was killed. A failure is reported with each job.
+        let _ = runner.workspace();
         runner.serve(&node.into());
         return Ok(());
     }

@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! cache/HASH      the cached files
-//! job-N/work/     the working directory, with the program and its data
-//! job-N/tmp/      $TMPDIR
+//! job-N/work      the working directory, with the program and its data
+//! job-N/tmp       $TMPDIR
 //! ```
 //!
 //! `work` and `tmp` belong to the user of jobs. Everything else belongs to the runner, which may be root.

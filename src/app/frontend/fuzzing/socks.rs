@@ -1,11 +1,16 @@
 //! The fuzz target for everything that a client sends to the SOCKS port, and its seeds.
 
-use super::{Parsed, VERSION, autoconfig, greeting, request};
-use crate::engine::{limits::SERVICE_NAME_BYTES, settings::Service};
+use crate::{
+    app::frontend::socks::{Parsed, VERSION, autoconfig, greeting, request},
+    engine::{limits::SERVICE_NAME_BYTES, settings::Service},
+};
 
 /// Passes the input to a parser as the server does: never more bytes than it asks for. Returns its result and
 /// the rest of the input, or `None` if the input ends too early.
-pub(super) fn feed<T>(input: &[u8], parse: fn(&[u8]) -> Parsed<T>) -> Option<(Parsed<T>, &[u8])> {
+pub(in crate::app::frontend) fn feed<T>(
+    input: &[u8],
+    parse: fn(&[u8]) -> Parsed<T>,
+) -> Option<(Parsed<T>, &[u8])> {
     let mut length = 0;
     loop {
         let (message, rest) = input.split_at_checked(length)?;
