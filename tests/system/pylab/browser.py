@@ -76,14 +76,14 @@ class Driver(contextlib.AbstractContextManager):
 class Tab(contextlib.AbstractContextManager):
     """A browser of its own with one page. A geckodriver has one at a time, and neither `cdp` nor `complaints`."""
 
-    def __init__(self, driver, is_confined=False, switches=()):
+    def __init__(self, driver, is_confined=False, switches=(), pac_url=None):
         """`is_confined`: it runs in a network that leads nowhere, and may dial each address there.
 
-        `switches` are for Chromium, and override the usual ones."""
+        `switches` are for Chromium, and override the usual ones. `pac_url` is its proxy auto-configuration."""
         self.driver = driver
         options = ["--headless=new", "--disable-gpu", "--disable-dev-shm-usage", "--no-first-run",
                    "--disable-background-networking", "--disable-component-update", "--disable-extensions",
-                   "--hide-scrollbars", "--no-proxy-server",
+                   "--hide-scrollbars", f"--proxy-pac-url={pac_url}" if pac_url else "--no-proxy-server",
                    # Nothing leaves this machine; one name is made to lead here as an attacker would.
                    "--host-resolver-rules=MAP evil.example 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"
                    + (", EXCLUDE 2?.*, EXCLUDE 192.168.*" if is_confined else ""), *switches]
