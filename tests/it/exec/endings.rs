@@ -66,6 +66,20 @@ fn a_killed_caller_frees_the_board() {
 }
 
 #[test]
+fn a_program_never_takes_the_loss_of_its_caller_for_the_end_of_its_input() {
+    let mut dev = Machine::developer(&[]);
+    let _pi = dev.board("pi", &[]);
+    let marker = dev.path("complete");
+    for _ in 0..10 {
+        let mut job = dev.start_job(&[], &format!("echo ready; read line; : >{marker}"));
+        job.line_with("ready");
+        job.signal(Signal::KILL);
+        assert_prints(&dev.job(&[], "echo free"), "free\n");
+        assert!(fs::metadata(&marker).is_err());
+    }
+}
+
+#[test]
 fn a_caller_whose_machine_is_silent_frees_the_board() {
     let mut dev = Machine::developer(&[]);
     let pi = dev.board("pi", &[]);

@@ -189,7 +189,7 @@ impl Runner {
         self.processes.kill_job(program, &work_dir);
         self.trim_cache();
         let _not_stopping = NOT_STOPPING.lock();
-        let (exit, report) = supervised?;
+        let ((exit, _open_input), report) = supervised?;
         let ending = match exit.signal {
             _ if exit.is_timed_out => "was killed at its time limit".into(),
             _ if exit.is_abandoned => "was killed, because its caller is gone".into(),

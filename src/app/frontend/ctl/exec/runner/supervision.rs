@@ -34,6 +34,9 @@ impl Pipes {
 }
 
 /// Waits until the program exits, its time `limit` ends, or its caller is gone. This kills nothing.
+///
+/// Also returns the queue of the program's input, which keeps that input open. Drop it only when the job is killed,
+/// or the program would take the loss of its caller for the end of a complete input.
 pub(super) fn supervise(
     program: Pid,
     input: PipeWriter,
@@ -41,9 +44,10 @@ pub(super) fn supervise(
     writer: FrameWriter,
     limit: Option<Duration>,
     processes: &Processes,
-) -> io::Result<Exit> {
+) -> io::Result<(Exit, Sender<Vec<u8>>)> {
     let (piece_sender, pieces) = async_channel::bounded(INPUT_WINDOW);
     let (signal_sender, signals) = async_channel::bounded(1);
+    let open_input = piece_sender.clone();
     on_thread::detach(move || feed(&pieces, input, &writer))?;
     on_thread::detach(move || listen(reader, &piece_sender, &signal_sender))?;
     let exited = async {
@@ -69,7 +73,7 @@ pub(super) fn supervise(
         timer.await;
         Exit { is_timed_out: true, ..Exit::default() }
     };
-    Ok(block_on(or(exited, or(abandoned, timed_out))))
+    Ok((block_on(or(exited, or(abandoned, timed_out))), open_input))
 }
 
 /// Reads the caller's frames until the caller is gone, which may be long after the job has ended: the caller
@@ -94,10 +98,10 @@ fn listen(mut reader: FrameReader, pieces: &Sender<Vec<u8>>, signals: &Sender<Ve
 /// Writes the caller's input to the program, until either of them closes it.
 fn feed(pieces: &Receiver<Vec<u8>>, mut input: PipeWriter, writer: &FrameWriter) {
     while let Ok(piece) = pieces.recv_blocking() {
-        if piece.is_empty()
-            || input.write_all(&piece).and_then(|()| writer.send(Kind::InputTaken, &[])).is_err()
-        {
+        if piece.is_empty() || input.write_all(&piece).is_err() {
             return;
         }
+        // If the caller is gone, the supervision notices that.
+        let _ = writer.send(Kind::InputTaken, &[]);
     }
 }
