@@ -274,18 +274,20 @@ fn no_subnet_includes_the_router_itself() {
 #[test]
 #[ignore = "needs root and iproute2"]
 fn no_subnet_includes_an_address_that_the_kernel_delivers_to_the_router() {
-    let home = Home::start(&["10.0.0.0/8", "192.168.0.0/16"]);
+    let home = Home::start(&["10.0.0.0/8", "192.168.0.0/16", "fd00::/8"]);
     serve(&home.router.host, 80);
     home.change_router(&[
         // On loopback, an address makes its whole network local.
         "addr add 10.5.0.1/24 dev lo",
         "route add local 10.6.0.0/24 dev lo",
+        "-6 route add local fd00:6::/64 dev lo",
         // The addresses of an interface stay local while it is down.
         "addr add 192.168.9.2/24 dev guest",
         "link set guest down",
     ]);
     let _proxy = home.proxy();
-    let targets = ["10.5.0.1:80", "10.5.0.7:80", "10.6.0.7:80", "192.168.9.1:80", "192.168.9.2:80"];
+    let targets =
+        ["10.5.0.1:80", "10.5.0.7:80", "10.6.0.7:80", "192.168.9.1:80", "192.168.9.2:80", "[fd00:6::7]:80"];
     home.assert_replies(NOT_ALLOWED, &targets);
     // With this setting, a socket can be bound to any address, so binding alone does not identify the router.
     on(&home.router.host, || std::fs::write("/proc/sys/net/ipv4/ip_nonlocal_bind", "1")).expect("a setting");

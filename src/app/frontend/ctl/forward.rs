@@ -14,6 +14,7 @@ use std::{
         unix::net::UnixStream,
     },
     thread,
+    time::{Duration, Instant},
 };
 
 use rustix::{
@@ -51,6 +52,9 @@ use crate::{
         tunnels::limits::TUNNEL_PATIENCE,
     },
 };
+
+/// For how long a proxy does not repeat an error. A browser makes several attempts for one page.
+const REPEAT_PAUSE: Duration = Duration::from_secs(5);
 
 /// The arguments of `warren forward`.
 struct Route<'a> {
@@ -164,9 +168,17 @@ pub(crate) fn forward_port(args: Forward, start: Start<'_>) -> Result<(), CtlErr
     // Reconnect by peer ID, since a nickname may mean another peer after a restart.
     let upgrade =
         Upgrade::Forward(id.parse()?, route.service.clone(), listen.parse().map_err(CtlError::Usage)?);
+    let mut last_error = (String::new(), Instant::now());
     loop {
         match client.next_event(io::stderr().as_fd(), None) {
-            Ok(Some(error)) => print_error(&error.value.text("message").replace(id, name)),
+            Ok(Some(error)) => {
+                let message = error.value.text("message").replace(id, name);
+                let is_repeated = message == last_error.0 && last_error.1.elapsed() < REPEAT_PAUSE;
+                if args.socks.is_none() || !is_repeated {
+                    print_error(&message);
+                    last_error = (message, Instant::now());
+                }
+            }
             Ok(None) => return Ok(()),
             Err(e) if is_temporary => return Err(e),
             Err(_) => {

@@ -12,7 +12,7 @@ pub(super) const ADDRESS_GROUPS: u32 = 0x010 | 0x100;
 // linux/netlink.h.
 const NLMSG_ERROR: u16 = 2;
 const NLMSG_DONE: u16 = 3;
-const NLM_F_REQUEST: u16 = 0x001;
+pub(super) const NLM_F_REQUEST: u16 = 0x001;
 const NLM_F_DUMP_INTR: u16 = 0x010;
 const NLM_F_DUMP: u16 = 0x300;
 

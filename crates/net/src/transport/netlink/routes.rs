@@ -4,12 +4,16 @@
 
 use std::{
     io,
+    net::IpAddr,
     task::{Context, Poll},
 };
 
 use super::{
-    message::{ADDRESS_GROUPS, Message, attribute, messages, u16_at, u32_at},
-    socket::{Subscription, collect},
+    message::{
+        ADDRESS_GROUPS, Message, NLM_F_REQUEST, attribute, encoded_attribute, message, messages, u16_at,
+        u32_at,
+    },
+    socket::{Subscription, ask, collect},
     values::Gateway,
     without,
 };
@@ -38,6 +42,45 @@ fn gateway(family: u8) -> io::Result<Option<Gateway>> {
     Ok(best.and_then(|route| route.gateway))
 }
 
+/// Where the kernel delivers the packets to an address.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Destination {
+    OtherMachine,
+    ThisMachine,
+    /// Several machines, by broadcast or multicast. This machine may be among them.
+    Group,
+}
+
+/// Asks the kernel where packets to `ip` go, as `ip route get` does. Unlike the list of this machine's addresses,
+/// the answer also covers those that only a route makes local.
+///
+/// # Errors
+/// Fails if there is no route, or if netlink is not available.
+#[doc(hidden)]
+pub fn destination(ip: IpAddr) -> io::Result<Destination> {
+    let (family, address) = match ip.to_canonical() {
+        // Connecting to the unspecified address reaches loopback.
+        ip if ip.is_unspecified() || ip.is_loopback() => return Ok(Destination::ThisMachine),
+        ip if ip.is_multicast() => return Ok(Destination::Group),
+        IpAddr::V4(ip) if ip.is_broadcast() => return Ok(Destination::Group),
+        IpAddr::V4(ip) => (AF_INET, ip.octets().to_vec()),
+        IpAddr::V6(ip) => (AF_INET6, ip.octets().to_vec()),
+    };
+    // `struct rtmsg` has 12 bytes. The first two are the family and the prefix length, and the eighth is the type.
+    let mut request = vec![family, 8 * address.len() as u8];
+    request.resize(12, 0);
+    request.extend(encoded_attribute(RTA_DST, &address));
+    let answer = ask(&message(RTM_GETROUTE, NLM_F_REQUEST, &request))?;
+    let route = messages(&answer).find(|message| message.kind == RTM_NEWROUTE);
+    match route.and_then(|route| route.payload.get(7).copied()) {
+        Some(RTN_UNICAST) => Ok(Destination::OtherMachine),
+        Some(RTN_LOCAL | RTN_ANYCAST) => Ok(Destination::ThisMachine),
+        Some(RTN_BROADCAST | RTN_MULTICAST) => Ok(Destination::Group),
+        _ => Err(io::ErrorKind::NetworkUnreachable.into()),
+    }
+}
+
 /// Reports that addresses or routes of this machine have changed, but not which.
 pub(crate) struct Changes(Subscription);
 
@@ -57,12 +100,17 @@ pub(super) const RTM_NEWROUTE: u16 = 24;
 pub(super) const RTM_GETROUTE: u16 = 26;
 /// `RTMGRP_IPV4_ROUTE` and `RTMGRP_IPV6_ROUTE`.
 pub(super) const ROUTE_GROUPS: u32 = 0x040 | 0x400;
+const RTA_DST: u16 = 1;
 pub(super) const RTA_OIF: u16 = 4;
 pub(super) const RTA_GATEWAY: u16 = 5;
 const RTA_PRIORITY: u16 = 6;
 const RTA_MULTIPATH: u16 = 9;
 const RT_TABLE_MAIN: u8 = 254;
 const RTN_UNICAST: u8 = 1;
+const RTN_LOCAL: u8 = 2;
+const RTN_BROADCAST: u8 = 3;
+const RTN_ANYCAST: u8 = 4;
+const RTN_MULTICAST: u8 = 5;
 const RTM_F_CLONED: u32 = 0x200;
 pub(super) const AF_INET: u8 = 2;
 const AF_INET6: u8 = 10;

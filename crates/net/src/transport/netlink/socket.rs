@@ -102,10 +102,7 @@ pub(super) fn collect<T: Default>(
     family: u8,
     mut read: impl FnMut(&mut T, &[u8]),
 ) -> io::Result<T> {
-    // The socket is not bound, because Android forbids that. The kernel assigns an address when the socket
-    // sends.
-    let socket = open(SocketFlags::empty())?;
-    sockopt::set_socket_timeout(&socket, sockopt::Timeout::Recv, Some(limits::NETLINK_TIMEOUT))?;
+    let socket = open_for_requests()?;
     let mut objects = T::default();
     for _ in 0..limits::NETLINK_DUMPS {
         objects = T::default();
@@ -115,6 +112,23 @@ pub(super) fn collect<T: Default>(
         }
     }
     Ok(objects)
+}
+
+/// Sends a request for a single object, and returns the kernel's answer.
+pub(super) fn ask(request: &[u8]) -> io::Result<Vec<u8>> {
+    let socket = open_for_requests()?;
+    sendto(&socket, request, SendFlags::empty(), &SocketAddrNetlink::new(0, 0))?;
+    let mut answer = Vec::new();
+    receive(&socket, &mut answer)?;
+    progress(&answer).map(|_| answer)
+}
+
+fn open_for_requests() -> io::Result<OwnedFd> {
+    // The socket is not bound, because Android forbids that. The kernel assigns an address when the socket
+    // sends.
+    let socket = open(SocketFlags::empty())?;
+    sockopt::set_socket_timeout(&socket, sockopt::Timeout::Recv, Some(limits::NETLINK_TIMEOUT))?;
+    Ok(socket)
 }
 
 /// Passes each part of a dump to `read`. Returns `false` if objects changed during the dump.
