@@ -38,6 +38,8 @@ LEFT_OUT = {
     "live": "its output is not read, and a client of the control socket asks for that itself",
     "remember": "nickname and rooms are in UCI, and flash is spared", "no-remember": "`warren leave` ends a paired room",
     "web-grants": "a router's page is open to the whole home; `warren pair` and `warren allow` work there",
+    **dict.fromkeys(["allow-exec", "no-runner", "tag"],
+                    "for test boards; a router's jobs would share the node's key, jail and memory limit"),
 }
 
 
@@ -241,6 +243,21 @@ class Ports(unittest.TestCase):
                      "listen :{}", "listen /ip6/::1/UDP/{}/quic-v1", "listen /ip4/0.0.0.0/tcp/{}/ws"):
             codes = [subprocess.run(["sh", "-c", script, "-", form.format(port)]).returncode for port in (0, 80, 1023, 1024)]
             self.assertEqual(codes, [0, 1, 1, 0], form)
+
+
+class Permissions(unittest.TestCase):
+    def test_subnets_and_port_ranges_reach_the_node_unchanged(self) -> None:
+        script = SCRIPT + """
+            PROG=$1; shift
+            for rule; do line "$rule" allow-forward; done
+            settle
+        """
+        targets = ["192.168.1.0/24", "192.168.1.20", "fd00:1::/64", "192.168.1.0/24:80", "192.168.1.20:8000-8100",
+                   "192.168.1.0/24:53/udp", "[fd00:1::/64]:443"]
+        rules = [f"{target} from room family" for target in targets]
+        with tempfile.TemporaryDirectory() as folder:
+            subprocess.run(["sh", "-c", script, "-", str(WARREN), *rules, "192.168.1.0/33 from room family"], cwd=folder, check=True)
+            self.assertEqual(pathlib.Path(folder, "conf.new").read_text().splitlines(), [f"allow-forward {rule}" for rule in rules])
 
 
 class Mdns(unittest.TestCase):

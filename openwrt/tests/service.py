@@ -25,6 +25,7 @@ ADDR = f"/ip4/192.0.2.7/tcp/4001/p2p/{PEER}"
 
 # Without these a node looks for others.
 QUIET = {"mdns": "0", "portmap": "0", "discovery": "0"}
+TARGETS = ["22", "192.168.1.0/24", "192.168.1.20:8000-8100", "[fd00:1::/64]:53/udp"]
 ALWAYS = ["state-dir /etc/warren", "log-format plain", "no-stdin"]
 
 # What becomes of /etc/config/warren, all of it at once.
@@ -41,7 +42,7 @@ RUN = {
     "author_rate": ("05", ["author-rate 5"]),
     "batch_texts": (["den"], ["batch-texts den"]),
     "forward": ([f"2222 {PEER}:22"], [f"forward 2222 {PEER}:22"]),
-    "allow_forward": ([f"22 from {PEER}"], [f"allow-forward 22 from {PEER}"]),
+    "allow_forward": ([f"{target} from {PEER}" for target in TARGETS], [f"allow-forward {target} from {PEER}" for target in TARGETS]),
     "operator": ([PEER], [f"operator {PEER}"]),
     "fleet": (["room family"], ["fleet room family"]),
     "mailbox": (ADDR, [f"mailbox {ADDR}"]),
