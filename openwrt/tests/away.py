@@ -96,7 +96,7 @@ def pair_and_log_in(world: World, router: Router, luci: Luci, way: str, option: 
         began = time.monotonic()
         said = laptop.ssh("id")
         check(f"{way}: ssh from another network after {time.monotonic() - began:.1f} s", "uid=0" in said, said)
-        luci.shows("#view", "Withdraw ssh")
+        luci.has_button("Withdraw ssh")
         luci.fits(f"{world.pictures}/paired-{way}")
 
 

@@ -25,13 +25,26 @@ function E(tag, attributes, children) {
 	assert.ok(Array.isArray(children), `LuCI takes this for markup: ${children}`);
 	for (const child of children)
 		assert.ok(typeof child === 'string' || child.tag, `${tag} holds ${JSON.stringify(child)}`);
-	return { tag, attributes, children, type: attributes.type, value: attributes.value || '', get textContent() { return words(this); }, replaceChildren(...fresh) { this.children = fresh; } };
+	return { tag, attributes, children, type: attributes.type, value: (tag === 'select' ? children[0].attributes : attributes).value || '', get textContent() { return words(this); }, replaceChildren(...fresh) { this.children = fresh; } };
 }
 
 const words = (node) => typeof node === 'string' ? node : node.children.map(words).join(' ');
 
+/* The router's network, as ubus reports it. */
+const UBUS = {
+	dump: [ { 'interface': 'wan', 'ipv4-address': [ { address: '192.0.2.7', mask: 24 } ] },
+		{ 'interface': 'lan', 'ipv4-address': [ { address: '192.168.7.1', mask: 23 } ] } ],
+	getHostHints: { a: { ipaddrs: [ '192.168.7.20' ], name: 'nas<b>' }, b: { ipaddrs: [ '192.168.7.3' ] }, c: { ip6addrs: [ 'fd00::3' ] },
+		d: { ipaddrs: [ '192.168.7.1' ], name: 'router' }, e: { ipaddrs: [ '192.0.2.1' ], name: 'modem' }, f: { ipaddrs: [ '192.168.7.20' ] } }
+};
+
+function declare({ object, method }) {
+	assert.ok(acl.read.ubus[object].includes(method), `the ACL does not allow: ${object} ${method}`);
+	return async () => UBUS[method];
+}
+
 function load(view, more) {
-	const names = { view: { extend: (page) => page }, _: (text) => text, E, ui: { createHandlerFn() {} },
+	const names = { view: { extend: (page) => page }, _: (text) => text, E, ui: { createHandlerFn() {} }, rpc: { declare },
 		L: { hasViewPermission: () => true }, ...more };
 	return new Function(...Object.keys(names), read(`htdocs/luci-static/resources/view/${view}.js`))(...Object.values(names));
 }
@@ -101,18 +114,19 @@ async function status() {
 const descendants = (node) => typeof node === 'string' ? [] : [ node, ...node.children.flatMap(descendants) ];
 
 /* Opens the page for a user who may write. `change` can replace what the script has printed for an action. */
-async function open(socket, change = (action, done) => done) {
+async function open(socket, change = (action, done) => done, rpc = { declare }) {
 	const user = { modal: E('div', {}, []), codes: [] };
 	const page = load('warren/status', {
 		fs: { exec: async (program, args) => change(args[0], await runScript(socket, program, args)) },
-		poll: { add(look) { user.poll = look; } },
-		ui: { createHandlerFn: (self, handler) => handler, showModal(title, parts) { user.modal = E('div', {}, parts); } },
+		poll: { add(look) { user.poll = look; } }, rpc,
+		ui: { createHandlerFn: (self, handler) => handler, showModal(title, parts) { user.modal = E('div', {}, parts); },
+			hideModal() { user.modal = E('div', {}, []); } },
 		L: { hasViewPermission: () => true, require: async () => ({ renderSVG: (text) => String(user.codes.push(text)) }) }
 	});
 	user.view = page.render(await page.load());
 	user.find = (tag) => descendants(user.modal).filter((node) => node.tag === tag);
 	user.press = (title) => [ user.modal, user.view ].flatMap(descendants)
-		.find((node) => node.tag === 'button' && words(node) === title).attributes.click();
+		.find((node) => node.tag === 'button' && (node.ariaLabel ?? words(node)) === title).attributes.click();
 	return user;
 }
 
@@ -146,6 +160,52 @@ async function pairing() {
 	user.find('input')[0].value = 'x'.repeat(200);
 	await user.press('Show the code');
 	assert.match(words(user.modal), /xxx/, 'the error quotes the name');
+}
+
+/* Gives the contact from `pairing` access by clicks. Resolves to the text of the dialog, which is empty if it has closed. */
+async function allowByClicks(user, { target, address = '', ports = '', duration = '' }) {
+	await user.press('Allow access');
+	[ user.find('select')[0].value, user.find('select')[1].value ] = [ target, duration ];
+	[ user.find('input')[0].value, user.find('input')[1].value ] = [ address, ports ];
+	await user.press('Allow');
+	return words(user.modal);
+}
+
+async function permissions() {
+	const stored = () => JSON.parse(execFileSync(warren, [ 'allow', '--json', '--control', control ])).peers[0] ?? { rights: [] };
+	const user = await open(control);
+	await user.press('Allow access');
+	assert.deepStrictEqual(user.find('select')[0].children.map(words),
+		[ 'The whole LAN (192.168.6.0/23)', '192.168.7.3', 'nas<b> (192.168.7.20)', 'ssh on this router', 'Another address' ]);
+
+	for (const [ wrong, error ] of [
+		...[ '', 'operator', '22', '--undo', '192.168.7.3 operator' ].map((address) => [ { target: '', address }, /Write the address/ ]),
+		...[ '80 operator', ',', '$(id)' ].map((ports) => [ { target: '192.168.7.20', ports }, /Write the ports/ ]),
+		[ { target: '192.168.7.20', ports: '80, 70000' }, /70000/ ]
+	])
+		assert.match(await allowByClicks(user, wrong), error);
+	assert.deepStrictEqual(stored().rights, []);
+
+	for (const choice of [
+		{ target: '192.168.6.0/23', duration: '1d' }, { target: '192.168.7.20', ports: '80,8000 - 8100 53/UDP', duration: '7d' },
+		{ target: '', address: ' fd00:1::/64', ports: '443' }, { target: '192.168.7.3' }, { target: '22', ports: '80', duration: '1h' }
+	])
+		assert.strictEqual(await allowByClicks(user, choice), '');
+	assert.deepStrictEqual(stored().rights.sort(), [ '192.168.6.0/23', '192.168.7.20:53/udp', '192.168.7.20:80', '192.168.7.20:8000-8100',
+		'192.168.7.3', '22', '[fd00:1::/64]:443' ]);
+	for (const line of [ /The whole LAN \(192.168.6.0\/23\) expires in (1 d 0 h|23 h 59 min) \(/, /ssh expires in (1 h 0|59) min/,
+		/nas<b> \(192.168.7.20:80\) expires in (7 d 0|6 d 23) h/, /192.168.7.3 does not expire/ ])
+		assert.match(words(user.view), line);
+
+	await allowByClicks(user, { target: '192.168.6.0/23' });
+	assert.match(words(user.view), /23\) does not expire/, 'allowing again replaces the expiry');
+	await user.press('Withdraw nas<b> (192.168.7.20:80)');
+	await user.press('Withdraw [fd00:1::/64]:443');
+	assert.deepStrictEqual(stored().rights.sort(), [ '192.168.6.0/23', '192.168.7.20:53/udp', '192.168.7.20:8000-8100', '192.168.7.3', '22' ]);
+
+	const refused = await open(control, undefined, { declare: () => () => Promise.reject(new Error('Access denied')) });
+	await refused.press('Allow access');
+	assert.deepStrictEqual(refused.find('select')[0].children.map(words), [ 'ssh on this router', 'Another address' ]);
 }
 
 async function invitation() {
@@ -232,5 +292,5 @@ function paths() {
 }
 
 paths();
-settings().then(status).then(truth).then(pairing).then(invitation)
-	.then(() => console.log('the LuCI page: menu, ACL, status, pairing, invitations and settings hold'));
+settings().then(status).then(truth).then(pairing).then(permissions).then(invitation)
+	.then(() => console.log('the LuCI page: menu, ACL, status, pairing, permissions, invitations and settings hold'));

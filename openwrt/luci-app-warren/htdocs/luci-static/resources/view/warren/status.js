@@ -2,6 +2,7 @@
 'require view';
 'require fs';
 'require poll';
+'require rpc';
 'require ui';
 
 /* The first page: whether the node works, and who has access. The browser has no way to the control socket, so rpcd runs a
@@ -12,6 +13,16 @@ const SSH = '22';
 
 /* Seconds between two questions. */
 const PAUSE = 5;
+
+/* The two calls on which LuCI's module `network` builds. That module would also need access to the keys of the Wi-Fi. */
+const callInterfaces = rpc.declare({ object: 'network.interface', method: 'dump', expect: { 'interface': [] } });
+const callHostHints = rpc.declare({ object: 'luci-rpc', method: 'getHostHints', expect: { '': {} } });
+
+/** @typedef {{ address: string, mask: number }} Subnet An IPv4 address of the router, and the length of its prefix. */
+/** @typedef {{ subnets: Subnet[], devices: Map<string, string> }} Lan `devices` maps each address to a name, which may be empty. */
+
+/** The LAN when it was last read. @type {Lan} */
+let lan = { subnets: [], devices: new Map() };
 
 /** @typedef {Record<string, any>} Answer An object of docs/reference/json-commands.md. */
 
@@ -38,6 +49,28 @@ function ask() {
 	});
 }
 
+/** @type {(address: string) => number} */
+const toNumber = (address) => address.split('.').reduce((number, byte) => number * 256 + Number(byte), 0);
+
+/** Returns the subnet that has an address, as 192.168.1.0/24. @type {(subnet: Subnet) => string} */
+function subnetText({ address, mask }) {
+	const first = toNumber(address) - toNumber(address) % 2 ** (32 - mask);
+	return `${[ 24, 16, 8, 0 ].map((shift) => first >>> shift & 255).join('.')}/${mask}`;
+}
+
+/** Reads the LAN's subnets and devices. If rpcd refuses, there are none, and the user types an address. @type {() => Promise<void>} */
+async function readLan() {
+	const [ interfaces, hints ] = await Promise.all([ callInterfaces().catch(() => []), callHostHints().catch(() => ({})) ]);
+	const subnets = interfaces.find((entry) => entry.interface === 'lan')?.['ipv4-address'] || [];
+	/* The hints also have the router itself, and its neighbours in the WAN and in guest networks. */
+	const isDevice = (address) => !subnets.some((subnet) => subnet.address === address) &&
+		subnets.some((subnet) => subnetText({ address, mask: subnet.mask }) === subnetText(subnet));
+	const devices = Object.values(hints).flatMap((hint) => (hint.ipaddrs || []).filter(isDevice).map((address) => [ address, hint.name || '' ]));
+	devices.sort(([ one ], [ other ]) => toNumber(one) - toNumber(other));
+	/* Several hints can have one address, as behind a repeater. One with a name wins. */
+	lan = { subnets, devices: new Map([ ...devices, ...devices.filter(([ , name ]) => name) ]) };
+}
+
 /** @type {(text: string) => Element} */
 const paragraph = (text) => E('p', { 'style': 'white-space: pre-line; overflow-wrap: anywhere' }, [ text ]);
 /** @type {(text: string) => Element} */
@@ -50,6 +83,10 @@ const section = (title, ...parts) => E('div', { 'class': 'cbi-section' }, [ E('h
 const bar = (...buttons) => E('div', { 'style': 'display: flex; flex-wrap: wrap; gap: .5em; margin: .5em 0' }, buttons.filter(Boolean));
 /** @type {(title: string, input: Element) => Element} */
 const field = (title, input) => E('p', {}, [ E('label', {}, input.type === 'checkbox' ? [ input, ' ', title ] : [ lines([ title ]), input ]) ]);
+
+/** Makes a list of choices, each a value and a title. @type {(choices: string[][]) => Element} */
+const select = (choices) => E('select', { 'class': 'cbi-input-select', 'style': 'width: 100%' },
+	choices.map(([ value, title ]) => E('option', { value }, [ title ])));
 
 /** @type {(title: string, action: () => unknown, look?: string) => Element} */
 function button(title, action, look = 'neutral') {
@@ -170,34 +207,127 @@ function everybody({ contacts, allow, rosters }) {
 	return [ ...all.values() ];
 }
 
+/** Returns a permission with the name of the device or network that it covers. @type {(right: string) => string} */
+function permissionTitle(right) {
+	if (right === SSH)
+		return 'ssh';
+	if (/^\d+(\/udp)?$/.test(right))
+		return _('Port %s of this router').format(right);
+	const target = right.split(':')[0];
+	const name = lan.subnets.map(subnetText).includes(target) ? _('The whole LAN') : lan.devices.get(target);
+	/* A device chooses its own name, so the address is always shown. */
+	return name ? `${name} (${right})` : right;
+}
+
+/** Turns "80, 8000-8100, 53/udp" into one permission for each. No ports mean all. @type {(target: string, typed: string) => string[]} */
+function withPorts(target, typed) {
+	const ports = typed.replace(/\s*[-–]\s*/g, '-').split(/[\s,]+/).filter(Boolean);
+	/* Anything else could make a permission of another kind, such as `operator`, or one for all ports. */
+	if (!/^[\da-f]*[.:][\da-f.:]+(\/\d+)?$/i.test(target))
+		throw new Error(_('Write the address like %s').format('192.168.1.20, 192.168.2.0/24, fd00:1::/64'));
+	if (ports.length ? !ports.every((port) => /^\d+(-\d+)?(\/udp)?$/i.test(port)) : typed.trim())
+		throw new Error(_('Write the ports like %s').format('80, 8000-8100, 53/udp'));
+	const host = target.includes(':') ? `[${target}]` : target;
+	return ports.length ? ports.map((port) => `${host}:${port.toLowerCase()}`) : [ target ];
+}
+
+/** Opens the dialog that gives a peer or a room access to the LAN or to one device. @type {(id: string, title: string) => Promise<void>} */
+async function allowAccess(id, title) {
+	await readLan();
+	const target = select([
+		...[ ...new Set(lan.subnets.map(subnetText)), ...lan.devices.keys() ].map((right) => [ right, permissionTitle(right) ]),
+		[ SSH, _('ssh on this router') ], [ '', _('Another address') ]
+	]);
+	const [ address, ports ] = [ '192.168.1.20', '80, 8000-8100, 53/udp' ].map((placeholder) =>
+		E('input', { 'type': 'text', 'style': 'width: 100%', placeholder }, []));
+	const duration = select([ [ '', _('No end') ], [ '1h', _('One hour') ], [ '1d', _('One day') ], [ '7d', _('One week') ] ]);
+	const addressField = field(_('Address or subnet'), address);
+	const portsField = field(_('Ports, or empty for all'), ports);
+	const problem = E('div', { 'role': 'alert' }, []);
+	target.onchange = function() {
+		addressField.hidden = target.value !== '';
+		portsField.hidden = target.value === SSH;
+	};
+	target.onchange();
+	dialog(_('Access for %s').format(title), [
+		field(_('What it may reach'), target), addressField, portsField, field(_('For how long'), duration),
+		paragraph(_('The whole LAN does not include this router. A permission for a device follows its address, so give the device a static lease.')),
+		problem
+	], button(_('Allow'), async function() {
+		try {
+			const rights = target.value === SSH ? [ SSH ] : withPorts(target.value || address.value.trim(), ports.value);
+			await run('allow', id, rights.join(' '), duration.value);
+			ui.hideModal();
+		} catch (error) {
+			/* The dialog stays open, so that the user can correct the input. */
+			problem.replaceChildren(warning(error.message));
+		}
+	}, 'positive'));
+}
+
+/** The router's clock may be wrong, so the browser's clock gives the date. @type {(seconds: number) => string} */
+function expiryText(seconds) {
+	const date = new Date(Date.now() + seconds * 1000).toLocaleString(undefined,
+		{ month: 'short', day: 'numeric', hour: 'numeric', minute: '2-digit' });
+	const minutes = Math.ceil(seconds / 60);
+	return _('expires in %s (%s)').format(minutes < 60 ? _('%d min').format(minutes) : since(minutes * 60000), date);
+}
+
+/** One line of the list: a title with details below it, and buttons beside it. @type {(title: Element, details: string, ...buttons: (Element | false)[]) => Element} */
+function listLine(title, details, ...buttons) {
+	return E('div', { 'style': 'display: flex; flex-wrap: wrap; align-items: center; column-gap: 1em' }, [
+		E('div', { 'style': 'flex: 1 1 12em; margin: .3em 0' }, [ title, E('div', { 'style': 'opacity: .75' }, [ details ]) ]), bar(...buttons)
+	]);
+}
+
 /** @type {(holder: Answer) => Element[]} */
-function holderRow({ id, name, room, connected, rights, byName, configured, seats }) {
+function permissionLines({ id, rights, byName, configured, expiring = [] }) {
+	const line = (right, details, withdraw) => E('div', { 'role': 'listitem', 'style': 'margin-left: 1em; border-top: 1px solid #8883' },
+		[ listLine(lines([ permissionTitle(right) ]), details, withdraw) ]);
+	const stored = [ ...new Set([ ...rights, ...byName ]) ].map(function(right) {
+		const expiry = expiring.find((entry) => entry.right === right);
+		const withdraw = button(_('Withdraw'), () => run('withdraw', id, right));
+		withdraw.ariaLabel = _('Withdraw %s').format(permissionTitle(right));
+		if (!rights.includes(right))
+			return line(right, _('paused until its room confirms its name'), withdraw);
+		return line(right, expiry ? expiryText(expiry.secondsLeft) : _('does not expire'), withdraw);
+	});
+	return [ ...stored, ...configured.map((right) => line(right, _('set under Advanced'), false)) ];
+}
+
+/** @type {(title: string, details: string[], buttons: (Element | false)[], permissions?: Element[]) => Element} */
+function accessRow(title, details, buttons, permissions = []) {
+	return E('div', { 'class': 'warren-access', 'style': 'border-top: 1px solid #8888; padding: .3em 0' }, [
+		listLine(E('strong', {}, [ title ]), details.join(', '), ...buttons), E('div', { 'role': 'list' }, permissions)
+	]);
+}
+
+/** @type {(holder: Answer) => Element} */
+function holderRow(holder) {
+	const { id, name, room, connected, rights, byName, configured, seats } = holder;
 	/* Names are not unique, so the end of the peer ID goes with each. */
 	const title = room ? _('Members of %s').format(room) :
 		`${name || seats.find((seat) => seat.name)?.name || seats[0]?.nick || ''} (…${id.slice(-6)})`;
-	const word = (right) => right === SSH ? 'ssh' : right;
 	const removal = [
 		...(rights.length || byName.length ? [ [ 'withdraw', id ] ] : []),
 		...seats.filter((seat) => isOwner(seat.roster)).map((seat) => [ 'remove', seat.roster.room, id ]),
 		...(name ? [ [ 'forget', name ] ] : [])
 	];
-	return [
-		lines(room ? [ title ] : [ title, connected || seats.some((seat) => seat.online) ? _('online') : _('offline') ]),
-		lines([ ...rights.map(word), ...configured.map((right) => _('%s (set under Advanced)').format(word(right))) ]),
-		lines(seats.map((seat) => `${seat.roster.room} (${seat.role})`)),
-		bar(!room && ![ ...rights, ...configured ].includes(SSH) && button(_('Allow ssh'), () => run('allow', id, SSH)),
-			...rights.map((right) => button(_('Withdraw %s').format(word(right)), () => run('withdraw', id, right))),
-			!room && removal.length && graveButton(_('Remove'),
-				_('%s loses its pairing, its rights and its place in the rooms that this router owns. Settings under Advanced stay.').format(title), removal))
-	];
+	const details = room ? [] : [ connected || seats.some((seat) => seat.online) ? _('online') : _('offline'),
+		...seats.map((seat) => `${seat.roster.room} (${seat.role})`) ];
+	return accessRow(title, details, [
+		button(_('Allow access'), () => allowAccess(id, title)),
+		!room && ![ ...rights, ...configured ].includes(SSH) && button(_('Allow ssh'), () => run('allow', id, SSH)),
+		!room && removal.length && graveButton(_('Remove'),
+			_('%s loses its pairing, its rights and its place in the rooms that this router owns. Settings under Advanced stay.').format(title), removal)
+	], permissionLines(holder));
 }
 
-/** @type {(roster: Answer) => Element[][]} */
+/** @type {(roster: Answer) => Element[]} */
 function invitationRows(roster) {
-	return roster.invitations.map(({ name, role, invitationId }) => [
-		lines([ `${name || ''} (${invitationId})`, _('open invitation') ]), lines([]), lines([ `${roster.room} (${role})` ]),
-		bar(isOwner(roster) && button(_('Revoke'), () => run('revoke', roster.room, invitationId)))
-	]);
+	return roster.invitations.map(({ name, role, invitationId }) => accessRow(`${name || ''} (${invitationId})`,
+		[ _('open invitation'), `${roster.room} (${role})` ],
+		[ isOwner(roster) && button(_('Revoke'), () => run('revoke', roster.room, invitationId)) ]));
 }
 
 /** @type {(roster: Answer) => Element} */
@@ -212,11 +342,11 @@ function recoveryButton({ room }) {
 /** @type {(answers: Answer) => Element} */
 function showAccess(answers) {
 	const { status, rosters } = answers;
+	const rows = [ ...everybody(answers).map(holderRow), ...rosters.flatMap(invitationRows) ];
 	return section(_('Who has access'),
 		bar(button(_('Pair a device'), () => pair(status), 'positive'), button(_('Invite to a room'), () => invite(status), 'positive'),
 			...rosters.filter((roster) => isOwner(roster) && !roster.hasRecoveryCode).map(recoveryButton)),
-		table([ _('Name'), _('Rights'), _('Rooms'), '' ], [ ...everybody(answers).map(holderRow), ...rosters.flatMap(invitationRows) ],
-			_('Nobody has access yet.')));
+		...(rows.length ? rows : [ paragraph(_('Nobody has access yet.')) ]));
 }
 
 function table(titles, rows, empty) {
@@ -337,7 +467,7 @@ function update(place, parts) {
 }
 
 return view.extend({
-	load: ask,
+	load: () => Promise.all([ ask(), readLan() ]).then(([ answers ]) => answers),
 
 	render: function(answers) {
 		const main = E('div', {}, show(answers)), details = E('div', {}, showDetails(answers));
