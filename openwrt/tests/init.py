@@ -38,6 +38,7 @@ LEFT_OUT = {
     "live": "its output is not read, and a client of the control socket asks for that itself",
     "remember": "nickname and rooms are in UCI, and flash is spared", "no-remember": "`warren leave` ends a paired room",
     "web-grants": "a router's page is open to the whole home; `warren pair` and `warren allow` work there",
+    "relay-members": "the build `router` cannot relay, and the mode `relay` serves a family too",
     **dict.fromkeys(["allow-exec", "no-runner", "tag"],
                     "for test boards; a router's jobs would share the node's key, jail and memory limit"),
 }
