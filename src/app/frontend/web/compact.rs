@@ -1,5 +1,5 @@
 //! Strips comment lines, empty lines and indentation from the web page's files at compile time, to keep the
-//! program small.
+//! program small. The line break after a statement or an opening brace goes too.
 //!
 //! A line is kept or dropped as a whole, depending on how it begins. So in these files no code may follow a
 //! comment that begins a line, and a string must not span lines. A real minifier would save less than 1 kB
@@ -26,11 +26,14 @@ pub(super) const fn copy(mut source: &[u8], kept: &mut [u8]) -> usize {
     // Whether the previous line ended inside a block comment.
     let mut is_in_block = false;
     while !source.is_empty() {
-        let line;
+        let mut line;
         (line, source) = split_line(source.trim_ascii_start());
         if is_in_block || matches!(line, [b'/', b'*', ..]) {
             is_in_block = !matches!(line.trim_ascii_end(), [.., b'*', b'/']);
         } else if !matches!(line, [b'/', b'/', ..] | [b'<', b'!', b'-', b'-', ..]) {
+            if matches!(line, [.., b';' | b'{', b'\n']) && !has_comment(line) {
+                line = line.trim_ascii_end();
+            }
             if let Some((filled, _)) = kept.split_at_mut_checked(length + line.len()) {
                 filled.split_at_mut(length).1.copy_from_slice(line);
             }
@@ -38,6 +41,17 @@ pub(super) const fn copy(mut source: &[u8], kept: &mut [u8]) -> usize {
         }
     }
     length
+}
+
+/// Whether a line has `//`, which may begin a comment that needs its line break.
+const fn has_comment(mut line: &[u8]) -> bool {
+    while let [first, rest @ ..] = line {
+        if *first == b'/' && matches!(rest, [b'/', ..]) {
+            return true;
+        }
+        line = rest;
+    }
+    false
 }
 
 /// Splits off the first line, including its line break.
@@ -65,12 +79,12 @@ mod tests {
     #[test]
     fn comment_lines_empty_lines_and_indentation_are_left_out() {
         let source = "// é\n\n/**\n * Why.\n */\nif (a) {\n  /* Why. */\n  b();\n}\n<!-- Why. -->\n// end";
-        assert_eq!(compacted(source), "if (a) {\nb();\n}\n");
+        assert_eq!(compacted(source), "if (a) {b();}\n");
     }
 
     #[test]
     fn the_rest_of_a_line_stays() {
-        let source = "* { a: b; }\nopen(`ws://${host}/*`, \"a; // b\"); // ms\nend";
+        let source = "* { a: b; }\nopen(`ws://${host}/*`, \"a; // b\"); // ms;\nend";
         assert_eq!(compacted(source), source);
     }
 
@@ -85,6 +99,11 @@ mod tests {
                 let is_block = line.starts_with("/*") || line.starts_with('*');
                 let behind = line.split_once("*/").map_or("", |(_, behind)| behind);
                 assert!(!is_block || behind.is_empty(), "{path}: code would be lost in: {line}");
+                let is_joined = line.ends_with([';', '{']);
+                assert!(
+                    !is_joined || !path.ends_with(".html"),
+                    "{path}: a space would be lost after: {line}"
+                );
                 let is_whole = line.split_once("-->").is_some_and(|(_, behind)| behind.is_empty());
                 assert!(!line.starts_with("<!--") || is_whole, "{path}: not one comment: {line}");
             }
