@@ -53,7 +53,9 @@ fn clients_of_two_nodes_and_other_faces_share_subjects() {
     sensor.publish(RETAIN, "door", b"shut").expect("a receipt without a peer");
     let mut bob = Site::start("bob", &["--room", &invitation]);
     bob.node.wait("the retained value", |event| event.text("subject") == "door");
-    assert_eq!(bob.subscriber("#").message(RETAIN).expect("a message"), "door shut");
+    // The broker may get the message after standard output. An earlier subscriber then receives it as a live one.
+    let retained = until("the broker has the retained value", || bob.subscriber("#").message(RETAIN).ok());
+    assert_eq!(retained, "door shut");
 
     let mut subscribers = [ada.subscriber("n/+"), bob.subscriber("n/+")];
     let burst: Vec<u8> = (0..300).flat_map(|n| publish(QOS_1, n, &format!("n/{n}"), b"x")).collect();
