@@ -266,6 +266,10 @@ fn no_subnet_includes_the_router_itself() {
     }
     home.assert_udp_fails("224.0.0.1:53", "not forwarded");
 
+    for (useless, advice) in [("192.168.1.1", "192.168.1.1:80"), ("192.168.1.0", "192.168.1.0/24")] {
+        let ended = home.router.run(&format!("allow {} {useless}", home.laptop.node.peer));
+        assert!(ended.code == Some(1) && ended.stderr.contains(advice), "{ended:?}");
+    }
     home.allow("192.168.1.1:80");
     home.assert_reaches("192.168.1.1:80", "192.168.1.1");
     home.assert_replies(NOT_ALLOWED, &["192.168.1.1:81", "192.168.1.2:80", "127.0.0.1:80"]);

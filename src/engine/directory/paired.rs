@@ -325,7 +325,9 @@ impl Paired {
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
         let disconnect_due = self.pending_disconnects.first().map(|(_, due)| *due);
-        [self.address_save_due, self.expiry_review_due, disconnect_due].into_iter().flatten().min()
+        // Without an expiring permission, no review comes that would clear its time.
+        let expiry_due = if self.has_expiring_grants() { self.expiry_review_due } else { None };
+        [self.address_save_due, expiry_due, disconnect_due].into_iter().flatten().min()
     }
 
     /// Writes new addresses if that is due. Returns a removed contact whose connections should be closed now.
@@ -440,6 +442,25 @@ mod tests {
         let addrs = book.dialable(pi);
         assert_eq!(addrs.len(), CONTACT_ADDRESSES + 1);
         assert!(addrs.iter().any(scope::is_circuit), "{addrs:?}");
+    }
+
+    #[test]
+    fn no_timer_is_left_when_the_last_expiring_permission_is_withdrawn_or_made_permanent() {
+        let laptop = Grantee::Peer(PeerId::random());
+        let clocks = Reading { time_ms: 0, is_confirmed: true, steady: 0 };
+        for is_withdrawn in [true, false] {
+            let mut paired = Paired::open(None, &FaultList::default());
+            let expiry = Expiry::after(Duration::from_secs(60), clocks);
+            assert_eq!(paired.grant_while_named(&laptop, &[Right::Files], &[], Some(expiry)), Ok(()));
+            assert!(paired.review_expiries(clocks, Instant::now()).is_empty());
+            assert!(paired.next_timeout().is_some());
+            if is_withdrawn {
+                paired.withdraw(&laptop, &[]);
+            } else {
+                assert_eq!(paired.grant_all(&laptop, &[Right::Files]), Ok(()));
+            }
+            assert_eq!(paired.next_timeout(), None);
+        }
     }
 
     #[test]

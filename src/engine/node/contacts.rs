@@ -23,9 +23,7 @@ use crate::{
         model::{Nick, Room},
     },
     engine::{
-        api::{
-            Answer, ContactCommand, Holder, Reason, Refusal, reply, reply_when_stored, roster::LeafAccess,
-        },
+        api::{Answer, ContactCommand, Holder, Refusal, reply, reply_when_stored, roster::LeafAccess},
         directory::{Directory, Paired, Seen, leaves::LeafList},
         limits,
         peering::Connections,
@@ -359,12 +357,8 @@ impl Contacts {
             return Err(Refusal::NotBuilt(features::EXEC.noun));
         }
         for right in rights {
-            if let Right::Subnet(subnet) = right
-                && subnet.host().is_some_and(|ip| lan::check_other_device(ip) == Err(Reason::ThisMachine))
-            {
-                return Err(Refusal::Contact(format!(
-                    "'{subnet}' is this machine, which no subnet includes; name each port, as 22 or ADDRESS:80"
-                )));
+            if let Right::Subnet(subnet) = right {
+                lan::check_permission(subnet).map_err(Refusal::Contact)?;
             }
         }
         let expiry = duration.map(|duration| Expiry::after(duration, cx.read_clocks()));

@@ -1,8 +1,7 @@
 //! Limits of envelopes, clocks, members, authors, and the order in which messages are delivered.
 //!
 //! An *envelope* is a signed message as it travels, and a *line* is one message of a user or program. A
-//! *neighbour* is a member of a room to which this node is connected. `docs/start/glossary.md` defines
-//! further words.
+//! *neighbour* is a member of a room to which this node is connected.
 
 use std::time::Duration;
 

@@ -13,7 +13,6 @@
 //!
 //! A *line* is one message, and the *log* has a room's lines in the order of delivery. A *neighbour* is a
 //! connected member, and an *exchange* is a stream on which two neighbours compare their histories.
-//! docs/start/glossary.md defines the other terms of these files.
 
 pub(super) mod bridge;
 mod bridged_line;

@@ -319,7 +319,7 @@ impl Tunnel {
                 let Poll::Ready(resolved) = permissions.resolve(channel, lookups, now, cx) else {
                     return true;
                 };
-                if resolved.is_ok() && channel.reset.is_none() && !gate.admits(&channel.service) {
+                if resolved.is_ok() && must_wait(channel, &mut gate, permissions) {
                     due = due.into_iter().chain([now + memory::limits::RETRY]).min();
                     return true;
                 }
@@ -337,7 +337,7 @@ impl Tunnel {
             let is_queued = is_up && channel.is_waiting();
             let deadline = endpoint.deadline(channel, is_queued, has_waiting_channels, now);
             if deadline.is_some_and(|deadline| deadline <= now) {
-                channel.abort(if is_queued { Reason::Busy } else { Reason::TimedOut }, log);
+                channel.abort(endpoint.timeout_reason(channel, is_queued), log);
             } else if endpoint.last_active + limits::TUNNEL_TRIM <= now {
                 channel.trim(log);
             }
@@ -427,4 +427,9 @@ fn datagram_route<'a>(
 ) -> Option<Route<'a>> {
     let has_flows = channels.iter().any(|(_, endpoint)| endpoint.as_ref().is_some_and(TunnelEnd::is_udp));
     if has_flows { carrier?.route(peer_tag?, cx) } else { None }
+}
+
+/// Whether a channel that the peer has opened has to wait for memory before it gets a socket.
+fn must_wait(channel: &Channel, gate: &mut MemoryGate, permissions: &Permissions) -> bool {
+    channel.reset.is_none() && !gate.admits(&channel.service, permissions.needs_subnet(&channel.service))
 }

@@ -184,10 +184,12 @@ impl TunnelEnd {
         has_waiting_channels: bool,
         now: Instant,
     ) -> Option<Instant> {
-        if is_queued && matches!(self.service, Service::Port(_)) {
+        if is_queued && channel.is_for_port() {
             self.last_active = now;
         }
-        let timeout = if !channel.is_accepted {
+        let timeout = if !channel.is_accepted && self.is_for_device {
+            limits::DEVICE_CONNECT
+        } else if !channel.is_accepted {
             self.initiator.map_or(limits::TUNNEL_OPEN, |initiator| initiator.patience)
         } else if self.is_udp() {
             self.idle_time(channel, has_waiting_channels)
@@ -198,6 +200,17 @@ impl TunnelEnd {
             return None;
         };
         Some(self.last_active + timeout)
+    }
+
+    /// Returns the reason with which the channel is reset when its [`Self::deadline`] has passed.
+    pub(super) fn timeout_reason(&self, channel: &Channel, is_queued: bool) -> Reason {
+        if is_queued {
+            Reason::Busy
+        } else if self.is_for_device && !channel.is_accepted {
+            Reason::Unreachable
+        } else {
+            Reason::TimedOut
+        }
     }
 
     pub(super) fn is_udp(&self) -> bool {

@@ -13,7 +13,7 @@ use crate::base::{flat::FlatMap, memory::Usage};
 /// Number of channels of one peer to one service that never wait for memory. A browser opens six for a page.
 const GUARANTEED_CHANNELS: usize = 6;
 
-/// Number of services that have such channels. A permission for a subnet covers any number of services.
+/// Number of services beyond which those in a subnet have no such channels. A subnet has any number of services.
 const GUARANTEED_SERVICES: usize = 16;
 
 /// The number of channels of each service, or `None` if no channel has to wait.
@@ -30,15 +30,18 @@ impl MemoryGate {
         }
         let mut gate = MemoryGate(Some(FlatMap::default()));
         for (channel, _) in channels.iter().filter(|(_, endpoint)| endpoint.is_some()) {
-            gate.admits(&channel.service);
+            gate.admits(&channel.service, false);
         }
         gate
     }
 
     /// Counts a channel of `service`, and returns whether it may have a socket.
-    pub(super) fn admits(&mut self, service: &str) -> bool {
+    pub(super) fn admits(&mut self, service: &str, is_in_subnet: bool) -> bool {
         let Some(counts) = &mut self.0 else { return true };
-        if counts.len() >= GUARANTEED_SERVICES && counts.keys().all(|counted| counted != service) {
+        if is_in_subnet
+            && counts.len() >= GUARANTEED_SERVICES
+            && counts.keys().all(|counted| counted != service)
+        {
             return false;
         }
         let count = counts.get_or_insert(service.into(), 0);
@@ -64,14 +67,15 @@ mod tests {
             let mut usage = Usage::default();
             (usage.budget, usage.process) = (1600, process);
             let mut gate = MemoryGate::new(Some(usage), &channels);
-            assert_eq!(["80", "22"].map(|service| gate.admits(service)), expected);
+            assert_eq!(["80", "22"].map(|service| gate.admits(service, false)), expected);
         }
     }
 
     #[test]
     fn without_memory_a_scan_of_a_subnet_waits() {
         let mut gate = MemoryGate(Some(FlatMap::default()));
-        let admitted = (0..100).filter(|port| gate.admits(&format!("192.168.1.20:{port}"))).count();
+        let admitted = (0..100).filter(|port| gate.admits(&format!("192.168.1.20:{port}"), true)).count();
         assert_eq!(admitted, GUARANTEED_SERVICES);
+        assert!(gate.admits("22", false));
     }
 }

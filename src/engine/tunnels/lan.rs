@@ -5,9 +5,12 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 
 use crate::{
     engine::{api::Reason, settings::subnet::Subnet},
-    net::transport::{
-        local_networks,
-        netlink::routes::{Destination, destination},
+    net::{
+        scope::Prefix,
+        transport::{
+            local_networks,
+            netlink::routes::{Destination, destination},
+        },
     },
 };
 
@@ -15,12 +18,31 @@ use crate::{
 const WAKE_PORT: u16 = 9;
 
 /// Checks that packets to an address leave this machine, and go to a single device.
-pub(crate) fn check_other_device(ip: IpAddr) -> Result<(), Reason> {
+pub(super) fn check_other_device(ip: IpAddr) -> Result<(), Reason> {
     match destination(ip) {
         Ok(Destination::OtherMachine) => Ok(()),
         Ok(Destination::ThisMachine) => Err(Reason::ThisMachine),
         Ok(Destination::Group) => Err(Reason::Broadcast),
         Err(_) => Err(Reason::Unreachable),
+    }
+}
+
+/// Refuses a permission for a single address at which there can be no other device.
+pub(crate) fn check_permission(subnet: &Subnet) -> Result<(), String> {
+    let Some(ip) = subnet.host() else { return Ok(()) };
+    if check_other_device(ip) == Err(Reason::ThisMachine) {
+        return Err(format!(
+            "'{subnet}' is this machine, which no subnet includes; name each port, as 22 or {}",
+            SocketAddr::new(ip, 80)
+        ));
+    }
+    let mut networks =
+        local_networks().unwrap_or_default().into_iter().map(|(own, length)| Prefix::of(own, length));
+    match networks.find(|network| network.is_network_or_broadcast(ip)) {
+        Some(network) => {
+            Err(format!("'{subnet}' is not the address of a device; write {network} for all of them"))
+        }
+        None => Ok(()),
     }
 }
 

@@ -54,6 +54,10 @@ pub const TUNNEL_PATIENCE: Duration = Duration::from_secs(5 * 60);
 /// Timeout for opening a channel. It allows for two dials that time out.
 pub const TUNNEL_OPEN: Duration = Duration::from_secs(20);
 
+/// Timeout for connecting to a device in a subnet. It is shorter than [`TUNNEL_OPEN`], so that the caller learns
+/// that the device is silent, and not the router.
+pub(crate) const DEVICE_CONNECT: Duration = Duration::from_secs(10);
+
 /// Minimum interval between two streams of a tunnel on the same connection.
 pub const TUNNEL_REOPEN: Duration = Duration::from_millis(250);
 

@@ -9,11 +9,15 @@ use std::{
 
 use futures::{FutureExt, future::BoxFuture};
 
-use crate::net::transport::dns;
+use crate::{base::timeout::timeout, net::transport::dns};
 
 /// Maximum number of names of one tunnel that are being looked up or remembered. Each running lookup needs a
 /// thread and sockets. Channels to further names wait.
-const NAMES: usize = 8;
+const NAMES: usize = 16;
+
+/// Timeout for a lookup. A router answers for its own devices at once, and names that it passes on to a dead server
+/// must not hold up the others.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a result is reused. It is short, because DHCP may give the address to another device.
 const REUSE_TIME: Duration = Duration::from_secs(2);
@@ -68,7 +72,8 @@ impl Lookups {
 }
 
 async fn look_up(name: String) -> Vec<IpAddr> {
-    let mut addresses = dns::addresses(&name, Default::default()).await.unwrap_or_default();
+    let found = timeout(LOOKUP_TIMEOUT, dns::addresses(&name, Default::default())).await;
+    let mut addresses = found.and_then(Result::ok).unwrap_or_default();
     // Many devices in a home have an IPv6 address, but listen only on IPv4.
     let ipv6: Vec<IpAddr> = addresses.extract_if(.., |ip| ip.is_ipv6()).collect();
     addresses.extend(ipv6);

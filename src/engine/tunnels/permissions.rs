@@ -62,6 +62,11 @@ impl Permissions {
         self.exact(name).is_some() || name.parse().is_ok_and(|port| self.device(port).is_ok())
     }
 
+    /// Whether only a subnet can permit a channel with this name.
+    pub(super) fn needs_subnet(&self, name: &str) -> bool {
+        self.exact(name).is_none()
+    }
+
     /// Replaces the host name in a channel's service by the address to which it will be connected. So the
     /// address that is checked is the one that is used, also when permissions change later.
     pub(super) fn resolve(

@@ -29,7 +29,7 @@ pub(super) fn refusal(local: &PeerId, peer: PeerId, service: &Service, reason: R
             "not allowed; on that machine, type 'warren allow {local} operator', or configure operator"
         ),
         (Reason::Refused, _) => "nothing listens there",
-        (Reason::Unreachable, _) => "no device answers there",
+        (Reason::Unreachable, _) => "no device answers there; it may be off, or have a firewall",
         (Reason::UnknownName, _) => "that machine knows no device with this name",
         (Reason::ThisMachine, _) => &format!(
             "not allowed, since no subnet includes that machine itself; there, type 'warren allow {local} {}'",

@@ -87,7 +87,7 @@ impl<'a> Route<'a> {
         let host_and_number = |target: &'a str| {
             let (host, number) = target.split_once(':')?;
             let is_name = host.contains(|c: char| c.is_ascii_alphabetic()) && target.parse::<Port>().is_err();
-            is_name.then_some((host, number.parse().ok()?))
+            is_name.then_some((host, number.trim_end_matches("/udp").parse().ok()?))
         };
         let lan_service = match target.map(|target| (target, host_and_number(target))) {
             Some((port, None)) => {
@@ -100,9 +100,10 @@ impl<'a> Route<'a> {
         let ([listen, _], is_localhost) = Port::ends(local, local)?;
         if lan_service == LanService::Socks {
             socks::check_address(&listen)?;
-        } else if listen.is_udp {
+        } else if listen.is_udp || target.is_some_and(|target| target.ends_with("/udp")) {
+            let target = target.unwrap_or_default();
             return Err(format!(
-                "'{local}' is a UDP port, which needs the device's address instead of its name"
+                "'{target}' has a name, which works only for TCP; give the device's address"
             ));
         }
         Ok(Route { name, listen, is_localhost, service: Service::lan(&lan_service) })

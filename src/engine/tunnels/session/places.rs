@@ -36,6 +36,11 @@ const EXTRA_GROWTH_MIN_WINDOW: usize = 512 * 1024;
 /// A service gets a further place only while `its open channels < FREE_PLACES_FACTOR * free places`.
 const FREE_PLACES_FACTOR: usize = 16;
 
+/// A channel to another device than the peer gets a place only while
+/// `all such channels < DEVICE_PLACES_FACTOR * free places`. A subnet has any number of services, which together must
+/// not lock out the peer's own ports.
+const DEVICE_PLACES_FACTOR: usize = 4 * FREE_PLACES_FACTOR;
+
 /// What one end knows about the places of both ends.
 #[derive(Default)]
 pub(super) struct PlaceCounts {
@@ -102,6 +107,8 @@ impl<E> Session<E> {
         let used_places = channels.iter().filter(|(channel, _)| !channel.is_waiting()).count();
         let max_channels = places.theirs.unwrap_or(limits::TUNNEL_CHANNELS).min(TUNNEL_PLACES);
         let mut free_places = max_channels.saturating_sub(used_places);
+        let mut device_channels =
+            channels.iter().filter(|(channel, _)| !channel.is_waiting() && channel.is_for_device()).count();
         // The index of one channel of each service that gets no more places in this call.
         let mut blocked = Vec::new();
         for at in 0..channels.len() {
@@ -121,13 +128,15 @@ impl<E> Session<E> {
             let open_count =
                 channels.iter().filter(|(other, _)| !other.is_waiting() && has_same_service(other)).count();
             let is_extra = open_count >= SERVICE_CHANNELS;
-            let has_used_its_share = open_count >= FREE_PLACES_FACTOR * free_places;
+            let has_used_its_share = open_count >= FREE_PLACES_FACTOR * free_places
+                || channel.is_for_device() && device_channels >= DEVICE_PLACES_FACTOR * free_places;
             // An extra channel also waits until it is known whether the other end supports those.
             if has_used_its_share || is_extra && !places.is_known {
                 blocked.push(at);
                 continue;
             }
             free_places -= 1;
+            device_channels += usize::from(channel.is_for_device());
             if admission == Admission::Refused {
                 retries_left -= 1;
             }
@@ -165,15 +174,24 @@ impl Channel {
         matches!(self.admission, Admission::Waiting | Admission::Refused)
     }
 
+    /// Whether the service is a port. Its name then begins with an IP address, or has the name of a host.
+    pub(in crate::engine::tunnels) fn is_for_port(&self) -> bool {
+        self.service.starts_with(|first: char| first.is_ascii_digit() || first == '[')
+            || LanService::is_host(&self.service)
+    }
+
+    /// Whether the service is a port that is not on the peer's loopback.
+    fn is_for_device(&self) -> bool {
+        self.is_for_port() && !self.service.starts_with("127.") && !self.service.starts_with("[::1]")
+    }
+
     /// Handles a reset from the other end. A channel to a port that is refused as busy waits and retries. A
     /// channel to any other service fails, so that its caller learns that the service's queue is full.
     pub(super) fn on_reset(&mut self, reason: Reason, is_initiator: bool) {
-        // The name of a port begins with a number or an IP address, or has the name of a host. `[` opens an
-        // IPv6 address.
-        let is_port = self.service.starts_with(|first: char| first.is_ascii_digit() || first == '[')
-            || LanService::is_host(&self.service);
         match reason {
-            Reason::Busy if is_initiator && is_port && !self.is_accepted => self.wait(Admission::Refused),
+            Reason::Busy if is_initiator && self.is_for_port() && !self.is_accepted => {
+                self.wait(Admission::Refused)
+            }
             _ => self.reset = Some(reason),
         }
     }

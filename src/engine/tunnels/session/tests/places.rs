@@ -38,6 +38,19 @@ fn a_busy_port_leaves_places_to_others() {
 }
 
 #[test]
+fn many_devices_leave_places_to_the_peers_own_ports() {
+    let (mut a, mut b) = crowd(Some(TUNNEL_PLACES), 0);
+    for number in 0..1300 {
+        a.open(format!("/lan/device{}:80", number % 100), ());
+    }
+    settle(&mut a, &mut b);
+    assert_eq!(b.channels.len(), 1261);
+    a.open("127.0.0.1:22".into(), ());
+    settle(&mut a, &mut b);
+    assert_eq!(b.channels[1261].0.service, "127.0.0.1:22");
+}
+
+#[test]
 fn extra_channels_have_small_windows_unless_the_other_end_is_older() {
     let (mut a, mut b) = crowd(Some(TUNNEL_PLACES), 1000);
     assert!(b.channels.iter().map(|(channel, _)| channel.memory()).sum::<usize>() < limits::TUNNEL_BYTES / 3);
