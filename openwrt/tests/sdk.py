@@ -7,6 +7,7 @@ Quick, and without OpenWrt: make runs the recipe's own steps in a stand-in for t
 import hashlib
 import pathlib
 import runpy
+import shutil
 import signal
 import subprocess
 import tempfile
@@ -16,6 +17,7 @@ import unittest
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 NEEDED = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["rust-version"]
 RULES = """
+SHELL := bash
 INCLUDE_DIR := $(TOPDIR)
 PKG_BUILD_DIR := $(TOPDIR)/build
 PKG_INSTALL_DIR := $(TOPDIR)/built
@@ -28,13 +30,14 @@ Build/Compile/Cargo = install -D /dev/null $(PKG_INSTALL_DIR)/bin/warren
 export PATH := $(TOPDIR)/bin:$(PATH)
 Build/Prepare/Default = tar -xzf $(TOPDIR)/$(PKG_SOURCE) --strip-components=1 -C $(PKG_BUILD_DIR)
 source: ; @echo $(PKG_SOURCE) $(PKG_SOURCE_URL) $(PKG_HASH)
-flags: ; @echo $(WARREN_RUST_NEEDED) $(LIBSQLITE3_FLAGS)
+flags: ; @echo $(LIBSQLITE3_FLAGS)
 panic: ; echo 'fn main() { _ = std::thread::spawn(|| panic!()).join() }' | \
     rustc -Cpanic=unwind $(CARGO_RUSTFLAGS) -o $(TOPDIR)/panic -
-depends: ; @echo $(PKG_BUILD_DEPENDS)
-prepare: ; $(Build/Prepare)
+rustflags: ; @echo $(CARGO_RUSTFLAGS)
+prepare: ; mkdir -p $(PKG_BUILD_DIR) && $(Build/Prepare)
 compile: ; $(Build/Compile)
-install: ; $(call Package/warren/install,$(TOPDIR)/root)
+PACKAGE := warren
+install: ; $(call Package/$(PACKAGE)/install,$(TOPDIR)/root)
 """
 
 
@@ -49,49 +52,54 @@ class Sdk(unittest.TestCase):
             (self.top / name).write_text(text)
         (self.top / "bin/npm").chmod(0o755)
 
-    def make(self, rust: str, *steps: str) -> subprocess.CompletedProcess[str]:
-        (self.top / "feeds/packages/lang/rust/Makefile").write_text(f"PKG_VERSION:={rust}\n")
+    def make(self, *steps: str) -> subprocess.CompletedProcess[str]:
         words = ["make", "-sC", str(self.recipe), f"TOPDIR={self.top}", "BUILD_VARIANT=full",
                  "RUSTC_TARGET_ARCH=x86_64-unknown-linux-musl", *steps]
         return subprocess.run(words, capture_output=True, text=True, check=False)
 
-    def test_a_rust_that_is_too_old_is_named_before_anything_is_built(self) -> None:
-        made = self.make("1.85.0", "depends", "prepare")
-        self.assertEqual((made.returncode, made.stdout.split(), (self.top / "build").exists()), (2, [], False))
-        self.assertRegex(made.stderr, rf"needs Rust {NEEDED}.* has 1\.85\.0")
-        for rust in f"{NEEDED}.0", "1.200.0":
-            self.assertEqual(self.make(rust, "depends").stdout.split(), ["rust/host"])
-        for page in "openwrt/warren/Makefile", "docs/use/openwrt.md":
-            self.assertIn(f"Rust {NEEDED} ", (ROOT / page).read_text())
+    def test_the_manual_names_the_oldest_rust(self) -> None:
+        self.assertIn(f"Rust {NEEDED} ", (ROOT / "docs/use/openwrt.md").read_text())
+
+    def test_only_some_architectures_get_the_fix_for_32_bit_times(self) -> None:
+        for arch, is_fixed in ("mipsel", True), ("mips64", False), ("arm", False):
+            self.assertEqual("--cfg=fix_y2038" in self.make(f"ARCH={arch}", "rustflags").stdout, is_fixed, arch)
+
+    def test_the_smaller_builds_install_the_service(self) -> None:
+        for variant in "minimal", "router":
+            made = self.make(f"BUILD_VARIANT={variant}", f"PACKAGE=warren-{variant}", "prepare", "compile", "install")
+            self.assertEqual(made.returncode, 0, made.stderr)
+            for name in "usr/bin/warren", "etc/init.d/warren":
+                self.assertTrue((self.top / "root" / name).exists(), f"warren-{variant} lacks {name}")
+            shutil.rmtree(self.top / "root")
 
     def test_a_panic_in_any_thread_ends_the_process(self) -> None:
-        self.make(NEEDED, "panic").check_returncode()
+        self.make("panic").check_returncode()
         ended = subprocess.run([self.top / "panic"], cwd=self.top, capture_output=True, check=False)
         self.assertEqual(ended.returncode, -signal.SIGABRT)
 
     def test_the_recipe_of_a_release_stands_alone(self) -> None:
-        flags = self.make(NEEDED, "flags").stdout
+        flags = self.make("flags").stdout
         subprocess.run([ROOT / "openwrt/feed", self.top, "https://example.org/w"], check=True)
         self.recipe = self.top / "openwrt-feed/warren"
         self.assertNotIn("$(CURDIR)/..", (self.recipe / "Makefile").read_text())
-        self.assertEqual(self.make(NEEDED, "flags").stdout, flags)
-        name, *origin = self.make(NEEDED, "source").stdout.split()
+        self.assertEqual(self.make("flags").stdout, flags)
+        name, *origin = self.make("source").stdout.split()
         self.assertEqual(origin, ["https://example.org/w", hashlib.sha256((self.top / name).read_bytes()).hexdigest()])
-        made = self.make(NEEDED, "prepare", "compile", "install")
+        made = self.make("prepare", "compile", "install")
         self.assertEqual(made.returncode, 0, made.stderr)
 
     def test_it_builds_without_npm_and_packs_only_a_current_page(self) -> None:
-        self.assertEqual(self.make(NEEDED, "prepare").returncode, 0)
+        self.assertEqual(self.make("prepare").returncode, 0)
         browser = self.top / "build/browser"
         current = runpy.run_path(str(browser / "build"))["origin_line"]()
         for text in None, "of other sources", current:
             (browser / "peer.html").unlink(missing_ok=True)
             if text:
                 (browser / "peer.html").write_text(text)
-            made = self.make(NEEDED, "compile", "install")
+            made = self.make("compile", "install")
             self.assertEqual(made.returncode, 0, made.stderr)
             self.assertEqual((self.top / "root/usr/share/warren/peer.html").exists(), text == current)
-            self.assertEqual("no member page" in made.stderr, text != current)
+            self.assertEqual("is missing, or was made of other sources" in made.stderr, text != current)
         self.assertFalse((self.top / "npm-ran").exists())
 
 
