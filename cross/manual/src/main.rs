@@ -1,7 +1,8 @@
-//! Writes warren's man page and the manual's reference of commands from the tables of the command line. The results
-//! are in the repository, for packages; a test here says when they are not current.
+//! Writes warren's man page and the manual's references of commands and options from the tables of the
+//! command line. The results are in the repository, for packages; a test here says when they are not current.
 
 mod man;
+mod options;
 mod reference;
 
 use std::{fs, process::ExitCode};
@@ -10,6 +11,7 @@ const USAGE: &str = "usage: warren-manual man, or warren-manual --write, which u
 
 const MAN_PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/pages/warren.1");
 const REFERENCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/commands.md");
+const OPTIONS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/options.md");
 
 fn main() -> ExitCode {
     let words: Vec<String> = std::env::args().skip(1).collect();
@@ -36,8 +38,8 @@ fn main() -> ExitCode {
 }
 
 /// The path and the text of each generated page.
-fn pages() -> [(&'static str, String); 2] {
-    [(MAN_PAGE, man::page()), (REFERENCE, reference::page())]
+fn pages() -> [(&'static str, String); 3] {
+    [(MAN_PAGE, man::page()), (REFERENCE, reference::page()), (OPTIONS, options::page())]
 }
 
 #[cfg(test)]

@@ -38,12 +38,12 @@ fn below(command: &Command) -> Vec<&Command> {
 }
 
 /// The subcommand of this name, or else warren itself.
-fn find<'a>(warren: &'a Command, name: &str) -> &'a Command {
+pub(crate) fn find<'a>(warren: &'a Command, name: &str) -> &'a Command {
     below(warren).into_iter().find(|command| command.name == name).unwrap_or(warren)
 }
 
 /// All options but `--help`, which the template has.
-fn flags(command: &Command) -> impl Iterator<Item = &FlagInfo<'static>> {
+pub(crate) fn flags(command: &Command) -> impl Iterator<Item = &FlagInfo<'static>> {
     command.flags.iter().filter(|flag| flag.long != "--help")
 }
 
