@@ -56,9 +56,7 @@ fn options_in(file: &str) -> BTreeMap<String, Vec<String>> {
 /// `src/app/frontend/json.rs` is the one module that knows the schema, so it knows all the names.
 #[test]
 fn the_readme_names_all_of_the_json_schema() {
-    let readme = ["docs/reference/json.md", "docs/reference/json-commands.md", "docs/use/monitoring.md"]
-        .map(read)
-        .concat();
+    let readme = ["docs/reference/json.md", "docs/use/monitoring.md"].map(read).concat();
     let source = read("src/app/frontend/json/mail.rs")
         + &read("src/app/frontend/json/status.rs")
         + &read("src/app/frontend/json.rs");

@@ -1,4 +1,4 @@
-// The commands of docs/reference/json-commands.md that a page has. Each returns the fields of its `ok`, or throws.
+// The commands of docs/reference/json.md that a page has. Each returns the fields of its `ok`, or throws.
 import { encode as encodeQr } from "uqr";
 import { findInvitation, lookAlikeWarning, lookOf } from "../../../src/app/frontend/web/page/privacy.js";
 import { hex } from "../bytes.js";

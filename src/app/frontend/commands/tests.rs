@@ -22,12 +22,12 @@ fn no_name_has_two_rows() {
 
 #[test]
 fn the_docs_have_each_command() {
-    let commands = include_str!("../../../../docs/reference/json-commands.md");
+    let commands = include_str!("../../../../docs/reference/json.md");
     let names: String = commands.lines().filter_map(|line| line.split('|').nth(1)).collect();
     for row in TABLE {
         assert!(
             names.contains(&format!("`{}`", row.name)),
-            "docs/reference/json-commands.md has no row for '{}'",
+            "docs/reference/json.md has no row for '{}'",
             row.name
         );
     }

@@ -24,7 +24,7 @@ const callHostHints = rpc.declare({ object: 'luci-rpc', method: 'getHostHints', 
 /** The LAN when it was last read. @type {Lan} */
 let lan = { subnets: [], devices: new Map() };
 
-/** @typedef {Record<string, any>} Answer An object of docs/reference/json-commands.md. */
+/** @typedef {Record<string, any>} Answer An object of docs/reference/json.md. */
 
 /** Draws the page anew. `render` sets it. @type {() => Promise<void>} */
 let refresh;
