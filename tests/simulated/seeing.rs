@@ -1,4 +1,4 @@
-//! What `warren ping` and a transfer show of the path to a peer, on links whose delay and rate are known.
+//! Tests the path that `warren ping` and a transfer report, on links whose delay and rate are known.
 
 use std::{fs, time::Duration};
 

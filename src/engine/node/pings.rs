@@ -192,7 +192,7 @@ impl Node {
     }
 }
 
-/// What the node knows about the chances of a direct connection to a relayed peer.
+/// The facts that explain why the connection to a peer is relayed.
 #[derive(Clone, Copy)]
 struct RelayFacts {
     /// Whether the first hole punches may still be running.
@@ -204,7 +204,7 @@ struct RelayFacts {
     is_relay_by_quic: bool,
     has_asked_stun: bool,
     has_stun_answered: bool,
-    /// What has prevented a hole punch over UDP.
+    /// The obstacle that has prevented a hole punch over UDP.
     obstacle: Option<PunchObstacle>,
 }
 

@@ -1,5 +1,4 @@
-//! What a tunnel asks of the kernel when a peer has a permission for a subnet: whether an address belongs to
-//! another device, and the broadcast that wakes one.
+//! Checks that an address in a subnet belongs to another device, and sends the broadcast that wakes a device.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 

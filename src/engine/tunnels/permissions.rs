@@ -1,4 +1,4 @@
-//! What the peer of one tunnel may use, and the connecting of the channels that it opens.
+//! Holds the permissions of one tunnel's peer, and connects the channels that this peer opens.
 //!
 //! A channel needs either a permission for exactly its service, or one for a subnet that covers its address. A
 //! subnet covers only other devices, and never this machine.

@@ -67,7 +67,7 @@ struct Attempts {
     dialled_at: Option<Instant>,
     /// Dials that are still in progress.
     dials: Vec<ConnectionId>,
-    /// What has prevented a UDP punch, if that is known.
+    /// Returns the obstacle that has prevented a UDP punch, if it is known.
     obstacle: Option<PunchObstacle>,
 }
 

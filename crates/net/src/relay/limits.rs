@@ -146,18 +146,18 @@ pub const RELAY_SLOW_INTERVAL: Duration = Duration::from_millis(250);
 pub const THROTTLE_NOTICE_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Maximum size of such a notice in bytes. It has 2, and the rest is for the fields of later versions.
-pub const THROTTLE_NOTICE_BYTES: usize = 256;
+pub(crate) const THROTTLE_NOTICE_BYTES: usize = 256;
 
 /// Maximum number of such notices that are being sent, and also of those that are being read. Each has a
 /// stream and a task.
-pub const THROTTLE_NOTICES_AT_ONCE: usize = 64;
+pub(crate) const THROTTLE_NOTICES_AT_ONCE: usize = 64;
 
 /// Maximum number of circuits of all invited peers together at a family's relay. They are few, so that a
 /// leaked invitation leaves each member half of its [`RELAY_CIRCUITS_PER_PEER`].
-pub const INVITED_CIRCUITS: usize = RELAY_CIRCUITS_PER_PEER as usize / 2;
+pub(crate) const INVITED_CIRCUITS: usize = RELAY_CIRCUITS_PER_PEER as usize / 2;
 
 /// Maximum number of circuits of one invited peer: one to its inviter, and one to an owner of the room.
-pub const INVITED_CIRCUITS_PER_PEER: usize = 2;
+pub(crate) const INVITED_CIRCUITS_PER_PEER: usize = 2;
 
 /// Burst of circuit requests that a relay accepts from one peer. Reservation requests have a separate burst
 /// of the same size.

@@ -116,7 +116,7 @@ struct PeerState {
     /// Which data budget the peer's circuits use: that of strangers, that of members, or none. Unlike
     /// `role`, it is never lowered. A family's relay ignores it.
     standing: Standing,
-    /// What the peer may request from a relay for members.
+    /// The role that decides which requests a relay for members grants to the peer.
     role: Role,
     /// Whether a relay for members currently offers the protocol on this peer's connections.
     is_offered: bool,

@@ -108,7 +108,10 @@ impl Dispatcher {
                 {
                     return Poll::Ready(call.map_or(Event::Ended, Event::Ready));
                 }
-                let Some(pool) = pool.get_mut().filter(|_| has_started) else { return Poll::Pending };
+                if !has_started {
+                    return Poll::Pending;
+                }
+                let Some(pool) = pool.get_mut() else { return Poll::Pending };
                 if let Poll::Ready(call) = pool.poll(idle_workers, Instant::now(), cx) {
                     return Poll::Ready(Event::Ready(call));
                 }

@@ -72,41 +72,35 @@ impl<'a> Route<'a> {
             let words = args.ports.join(" ");
             format!("'{words}' is not like '2222 PEER:22', '--stdio PEER:22' or '--socks 1080 PEER'")
         };
-        let (local, name, target) = match (&*args.ports, args.stdio, &args.socks) {
-            ([name], false, Some(local)) if !name.contains(':') => (local.as_str(), name.as_str(), None),
-            ([.., target], _, None) => {
-                let (name, target) = target.split_once(':').ok_or_else(usage)?;
-                match (&*args.ports, args.stdio) {
-                    ([_], true) => ("0", name, Some(target)),
-                    ([local, _], false) => (local.as_str(), name, Some(target)),
-                    _ => return Err(usage()),
-                }
-            }
+        let (local, peer_and_target) = match (&*args.ports, args.stdio, &args.socks) {
+            ([name], false, Some(local)) if !name.contains(':') => return Self::proxy(local, name),
+            ([target], true, None) => ("0", target),
+            ([local, target], false, None) => (local.as_str(), target),
             _ => return Err(usage()),
         };
-        let host_and_number = |target: &'a str| {
-            let (host, number) = target.split_once(':')?;
-            let is_name = host.contains(|c: char| c.is_ascii_alphabetic()) && target.parse::<Port>().is_err();
-            is_name.then_some((host, number.trim_end_matches("/udp").parse().ok()?))
+        let (name, target) = peer_and_target.split_once(':').ok_or_else(usage)?;
+        let Some((host, number)) = named_host(target) else {
+            let ([listen, port], is_localhost) = Port::ends(local, target)?;
+            return Ok(Route { name, listen, is_localhost, service: Service::Port(port) });
         };
-        let lan_service = match target.map(|target| (target, host_and_number(target))) {
-            Some((port, None)) => {
-                let ([listen, port], is_localhost) = Port::ends(local, port)?;
-                return Ok(Route { name, listen, is_localhost, service: Service::Port(port) });
-            }
-            Some((_, Some((host, number)))) => LanService::host(host, number)?,
-            None => LanService::Socks,
-        };
-        let ([listen, _], is_localhost) = Port::ends(local, local)?;
-        if lan_service == LanService::Socks {
-            socks::check_address(&listen)?;
-        } else if listen.is_udp || target.is_some_and(|target| target.ends_with("/udp")) {
-            let target = target.unwrap_or_default();
+        let route = Self::for_lan(local, name, &LanService::host(host, number)?)?;
+        if route.listen.is_udp || target.ends_with("/udp") {
             return Err(format!(
                 "'{target}' has a name, which works only for TCP; give the device's address"
             ));
         }
-        Ok(Route { name, listen, is_localhost, service: Service::lan(&lan_service) })
+        Ok(route)
+    }
+
+    fn proxy(local: &str, name: &'a str) -> Result<Self, String> {
+        let route = Self::for_lan(local, name, &LanService::Socks)?;
+        socks::check_address(&route.listen)?;
+        Ok(route)
+    }
+
+    fn for_lan(local: &str, name: &'a str, service: &LanService) -> Result<Self, String> {
+        let ([listen, _], is_localhost) = Port::ends(local, local)?;
+        Ok(Route { name, listen, is_localhost, service: Service::lan(service) })
     }
 
     /// Returns the line that says that the port listens at `listen`.
@@ -123,6 +117,13 @@ impl<'a> Route<'a> {
             None => format!("forwarding {listen} to {} at {peer_id}", self.service),
         }
     }
+}
+
+/// Splits a target such as `nas.lan:80`. Returns `None` if its host is not a name.
+fn named_host(target: &str) -> Option<(&str, u16)> {
+    let (host, number) = target.split_once(':')?;
+    let is_name = host.contains(|c: char| c.is_ascii_alphabetic()) && target.parse::<Port>().is_err();
+    is_name.then_some((host, number.trim_end_matches("/udp").parse().ok()?))
 }
 
 /// Replaces the error of a node before 0.6, which takes the services of [`LanService`] for invalid names.

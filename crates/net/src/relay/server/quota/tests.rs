@@ -40,7 +40,8 @@ fn invited_peers_get_few_circuits_and_leave_the_others_to_members() {
     let (target, connection) = end(0);
     let mut connect_small =
         |from| quota.connect_small(end(from), at(from, 1), target, Some(connection)).is_ok();
-    assert_eq!((0..10).filter(|_| connect_small(1)).count(), limits::INVITED_CIRCUITS_PER_PEER);
+    let granted: usize = (0..10).map(|_| usize::from(connect_small(1))).sum();
+    assert_eq!(granted, limits::INVITED_CIRCUITS_PER_PEER);
     let of_others = (2..100).filter(|from| connect_small(*from)).count();
     assert_eq!(limits::INVITED_CIRCUITS_PER_PEER + of_others, limits::INVITED_CIRCUITS);
     let of_member = connect(&mut quota, 100, None, 0).expect("a free slot");
