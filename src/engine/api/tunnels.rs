@@ -2,11 +2,11 @@
 //!
 //! These commands carry sockets and have no JSON form, so neither the web page nor a peer can give them.
 
-use std::{fmt::Debug, sync::Arc};
+use std::{fmt::Debug, io, sync::Arc};
 
 use async_channel::Sender;
 use libp2p::PeerId;
-use socket2::Socket;
+use socket2::{Domain, Socket, Type};
 
 use crate::{
     base::{model::PeerName, mutex::Mutex},
@@ -29,6 +29,15 @@ pub struct OpenChannel {
     pub socket: Arc<Socket>,
     /// A text that is written to the socket when the peer has accepted, before the peer's data.
     pub greeting: String,
+}
+
+impl OpenChannel {
+    /// Returns a request for a frontend in this process, and the socket through which the frontend uses the channel.
+    pub(crate) fn with_socket_pair(peer: PeerId, service: Service) -> io::Result<(Self, Socket)> {
+        let (frontend_end, engine_end) = Socket::pair(Domain::UNIX, Type::STREAM, None)?;
+        let open = Self { peer, service, socket: Arc::new(engine_end), greeting: String::new() };
+        Ok((open, frontend_end))
+    }
 }
 
 #[derive(Clone, Debug)]

@@ -6,7 +6,7 @@
 use std::{future::poll_fn, io::Read, net::SocketAddr, sync::Arc, time::Duration};
 
 use libp2p::PeerId;
-use socket2::{Domain, Socket, Type};
+use socket2::Socket;
 
 use crate::{
     app::frontend::socks::{self, Code, Parsed, Rejection, autoconfig},
@@ -122,10 +122,9 @@ async fn send_autoconfig(client: &Socket, router: PeerId, handle: &Handle) -> Re
 }
 
 async fn ask_networks(peer: PeerId, handle: &Handle) -> Result<String, String> {
-    let (ours, theirs) = Socket::pair(Domain::UNIX, Type::STREAM, None).map_err(|e| e.to_string())?;
-    let ours = PolledSocket::new(Arc::new(ours)).map_err(|e| e.to_string())?;
     let service = Service::lan(&LanService::Networks);
-    let open = OpenChannel { peer, service, socket: Arc::new(theirs), greeting: String::new() };
+    let (open, ours) = OpenChannel::with_socket_pair(peer, service).map_err(|e| e.to_string())?;
+    let ours = PolledSocket::new(Arc::new(ours)).map_err(|e| e.to_string())?;
     let failure = Arc::new(Failure::default());
     handle.open_stream(open, failure.clone()).await.map_err(|refusal| refusal.to_string())?;
     let mut bytes = Vec::new();

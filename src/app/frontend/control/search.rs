@@ -8,7 +8,7 @@ mod pool;
 
 use std::{
     future::poll_fn,
-    io::{self, Read},
+    io::Read,
     os::fd::{AsFd, OwnedFd},
     pin::Pin,
     sync::Arc,
@@ -18,7 +18,6 @@ use std::{
 
 use libp2p::PeerId;
 use smol::future::{Boxed, FutureExt};
-use socket2::{Domain, Socket, Type};
 use tinyjson::JsonValue;
 
 use self::pool::{Outcome, Pool, Progress};
@@ -183,10 +182,10 @@ impl Search {
 /// Opens a call, and reads the device's tags.
 async fn call(handle: Handle, peer: PeerId, service: Service) -> Step {
     let failure = Arc::new(Failure::default());
-    let pair = Socket::pair(Domain::UNIX, Type::STREAM, None);
-    let pair = pair.and_then(|(ours, theirs)| io::Result::Ok((PolledSocket::new(Arc::new(ours))?, theirs)));
-    let Ok((socket, theirs)) = pair else { return Step::Failed(Reason::Busy) };
-    let open = OpenChannel { peer, service, socket: Arc::new(theirs), greeting: String::new() };
+    let Ok((open, socket)) = OpenChannel::with_socket_pair(peer, service) else {
+        return Step::Failed(Reason::Busy);
+    };
+    let Ok(socket) = PolledSocket::new(Arc::new(socket)) else { return Step::Failed(Reason::Busy) };
     if handle.open_stream(open, failure.clone()).await.is_err() {
         // Without a reason, this node has refused the call itself, because it has too many.
         return Step::Failed(failure.get().unwrap_or(Reason::Busy));

@@ -4,10 +4,9 @@
 //! `/fleet` lists the nodes for Prometheus (`http_sd_configs`), and `/fleet/PEER` fetches the metrics of one
 //! node through a *tunnel*, a byte stream to a service of that peer.
 
-use std::{os::fd::OwnedFd, sync::Arc};
+use std::os::fd::OwnedFd;
 
 use libp2p::PeerId;
-use socket2::{Domain, Socket, Type};
 
 use super::{metrics_response, own_metrics};
 use crate::{
@@ -53,9 +52,7 @@ pub(super) async fn respond(request: &Request, path: &str, handle: &Handle) -> R
 
 /// Fetches a node's metrics as OpenMetrics text through a tunnel. The error is a message for the scraper.
 async fn fetch(peer: PeerId, handle: &Handle) -> Result<String, String> {
-    let (ours, socket) = Socket::pair(Domain::UNIX, Type::STREAM, None).map_err(|e| e.to_string())?;
-    let open =
-        OpenChannel { peer, service: Service::Metrics, socket: Arc::new(socket), greeting: String::new() };
+    let (open, ours) = OpenChannel::with_socket_pair(peer, Service::Metrics).map_err(|e| e.to_string())?;
     handle
         .request(Command::Tunnel(TunnelCommand::Open(open)))
         .await
