@@ -208,6 +208,18 @@ impl Quota {
         target: PeerId,
         connection: Option<ConnectionId>,
     ) -> Result<CircuitId, QuotaRefusal> {
+        let circuit = self.new_circuit(source, origin, target, connection)?;
+        Ok(self.insert(circuit))
+    }
+
+    /// Returns a circuit of the usual size, if the relay and both ends have a slot for it.
+    fn new_circuit(
+        &self,
+        source: End,
+        origin: Origin,
+        target: PeerId,
+        connection: Option<ConnectionId>,
+    ) -> Result<Circuit, QuotaRefusal> {
         let (source_peer, _) = source;
         if source_peer == target {
             return Err(QuotaRefusal::Itself);
@@ -227,13 +239,17 @@ impl Quota {
         {
             return Err(QuotaRefusal::Full);
         }
+        Ok(Circuit { source, target: (target, connection), origin, is_small: false })
+    }
+
+    fn insert(&mut self, circuit: Circuit) -> CircuitId {
         while self.circuits.contains_key(&self.next_id) {
             self.next_id = self.next_id.wrapping_add(1);
         }
         let id = self.next_id;
         self.next_id = self.next_id.wrapping_add(1);
-        self.circuits.insert(id, Circuit { source, target: (target, connection), origin, is_small: false });
-        Ok(id)
+        self.circuits.insert(id, circuit);
+        id
     }
 
     /// Like [`Self::connect`], for a source that is only invited. Such circuits share a few of the slots.
@@ -252,11 +268,8 @@ impl Quota {
         {
             return Err(QuotaRefusal::Full);
         }
-        let id = self.connect(source, origin, target, connection)?;
-        if let Some(circuit) = self.circuits.get_mut(&id) {
-            circuit.is_small = true;
-        }
-        Ok(id)
+        let circuit = self.new_circuit(source, origin, target, connection)?;
+        Ok(self.insert(Circuit { is_small: true, ..circuit }))
     }
 
     /// Whether a circuit comes from [`Self::connect_small`].
