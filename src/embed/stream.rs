@@ -294,7 +294,7 @@ impl Stream {
     /// tunnel stores the reason in `failure`.
     fn failure_error(&self) -> Option<io::Error> {
         let (kind, why) = match self.failure.get()? {
-            Reason::Denied => (io::ErrorKind::PermissionDenied, "the right to use it has ended"),
+            Reason::Denied => (io::ErrorKind::PermissionDenied, "the permission to use it has ended"),
             Reason::TimedOut => (io::ErrorKind::TimedOut, "the peer was away or silent for too long"),
             _ => (io::ErrorKind::ConnectionReset, "one of the nodes has ended, or the peer has dropped it"),
         };

@@ -102,8 +102,8 @@ fn a_refusal_names_the_command_whose_right_holds_until_it_is_withdrawn() {
     assert!(!is_echoed(&first.1) && is_echoed(&second.1));
     stop(node);
     assert!(pi.ok("allow").ends_with(&format!("may use {other}, files\n")), "also without a node");
-    assert!(pi.ok("allow --undo laptop").ends_with("no rights\n"));
-    assert!(pi.ok("allow").starts_with("nobody has a right"));
+    assert!(pi.ok("allow --undo laptop").ends_with("no permissions\n"));
+    assert!(pi.ok("allow").starts_with("nobody has a permission"));
 }
 
 #[test]
@@ -189,7 +189,7 @@ fn an_operator_sees_the_rights_and_changes_none() {
     pi.ok("invite --private family");
     assert_eq!(finish(&pi.dir, &["allow", "room family", "files"]).stdout, "room family: may use files\n");
     let invitation = pi.ok("invite family");
-    laptop.fails(&format!("ctl --peer pi join {}", invitation.trim()), 1, "have rights");
+    laptop.fails(&format!("ctl --peer pi join {}", invitation.trim()), 1, "have permissions");
 }
 
 #[test]
@@ -278,8 +278,8 @@ fn the_address_of_a_contact_is_kept_when_it_has_called() {
 #[test]
 fn wrong_words_are_quoted_and_change_nothing() {
     let (_laptop, pi, mut node) = contacts("");
-    pi.fails("allow laptop 22 ssh", 2, "'ssh' is not a right");
-    pi.fails("allow --undo laptop ", 2, "'' is not a right");
+    pi.fails("allow laptop 22 ssh", 2, "'ssh' is not a permission");
+    pi.fails("allow --undo laptop ", 2, "'' is not a permission");
     pi.fails("allow --undo", 2, "needs a peer");
     pi.fails("allow --undo laptop 22", 1, "was not allowed '22'");
     pi.fails(&format!("allow {} 22", pi.peer), 1, "this node itself");
@@ -288,7 +288,8 @@ fn wrong_words_are_quoted_and_change_nothing() {
     pi.fails("contacts remove nas", 1, "no contact is called 'nas'");
     assert_eq!(node.ask("allow", &[("peer", "room raspberry"), ("rights", "22")]).text("error"), "private");
     assert!(
-        pi.ok("contacts").ends_with("): no rights\n") && node.done("allow", &[]).list("peers").is_empty()
+        pi.ok("contacts").ends_with("): no permissions\n")
+            && node.done("allow", &[]).list("peers").is_empty()
     );
     for (line, shown) in
         [("/allow laptop 22  files", "may use 22, files"), ("/disallow laptop 22", "may use files")]

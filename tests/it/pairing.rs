@@ -225,7 +225,7 @@ fn the_other_end_cannot_name_a_room_that_has_rights() {
     assert!(pi.ask("pair", &[("code", "K7QD-M2XW-9HTF-4BNR"), ("room", "den")]).has("error"));
     pi.done("pair", &[("code", &code_of(&mut eve, &[("room", "family")]))]);
     let paired = pi.event("paired");
-    assert!(!paired.has("room") && paired.text("message").contains("have rights"), "{paired:?}");
+    assert!(!paired.has("room") && paired.text("message").contains("have permissions"), "{paired:?}");
     assert_eq!(pi.done("whoami", &[]).texts("rooms"), ["pi"]);
 }
 

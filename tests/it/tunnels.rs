@@ -170,7 +170,7 @@ fn a_member_of_a_private_room_has_its_rights_until_it_is_removed() {
     let (_forward, addr) = ada.forward(&pi, port);
     let stream = until("the right", || TcpStream::connect(&addr).ok().filter(is_echoed));
     let replace = ["ctl", "--peer", &pi.node.peer, "join", invited.text("invitation")];
-    assert_fails(&ada.run(&replace, ""), "have rights");
+    assert_fails(&ada.run(&replace, ""), "have permissions");
     pi.node.done("remove", &[("room", "family"), ("peerId", &ada.node.peer)]);
     until("the end of the right", || (!is_echoed(&stream)).then_some(()));
 }

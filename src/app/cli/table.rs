@@ -289,7 +289,7 @@ options! {
     /// address to listen on; may be repeated (default: all interfaces, at a free port or at the --port of a relay)
     listen: Vec<String> = value("multiaddr").short('l');
 
-    /// UDP port for QUIC, STUN and hole punching (default: a free one)
+    /// UDP port for QUIC, STUN and hole punching (default: a free one, which the full build derives from its key)
     udp_port: Option<String> = value("port").only(Mode::Run).needs(features::QUIC);
 
     /// use TCP only: no QUIC, no STUN, no UDP hole punching

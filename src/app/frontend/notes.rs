@@ -124,7 +124,7 @@ pub(super) fn for_member_removal(roster: &Roster, effects: &RemovalEffects) -> V
             "these invitations stay open, and 'warren revoke ID' ends one".into(),
             invitations(&roster.invitations),
         ),
-        ("these rights have ended with the name".into(), effects.ended_rights.join(", ")),
+        ("these permissions have ended with the name".into(), effects.ended_rights.join(", ")),
     ] {
         if !list.is_empty() {
             notes.push(format!("{words}: {list}"));
@@ -134,7 +134,7 @@ pub(super) fn for_member_removal(roster: &Roster, effects: &RemovalEffects) -> V
         notes.extend(holder.name.as_ref().map(contact_note));
         let rights = [&holder.rights[..], &holder.configured].concat().join(", ");
         if !rights.is_empty() {
-            notes.push(format!("{} keeps these rights at this node: {rights}", holder.grantee));
+            notes.push(format!("{} keeps these permissions at this node: {rights}", holder.grantee));
         }
     }
     notes.extend(effects.other_rooms.iter().map(other_room_note));
@@ -147,7 +147,7 @@ fn contact_note(name: &Nick) -> String {
 }
 
 fn other_room_note(OtherRoom { room, devices, has_rights }: &OtherRoom) -> String {
-    let rights = if *has_rights { ", whose members have rights at this node" } else { "" };
+    let rights = if *has_rights { ", whose members have permissions at this node" } else { "" };
     format!(
         "still in {room}{rights}: {}; an owner ends that with 'warren remove --room {room} NAME'",
         labels(devices)

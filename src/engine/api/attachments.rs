@@ -59,7 +59,7 @@ impl Handle {
                         "delete the file web-token, and restart the node"
                     };
                     return Err(Refusal::File(format!(
-                        "no right to download files; on the node's machine, {remedy}"
+                        "no permission to download files; on the node's machine, {remedy}"
                     )));
                 }
                 ClientTask::Download { transfer, offset } => {

@@ -122,7 +122,7 @@ pub(crate) enum Refusal {
     /// A remote client may not invite to this room or join it, because its members have permissions at this
     /// node.
     #[error(
-        "members of '{0}' have rights on the node's machine; do this there, with 'warren invite' or 'warren join'"
+        "members of '{0}' have permissions on the node's machine; do this there, with 'warren invite' or 'warren join'"
     )]
     GrantsRights(Room),
     #[error("the invitation to '{0}' has expired; ask for a new one, or check the clocks at both ends")]

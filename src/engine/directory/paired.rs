@@ -209,7 +209,7 @@ impl Paired {
             }
             if self.list.grant_line_count() > GRANTS {
                 self.list.rights = before;
-                return Err(Refusal::Contact("there are too many rights; withdraw some first".into()));
+                return Err(Refusal::Contact("there are too many permissions; withdraw some first".into()));
             }
         }
         self.mark_changed_and_save();

@@ -379,7 +379,7 @@ impl Contacts {
             |right: &Right| self.paired.list().grants_to(&grantee).any(|grant| grant.right == *right);
         if let Some(right) = rights.iter().find(|right| !is_granted(right)) {
             return Err(Refusal::Contact(format!(
-                "'{word}' was not allowed '{right}'; a right in the configuration ends when you take it out and reload"
+                "'{word}' was not allowed '{right}'; a permission in the configuration ends when you take it out and reload"
             )));
         }
         let had_files = is_granted(&Right::Files);

@@ -260,7 +260,7 @@ impl FromStr for Right {
                 Ok(port) if port.addr.port() != 0 => Ok(Right::Port(port)),
                 _ if Subnet::is_meant(text) => text.parse().map(Right::Subnet),
                 _ => Err(format!(
-                    "'{text}' is not a right; give files, operator, exec, a port as 22, 53/udp or 192.168.1.9:80, \
+                    "'{text}' is not a permission; give files, operator, exec, a port as 22, 53/udp or 192.168.1.9:80, \
                      or a network as 192.168.1.0/24"
                 )),
             },

@@ -75,7 +75,7 @@ fn a_removal_says_what_it_has_ended_and_what_remains() {
         &format!("closed these invitations to family: {} for bob\n", used.text("invitationId")),
         &format!("ends one: {} for anybody\n", other.text("invitationId")),
         "ended with the name: operator\n",
-        "keeps these rights at this node: 22\n",
+        "keeps these permissions at this node: 22\n",
     ] {
         assert!(said.contains(part), "{part}: {said}");
     }

@@ -14,7 +14,7 @@ fn a_token_of_0_2_gains_no_rights_and_a_later_one_loses_none() {
         client.say(r#"{"cmd":"download","transfer":1}"#);
         [
             may_pair,
-            !client.until(|event| event.text("cmd") == "download").text("message").contains("no right"),
+            !client.until(|event| event.text("cmd") == "download").text("message").contains("no permission"),
         ]
     };
     let (old, later) = (Dir::new(), Dir::new());

@@ -82,16 +82,16 @@ pub(super) const ALLOW_IN_CHAT: Row = variant_of("allow", allow)
     .takes(&[PEER, RIGHTS])
     .answer_lines(permission_lines)
     .answer_template(RIGHTS_TEMPLATE)
-    .chat("allow", "list rights, or give a port, files or operator");
+    .chat("allow", "list permissions, or give a port, files or operator");
 
 pub(super) const DISALLOW: Row =
     command("disallow", |f| Ok(Command::Contact(ContactCommand::Disallow(peer(f)?, rights(f)?))))
         .takes(&[PEER.times(Times::Once), RIGHTS])
         .answer_lines(permission_lines)
-        .chat("disallow", "withdraw rights");
+        .chat("disallow", "revoke permissions");
 
 /// The template of an answer with permissions. The text after `|` is used if there are none.
-const RIGHTS_TEMPLATE: &str = "{@lines}|nobody has a right here; 'warren allow NAME 22' gives one";
+const RIGHTS_TEMPLATE: &str = "{@lines}|nobody has a permission here; 'warren allow NAME 22' gives one";
 
 fn contacts(fields: &Fields) -> Result<Command, BadLine> {
     let bad = |why| BadLine::new("bad_value", why);
@@ -177,7 +177,7 @@ fn permission_lines(view: &View<'_>) -> Vec<String> {
             }
         }
         if !has_rights {
-            line += ": no rights";
+            line += ": no permissions";
         }
         // `byName` has the permissions that depend on the peer's name in a roster. Those that are also in
         // `rights` apply now, and the others are paused.

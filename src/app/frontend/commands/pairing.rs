@@ -42,7 +42,7 @@ pub(super) fn command(fields: &Fields) -> Result<Command, BadLine> {
         rights.push(quote(word).parse().map_err(bad)?);
     }
     if rights.len() > PAIRING_RIGHTS {
-        return Err(bad("these are too many rights; grant further ones with 'warren allow'".into()));
+        return Err(bad("these are too many permissions; grant further ones with 'warren allow'".into()));
     }
     let wait = match fields.number("wait")?.map(Duration::from_secs) {
         None if code.is_some() => limits::PAIRING_SEARCH,

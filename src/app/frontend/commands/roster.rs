@@ -151,7 +151,7 @@ pub(super) fn removal(view: &View<'_>) -> Vec<String> {
     }
     if has_rights {
         lines.push(
-            "it still has rights of its own here; 'warren allow' lists them, and --undo withdraws them"
+            "it still has permissions of its own here; 'warren allow' lists them, and --undo withdraws them"
                 .into(),
         );
     }

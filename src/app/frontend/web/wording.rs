@@ -18,7 +18,7 @@ const PHRASES: [[&str; 3]; 8] = [
     [
         "on that machine, type 'warren allow ",
         "--allow-files",
-        "its user can give you the right to send files",
+        "its user can give you the permission to send files",
     ],
     ["; 'warren contacts' lists them", "makes one", "; pair with it first"],
     ["'warren contacts remove ", "'\"", "remove that contact\""],
@@ -59,7 +59,7 @@ mod tests {
             r#""cause":"no; on that machine, type 'warren allow X files', or configure --allow-files"}"#;
         assert_eq!(
             for_page(&format!(r#"{{"event":"file",{cause}"#)),
-            r#"{"event":"file","cause":"no; its user can give you the right to send files"}"#
+            r#"{"event":"file","cause":"no; its user can give you the permission to send files"}"#
         );
         let message = format!(r#"{{"event":"message",{cause}"#);
         assert_eq!(for_page(&message), message);

@@ -24,7 +24,7 @@ function drawPerson() {
     $("person").close();
     return act();
   }, text, { className });
-  const forget = async () => await isSure(`Remove the contact ${name}? Its rights end at once.`, "Remove")
+  const forget = async () => await isSure(`Remove the contact ${name}? Its permissions end at once.`, "Remove")
     && want("contacts", { action: "remove", peer: peerId });
   const muting = isMuted(peer) ? "Unmute" : "Mute";
   fill("choices", [

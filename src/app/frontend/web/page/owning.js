@@ -50,7 +50,7 @@ async function remove(room, devices, whom) {
   tell(`${namesOf(removed)} ${removed[1] ? "were" : "was"} removed${stay && ". These came by the same invitation, and stay: " + stay}`, room);
   if (owners.length) tell("The owners are now: " + namesOf(owners), room);
   for (const note of notes) tell(note, room);
-  if (hasRights) tell("A removed device still has rights at this node. Withdraw them under Contacts.", room);
+  if (hasRights) tell("A removed device still has permissions at this node. Withdraw them under Contacts.", room);
   look();
 }
 

@@ -319,7 +319,7 @@ function holderRow(holder) {
 		button(_('Allow access'), () => allowAccess(id, title)),
 		!room && ![ ...rights, ...configured ].includes(SSH) && button(_('Allow ssh'), () => run('allow', id, SSH)),
 		!room && removal.length && graveButton(_('Remove'),
-			_('%s loses its pairing, its rights and its place in the rooms that this router owns. Settings under Advanced stay.').format(title), removal)
+			_('%s loses its pairing, its permissions and its place in the rooms that this router owns. Settings under Advanced stay.').format(title), removal)
 	], permissionLines(holder));
 }
 
