@@ -23,6 +23,18 @@ mod v0_4;
 #[path = "rust/v0_5.rs"]
 mod v0_5;
 
+#[rustfmt::skip]
+#[path = "rust/v0_6.rs"]
+mod v0_6;
+
+#[rustfmt::skip]
+#[path = "rust/gossip_v0_6.rs"]
+mod gossip_v0_6;
+
+#[rustfmt::skip]
+#[path = "rust/net_v0_6.rs"]
+mod net_v0_6;
+
 fn any<T>() -> T {
     unreachable!("nothing here is run")
 }

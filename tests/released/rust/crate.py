@@ -53,8 +53,8 @@ class Unnameable(Exception):
     """A type that a program can hold but cannot write down."""
 
 
-def document(checkout: Path) -> Json:
-    """Runs rustdoc with the default features, for hidden items too. Adds the items of `crates/`."""
+def documents(checkout: Path) -> dict[str, Json]:
+    """Runs rustdoc with warren's default features, for hidden items too. Returns the document of each crate."""
     cargo = os.environ.get("CARGO", "cargo")
     packages = ["warren", *(f"warren-{folder.name}" for folder in sorted(checkout.glob("crates/*")))]
     environment = {
@@ -69,11 +69,13 @@ def document(checkout: Path) -> Json:
     )
     metadata = subprocess.check_output([cargo, "metadata", "--no-deps", "--format-version=1"], cwd=checkout)
     folder = Path(json.loads(metadata)["target_directory"], "doc")
-    return merged([json.loads((folder / f"{name.replace('-', '_')}.json").read_text()) for name in packages])
+    names = [package.replace("-", "_") for package in packages]
+    return {name: json.loads((folder / f"{name}.json").read_text()) for name in names}
 
 
-def merged(documents: list[Json]) -> Json:
-    """One document with the root of the first. Each numbers its items from 0, and refers to others by their paths."""
+def merged(by_crate: dict[str, Json], root: str) -> Json:
+    """One document with the root of one crate. Each numbers its items from 0, and refers to others by their paths."""
+    documents = [by_crate[root], *(one for name, one in by_crate.items() if name != root)]
     defined = {
         (*entry["path"], entry["kind"]): at * IDS_PER_CRATE + int(number)
         for at, one in enumerate(documents)
@@ -116,7 +118,7 @@ def is_hidden(item: Json) -> bool:
 
 
 class Crate:
-    """Items by their public paths. A path has no `warren::` in front.
+    """Items by their public paths. A path does not begin with the name of the crate.
 
     One with `#[doc(hidden)]` counts only if a release has `promised` its path.
     """
@@ -126,7 +128,9 @@ class Crate:
         self.hidden: set[str] = set()
         self.index: dict[str, Json] = document["index"]
         self.definitions: dict[str, Json] = document["paths"]
-        self.items: dict[str, Json] = dict(sorted(self._walk(self.item(document["root"]), "")))
+        root = self.item(document["root"])
+        self.name: str = root["name"]
+        self.items: dict[str, Json] = dict(sorted(self._walk(root, "")))
         self.paths: dict[int, str] = {}
         for path in sorted(self.items, key=lambda path: path.count("::")):
             self.paths.setdefault(self.items[path]["id"], path)

@@ -21,14 +21,14 @@ class Uses:
 
     def lines(self) -> Iterator[str]:
         roots = [path for path in self.crate.items if "::" not in path]
-        yield f"use warren::{{{', '.join(roots)}}};"
+        yield f"use {self.crate.name}::{{{', '.join(roots)}}};"
         for path, item in self.crate.items.items():
             kind, inner = tagged(item["inner"])
             if path not in self.new:
                 yield from self.members(path, item) if kind in ("struct", "enum") else []
                 continue
             if kind in ("module", "use", "trait"):
-                yield f"use {path if path not in roots else f'warren::{path}'} as _;"
+                yield f"use {path if path not in roots else f'{self.crate.name}::{path}'} as _;"
             if kind in ("constant", "static"):
                 yield self.constant(path, inner["type"], self.write)
             elif kind == "function":
@@ -151,7 +151,9 @@ class Uses:
 
     def impls(self, path: str, item: Json) -> Iterator[str]:
         yield from self.members(path, item)
-        yield from self.implemented([block for block in self.crate.impls(item) if block["trait"]])
+        generics = tagged(item["inner"])[1]["generics"]
+        blocks = [block for block in self.crate.impls(item) if block["trait"]]
+        yield from self.implemented([with_bounds_of_type(block, generics) for block in blocks])
 
     def members(self, path: str, item: Json) -> Iterator[str]:
         for block in (block for block in self.crate.impls(item) if not block["trait"]):
@@ -204,6 +206,14 @@ class Uses:
             yield self.define(NO_GENERICS, f"x: &dyn {path}", "", "")
         blocks = [self.crate.item(number)["inner"]["impl"] for number in trait["implementations"]]
         yield from self.implemented(blocks)
+
+
+def with_bounds_of_type(block: Json, generics: Json) -> Json:
+    """Adds a type's own bounds to its `impl` of an automatic trait such as `Send`, where rustdoc leaves them out."""
+    if not block["is_synthetic"]:
+        return block
+    conditions = generics["where_predicates"] + block["generics"]["where_predicates"]
+    return block | {"generics": {"params": generics["params"], "where_predicates": conditions}}
 
 
 def applied(path: str, generics: Json) -> str:
