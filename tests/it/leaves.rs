@@ -207,6 +207,16 @@ fn a_room_of_its_own_does_not_become_that_of_a_leaf_but_a_lost_file_costs_no_lin
 }
 
 #[test]
+fn the_broker_has_no_fault_once_an_invitation_for_leaves_has_created_its_room() {
+    let addr = format!("127.0.0.1:{}", free_port());
+    let hub = start(&Arc::new(Dir::new()), "office", &["--mqtt", &addr, "--mqtt-room", "plant"]);
+    let is_refusing = || run(&hub, "status").stdout.contains("clients are refused");
+    until("the fault", || is_refusing().then_some(()));
+    ok(&hub, "invite --leaf plant");
+    until("the end of the fault", || (!is_refusing()).then_some(()));
+}
+
+#[test]
 fn mqtt_clients_talk_through_a_link() {
     let addrs = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
     let hub = Hub::start(&["--mqtt", &addrs[0], "--mqtt-room", "plant"]);

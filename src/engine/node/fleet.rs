@@ -28,7 +28,7 @@ use crate::{
     },
     engine::{
         api::{
-            Answer, Command, Refusal, Request, TunnelCommand, reply,
+            Answer, Command, Event, Refusal, Request, TunnelCommand, reply,
             roster::{
                 IssuedInvitation, LeafAccess, LeafState, OtherRoom, Roster, RosterChange, RosterCommand,
                 if_private,
@@ -274,7 +274,7 @@ impl Node {
                 Ok(is_complete) => return self.finish_revocation(request, is_complete),
                 Err(refusal) => Err(refusal),
             },
-            command => match self.change_fleet(command) {
+            command => match self.change_fleet(command, request.client) {
                 Ok(Some(answer)) => return self.answer_when_written(answer, request.answer),
                 other => other,
             },
@@ -353,11 +353,11 @@ impl Node {
 
     /// Carries out a command that changes the hub's state file, which records its leaves and their
     /// invitations. Returns `None` for any other command.
-    fn change_fleet(&mut self, command: &Command) -> Result<Option<Answer>, Refusal> {
+    fn change_fleet(&mut self, command: &Command, client: u32) -> Result<Option<Answer>, Refusal> {
         let (leaves, rooms) = self.leaves_and_rooms()?;
         let (room, command) = match command {
             Command::Invite { room, name, terms, .. } if terms.is_leaf => {
-                return self.invite_leaves(room.clone(), name.as_ref(), *terms).map(Some);
+                return self.invite_leaves(room.clone(), name.as_ref(), *terms, client).map(Some);
             }
             Command::Remove { room, peer, .. } => {
                 let keeps_invitation = false;
@@ -433,6 +433,7 @@ impl Node {
         room: Option<Room>,
         group: Option<&RosterName>,
         terms: Terms,
+        client: u32,
     ) -> Result<Answer, Refusal> {
         let room = match room {
             // The room need not exist yet.
@@ -468,6 +469,9 @@ impl Node {
         }
         let room_existed = membership.knows_private_room(&room);
         self.in_rooms(|rooms, cx| rooms.join_or_create_private(&room, cx))?;
+        if !room_existed {
+            self.api.event_bus.emit_except(Some(client), Event::RoomFounded(room.clone()));
+        }
         self.choices.on_chosen(&room, &mut self.rooms, self.reloads.config());
         self.rooms.membership_mut().introduce_self(&room);
         let group: Nick =
