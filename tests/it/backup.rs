@@ -119,7 +119,8 @@ fn homes() -> Dir {
 fn all_files_pass_a_pipe_and_are_for_their_owner_alone() {
     let dir = homes();
     let whole = restored_tree(&dir);
-    for transient in ["runs", "peers.17.tmp", "commands-lock", "files/.warren-1-2.part"] {
+    fs::create_dir(dir.path("ada/jobs")).expect("a folder");
+    for transient in ["runs", "peers.17.tmp", "commands-lock", "files/.warren-1-2.part", "jobs/program"] {
         dir.file(&format!("ada/{transient}"), "x", 0o600);
     }
     let mut backup =

@@ -24,10 +24,10 @@ pub(super) const MQTT_JOURNAL: &str = "mqtt-journal";
 pub(super) const REPLACED: &str = "before-restore";
 
 /// Whether an entry of the state directory is not part of the node's state. It is neither backed up nor
-/// replaced.
+/// replaced. `jobs` has only the cache and the working directories of `warren exec`.
 pub(super) fn is_foreign(name: &str) -> bool {
-    name.starts_with(REPLACED)
-        || [RESTORE_STAGE, "commands-lock", "cursor-disks", "lost+found", "other-nodes"].contains(&name)
+    let names = [RESTORE_STAGE, "commands-lock", "cursor-disks", "jobs", "lost+found", "other-nodes"];
+    name.starts_with(REPLACED) || names.contains(&name)
 }
 
 /// Whether an entry is left out because it would be wrong at a later time or on another machine. That
