@@ -231,7 +231,8 @@ plain_install() {
     for file in $files; do fetch "$file"; done
     # As in Debian's package, only a first installation gets this option.
     if has_systemd && [ ! -e /etc/warren/warren.conf ]; then
-        printf '%s\n' '# To allow public rooms, delete this file and restart warren.service.' \
+        printf '%s\n' '# To allow public rooms, delete this file and any line no-public-rooms in warren.conf.' \
+            '# Then restart warren.service.' \
             WARREN_OPTIONS=--no-public-rooms | write /etc/warren/warren.env
     fi
     for file in $files; do place "$file"; done

@@ -466,7 +466,7 @@ fn page_handle(config: &Config, handle: &Handle) -> Handle {
     let is_limited = rights == TokenRights::Limited && !has_grants;
     if is_limited {
         logs::warn!(
-            "the page's token may be from warren 0.2, so the page cannot pair, grant rights or download files; for that, \
+            "the page's token may be from warren 0.2, so the page cannot pair, grant permissions or download files; for that, \
              delete '{}' and restart",
             kept.web_token.display()
         );

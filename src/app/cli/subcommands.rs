@@ -401,7 +401,7 @@ arguments! {
     name: Option<String> = value("name").everyday();
 
     /// grant it a permission, as 22, 53/udp, files, operator or exec; may be repeated
-    allow: Vec<String> = value("right").everyday();
+    allow: Vec<String> = value("permission").everyday();
 
     /// also admit it to this private room, which is made if there is none of that name
     room: Option<String> = value("name").everyday();

@@ -65,10 +65,10 @@ options! {
 
     ["Limits of the relay"]
 
-    /// reservations at once, one per peer (default: 256 to 4096, by the memory)
+    /// reservations at once, one per peer (default: 256 to 4096, by the memory; fewer if the limit of open files is low)
     max_reservations: Option<String> = value("n").only(Mode::Relay).reloads().needs(features::RELAY_SERVER);
 
-    /// circuits through this relay at once (default: 64 to 1024, by the memory)
+    /// circuits through this relay at once (default: 64 to 1024, by the memory; fewer if the limit of open files is low)
     max_circuits: Option<String> = value("n").only(Mode::Relay).reloads().needs(features::RELAY_SERVER);
 
     /// circuits from one peer at once, and as many to one peer (default: 16)
@@ -199,7 +199,7 @@ options! {
     metrics: Option<String> = value("addr").needs(features::METRICS);
 
     /// peer ID of a node for `warren ctl --all`, `warren exec` and /fleet at --metrics, or 'room NAME' for the members of a
-    /// private room; may be repeated (default: the members of all rooms)
+    /// private room; may be repeated (default: the members of all rooms, for which `ctl --all` has only a few commands)
     fleet: Vec<String> = value("peer").reloads().needs(features::FLEET);
 
     /// label by which `warren exec` and `warren ask --any` select this node; may be repeated
@@ -286,7 +286,7 @@ options! {
 
     ["Sockets"]
 
-    /// address to listen on; may be repeated (default: all interfaces, at a free port or at the --port of a relay)
+    /// address to listen on; may be repeated (default: all interfaces, at the --port of a relay or at a free port, which the full build derives from its key)
     listen: Vec<String> = value("multiaddr").short('l');
 
     /// UDP port for QUIC, STUN and hole punching (default: a free one, which the full build derives from its key)

@@ -80,7 +80,7 @@ def tunnel(lab: Lab, box: Box, arguments: argparse.Namespace) -> None:
         for name, own in runs.items():
             seconds, cpu = (statistics.median(column) / arguments.megabytes for column in zip(*own, strict=True))
             speeds[name] = 1 / seconds
-            print(f"  {direction:>4} the router, {name:<9}{speeds[name]:6.2f} MB/s {1000 * cpu:5.0f} ms of CPU a MB")
+            print(f"  {direction:>4} the router, {name:<9}{speeds[name]:6.2f} MiB/s {1000 * cpu:5.0f} ms of CPU a MiB")
         if behind := [name for name in speeds if speeds[name] < speeds["dropbear"]]:
             print(f"not reached: {direction} the router, dropbear is faster than {' and '.join(behind)}")
 

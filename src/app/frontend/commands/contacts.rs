@@ -38,7 +38,7 @@ const PEER: Spec = operand(
 .json_field("peer")
 .times(Times::Optional);
 const RIGHTS: Spec = operand(
-    "right",
+    "permission",
     "a port, as 22, 53/udp or 192.168.1.9:80; other devices, as 192.168.1.0/24 or 192.168.1.9:8000-8100; files, which then arrive without being accepted; operator; or exec, which lets the peer run any program",
 )
 .json_field("rights")

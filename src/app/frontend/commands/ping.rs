@@ -26,7 +26,7 @@ pub(super) const PING: Row = command("ping", build)
         Group::Machines,
         "ping",
         "Show the round trip and the path to a peer. If the path leads through a relay, it says why. A ping waits \
-         10 s for its answer, unless you give --timeout.",
+         10 s for its answer, or 60 s if the peer may have to be found in the mainline DHT, unless you give --timeout.",
     )
     .chat("ping", "show the round trip and the path to a peer");
 

@@ -106,7 +106,7 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
     let wait = waiting(&"the node's answer");
     let answer = client.ask(&command_json);
     drop(wait);
-    if is_temporary && json_name == "allow" && job.has("right") && answer.is_ok() {
+    if is_temporary && json_name == "allow" && job.has("permission") && answer.is_ok() {
         print_error(
             "no node runs here now; the permission is stored for the next one, as 'warren run --no-stdin &'",
         );

@@ -37,7 +37,7 @@ const REFILL_THRESHOLD_DIVISOR: usize = 3;
 /// Where the node keeps the messages of the room.
 #[derive(Clone, Copy, Default)]
 pub(in crate::app::frontend::mqtt) enum HistoryKind {
-    /// The node keeps no messages.
+    /// The node keeps no messages, because of `--keep-bytes 0`. With `--keep off`, it still keeps them briefly.
     #[default]
     Off,
     Memory,
