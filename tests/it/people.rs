@@ -111,7 +111,7 @@ fn a_person_has_one_name_and_gets_a_direct_message_on_each_device() {
         output(&bob, &format!("allow {peer} 22"));
         let removal = output(&bob, "remove --room family ada");
         assert!(
-            ["ada/pc", "ada/phone", "rights of its own"].iter().all(|part| removal.contains(part)),
+            ["ada/pc", "ada/phone", "permissions of its own"].iter().all(|part| removal.contains(part)),
             "{removal}"
         );
         bob.wait("that the lost phone gets no message", |event| {
