@@ -48,7 +48,7 @@ pub(crate) use self::{
     mainline::MainlineConfig,
     mqtt::MqttFiles,
     state::{home_state_dir, user_file, user_file_path, usual_state_dir},
-    tunnels::ForwardRule,
+    tunnels::{ForwardEnds, ForwardRule},
 };
 use crate::{
     base::{

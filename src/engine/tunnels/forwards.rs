@@ -20,7 +20,7 @@ use crate::{
         api::OpenChannel,
         limits::NAMED_RETRY_FIRST,
         ports::{self, Listener},
-        settings::{ForwardRule, Service},
+        settings::ForwardRule,
     },
 };
 
@@ -51,7 +51,7 @@ impl Forward {
             if all.iter().all(|forward| forward.rule != *rule) {
                 let retry = Delay::at(Instant::now());
                 let mut forward = Forward {
-                    rule: *rule,
+                    rule: rule.clone(),
                     listeners: Vec::new(),
                     retry,
                     last_failure_logged: None,
@@ -86,11 +86,12 @@ impl Forward {
     /// Tries to bind the port. A failure is retried, because the address may appear later, or another program
     /// may release the port.
     fn bind(&mut self) {
-        let ForwardRule { mut listen, is_localhost, peer, port } = self.rule;
-        let sockets = ports::bind(&mut listen, is_localhost);
-        match sockets.and_then(|sockets| Listener::all(sockets, peer, &Service::Port(port))) {
+        let ForwardRule { peer, ends } = &self.rule;
+        let mut listen = ends.listen;
+        let sockets = ports::bind(&mut listen, ends.is_localhost);
+        match sockets.and_then(|sockets| Listener::all(sockets, *peer, &ends.service)) {
             Ok(listeners) => {
-                logs::info!("forwarding {listen} to {port} at {peer}");
+                logs::info!("forwarding {listen} to {} at {peer}", ends.target());
                 self.listeners = listeners;
                 self.last_failure_logged = None;
                 self.set_fault(None);
@@ -104,14 +105,14 @@ impl Forward {
 
     /// Raises the fault that the port cannot be bound, or clears it if `why` is `None`.
     fn set_fault(&self, why: Option<String>) {
-        let option = format!("--forward {}", self.rule.listen);
+        let option = format!("--forward {}", self.rule.ends.listen);
         faults!(self.faults, Kind::NotListening).set(&option, why.map(|why| format!("{option}: {why}")));
     }
 
     /// Logs a failure, unless one was logged within `FAILURE_LOG_INTERVAL`.
     fn report(&mut self, why: &dyn std::fmt::Display) {
         if self.last_failure_logged.is_none_or(|at| at.elapsed() >= FAILURE_LOG_INTERVAL) {
-            logs::warn!("--forward {}: {why}", self.rule.listen);
+            logs::warn!("--forward {}: {why}", self.rule.ends.listen);
             self.last_failure_logged = Some(Instant::now());
         }
     }

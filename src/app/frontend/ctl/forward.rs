@@ -48,7 +48,7 @@ use crate::{
     engine::{
         limits::{GOODBYE, TUNNEL_READ_BYTES},
         ports,
-        settings::{Port, Service, lan_service::LanService},
+        settings::{ForwardEnds, Service, lan_service::LanService},
         tunnels::limits::TUNNEL_PATIENCE,
     },
 };
@@ -60,10 +60,7 @@ const REPEAT_PAUSE: Duration = Duration::from_secs(5);
 struct Route<'a> {
     /// The peer, as the user has named it.
     name: &'a str,
-    listen: Port,
-    /// Whether `listen` was written without an IP address, and so means loopback in both IP families.
-    is_localhost: bool,
-    service: Service,
+    ends: ForwardEnds,
 }
 
 impl<'a> Route<'a> {
@@ -79,51 +76,26 @@ impl<'a> Route<'a> {
             _ => return Err(usage()),
         };
         let (name, target) = peer_and_target.split_once(':').ok_or_else(usage)?;
-        let Some((host, number)) = named_host(target) else {
-            let ([listen, port], is_localhost) = Port::ends(local, target)?;
-            return Ok(Route { name, listen, is_localhost, service: Service::Port(port) });
-        };
-        let route = Self::for_lan(local, name, &LanService::host(host, number)?)?;
-        if route.listen.is_udp || target.ends_with("/udp") {
-            return Err(format!(
-                "'{target}' has a name, which works only for TCP; give the device's address"
-            ));
-        }
-        Ok(route)
+        Ok(Route { name, ends: ForwardEnds::parse(local, target)? })
     }
 
     fn proxy(local: &str, name: &'a str) -> Result<Self, String> {
-        let route = Self::for_lan(local, name, &LanService::Socks)?;
-        socks::check_address(&route.listen)?;
-        Ok(route)
-    }
-
-    fn for_lan(local: &str, name: &'a str, service: &LanService) -> Result<Self, String> {
-        let ([listen, _], is_localhost) = Port::ends(local, local)?;
-        Ok(Route { name, listen, is_localhost, service: Service::lan(service) })
+        let ends = ForwardEnds::to_service(local, Service::lan(&LanService::Socks))?;
+        socks::check_address(&ends.listen)?;
+        Ok(Route { name, ends })
     }
 
     /// Returns the line that says that the port listens at `listen`.
     fn describe(&self, listen: &str, peer_id: &str) -> String {
-        match self.service.as_lan() {
-            Some(LanService::Host(host, port)) => {
-                format!("forwarding {listen} to {host}:{port} at {peer_id}")
-            }
-            Some(_) => format!(
-                "SOCKS5 proxy at {listen} into the network of {}; a browser can use http://{listen}{}",
-                self.name,
-                autoconfig::PATH
-            ),
-            None => format!("forwarding {listen} to {} at {peer_id}", self.service),
+        if self.ends.service.as_lan() != Some(LanService::Socks) {
+            return format!("forwarding {listen} to {} at {peer_id}", self.ends.target());
         }
+        format!(
+            "SOCKS5 proxy at {listen} into the network of {}; a browser can use http://{listen}{}",
+            self.name,
+            autoconfig::PATH
+        )
     }
-}
-
-/// Splits a target such as `nas.lan:80`. Returns `None` if its host is not a name.
-fn named_host(target: &str) -> Option<(&str, u16)> {
-    let (host, number) = target.split_once(':')?;
-    let is_name = host.contains(|c: char| c.is_ascii_alphabetic()) && target.parse::<Port>().is_err();
-    is_name.then_some((host, number.trim_end_matches("/udp").parse().ok()?))
 }
 
 /// Replaces the error of a node before 0.6, which takes the services of [`LanService`] for invalid names.
@@ -144,17 +116,18 @@ pub(super) fn explain_old_node(error: CtlError) -> CtlError {
 /// connection closes.
 pub(crate) fn forward_port(args: Forward, start: Start<'_>) -> Result<(), CtlError> {
     let route = Route::parse(&args).map_err(CtlError::Usage)?;
-    let Route { name, mut listen, is_localhost, .. } = route;
+    let name = route.name;
+    let ForwardEnds { mut listen, is_localhost, .. } = route.ends;
     let peer: PeerName = name.parse()?;
     let connect_to_node = |start| node(args.control.clone(), &args.bootstrap, start);
     let (mut client, is_temporary) = connect_to_node(start)?;
     if args.stdio {
-        return join_stdio(client, &Upgrade::Open(peer, route.service)).map_err(explain_old_node);
+        return join_stdio(client, &Upgrade::Open(peer, route.ends.service)).map_err(explain_old_node);
     }
     // Bind the port here, so that it stays bound while the node restarts. If this process may not bind it,
     // the node tries instead.
     let mut sockets = ports::bind(&mut listen, is_localhost).unwrap_or_default();
-    let upgrade = Upgrade::Forward(peer, route.service.clone(), listen);
+    let upgrade = Upgrade::Forward(peer, route.ends.service.clone(), listen);
     let answer = match client.upgrade_with(&upgrade, &sockets) {
         // A node of 0.2 binds the port itself.
         Err(CtlError::Refused(refusal)) if refusal.is("tunnel") && !sockets.is_empty() && !is_temporary => {
@@ -169,7 +142,7 @@ pub(crate) fn forward_port(args: Forward, start: Start<'_>) -> Result<(), CtlErr
     print_progress(&if args.json { answer.line } else { route.describe(listen, id) })?;
     // Reconnect by peer ID, since a nickname may mean another peer after a restart.
     let upgrade =
-        Upgrade::Forward(id.parse()?, route.service.clone(), listen.parse().map_err(CtlError::Usage)?);
+        Upgrade::Forward(id.parse()?, route.ends.service.clone(), listen.parse().map_err(CtlError::Usage)?);
     let mut last_error = (String::new(), Instant::now());
     loop {
         match client.next_event(io::stderr().as_fd(), None) {
