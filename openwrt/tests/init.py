@@ -283,6 +283,23 @@ class Mdns(unittest.TestCase):
                 self.assertEqual(new.read_text(), lines + added)
 
 
+class Up(unittest.TestCase):
+    def test_only_a_build_with_private_rooms_is_kept_out_of_public_ones(self) -> None:
+        script = SCRIPT + """
+            warren=$1 lacks=$2 PROG=build
+            build() { if echo "$*" | grep -qE -e "--($lacks) "; then return 2; else "$warren" "$@"; fi; }
+            for command in enable is_there reload touch uci; do eval "$command() { :; }"; done
+            is_set() { [ "$1" = nick ]; }
+            store() { echo "$@"; }
+            up
+        """
+        full, minimal = "nothing", "allow-forward"
+        for lacks, stored in [(full, "public_rooms 0\nenabled 1\n"), (minimal, "enabled 1\n")]:
+            with self.subTest(lacks=lacks):
+                said = subprocess.check_output(["sh", "-c", script, "-", str(WARREN), lacks], text=True)
+                self.assertEqual(said, stored)
+
+
 if __name__ == "__main__":
     WARREN = pathlib.Path(sys.argv.pop(1)).resolve()
     unittest.main(verbosity=1)
