@@ -140,6 +140,7 @@ fn a_leaf_lists_itself_and_its_hub() {
         assert_eq!(printed(world, leaf, &[]), expected);
 
         world.stop(hub.machine);
+        assert_eq!(world.ok(leaf, json!({"cmd": "rooms"}))["rooms"][0]["role"], "leaf");
         world
             .ok(leaf, json!({"cmd": "send", "room": ROOM, "subject": "attic/t", "text": "7", "queue": true}));
         world.poll_until("the leaf has a fault", |world| {

@@ -101,7 +101,7 @@ options! {
     /// memory for the history of rooms, as 4M or 512K (default: a 32nd of the memory, from 4M to 256M)
     keep_bytes: Option<String> = value("size");
 
-    /// store the history of rooms in this directory (default: in memory only)
+    /// store the history of rooms in this directory (default: the state directory if the node remembers, and otherwise only memory)
     history: Option<String> = value("dir").needs(features::HISTORY).everyday();
 
     /// disk space for the history, as 500M or 20G; large values may take as much again (default: as before, or 1G)
@@ -133,8 +133,8 @@ options! {
 
     ["What peers may do"]
 
-    /// peer ID of a peer that may connect; may be repeated. Then only these may, and the bootstrap peers and relays
-    /// that are named (default: all)
+    /// peer ID of a peer that may connect; may be repeated. Then only these may, and the bootstrap peers, relays
+    /// and inviters that are named (default: all)
     allow: Vec<String> = value("peer").reloads().needs(features::MODERATION);
 
     /// peer ID of a peer to refuse: no connection with it, and nothing that it writes is shown, remembered or
@@ -160,7 +160,7 @@ options! {
     /// of a private room, or '192.168.1.9:80 from PEER' beyond loopback; may be repeated
     allow_forward: Vec<String> = value("rule").reloads().needs(features::FORWARD);
 
-    /// local port that leads to a port of a peer, as with `warren forward`: '2222 PEER:22', where PEER is a contact or
+    /// local port that leads to a port of a peer, as with `warren forward`: '2222 PEER:22' or '5000 PEER:nas.lan:5000', where PEER is a contact or
     /// a peer ID; may be repeated
     forward: Vec<String> = value("ports").reloads().needs(features::FORWARD);
 
@@ -268,7 +268,7 @@ options! {
     /// use mDNS only on this interface; may be repeated (default: all)
     mdns_interface: Vec<String> = value("name").needs(features::MDNS);
 
-    /// dial only the peers given with --bootstrap; others can still connect to this node
+    /// dial only the peers that options and invitations name; others can still connect to this node
     no_discovery: bool = switch();
 
     /// do not request port mappings from the home router (PCP, NAT-PMP, UPnP)

@@ -440,11 +440,16 @@ fn nicknamed(object: Object, nick: Option<&Nick>) -> Object {
 
 fn room_info(info: &RoomInfo, role: Option<Role>, links: Option<&RoomLinks>) -> String {
     let object = Object::new().show("room", &info.room).flag_if("private", info.is_private);
-    let role = if features::PRIVATE.is_built { role } else { None };
-    let object = object.maybe("role", role.map(Role::word).as_ref());
+    let role = match links {
+        _ if !features::PRIVATE.is_built => None,
+        // A leaf owns a local room of the same name, but that is not its role in the hub's room.
+        Some(RoomLinks { is_leaf: true, .. }) => Some("leaf"),
+        _ => role.map(Role::word),
+    };
+    let object = object.maybe("role", role.as_ref());
     let mut object = object.array("members", info.members.iter().map(named_peer)).number("mesh", info.mesh);
     if features::LEAVES.is_built
-        && let Some(RoomLinks { hub, leaves }) = links
+        && let Some(RoomLinks { hub, leaves, .. }) = links
     {
         if let Some(hub) = hub {
             object = object.raw("hub", &named_peer(hub));

@@ -477,6 +477,8 @@ pub(crate) enum ClientTask {
 /// The hub or the leaves that currently have a link to this node in a room.
 #[derive(Clone, Debug)]
 pub(crate) struct RoomLinks {
+    /// Whether this node is a leaf in the room.
+    pub(crate) is_leaf: bool,
     /// The hub, if this node is a leaf.
     pub(crate) hub: Option<(PeerId, Option<Nick>)>,
     pub(crate) leaves: Vec<(PeerId, Option<Nick>)>,

@@ -292,6 +292,7 @@ impl<'a> DeviceView<'a> {
                 .filter(|(hub, invitation)| invitation.room == *room && leaves.links.has(hub));
             let in_room = online.iter().filter(|entry| entry.room == room);
             RoomLinks {
+                is_leaf: leaves.leaf.is_in(room),
                 hub: hub.map(|(hub, _)| (*hub, membership.name_of(hub))),
                 leaves: in_room.map(|entry| (*entry.peer, Some(entry.name.clone()))).collect(),
             }

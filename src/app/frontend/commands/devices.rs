@@ -124,8 +124,8 @@ fn remarks(device: &JsonValue) -> String {
     }
     for (index, fault) in device.list("faults").iter().enumerate() {
         let mut remark = format!("fault {}", fault.text("kind"));
-        if index == 0 && !fault.text("text").is_empty() {
-            remark += &format!(" ({})", fault.text("text"));
+        if index == 0 && !fault.text("message").is_empty() {
+            remark += &format!(" ({})", fault.text("message"));
         }
         remarks.push(remark);
     }

@@ -40,6 +40,7 @@ pub(super) const MEMBER: Spec =
     operand("peer", "name in the room, contact, nickname or peer ID").json_field("nick");
 
 const ROOM_HELP: &str = "name of the room (default: the node's first private one)";
+pub(super) const PRIVATE_ROOM: Spec = option("room", "name", ROOM_HELP).json_field("room");
 const OPTIONAL_ROOM: Spec = operand("room", ROOM_HELP).json_field("room").times(Times::Optional);
 
 pub(super) const MEMBERS: Row = command("members", |f| in_room(f, RosterCommand::List))
@@ -55,7 +56,7 @@ pub(super) const MEMBERS: Row = command("members", |f| in_room(f, RosterCommand:
 pub(super) const RENAME: Row =
     command("rename", |f| in_room(f, RosterCommand::Rename(f.peer()?, f.parsed("name")?)))
         .takes(&[
-            option("room", "name", ROOM_HELP).json_field("room"),
+            PRIVATE_ROOM,
             MEMBER,
             operand("name", "a person, as ada, a device, as ada/phone, or a leaf's NAME or GROUP/NAME")
                 .json_field("name"),

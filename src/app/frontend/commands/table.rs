@@ -266,7 +266,7 @@ pub(super) static TABLE: &[Row] = &[
         let is_forced = PRIVATE.is_built && f.is_true("force");
         Ok(Command::Remove { room: f.room()?, peer: f.peer()?, is_forced })
     })
-        .takes(const { if PRIVATE.is_built { &[ROOM_OPTION, roster::FORCE, leaves::KEEP_INVITATION, roster::MEMBER] } else { &[ROOM_OPTION, PEER] } })
+        .takes(const { if PRIVATE.is_built { &[roster::PRIVATE_ROOM, roster::FORCE, leaves::KEEP_INVITATION, roster::MEMBER] } else { &[ROOM_OPTION, PEER] } })
         .answer_lines(|view| if PRIVATE.is_built { roster::removal(view) } else { Vec::new() })
         .shell(Group::Rooms, "remove", "Remove a device or a person from a private room. This node has to be an owner. The room gets a new key. A hub also removes its leaves.")
         .answer_template(

@@ -58,7 +58,7 @@ fn with_profile(mut object: Object, device: &DeviceStatus, profile: &Profile) ->
 }
 
 fn fault(fault: &DeviceFault) -> String {
-    Object::new().text("kind", &fault.kind).text("text", &fault.text).line()
+    Object::new().text("kind", &fault.kind).text("message", &fault.text).line()
 }
 
 /// Adds the leaves that need attention to the answer to `status`: those that wait for approval, and those

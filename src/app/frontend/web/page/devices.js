@@ -70,7 +70,7 @@ function age(ms) {
 /** @param {Fields} device */
 function faultsOf({ faults = [], overdue, waiting, reason }) {
   // In a long answer, further faults have only their kind.
-  const texts = faults.map(({ kind, text }) => text || kind);
+  const texts = faults.map(({ kind, message }) => message || kind);
   if (overdue && !faults.some(({ kind }) => kind === "overdue")) texts.unshift("overdue");
   if (waiting && !texts.some((text) => text.includes(reason))) texts.unshift("waits for approval: " + reason);
   return texts;
