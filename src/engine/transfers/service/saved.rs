@@ -54,7 +54,10 @@ pub(super) fn read(dir: &str, faults: &FaultList) -> (Vec<Slot>, PendingRecords)
         for number in 0..limits::TRANSFERS {
             let path = format!("{dir}/{number}");
             match Record::load(path.clone(), faults) {
-                Ok(record) => slots.extend(pending.check(number, record).map(slot_of)),
+                Ok(record) => {
+                    let slot = pending.check(number, record).map(|record| slot_among(record, &slots));
+                    slots.extend(slot);
+                }
                 Err(file) if store::exists(&os_text::decode(&path)) => {
                     pending.unreadable.push((number, path, file));
                 }
@@ -98,7 +101,7 @@ impl PendingRecords {
             Some((at, Record::restore(&file.take_recovered()??, file, path.clone(), faults)?))
         })?;
         let (number, ..) = self.unreadable.remove(at);
-        self.check(number, record).map(|record| late_slot(record, others))
+        self.check(number, record).map(|record| slot_among(record, others))
     }
 
     /// Returns the slot of a transfer whose disk has responded.
@@ -106,7 +109,7 @@ impl PendingRecords {
         // The checks finish in order, so only the first needs polling.
         let Poll::Ready(Ok(record)) = self.unchecked.first_mut()?.checked.poll_unpin(cx) else { return None };
         self.unchecked.remove(0);
-        Some(late_slot(record, others))
+        Some(slot_among(record, others))
     }
 
     /// Checks that a received file is in place. Returns the record, unless it has to wait for that file's
@@ -129,12 +132,14 @@ impl PendingRecords {
     }
 }
 
-/// Creates the slot for a record that is loaded after the start. The transfer gets a new number if one of the
-/// `others` has meanwhile been given the same number.
-fn late_slot(mut record: Record, others: &[Slot]) -> Slot {
+/// Creates the slot for a saved record. The transfer gets a new number if one of the `others` has the same,
+/// which it may have been given while this record could not be read.
+fn slot_among(mut record: Record, others: &[Slot]) -> Slot {
     let numbers = || others.iter().map(|slot| slot.record.transfer.number);
     if numbers().any(|number| number == record.transfer.number) {
         record.renumber(numbers().max().unwrap_or_default().saturating_add(1));
+        // A failure is reported as a fault, and the next start renumbers again.
+        record.save();
     }
     slot_of(record)
 }
@@ -167,11 +172,26 @@ mod tests {
         };
         let partial = download(7).partial_path();
 
-        let late = late_slot(download(7), &[slot_of(download(8))]).record;
+        let late = slot_among(download(7), &[slot_of(download(8))]).record;
         assert_eq!((late.transfer.number, late.partial_path()), (2, partial.clone()));
 
-        assert_eq!(late.save(), None);
         let loaded = Record::load(file.clone(), &faults).ok().expect("the saved record");
         assert_eq!((loaded.transfer.number, loaded.partial_path()), (2, partial));
+    }
+
+    #[test]
+    fn two_records_with_one_number_get_a_number_each() {
+        let dir = TestDir::new();
+        let folder = os_text::encode(dir.0.clone());
+        let faults = FaultList::default();
+        for token in [0, 1] {
+            let fields = format!("1|100|1|{token}|0|1|{}|waiting|photo|/inbox/photo||", peer(1));
+            let file = format!("{folder}/{token}");
+            let record = Record::decode(fields.replace('|', "\0").as_bytes(), &file, &faults);
+            assert_eq!(record.expect("a record").save(), None);
+        }
+        let (slots, _) = read(&folder, &faults);
+        let numbers: Vec<u64> = slots.iter().map(|slot| slot.record.transfer.number).collect();
+        assert_eq!(numbers, [1, 2]);
     }
 }
