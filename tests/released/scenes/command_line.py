@@ -36,7 +36,12 @@ mainline-node dht.example.org:6881; mesh-degree 4; metrics 9464; mqtt 1883 & mqt
 stun-server public; stun-server stun.example.net; web *:8080;
 keep forever; keep 2y; keep-disk 20G; sync always; sync lazy; web 8080 & web-host raspberrypi.local;
 web 8080 & web-host https://chat.example.org;
-offline-after 5s; mqtt 1883 & mqtt-room homes & mqtt-late; skipped a wrong setting
+offline-after 5s; mqtt 1883 & mqtt-room homes & mqtt-late; skipped a wrong setting;
+allow-exec PEER; allow-exec room lab; tag camera; mqtt 1883 & mqtt-room homes & mqtt-site;
+allow-forward 192.168.1.0/24 from PEER; allow-forward fd00:1::/64 from PEER; allow-forward 192.168.1.20 from PEER;
+allow-forward 192.168.1.0/24:80 from PEER; allow-forward [fd00:1::/64]:443 from PEER;
+allow-forward 192.168.1.20:8000-8100 from PEER; allow-forward 192.168.1.0/24:53/udp from room family;
+forward 5000 PEER:nas.lan:5000
 """
 
 

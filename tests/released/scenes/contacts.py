@@ -50,6 +50,14 @@ def pairing(warren: Warren, facts: Facts) -> None:
     facts.note("exit after pair CODE", guest.returncode)
 
 
+def pairing_options(warren: Warren, facts: Facts) -> None:
+    """The answer to `pair` has the options with which a machine in another network finds this node."""
+    Dht()
+    ada = Node(warren, "ada", "--no-ipv6", *OPTIONS)
+    until("a public address", lambda: any("/ip4/11." in addr for addr in ada.ok("whoami")["listening"]))
+    facts.answer(ada, "pair", "with a public address")
+
+
 def mainline(warren: Warren, facts: Facts) -> None:
     Dht()
     ada = Node(warren, "ada", "--no-ipv6", *OPTIONS)

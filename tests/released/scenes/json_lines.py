@@ -9,6 +9,9 @@ from pylab.checks import until
 from pylab.nodes import Json, control_socket
 from sandbox import FOLDER, Node, Warren, at, control, pair
 
+# Fields that a running transfer gets only after some time. The scene `paths.progress` waits for them.
+RATE = "bytesPerSecond connection secondsLeft"
+
 
 def chat(warren: Warren, facts: Facts) -> None:
     Path("conf").write_text("")
@@ -172,8 +175,8 @@ def files(warren: Warren, facts: Facts) -> None:
     Path("map.png").write_bytes(bytes(600_000))
     facts.answer(bob, "send_file", peerId=ada.id, path=str(FOLDER / "map.png"), open_to_chance="state")
     offer = facts.event(ada, "file", state="offered")
-    facts.answer(ada, "accept_file", transfer=offer["transfer"], open_to_chance="state path")
-    facts.event(ada, "file", state="running")
+    facts.answer(ada, "accept_file", transfer=offer["transfer"], open_to_chance=f"state path {RATE}")
+    facts.event(ada, "file", state="running", open_to_chance=RATE)
     for node in ada, bob:
         facts.event(node, "file", state="done")
     copy = facts.answer(bob, "send_copy", nick="ada", name="note.txt", size=5)["files"][0]["transfer"]
@@ -190,5 +193,5 @@ def files(warren: Warren, facts: Facts) -> None:
     bob.ok("send_file", peerId=ada.id, path=str(FOLDER / "film"))
     film_number = ada.event("file", state="offered", name="film")["transfer"]
     ada.ok("accept_file", transfer=film_number)
-    facts.event(ada, "file_progress", name="film")
+    facts.event(ada, "file_progress", name="film", open_to_chance=RATE)
     ada.ok("cancel_file", transfer=film_number)

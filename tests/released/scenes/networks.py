@@ -16,8 +16,13 @@ RELAY_TCP, RELAY_QUIC = "/ip4/11.0.1.1/tcp/4001", "/ip4/11.0.1.1/udp/4001/quic-v
 METRICS = ["--metrics", "0.0.0.0:9464"]
 
 
-def internet(warren: Warren) -> Node:
-    """Makes the machines, and starts the relay."""
+def internet(warren: Warren, *options: str) -> Node:
+    """Makes the machines, and starts the relay with further options."""
+    make_machines()
+    return Node(warren, "relay", "--no-ipv6", *METRICS, *options, subcommand="relay", host="relay")
+
+
+def make_machines() -> None:
     shell("echo 1 >/proc/sys/net/ipv4/ip_forward")
     for number, name in enumerate(["relay", "ada", "bob"], 1):
         shell(f"""
@@ -27,7 +32,6 @@ def internet(warren: Warren) -> Node:
             ip -n {name} addr add 11.0.{number}.1/24 dev eth0; ip -n {name} link set eth0 up
             ip -n {name} link set lo up; ip -n {name} route add default via 11.0.{number}.254
         """)
-    return Node(warren, "relay", "--no-ipv6", *METRICS, subcommand="relay", host="relay")
 
 
 def nat(warren: Warren, facts: Facts) -> None:

@@ -51,6 +51,16 @@ def backups(warren: Warren, facts: Facts) -> None:
     facts.note("peer ID after a restore", "the same" if warren.peer_id("new") == ada.id else "another")
 
 
+def left_rooms(warren: Warren, facts: Facts) -> None:
+    """A backup still has the key of a private room that the node has left."""
+    ada = Node(warren, "ada", "--remember", "--room", "den", "--listen", at(0))
+    ada.invite("family")
+    ada.ok("leave", room="family")
+    ada.stop()
+    summary = json.loads(warren.run("backup", "--json", "--state-dir", "ada", "file").stdout)
+    facts.fields("backup --json, after a private room was left", summary)
+
+
 def faults(warren: Warren, facts: Facts) -> None:
     ada = Node(warren, "ada", "--listen", at(0), "--web", "192.0.2.1:8080", "--metrics", f"127.0.0.1:{METRICS}")
     facts.fields("command status() with a fault", {"faults": until("a fault", lambda: ada.ok("status").get("faults"))})

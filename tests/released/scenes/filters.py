@@ -1,0 +1,45 @@
+"""Selecting messages by subject: `follow` with a `filter`, and `warren history --subject`."""
+
+import json
+
+from facts import Facts
+from pylab.nodes import Lines
+from sandbox import Warren, control, pair
+
+
+def received(reader: Lines) -> str:
+    """Waits for the last message of the scene, and returns the texts of all messages up to it."""
+    texts: list[str] = []
+    while "last" not in texts:
+        texts.append(reader.wait("a message", lambda event: event["event"] in ("data", "message"))["text"])
+    return " ".join(texts)
+
+
+def filters(warren: Warren, facts: Facts) -> None:
+    ada, bob = pair(warren)
+    resuming = control("ada")
+    cursor = facts.answer(resuming, "follow", room="den", filter="+/temp")["cursor"]
+    plain = control("ada")
+    facts.answer(plain, "visit", room="den", noMessages=True)
+    facts.answer(plain, "follow", room="den", filter="cellar/#", resume=False)
+    facts.answer(control("ada"), "follow", "with an invalid filter", room="den", filter="a/#/b")
+
+    bob.ok("send", text="chat")
+    position = facts.event(resuming, "position")["position"]
+    facts.answer(bob, "send", subject="attic/temp", text="warm", impatient=True)
+    bob.ok("send", subject="cellar/door", text="open")
+    bob.ok("send", subject="cellar/temp", text="last")
+    facts.note("follow with the filter +/temp", received(resuming))
+    facts.note("follow with the filter cellar/#", received(plain))
+    facts.note("position events after follow without resume", len(plain.find("position")))
+    later = control("ada")
+    later.ok("follow", room="den", cursor=f"{cursor} {position}", filter="#", resume=False)
+    facts.note("follow from the position of a skipped message", received(later))
+
+    history = ["history", "--control", "ada.sock", "den", "--subject"]
+    done = warren.run(*history, "cellar/#", "--json")
+    facts.note("exit after history --subject", done.returncode)
+    messages = facts.fields("history --subject --json", json.loads(done.stdout))["messages"]
+    facts.note("texts of history --subject cellar/#", " ".join(message["text"] for message in messages))
+    facts.note("exit after history with an invalid subject", warren.run(*history, "a/#/b").returncode)
+    facts.answer(bob, "send", "with an invalid subject", subject="a/#/b", text="now chat")
