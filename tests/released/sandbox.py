@@ -1,11 +1,13 @@
 """A machine of its own for a few nodes: no way out, free ports, fixed paths, and no process that outlasts it."""
 
+import copy
 import functools
 import json
 import os
 import socket
 import subprocess
 import sys
+import time
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
@@ -61,6 +63,11 @@ def shell(script: str) -> None:
     subprocess.run(["sh", "-ec", script], check=True)
 
 
+def mount_small_disk(folder: str) -> None:
+    """Creates a folder on a disk of its own. A history on so small a disk gets small pages, and so a small file."""
+    shell(f"mkdir {folder} && mount -t tmpfs -o size=200m,mode=700 tmpfs {folder}")
+
+
 def connect(port: int, host: str = "127.0.0.1") -> socket.socket:
     """Connects to a port as soon as it is open."""
 
@@ -79,6 +86,28 @@ class Warren:
     def __init__(self, path: str, release: str) -> None:
         self.path, self.release = path, order(release)
         self.environment = {"PATH": os.environ["PATH"], "HOME": str(FOLDER)}
+
+    def with_variables(self, **variables: str) -> "Warren":
+        """Returns the same program with further environment variables."""
+        other = copy.copy(self)
+        other.environment = self.environment | variables
+        return other
+
+    def set_clock(self, seconds: int) -> None:
+        """Sets the time of day for the processes that start from now on. The times of files stay as they are."""
+        folder = Path("/usr/lib")
+        libraries = [*folder.glob("*/faketime/libfaketimeMT.so.1"), *folder.glob("faketime/*MT.so.1")]
+        if not libraries:
+            raise Failed("libfaketime is not installed (Debian: faketime)")
+        offset = f"{seconds - int(time.time()):+d}"
+        self.environment |= {"LD_PRELOAD": str(libraries[0]), "FAKETIME": offset}
+        self.environment |= {"DONT_FAKE_MONOTONIC": "1", "NO_FAKE_STAT": "1"}
+
+    def with_clock(self, seconds: int) -> "Warren":
+        """Returns the same program with another time of day, in seconds since 1970."""
+        other = self.with_variables()
+        other.set_clock(seconds)
+        return other
 
     def spawn(self, *words: str, host: str = "", **streams: Any) -> subprocess.Popen[bytes]:
         inside = ["ip", "netns", "exec", host] if host else []
@@ -111,6 +140,11 @@ class Node(nodes.Node):
         log.unlink(missing_ok=True)
         super().__init__(name, functools.partial(warren.spawn, *words, *options, host=host), log)
 
+    def crash(self) -> None:
+        """Ends the node without letting it store anything more."""
+        self.process.kill()
+        self.process.wait(PATIENCE)
+
     def meets(self, other: "Node", room: str) -> None:
         """Waits until each knows the other as a member, by name, and forwards to it."""
         for node, peer in (self, other.id), (other, self.id):
@@ -119,6 +153,14 @@ class Node(nodes.Node):
     def _has(self, name: str, peer: str) -> bool:
         rooms = [room for room in self.ok("rooms")["rooms"] if room["room"] == name and room["mesh"]]
         return any(member["peerId"] == peer and "nick" in member for room in rooms for member in room["members"])
+
+
+def stop_all(*running: Node) -> None:
+    """Stops nodes at the same time, since each may wait a moment for its peers."""
+    for node in running:
+        node.process.terminate()
+    for node in running:
+        node.process.wait(PATIENCE)
 
 
 def at(port: int) -> str:

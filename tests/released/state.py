@@ -16,6 +16,7 @@ import sandbox
 import state_0_3
 import state_0_4
 import state_0_5
+import state_0_6
 from pylab.checks import Failed, until
 from pylab.nodes import Json
 from sandbox import FOLDER, Node, Warren, at, control
@@ -23,7 +24,7 @@ from scenes.servers import token_of
 
 FIXTURES = Path(__file__).resolve().with_name("state")
 PORTS = {"ada": 4101, "bob": 4102}
-NAMES = [*PORTS, *state_0_3.NAMES, *state_0_4.NAMES, *state_0_5.NAMES]
+NAMES = [*PORTS, *state_0_3.NAMES, *state_0_4.NAMES, *state_0_5.NAMES, *state_0_6.NAMES]
 TEXTS = ["first", "zweite: grüße", "third"]
 RETAINED = {"cellar/temp": "4.5", "door/photo": "/wD/"}
 FILES = {"received.txt": b"it is here\n", "offered.txt": b"it waits for acceptance\n"}
@@ -61,6 +62,8 @@ def make(warren: Warren, fixture: str) -> None:
         known |= state_0_4.make(warren)
     if warren.release >= (0, 5):
         known |= state_0_5.make(warren)
+    if warren.release >= (0, 6):
+        known |= state_0_6.make(warren)
     keep(Path(fixture), known)
 
 
@@ -131,16 +134,6 @@ def restore(fixture: Path) -> Json:
     return known
 
 
-def set_clock(warren: Warren, seconds: int) -> None:
-    """For the nodes that start from now on. The times of files stay as they are."""
-    libraries = [*Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), *Path("/usr/lib").glob("faketime/*MT.so.1")]
-    if not libraries:
-        raise Failed("libfaketime is not installed (Debian: faketime)")
-    offset = f"{seconds - int(time.time()):+d}"
-    warren.environment |= {"LD_PRELOAD": str(libraries[0]), "FAKETIME": offset}
-    warren.environment |= {"DONT_FAKE_MONOTONIC": "1", "NO_FAKE_STAT": "1"}
-
-
 def expect(what: str, found: object, stored: object) -> str:
     if found != stored:
         raise Failed(f"{what}: found {found!r}, but the release stored {stored!r}")
@@ -158,7 +151,7 @@ def find_all(warren: Warren, fixture: Path) -> Iterator[str]:
     for name in PORTS:
         shutil.rmtree(name)
     restore(fixture)
-    set_clock(warren, known["made"] + 60)
+    warren.set_clock(known["made"] + 60)
     rooms = ["--room", "family"] * (warren.release >= (0, 2))
     ada = start(warren, "ada", *rooms)
     yield expect("configuration", (ada.started["nick"], "den" in ada.started["rooms"]), ("ada", True))
@@ -178,6 +171,8 @@ def find_all(warren: Warren, fixture: Path) -> Iterator[str]:
         yield from (expect(*finding) for finding in state_0_4.find(warren, known))
     if warren.release >= (0, 5):
         yield from (expect(*finding) for finding in state_0_5.find(warren, known))
+    if warren.release >= (0, 6):
+        yield from (expect(*finding) for finding in state_0_6.find(warren, known))
     for log in FOLDER.glob("*.log"):
         complaints = re.findall(r".*(?:damaged|malformed|cannot be read).*", log.read_text())
         expect(f"complaints of {log.stem}", complaints, [])
@@ -190,7 +185,7 @@ def find_all(warren: Warren, fixture: Path) -> Iterator[str]:
 
 def find_clock(warren: Warren, known: Json) -> str:
     """By the file `clock`, a machine whose clock fell behind still dates a message after its earlier ones."""
-    set_clock(warren, known["made"] - TEN_YEARS)
+    warren.set_clock(known["made"] - TEN_YEARS)
     ada = Node(warren, "ada", "--room", "elsewhere", "--listen", at(0))
     ada.ok("listen", own=True)
     control("ada").ok("send", text="later")
