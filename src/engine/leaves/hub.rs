@@ -441,10 +441,11 @@ impl Hub {
             )));
         }
         if let Some(old) = replaced.iter().find(|old| !is_forced && links.has(old)) {
+            let name = &self.registry.enrolled_leaf(old).unwrap_or(&new).name;
             return Err(Refusal::Private(format!(
                 "the leaf {} is online, and the device would replace it for good; to keep both, rename that leaf or start the \
                  device with another --nick; to replace it, give --force",
-                label::device(old, new.name.as_str(), "")
+                label::device(old, name.as_str(), "")
             )));
         }
         let far_end = FarEnd::leaf(room.clone(), author_of(&peer), new.name.as_str());

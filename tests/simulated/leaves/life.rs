@@ -200,6 +200,18 @@ fn only_a_forced_approval_replaces_a_leaf_that_is_online() {
 }
 
 #[test]
+fn a_refused_approval_names_the_leaf_that_it_would_replace() {
+    simulate(|world| {
+        let site = Site::new(world);
+        site.leaf(world, "cellar", REMEMBER);
+        let twin = site.board(world, "other", &["--nick", "ce11ar"]);
+        site.wait_until_waiting(world, &twin);
+        let refusal = world.command(site.hub.machine, &["approve", "ce11ar"]);
+        assert!(refusal.stderr.concat().contains("the leaf cellar "), "{refusal:?}");
+    });
+}
+
+#[test]
 fn a_replacement_counts_the_commands_that_the_old_board_never_got() {
     simulate(|world| {
         let site = Site::new(world);
