@@ -23,7 +23,7 @@ pub(super) fn for_new_invitation(
     let mut notes = Vec::new();
     for (applies, effect) in [
         (terms.is_once, "may admit more than one device by this invitation"),
-        (terms.is_ephemeral, "makes lasting members of the holders of this invitation"),
+        (terms.is_ephemeral, "makes permanent members of the holders of this invitation"),
         // The invitation is valid for longer than older versions allow.
         (terms.exceed_default_lifetime(), "shortens this invitation to 7 days"),
     ] {

@@ -40,12 +40,12 @@ def devices(warren: Warren, facts: Facts) -> None:
     until("the leaf's fault", lambda: await_device(hub, leaf)["faults"])
     facts.fields("device that is a leaf", await_device(hub, leaf), "lastSeenMs")
     facts.fields("device that is this node", await_device(hub, hub), "lastSeenMs")
-    # A leaf has no roster, so the roles that it reports for its hub and in `rooms` are no promise.
+    # A leaf has no roster, so the role that it reports for its hub is no promise.
     facts.fields("device that is the hub", await_device(leaf, hub), f"{REPORTED} role")
     facts.answer(hub, "devices", room="plant", open_to_chance="devices")
     facts.answer(hub, "devices", "of an unknown room", room="nowhere")
     facts.answer(hub, "rooms", "at a hub")
-    facts.answer(leaf, "rooms", "at a leaf", open_to_chance="role")
+    facts.answer(leaf, "rooms", "at a leaf")
 
     for name in "cellar", "sensor/cellar":
         facts.note(f"whois {name} finds the leaf", hub.ok("whois", nick=name)["peerId"] == leaf.id)

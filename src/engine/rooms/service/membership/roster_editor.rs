@@ -60,7 +60,7 @@ impl<'a> RosterEditor<'a> {
             self.membership.privacy.private_rooms.owner_access(room)?;
             return Err(Refusal::Private(format!(
                 "{peer} is an ephemeral member, which has no entry in the roster that could hold the name '{name}'; name all \
-                 holders of an invitation with 'warren invite --ephemeral --as NAME', or invite it as a lasting member"
+                 holders of an invitation with 'warren invite --ephemeral --as NAME', or invite it as a permanent member"
             )));
         }
         self.check_name(room, name, Some(peer))?;
