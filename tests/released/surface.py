@@ -93,6 +93,7 @@ SCENES: dict[Callable[[Warren, Facts], None], str] = {
     hubs.leaf_refusals: "0.6",
     mqtt_leaves.mqtt_site: "0.6",
     filters.filters: "0.6",
+    filters.layout_of_positions: "0.6",
     home_network.subnets: "0.6",
     home_network.expiry: "0.6",
     paths.ping: "0.6",

@@ -4,7 +4,7 @@ import json
 
 from facts import Facts
 from pylab.nodes import Lines
-from sandbox import Warren, control, pair
+from sandbox import Node, Warren, at, control, pair
 
 
 def received(reader: Lines) -> str:
@@ -13,6 +13,27 @@ def received(reader: Lines) -> str:
     while "last" not in texts:
         texts.append(reader.wait("a message", lambda event: event["event"] in ("data", "message"))["text"])
     return " ".join(texts)
+
+
+def layout_of_positions(warren: Warren, facts: Facts) -> None:
+    """The Python client takes the first and third part of a position for the author and the author's run."""
+    ada, bob = pair(warren)
+    reader = control("ada")
+    reader.ok("follow", room="den")
+
+    def author_and_run(text: str) -> tuple[str, str]:
+        bob.ok("send", text=text)
+        event = reader.wait(text, lambda event: event.get("text") == text and "position" in event)
+        author, _, run, _ = event["position"].split(".", 3)
+        return author, run
+
+    first = author_and_run("one")
+    facts.note("positions of one run share their first and third part", author_and_run("two") == first)
+    bob.stop()
+    bob = Node(warren, "bob", "--nick", "bob", "--room", "den", "--listen", at(4102), "--bootstrap", at(4101))
+    ada.meets(bob, "den")
+    author, run = author_and_run("three")
+    facts.note("a restart changes the third part but not the first", author == first[0] and run != first[1])
 
 
 def filters(warren: Warren, facts: Facts) -> None:
