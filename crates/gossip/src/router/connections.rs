@@ -72,8 +72,8 @@ impl Router {
         if !peer.is_reading {
             self.actions.push_back(Action::Read { peer: id, connection, is_on: false });
         }
-        // Fill the meshes at once, which may graft a returning peer: messages that are forwarded before a
-        // graft are not offered after it.
+        // Fill the meshes at once, which may graft a returning peer: a peer that supports notes is not offered
+        // the messages that were forwarded before its graft.
         for topic in peer.subscribed.clone().iter() {
             self.fill_mesh(topic, now);
         }

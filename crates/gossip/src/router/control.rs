@@ -379,9 +379,22 @@ impl Router {
         if is_misbehaving || !has_space {
             self.prune(from, topic, now);
         } else {
-            peer.mesh.insert(topic);
+            self.offer_before_graft(from, topic, now);
+            if let Some(peer) = self.peers.get_mut(from) {
+                peer.mesh.insert(topic);
+            }
             // The mesh may be too large now.
             self.schedule_heartbeat(now);
+        }
+    }
+
+    /// Makes the next heartbeat's offer to a subscriber that is about to enter the mesh. Heartbeats skip the mesh,
+    /// so the peer would never learn of the messages that were forwarded since the last one.
+    pub(super) fn offer_before_graft(&mut self, id: &PeerId, topic: TopicId, now: Instant) {
+        if self.peers.get(id).is_some_and(|peer| peer.is_ihave_candidate(topic)) {
+            let mut topics = TopicSet::default();
+            topics.insert(topic);
+            self.offer(id, &topics, limits::OFFER_TIME, now);
         }
     }
 

@@ -336,6 +336,35 @@ fn only_a_peer_of_the_mesh_is_offered_everything_when_it_is_back() {
 }
 
 #[test]
+fn another_program_is_offered_what_it_missed_between_subscribing_and_grafting() {
+    let mut network = Network::full(6, &["den"]);
+    let (stranger, link) = (id_of(6), network.links.len());
+    network.links.push(Link { ends: [0, 6], is_alive: true, is_open: [true; 2], bytes: Default::default() });
+    let send = |network: &mut Network, subscriptions: &[u8], control: &[u8]| {
+        let mut bytes = Vec::new();
+        wire::write_rpc(&mut bytes, subscriptions, control);
+        network.nodes[0].router.on_bytes(&stranger, &bytes, network.now);
+    };
+    network.nodes[0].router.on_connected(stranger, connection(link), false, network.now);
+    let mut subscription = Vec::new();
+    wire::write_subscription(&mut subscription, true, "den");
+    send(&mut network, &subscription, &[]);
+
+    network.publish(1, "den", "early").expect("published");
+    network.poll(1);
+    let to_first_node = network.links.iter_mut().find(|link| link.ends == [1, 0]).expect("a link");
+    for (_, bytes) in std::mem::take(&mut to_first_node.bytes[1]) {
+        network.nodes[0].router.on_bytes(&id_of(1), &bytes, network.now);
+    }
+    assert_eq!((offered(&mut network), network.texts(0)), (0, vec!["early"]));
+
+    let mut graft = Vec::new();
+    wire::write_graft(&mut graft, "den");
+    send(&mut network, &[], &graft);
+    assert_eq!(offered(&mut network), 1);
+}
+
+#[test]
 fn a_connection_without_gossip_costs_only_what_was_sent_into_it() {
     let (mut network, peer, moment) = (Network::of(2, &[(0, 1)]), id_of(1), Duration::from_millis(100));
     network.talk(&[0], 5, moment);
