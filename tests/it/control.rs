@@ -561,3 +561,18 @@ fn log_lines_have_the_requested_format() {
     let bad = finish(&Dir::new(), &["run", "--log-format", "pretty"]);
     assert!(bad.code == Some(2) && bad.stderr.contains("'pretty'"), "{bad:?}");
 }
+
+#[cfg(feature = "default")]
+#[test]
+fn a_command_uses_the_node_that_has_taken_the_key_while_it_looked_for_one() {
+    in_virtual_time(|| {
+        let (node, socket) = steered("ada", &[]);
+        let mut allow = warren(&node.dir);
+        allow.args(["allow", "--json"]);
+        let mut command = Program::spawn("allow", allow, &node.dir);
+        // The socket appears in a usual place while the command waits for the key, as that of a starting node does.
+        std::thread::sleep(limits::KEY_LOCK_OF_CLIENT / 2);
+        fs::rename(socket, node.dir.path("state/warren/control")).expect("renames");
+        assert_eq!(command.ends_within(PATIENCE), Some(0), "{}", command.log());
+    });
+}

@@ -32,22 +32,37 @@ pub(super) fn open(
     own: OwnNode,
     start: Start<'_>,
 ) -> Result<(ControlClient, bool), CtlError> {
-    if own.identity.is_none() {
-        let is_socket_explicit = control.is_some();
-        for path in existing_sockets(control)? {
-            match ControlClient::connect(path) {
-                Ok(mut client) => {
-                    for peer in &own.bootstrap {
-                        client.ask(&Object::command("connect").show("addr", peer))?;
-                    }
-                    return Ok((client, false));
+    let may_use_running = own.identity.is_none();
+    let bootstrap = own.bootstrap.clone();
+    let running = || if may_use_running { connect_to_running(control.clone(), &bootstrap) } else { Ok(None) };
+    if let Some(client) = running()? {
+        return Ok((client, false));
+    }
+    match start(own) {
+        Ok(stream) => Ok((ControlClient::new(stream), true)),
+        // A node that was just starting may have taken the key, and has its socket by now.
+        Err(why) => running()?.map(|client| (client, false)).ok_or(CtlError::Start(why)),
+    }
+}
+
+/// Connects to the running node, if there is one, and has it dial `bootstrap`.
+fn connect_to_running(
+    control: Option<String>,
+    bootstrap: &[Multiaddr],
+) -> Result<Option<ControlClient>, CtlError> {
+    let is_socket_explicit = control.is_some();
+    for path in existing_sockets(control)? {
+        match ControlClient::connect(path) {
+            Ok(mut client) => {
+                for peer in bootstrap {
+                    client.ask(&Object::command("connect").show("addr", peer))?;
                 }
-                Err(e) if is_socket_explicit => return Err(e),
-                // A dead node left this socket behind.
-                Err(_) => {}
+                return Ok(Some(client));
             }
+            Err(e) if is_socket_explicit => return Err(e),
+            // A dead node left this socket behind.
+            Err(_) => {}
         }
     }
-    let stream = start(own).map_err(CtlError::Start)?;
-    Ok((ControlClient::new(stream), true))
+    Ok(None)
 }

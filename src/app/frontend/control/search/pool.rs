@@ -283,7 +283,7 @@ impl Pool {
             }
             (State::Failed(Reason::Denied), _) => {
                 "runs no jobs for this node; it needs the full build of warren 0.6, 'warren allow ... exec', \
-                 and with --no-runner a runner"
+                 and with --no-runner a runner; or this node's invitation was revoked"
             }
             (State::Failed(Reason::Lost), _) => "has closed the connection; its log may say why",
             _ if candidate.presence == Presence::Expected => "does not answer",
