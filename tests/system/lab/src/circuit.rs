@@ -32,6 +32,8 @@ pub fn client(program: &Program, name: &str, at: &str, carrier: Carrier) -> Laun
 /// Waits until a node has a reservation, and, of others than warren, until somebody has said where he sees them:
 /// they tell in DCUtR what they know when a relayed connection begins. Returns their address at the relay `at`.
 pub fn reserved(node: &mut Node, program: &Program, at: &str) -> Result<String> {
+    // On a busy machine, Node.js alone can take longer to start than a reservation may take.
+    node.peer()?;
     let start = format!("{at}/p2p-circuit/");
     let listening = node.listens("the relay", PROMPTLY, |addr| addr.starts_with(&start))?;
     if !program.is_warren() {
