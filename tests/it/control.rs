@@ -566,13 +566,17 @@ fn log_lines_have_the_requested_format() {
 #[test]
 fn a_command_uses_the_node_that_has_taken_the_key_while_it_looked_for_one() {
     in_virtual_time(|| {
-        let (node, socket) = steered("ada", &[]);
-        let mut allow = warren(&node.dir);
-        allow.args(["allow", "--json"]);
-        let mut command = Program::spawn("allow", allow, &node.dir);
-        // The socket appears in a usual place while the command waits for the key, as that of a starting node does.
-        std::thread::sleep(limits::KEY_LOCK_OF_CLIENT / 2);
-        fs::rename(socket, node.dir.path("state/warren/control")).expect("renames");
-        assert_eq!(command.ends_within(PATIENCE), Some(0), "{}", command.log());
+        let nobody = libp2p::PeerId::random().to_string();
+        for (words, code) in [(&["allow"][..], 0), (&["wake", &nobody, "00:11:22:aa:bb:cc"], 1)] {
+            let (node, socket) = steered("ada", &[]);
+            let mut command = warren(&node.dir);
+            command.args(words);
+            let mut command = Program::spawn("command", command, &node.dir);
+            // The socket appears in a usual place while the command waits for the key, as that of a starting node does.
+            std::thread::sleep(limits::KEY_LOCK_OF_CLIENT / 2);
+            fs::rename(socket, node.dir.path("state/warren/control")).expect("renames");
+            assert_eq!(command.ends_within(PATIENCE), Some(code), "{}", command.log());
+            assert!(!command.log().contains("another warren"), "{}", command.log());
+        }
     });
 }

@@ -126,8 +126,11 @@ impl Addressee {
         let (mut client, is_temporary) = match connect(self.control.clone()) {
             Err(e) if is_node_absent(&e, &self.control) && is_temporary_enough() => {
                 let stays_offline = matches!(need, Need::Files);
-                let stream = (self.start_node)(stays_offline).map_err(CtlError::Start)?;
-                (ControlClient::new(stream), true)
+                match (self.start_node)(stays_offline) {
+                    Ok(stream) => (ControlClient::new(stream), true),
+                    // A node that was just starting may have taken the key, and has its socket by now.
+                    Err(why) => (connect(self.control.clone()).map_err(|_| CtlError::Start(why))?, false),
+                }
             }
             client => (client?, false),
         };
