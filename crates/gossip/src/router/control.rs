@@ -391,11 +391,12 @@ impl Router {
     /// Makes the next heartbeat's offer to a subscriber that is about to enter the mesh. Heartbeats skip the mesh,
     /// so the peer would never learn of the messages that were forwarded since the last one.
     pub(super) fn offer_before_graft(&mut self, id: &PeerId, topic: TopicId, now: Instant) {
-        if self.peers.get(id).is_some_and(|peer| peer.is_ihave_candidate(topic)) {
-            let mut topics = TopicSet::default();
-            topics.insert(topic);
-            self.offer(id, &topics, limits::OFFER_TIME, now);
-        }
+        let Some(peer) = self.peers.get(id).filter(|peer| peer.is_ihave_candidate(topic)) else { return };
+        // A peer that has restarted would show older messages twice. After a lost connection, `reoffer` has them.
+        let age = now.duration_since(peer.connected_at).min(limits::OFFER_TIME);
+        let mut topics = TopicSet::default();
+        topics.insert(topic);
+        self.offer(id, &topics, age, now);
     }
 
     /// Adds a peer to the mesh, and sends it a GRAFT.

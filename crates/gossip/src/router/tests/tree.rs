@@ -338,7 +338,10 @@ fn only_a_peer_of_the_mesh_is_offered_everything_when_it_is_back() {
 #[test]
 fn another_program_is_offered_what_it_missed_between_subscribing_and_grafting() {
     let mut network = Network::full(6, &["den"]);
-    let (stranger, link) = (id_of(6), network.links.len());
+    network.publish(1, "den", "before the connection").expect("published");
+    network.run(Duration::from_secs(1));
+    let stranger = id_of(6);
+    let link = network.links.len();
     network.links.push(Link { ends: [0, 6], is_alive: true, is_open: [true; 2], bytes: Default::default() });
     let send = |network: &mut Network, subscriptions: &[u8], control: &[u8]| {
         let mut bytes = Vec::new();
@@ -356,7 +359,7 @@ fn another_program_is_offered_what_it_missed_between_subscribing_and_grafting() 
     for (_, bytes) in std::mem::take(&mut to_first_node.bytes[1]) {
         network.nodes[0].router.on_bytes(&id_of(1), &bytes, network.now);
     }
-    assert_eq!((offered(&mut network), network.texts(0)), (0, vec!["early"]));
+    assert_eq!((offered(&mut network), network.texts(0)), (0, vec!["before the connection", "early"]));
 
     let mut graft = Vec::new();
     wire::write_graft(&mut graft, "den");
