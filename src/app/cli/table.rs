@@ -20,10 +20,11 @@ options! {
     /// port to listen on, at all interfaces (default: 4001)
     port: Option<String> = value("port").short('p').only(Mode::Relay).everyday();
 
-    /// room to join, or an invitation; may be repeated, typed lines go to the first (default: lobby; none for a relay)
+    /// room to join, or an invitation; may be repeated, typed lines go to the first (default: the remembered rooms, or
+    /// lobby; none for a relay or with --mqtt)
     room: Vec<String> = value("name").short('c').reloads().everyday();
 
-    /// nickname (default: the end of the peer ID)
+    /// nickname (default: the remembered one, or the end of the peer ID)
     nick: Option<String> = value("name").reloads().everyday();
 
     /// address of a peer to connect and reconnect to; may be repeated
@@ -50,14 +51,15 @@ options! {
     /// do not keep or use them, even at a terminal
     no_remember: bool = switch().only(Mode::Run);
 
-    /// directory for persistent state (default: $XDG_STATE_HOME/warren or ~/.local/state/warren)
+    /// directory for persistent state (default: $XDG_STATE_HOME/warren or ~/.local/state/warren; with --identity, beside
+    /// that file)
     state_dir: Option<String> = value("dir").everyday();
 
-    /// file with more options, one a line as `room home`; the command line takes precedence (default of `warren run`:
+    /// file with more options, one a line as `room home`; the command line overrides its values (default of `warren run` in the full build:
     /// ~/.config/warren/warren.conf, if it exists)
     config: Option<String> = value("file").everyday();
 
-    /// check the options, the configuration file and the paths in them, report what is wrong, and exit
+    /// check the options, the configuration file and (unless the build is minimal) its paths, report what is wrong, and exit
     check: bool = switch();
 
     /// sentence about a setting that the script of a service has left out, to show as a fault; may be repeated
@@ -81,7 +83,7 @@ options! {
     circuit_mib: Option<String> = value("mib").only(Mode::Relay).reloads().needs(features::RELAY_SERVER);
 
     /// data that the circuits of one network (an IPv4 /24, an IPv6 /48) carry in an hour; after that they are slow, and
-    /// carry chat (default: 128 MiB)
+    /// carry chat; members and contacts get more (default: 128 MiB)
     network_mib: Option<String> = value("mib").only(Mode::Relay).reloads().needs(features::RELAY_SERVER);
 
     ["Rooms and messages"]
@@ -93,7 +95,7 @@ options! {
     /// others can read
     room_file: Option<String> = value("path").reloads();
 
-    /// how long to keep messages, as 72h, 90d or forever; members that were away fetch them; even off keeps them
+    /// how long to keep unretained messages, as 72h, 90d or forever; members that were away fetch them; even off keeps them
     /// for 2 minutes, to bridge a broken connection (default: 72h, or what the history on disk had before; a node
     /// that remembers keeps the chat of private rooms for ever)
     keep: Option<String> = value("time").everyday();
@@ -104,10 +106,10 @@ options! {
     /// store the history of rooms in this directory (default: the state directory if the node remembers, and otherwise only memory)
     history: Option<String> = value("dir").needs(features::HISTORY).everyday();
 
-    /// disk space for the history, as 500M or 20G; large values may take as much again (default: as before, or 1G)
+    /// disk space for the history, as 500M or 20G; large values may take as much again (default: as before, or 1G; less in a tmpfs)
     keep_disk: Option<String> = value("size").needs(features::HISTORY);
 
-    /// always: store each message before acknowledging it; lazy: write every 10 minutes, to spare flash (default: lazy
+    /// always: store each message before acknowledging it; lazy: write within 10 minutes, to spare flash (default: lazy
     /// on a router's own flash, else always)
     sync: Option<String> = value("when").one_of("always lazy").needs(features::HISTORY);
 
@@ -133,8 +135,8 @@ options! {
 
     ["What peers may do"]
 
-    /// peer ID of a peer that may connect; may be repeated. Then only these may, and the bootstrap peers, relays
-    /// and inviters that are named (default: all)
+    /// peer ID of a peer that may connect; may be repeated. Then only these may, and the bootstrap peers, relays,
+    /// inviters and mailbox that are named (default: all)
     allow: Vec<String> = value("peer").reloads().needs(features::MODERATION);
 
     /// peer ID of a peer to refuse: no connection with it, and nothing that it writes is shown, remembered or
@@ -145,7 +147,7 @@ options! {
     /// (default: no limit)
     author_rate: Option<String> = value("n").reloads().needs(features::MODERATION);
 
-    /// notice within this time, as 5s, that another member with this option has failed; it costs idle traffic
+    /// notice within this time, as 5s, that another member with the same value has failed; it costs idle traffic
     offline_after: Option<String> = value("time").needs(features::PULSE);
 
     /// peer that may offer files, which wait for acceptance, as `[SIZE] from PEER [to DIR]`; PEER is a peer ID or 'room
@@ -176,7 +178,7 @@ options! {
     no_runner: bool = switch().needs(features::EXEC);
 
     /// site whose pages may connect by WebSocket, as `https://example.org`; may be repeated (default: only pages from
-    /// localhost, private addresses and the node's own)
+    /// localhost, private addresses and the node's own; with --mqtt-users, any for MQTT)
     allow_origin: Vec<String> = value("origin").needs(features::WEBSOCKET);
 
     ["Programs and monitoring"]
@@ -184,22 +186,23 @@ options! {
     /// read commands and print events as JSON lines; they use standard input and output
     json: bool = switch().everyday();
 
-    /// show only messages that arrive live, none from the history; for bots, on standard output and the
-    /// control socket
+    /// show only messages that arrive live, none from the history; for bots, on standard output and in the
+    /// control socket's events
     live: bool = switch();
 
     /// text to send once to the first room, as soon as another member is there; may be repeated
     publish: Vec<String> = value("text").only(Mode::Run);
 
     /// path of the Unix socket for `warren ctl` and other programs that control this node, or off (default:
-    /// $RUNTIME_DIRECTORY/control under systemd, $XDG_RUNTIME_DIR/warren/control, or ~/.local/state/warren/control)
+    /// $RUNTIME_DIRECTORY/control under systemd, $XDG_RUNTIME_DIR/warren/control, or control in the state directory)
     control: Option<String> = value("path").needs(features::CONTROL);
 
     /// IP address and port at which to serve metrics for Prometheus, as 127.0.0.1:9464 (default: none)
     metrics: Option<String> = value("addr").needs(features::METRICS);
 
     /// peer ID of a node for `warren ctl --all`, `warren exec` and /fleet at --metrics, or 'room NAME' for the members of a
-    /// private room; may be repeated (default: the members of all rooms, for which `ctl --all` has only a few commands)
+    /// private room; may be repeated (default: the members of all rooms, for which `ctl --all` has only a few commands;
+    /// for `exec`, those of the only private room)
     fleet: Vec<String> = value("peer").reloads().needs(features::FLEET);
 
     /// label by which `warren exec` and `warren ask --any` select this node; may be repeated
@@ -236,19 +239,19 @@ options! {
 
     ["Finding and reaching peers"]
 
-    /// find peers in other homes by BitTorrent's public DHT; two homes then need no relay, but the nodes of that
+    /// find peers in other homes by BitTorrent's public DHT; two homes then rarely need a relay, but the nodes of that
     /// mainline DHT see this machine's IP address
     mainline: bool = switch().needs(features::MAINLINE).everyday();
 
     /// node by which to enter that DHT instead of the built-in ones; implies --mainline; may be repeated
     mainline_node: Vec<String> = value("host:port").needs(features::MAINLINE);
 
-    /// relay at which to make a reservation while peers cannot dial this node; may be repeated (default: relays among
+    /// relay at which to make a reservation while peers cannot dial this node, unless it is a leaf; may be repeated (default: relays among
     /// the connected peers)
     relay: Vec<String> = value("multiaddr").short('r').only(Mode::Run).reloads();
 
-    /// STUN server, as host or host:port, or 'public' for those of Google and Twilio; may be repeated (default: the
-    /// relays and bootstrap peers)
+    /// STUN server to ask besides the relays and bootstrap peers, as host or host:port, or 'public' for those of Google
+    /// and Twilio; may be repeated
     stun_server: Vec<String> = value("host:port").only(Mode::Run).reloads().needs(features::STUN);
 
     /// external address at which peers can dial this node, for a relay also with /wss behind a proxy; may be repeated
@@ -268,7 +271,7 @@ options! {
     /// use mDNS only on this interface; may be repeated (default: all)
     mdns_interface: Vec<String> = value("name").needs(features::MDNS);
 
-    /// dial only the peers that options and invitations name; others can still connect to this node
+    /// dial only the peers that options, invitations and commands name; others can still connect to this node
     no_discovery: bool = switch();
 
     /// do not request port mappings from the home router (PCP, NAT-PMP, UPnP)
