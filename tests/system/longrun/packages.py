@@ -68,7 +68,7 @@ def of_today(warren: Path, target: Path, managers: list[str]) -> dict[str, Path]
     place = target / f"cross/{TARGET}/full"
     place.mkdir(parents=True)
     shutil.copy(warren, place / "warren")
-    return pack(ROOT, target, managers)
+    return pack(ROOT, target, managers, WARREN_BUILT="1")
 
 
 def roots() -> dict[str, Path]:
