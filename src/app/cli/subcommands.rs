@@ -43,8 +43,8 @@ macro_rules! arguments_with_peers {
 }
 
 arguments! {
-    /// Run this machine's node as a service. It remembers its rooms, joins no public one, and is a system service with sudo, and
-    /// otherwise a user service. Two homes meet through a relay or the DHT. The command can be repeated.
+    /// Run this machine's node as a service. It remembers its rooms, and joins no public one. With sudo, it uses an installed system
+    /// service, and otherwise a user service. Two homes meet through a relay or the DHT. The command can be repeated.
     struct Up = subcommand("up").with_help_word().needs(features::PAIRING);
 
     /// the name that others see (default: the host's name)
@@ -293,7 +293,7 @@ arguments_with_peers! {
 arguments_with_peers! {
     /// Print the messages of a room. It prints one per line until interrupted: the texts for people, or the data of some subjects, as
     /// 'den/+/temp' or 'den/#'. The node that runs on this machine receives them. If there is none, this command is a node for as
-    /// long as it takes.
+    /// long as it takes, except in a private room.
     struct Subscribe = subcommand("sub").in_group(Group::Scripts).needs(features::CONTROL);
 
     /// room whose messages to print, if its name has a slash
@@ -348,7 +348,7 @@ arguments_with_peers! {
 }
 
 arguments! {
-    /// Print an invitation to a room. Others give it to 'warren up', or paste it into a chat.
+    /// Print an invitation to a room. Others paste it into a chat, or give that of a private room to 'warren up'.
     struct Invite = subcommand("invite").in_group(Group::Rooms).needs(features::CONTROL);
 
     /// to a room that only invited peers read; it is made if there is none of that name

@@ -186,7 +186,7 @@ options! {
     /// read commands and print events as JSON lines; they use standard input and output
     json: bool = switch().everyday();
 
-    /// show only messages that arrive live, none from the history; for bots, on standard output and in the
+    /// hide messages from before the start, and missed ones older than two minutes; for bots, on standard output and in the
     /// control socket's events
     live: bool = switch();
 

@@ -49,7 +49,7 @@ pub(super) const REVOKE_ONE: Row = command("revoke_invitation", revoke_one)
     .shell(
         Group::Rooms,
         "revoke",
-        "Revoke one invitation to a private room. Those who came by it stay members, unless it is ephemeral.",
+        "Revoke one invitation to a private room. Those who came by it stay, except keepers and ephemeral members.",
     )
     .answer_template("revoked the invitation {invitationId} to {room}");
 

@@ -101,7 +101,7 @@ const NETWORK = [
 	[ form.DynamicList, 'stun_server', _('STUN servers'), _('Besides relays and bootstrap peers.'),
 		{ depends: { mode: 'run' } } ],
 	[ form.DynamicList, 'interface', _('Interfaces'),
-		_('When one of these changes, the node checks its connections. Without one, wan and wan6.'), {} ]
+		_('When one of these changes, the service reloads. Without one, wan and wan6.'), {} ]
 ];
 
 const SERVICE = [
