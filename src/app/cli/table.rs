@@ -95,7 +95,7 @@ options! {
     /// others can read
     room_file: Option<String> = value("path").reloads();
 
-    /// how long to keep unretained messages, as 72h, 90d or forever; members that were away fetch them; even off keeps them
+    /// how long to keep messages, as 72h, 90d or forever; retained ones stay; members that were away fetch them; even off keeps them
     /// for 2 minutes, to bridge a broken connection (default: 72h, or what the history on disk had before; a node
     /// that remembers keeps the chat of private rooms for ever)
     keep: Option<String> = value("time").everyday();
