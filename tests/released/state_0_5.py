@@ -3,7 +3,6 @@
 The folder `stick` is a disk of its own, with the history of jo and a cursor. `reader` is the home of the cursor's user.
 """
 
-import copy
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -34,8 +33,7 @@ def start_kit(warren: Warren, room: str) -> Node:
 
 
 def sub(warren: Warren, *options: str) -> tuple[int, str]:
-    reader = copy.copy(warren)
-    reader.environment = warren.environment | {"HOME": str(FOLDER / "reader")}
+    reader = warren.with_variables(HOME=str(FOLDER / "reader"))
     words = ["sub", "--control", "jo.sock", f"family/{UP}", "--late", "--cursor", "stick/cursor", "-n", "1"]
     done = reader.run(*words, *options)
     return done.returncode, done.stdout.strip()
