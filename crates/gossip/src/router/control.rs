@@ -234,7 +234,8 @@ impl Router {
         self.actions.push_back(Action::Report(Event::Subscribed { peer: *id, topic }));
         let [_, low, _] = self.mesh_sizes;
         if mesh_size < low && peer.is_graft_candidate(topic, now) {
-            self.graft(id, topic);
+            peer.mesh.insert(topic);
+            self.send_graft(id, topic);
         } else {
             self.schedule_heartbeat(now);
         }
@@ -379,31 +380,31 @@ impl Router {
         if is_misbehaving || !has_space {
             self.prune(from, topic, now);
         } else {
-            self.offer_before_graft(from, topic, now);
-            if let Some(peer) = self.peers.get_mut(from) {
-                peer.mesh.insert(topic);
-            }
+            self.add_to_mesh(from, topic, now);
             // The mesh may be too large now.
             self.schedule_heartbeat(now);
         }
     }
 
-    /// Makes the next heartbeat's offer to a subscriber that is about to enter the mesh. Heartbeats skip the mesh,
-    /// so the peer would never learn of the messages that were forwarded since the last one.
-    pub(super) fn offer_before_graft(&mut self, id: &PeerId, topic: TopicId, now: Instant) {
-        let Some(peer) = self.peers.get(id).filter(|peer| peer.is_ihave_candidate(topic)) else { return };
+    /// Adds an earlier subscriber to the mesh, and makes the next heartbeat's offer to it. Heartbeats skip
+    /// the mesh, so the peer would never learn of the messages that were forwarded since the last one.
+    pub(super) fn add_to_mesh(&mut self, id: &PeerId, topic: TopicId, now: Instant) {
+        let Some(peer) = self.peers.get_mut(id) else { return };
+        let needs_offer = peer.is_ihave_candidate(topic);
         // A peer that has restarted would show older messages twice. After a lost connection, `reoffer` has them.
         let age = now.duration_since(peer.connected_at).min(limits::OFFER_TIME);
-        let mut topics = TopicSet::default();
-        topics.insert(topic);
-        self.offer(id, &topics, age, now);
+        peer.mesh.insert(topic);
+        if needs_offer {
+            let mut topics = TopicSet::default();
+            topics.insert(topic);
+            self.offer(id, &topics, age, now);
+        }
     }
 
-    /// Adds a peer to the mesh, and sends it a GRAFT.
-    pub(super) fn graft(&mut self, id: &PeerId, topic: TopicId) {
+    /// Tells a peer that this node has added it to the mesh.
+    pub(super) fn send_graft(&mut self, id: &PeerId, topic: TopicId) {
         let Some(name) = self.topics.get(topic).map(|topic| &topic.name) else { return };
         if let Some(peer) = self.peers.get_mut(id) {
-            peer.mesh.insert(topic);
             peer.score.on_grafted();
             peer.outbox.add_control(|control| wire::write_graft(control, name));
             self.needs_io_check = true;

@@ -178,8 +178,8 @@ impl Router {
         // If no peers are missing, the candidates are new sources, of which one is added at a time.
         candidates.truncate(missing_count.max(1));
         for id in &candidates {
-            self.offer_before_graft(id, topic, now);
-            self.graft(id, topic);
+            self.add_to_mesh(id, topic, now);
+            self.send_graft(id, topic);
         }
         // A mesh of sufficient size that has gained a peer may need a further source or dialled peer.
         if !is_small && !candidates.is_empty() {
