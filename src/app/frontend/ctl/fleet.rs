@@ -15,7 +15,9 @@ use tinyjson::JsonValue;
 use super::{
     CtlError, RefusedCommand,
     client::{ControlClient, ReceivedLine, limit_first_answer},
-    connect, contacts, is_node_absent, limits, print_progress,
+    connect, contacts, is_node_absent, limits,
+    own_node::started_or_running,
+    print_progress,
     pubsub::parse_timeout,
 };
 use crate::{
@@ -126,11 +128,9 @@ impl Addressee {
         let (mut client, is_temporary) = match connect(self.control.clone()) {
             Err(e) if is_node_absent(&e, &self.control) && is_temporary_enough() => {
                 let stays_offline = matches!(need, Need::Files);
-                match (self.start_node)(stays_offline) {
-                    Ok(stream) => (ControlClient::new(stream), true),
-                    // A node that was just starting may have taken the key, and has its socket by now.
-                    Err(why) => (connect(self.control.clone()).map_err(|_| CtlError::Start(why))?, false),
-                }
+                started_or_running((self.start_node)(stays_offline), || {
+                    Ok(connect(self.control.clone()).ok())
+                })?
             }
             client => (client?, false),
         };

@@ -38,9 +38,17 @@ pub(super) fn open(
     if let Some(client) = running()? {
         return Ok((client, false));
     }
-    match start(own) {
+    started_or_running(start(own), running)
+}
+
+/// Returns a client of the temporary node, and `true`. If that node has failed to start, tries `running` once
+/// more: a node that was just starting may have taken the key, and has its socket by now.
+pub(super) fn started_or_running(
+    started: Result<UnixStream, String>,
+    running: impl FnOnce() -> Result<Option<ControlClient>, CtlError>,
+) -> Result<(ControlClient, bool), CtlError> {
+    match started {
         Ok(stream) => Ok((ControlClient::new(stream), true)),
-        // A node that was just starting may have taken the key, and has its socket by now.
         Err(why) => running()?.map(|client| (client, false)).ok_or(CtlError::Start(why)),
     }
 }
