@@ -42,9 +42,11 @@ use crate::{
     app::nat_report::NatReport,
     base::{
         base64, features,
-        model::{Content, Invitation, Message, Nick, Role, Room, cursor::Cursor},
+        model::{Content, Invitation, Message, Nick, Room, cursor::Cursor},
     },
-    engine::api::{Answer, Event, PeerInfo, Refusal, RoomInfo, RoomLinks, Stats, Storage, WhoAmI},
+    engine::api::{
+        Answer, Event, PeerInfo, Refusal, RoomInfo, RoomLinks, Stats, Storage, WhoAmI, devices::DeviceRole,
+    },
     net::nat::{
         report::{NatInfo, NatSummary, RouterReport, Support},
         uplink_report::UplinkInfo,
@@ -382,7 +384,7 @@ fn peers(ok: Object, all: &[PeerInfo], bytes: &[[u64; 2]]) -> Object {
 }
 
 /// Adds the list of rooms. `roles` and `links` have the details of each room, in the order of `all`.
-fn rooms(ok: Object, all: &[RoomInfo], roles: &[Option<Role>], links: &[RoomLinks]) -> Object {
+fn rooms(ok: Object, all: &[RoomInfo], roles: &[Option<DeviceRole>], links: &[RoomLinks]) -> Object {
     let encode =
         |(at, info): (usize, &RoomInfo)| room_info(info, roles.get(at).copied().flatten(), links.get(at));
     ok.array("rooms", all.iter().enumerate().map(encode))
@@ -438,18 +440,13 @@ fn nicknamed(object: Object, nick: Option<&Nick>) -> Object {
     object.maybe("nick", nick).flag_if("nickTaken", nick.is_some_and(Nick::is_taken))
 }
 
-fn room_info(info: &RoomInfo, role: Option<Role>, links: Option<&RoomLinks>) -> String {
+fn room_info(info: &RoomInfo, role: Option<DeviceRole>, links: Option<&RoomLinks>) -> String {
     let object = Object::new().show("room", &info.room).flag_if("private", info.is_private);
-    let role = match links {
-        _ if !features::PRIVATE.is_built => None,
-        // A leaf owns a local room of the same name, but that is not its role in the hub's room.
-        Some(RoomLinks { is_leaf: true, .. }) => Some("leaf"),
-        _ => role.map(Role::word),
-    };
+    let role = role.filter(|_| features::PRIVATE.is_built).map(DeviceRole::word);
     let object = object.maybe("role", role.as_ref());
     let mut object = object.array("members", info.members.iter().map(named_peer)).number("mesh", info.mesh);
     if features::LEAVES.is_built
-        && let Some(RoomLinks { hub, leaves, .. }) = links
+        && let Some(RoomLinks { hub, leaves }) = links
     {
         if let Some(hub) = hub {
             object = object.raw("hub", &named_peer(hub));

@@ -17,7 +17,7 @@ use super::{
     Diagnosis, OutboxLine, PeerInfo, Refusal, RoomInfo, Stats, WhoAmI,
     body::Body,
     contacts::{ContactCommand, Holder},
-    devices::{DeviceStatus, LeafAlerts, NoLeaf},
+    devices::{DeviceRole, DeviceStatus, LeafAlerts, NoLeaf},
     filter::SubjectFilter,
     mail::{Direct, MailCommand},
     mainline::MainlineStatus,
@@ -333,7 +333,7 @@ pub(crate) enum Answer {
     /// To `Command::Peers`, with the bytes received from and sent to each peer.
     Peers { peers: Vec<PeerInfo>, traffic: Vec<Bytes> },
     /// To `Command::Rooms`, with this node's role in each private room, and each room's links to a hub or leaves.
-    Rooms { rooms: Vec<RoomInfo>, roles: Vec<Option<Role>>, links: Vec<RoomLinks> },
+    Rooms { rooms: Vec<RoomInfo>, roles: Vec<Option<DeviceRole>>, links: Vec<RoomLinks> },
     /// To `Command::Devices`.
     Devices(Vec<DeviceStatus>),
     /// To `Command::History`, the oldest first.
@@ -477,8 +477,6 @@ pub(crate) enum ClientTask {
 /// The hub or the leaves that currently have a link to this node in a room.
 #[derive(Clone, Debug)]
 pub(crate) struct RoomLinks {
-    /// Whether this node is a leaf in the room.
-    pub(crate) is_leaf: bool,
     /// The hub, if this node is a leaf.
     pub(crate) hub: Option<(PeerId, Option<Nick>)>,
     pub(crate) leaves: Vec<(PeerId, Option<Nick>)>,

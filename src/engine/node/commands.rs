@@ -228,7 +228,7 @@ impl Node {
             }
             Command::Rooms => Ok(Answer::Rooms {
                 rooms: self.rooms.membership().infos(&self.swarm.behaviour().mesh),
-                roles: self.rooms.membership().roles(),
+                roles: self.devices().own_roles(),
                 links: self.devices().room_links(),
             }),
             _ => Err(Refusal::LocalOnly),

@@ -278,6 +278,17 @@ impl<'a> DeviceView<'a> {
         }
     }
 
+    /// Lists this node's role in each joined room, in the order of the rooms. A public room has none.
+    pub(super) fn own_roles(&self) -> Vec<Option<DeviceRole>> {
+        let membership = self.rooms.membership();
+        let role_in = |room: &Room| match self.leaves.get() {
+            // A leaf owns a local room of the same name, but that is not its role in the hub's room.
+            Some(leaves) if leaves.leaf.is_in(room) => Some(DeviceRole::Leaf),
+            _ => membership.own_role(room).map(DeviceRole::Member),
+        };
+        membership.room_names().iter().map(role_in).collect()
+    }
+
     /// Lists the links of each joined room, in the order of the rooms.
     pub(super) fn room_links(&self) -> Vec<RoomLinks> {
         let Some(leaves) = self.leaves.get() else { return Vec::new() };
@@ -292,7 +303,6 @@ impl<'a> DeviceView<'a> {
                 .filter(|(hub, invitation)| invitation.room == *room && leaves.links.has(hub));
             let in_room = online.iter().filter(|entry| entry.room == room);
             RoomLinks {
-                is_leaf: leaves.leaf.is_in(room),
                 hub: hub.map(|(hub, _)| (*hub, membership.name_of(hub))),
                 leaves: in_room.map(|entry| (*entry.peer, Some(entry.name.clone()))).collect(),
             }

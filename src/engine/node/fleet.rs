@@ -28,7 +28,7 @@ use crate::{
     },
     engine::{
         api::{
-            Answer, Command, Event, Refusal, Request, TunnelCommand, reply,
+            Answer, Command, Refusal, Request, TunnelCommand, reply,
             roster::{
                 IssuedInvitation, LeafAccess, LeafState, OtherRoom, Roster, RosterChange, RosterCommand,
                 if_private,
@@ -468,10 +468,7 @@ impl Node {
             return Err(Refusal::Private(why.into()));
         }
         let room_existed = membership.knows_private_room(&room);
-        self.in_rooms(|rooms, cx| rooms.join_or_create_private(&room, cx))?;
-        if !room_existed {
-            self.api.event_bus.emit_except(Some(client), Event::RoomFounded(room.clone()));
-        }
+        self.report_if_founded(&room, client, |rooms, cx| rooms.join_or_create_private(&room, cx))?;
         self.choices.on_chosen(&room, &mut self.rooms, self.reloads.config());
         self.rooms.membership_mut().introduce_self(&room);
         let group: Nick =

@@ -26,7 +26,7 @@ use crate::{
             roster::{IssuedInvitation, if_private},
         },
         directory::Directory,
-        rooms::{AwaitedFile, Rooms, private::invitation_id},
+        rooms::{AwaitedFile, Context, Rooms, private::invitation_id},
         settings::{Config, is_lobby},
     },
     net::scope::{is_circuit, peer_of},
@@ -297,6 +297,21 @@ impl Node {
         Ok(room)
     }
 
+    /// Runs `change`, which may create the private room `room`. If it does, tells all clients but `client`.
+    pub(super) fn report_if_founded<T>(
+        &mut self,
+        room: &Room,
+        client: u32,
+        change: impl FnOnce(&mut Rooms, &mut Context<'_>) -> Result<T, Refusal>,
+    ) -> Result<T, Refusal> {
+        let has_existed = self.rooms.membership().knows_private_room(room);
+        let result = self.in_rooms(change)?;
+        if !has_existed && self.rooms.membership().knows_private_room(room) {
+            self.api.event_bus.emit_except(Some(client), Event::RoomFounded(room.clone()));
+        }
+        Ok(result)
+    }
+
     /// Creates an invitation. With a `role` it is for a private room, which is created if necessary.
     pub(super) fn invite(
         &mut self,
@@ -311,11 +326,8 @@ impl Node {
             Some(room) if role.is_some() => room,
             room => self.rooms.membership().resolve_room(room)?,
         };
-        let had_key = self.rooms.membership().knows_private_room(&room);
-        let secret = self.in_rooms(|rooms, cx| rooms.invite_as(&room, role, guest, terms, cx))?;
-        if secret.is_some() && !had_key {
-            self.api.event_bus.emit_except(Some(client), Event::RoomFounded(room.clone()));
-        }
+        let secret = self
+            .report_if_founded(&room, client, |rooms, cx| rooms.invite_as(&room, role, guest, terms, cx))?;
         if role.is_some() {
             self.choices.on_chosen(&room, &mut self.rooms, self.reloads.config());
         }

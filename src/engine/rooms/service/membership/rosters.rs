@@ -43,15 +43,11 @@ impl Membership {
         open.filter_map(|room| self.roster(room, clocks).ok()).collect()
     }
 
-    /// Returns this node's role in each joined room, or `None` for a public room or one that this node has no
-    /// access to.
-    pub(crate) fn roles(&self) -> Vec<Option<Role>> {
-        let role = |room| {
-            let access = self.privacy.private_rooms.get(room)?;
-            let role = if access.is_owner() { Role::Owner } else { Role::Member };
-            Some(if access.is_keeper() { Role::Keeper } else { role })
-        };
-        self.room_names().iter().map(role).collect()
+    /// Returns this node's role in a room, or `None` for a public room or one that this node has no access to.
+    pub(crate) fn own_role(&self, room: &Room) -> Option<Role> {
+        let access = self.privacy.private_rooms.get(room)?;
+        let role = if access.is_owner() { Role::Owner } else { Role::Member };
+        Some(if access.is_keeper() { Role::Keeper } else { role })
     }
 
     /// Whether a private room that this node is in lists a peer, or has it as an *ephemeral* member: one that
