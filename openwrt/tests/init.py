@@ -26,6 +26,10 @@ SCRIPT = "extra_command() { :; }\n" + INIT + """
     logger() { :; }; as_node() { "$@"; }
     OURS=$PWD CONF=$PWD/conf SKIPPED=$PWD/skipped STATE=$PWD mode=run
 """
+# The function `build` is $warren without the options that the pattern $lacks names.
+SMALLER_BUILD = """
+    build() { if echo "$*" | grep -qE -e "--($lacks) "; then return 2; else "$warren" "$@"; fi; }
+"""
 
 # Options of warren that a router's owner does not get, and why.
 LEFT_OUT = {
@@ -263,9 +267,8 @@ class Permissions(unittest.TestCase):
 
 class Mdns(unittest.TestCase):
     def test_the_build_router_keeps_to_the_lan_unless_devices_are_named(self) -> None:
-        script = SCRIPT + """
+        script = SCRIPT + SMALLER_BUILD + """
             warren=$1 lacks=$2 lan=$3 PROG=build
-            build() { if echo "$*" | grep -qE -e "--($lacks) "; then return 2; else "$warren" "$@"; fi; }
             read_switch() { value=$2; }
             uci() { [ -n "$lan" ] && echo "$lan"; }
             keep_mdns_at_home
@@ -285,9 +288,8 @@ class Mdns(unittest.TestCase):
 
 class Up(unittest.TestCase):
     def test_only_a_build_with_private_rooms_is_kept_out_of_public_ones(self) -> None:
-        script = SCRIPT + """
+        script = SCRIPT + SMALLER_BUILD + """
             warren=$1 lacks=$2 PROG=build
-            build() { if echo "$*" | grep -qE -e "--($lacks) "; then return 2; else "$warren" "$@"; fi; }
             for command in enable is_there reload touch uci; do eval "$command() { :; }"; done
             is_set() { [ "$1" = nick ]; }
             store() { echo "$@"; }
