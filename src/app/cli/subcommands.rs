@@ -244,7 +244,7 @@ arguments! {
 arguments_with_peers! {
     /// Send messages to a room: the given text, or else each line of standard input that is not empty. With a subject, as
     /// 'den/kitchen/temp', they are data for programs. The node that runs on this machine sends them. If there is none, this
-    /// command runs a node until it ends, except in a private room. The exit code is 4 if all messages were sent, but
+    /// command runs one, except in a private room or with --queue. The exit code is 4 if all messages were sent, but
     /// some may not have arrived.
     struct Publish = subcommand("pub").in_group(Group::Scripts).needs(features::CONTROL);
 
@@ -546,7 +546,7 @@ arguments! {
 
 arguments_with_peers! {
     /// Send a request to a peer, and print the response. The request is standard input, unless that is a terminal.
-    /// If no node runs on this machine, this command runs one.
+    /// Except with --all or --any, this command runs a node if needed.
     struct Ask = subcommand("ask").in_group(Group::Scripts).needs(features::CONTROL);
 
     /// ask every device of the fleet; give only the name of the service then

@@ -143,14 +143,14 @@ options! {
     /// forwarded; may be repeated
     deny: Vec<String> = value("peer").reloads().needs(features::MODERATION);
 
-    /// messages a second that are accepted from each author on average; more are not shown, remembered or forwarded
+    /// messages or MQTT batches a second accepted per author on average; more are not shown, remembered or forwarded
     /// (default: no limit)
     author_rate: Option<String> = value("n").reloads().needs(features::MODERATION);
 
     /// notice within this time, as 5s, that another member with the same value has failed; it costs idle traffic
     offline_after: Option<String> = value("time").needs(features::PULSE);
 
-    /// peer that may offer files, which wait for acceptance, as `[SIZE] from PEER [to DIR]`; PEER is a peer ID or 'room
+    /// peer that may offer files, which wait for acceptance, as `[SIZE] from PEER [to DIR]`; PEER can be 'room
     /// NAME'; may be repeated (default: contacts and members of private rooms; of any size; to `files` in the state
     /// directory)
     allow_files: Vec<String> = value("rule").only(Mode::Run).reloads().needs(features::TRANSFERS);

@@ -310,8 +310,8 @@ pub(super) static TABLE: &[Row] = &[
         .shell(
             Group::Machines,
             "send-file",
-            "Send files or folders to one peer. This command waits until they have arrived; if it is interrupted, the \
-             node goes on with those that it has offered.",
+            "Send files or folders to one peer. This command waits until they have arrived; if it is interrupted, a \
+             service goes on with those that it has offered.",
         )
         .needs(TRANSFERS),
     command("send_copy", |f| {
