@@ -442,7 +442,7 @@ fn nicknamed(object: Object, nick: Option<&Nick>) -> Object {
 
 fn room_info(info: &RoomInfo, role: Option<DeviceRole>, links: Option<&RoomLinks>) -> String {
     let object = Object::new().show("room", &info.room).flag_if("private", info.is_private);
-    let role = role.filter(|_| features::PRIVATE.is_built).map(DeviceRole::word);
+    let role = if features::PRIVATE.is_built { role.map(DeviceRole::word) } else { None };
     let object = object.maybe("role", role.as_ref());
     let mut object = object.array("members", info.members.iter().map(named_peer)).number("mesh", info.mesh);
     if features::LEAVES.is_built
