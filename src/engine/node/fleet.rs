@@ -467,8 +467,8 @@ impl Node {
         if let Some((_, why)) = obstacles.into_iter().find(|(applies, _)| *applies) {
             return Err(Refusal::Private(why.into()));
         }
-        let room_existed = membership.knows_private_room(&room);
-        self.report_if_founded(&room, client, |rooms, cx| rooms.join_or_create_private(&room, cx))?;
+        let (_, room_existed) =
+            self.report_if_founded(&room, client, |rooms, cx| rooms.join_or_create_private(&room, cx))?;
         self.choices.on_chosen(&room, &mut self.rooms, self.reloads.config());
         self.rooms.membership_mut().introduce_self(&room);
         let group: Nick =

@@ -194,11 +194,8 @@ impl Node {
         let result = match command {
             Command::Accept(invitation) => self.accept(invitation).map(|room| self.joined_answer(room)),
             Command::Invite { room, role, name: guest, terms } => {
-                let name = room.as_ref().or(self.rooms.membership().room_names().first());
-                // The command would have created a private room, but that room exists already.
-                let room_existed = role.is_some()
-                    && name.is_some_and(|name| self.rooms.membership().knows_private_room(name));
-                self.invite(room, role, guest.as_ref(), terms, client).map(|invitation| Answer::Invitation {
+                let invited = self.invite(room, role, guest.as_ref(), terms, client);
+                invited.map(|(invitation, room_existed)| Answer::Invitation {
                     issue: describe_invitation(&self.rooms, &invitation, terms).map(if_private),
                     invitation,
                     is_local: self.connectivity().is_local_only(&self.meeting),
@@ -298,21 +295,25 @@ impl Node {
     }
 
     /// Runs `change`, which may create the private room `room`. If it does, tells all clients but `client`.
+    ///
+    /// Returns the result of `change`, and whether the private room existed before.
     pub(super) fn report_if_founded<T>(
         &mut self,
         room: &Room,
         client: u32,
         change: impl FnOnce(&mut Rooms, &mut Context<'_>) -> Result<T, Refusal>,
-    ) -> Result<T, Refusal> {
-        let has_existed = self.rooms.membership().knows_private_room(room);
+    ) -> Result<(T, bool), Refusal> {
+        let room_existed = self.rooms.membership().knows_private_room(room);
         let result = self.in_rooms(change)?;
-        if !has_existed && self.rooms.membership().knows_private_room(room) {
+        if !room_existed && self.rooms.membership().knows_private_room(room) {
             self.api.event_bus.emit_except(Some(client), Event::RoomFounded(room.clone()));
         }
-        Ok(result)
+        Ok((result, room_existed))
     }
 
     /// Creates an invitation. With a `role` it is for a private room, which is created if necessary.
+    ///
+    /// Also returns whether the room that it would have created existed already.
     pub(super) fn invite(
         &mut self,
         room: Option<Room>,
@@ -320,13 +321,13 @@ impl Node {
         guest: Option<&RosterName>,
         terms: Terms,
         client: u32,
-    ) -> Result<Invitation, Refusal> {
+    ) -> Result<(Invitation, bool), Refusal> {
         let room = match room {
             // A private room need not exist yet.
             Some(room) if role.is_some() => room,
             room => self.rooms.membership().resolve_room(room)?,
         };
-        let secret = self
+        let (secret, room_existed) = self
             .report_if_founded(&room, client, |rooms, cx| rooms.invite_as(&room, role, guest, terms, cx))?;
         if role.is_some() {
             self.choices.on_chosen(&room, &mut self.rooms, self.reloads.config());
@@ -344,8 +345,8 @@ impl Node {
             // A bare peer ID marks an inviter that can be found in the mainline DHT.
             addrs.insert(0, Protocol::P2p(local).into());
         }
-        let addrs = addrs.into_iter().filter_map(with_peer);
-        Ok(Invitation { room, addrs: addrs.take(limits::INVITATION_ADDRESSES).collect(), secret })
+        let addrs = addrs.into_iter().filter_map(with_peer).take(limits::INVITATION_ADDRESSES).collect();
+        Ok((Invitation { room, addrs, secret }, role.is_some() && room_existed))
     }
 
     /// Handles an invitation whose inviter can be found in the mainline DHT.

@@ -191,10 +191,9 @@ impl Node {
             let stored = self.contacts.stored();
             stored.check_name(name, stored.list().called(name).map(|contact| &contact.peer))?;
         }
-        // The room, if the invitation below is about to create it.
-        let founded = request.room.clone().filter(|room| !self.rooms.membership().knows_private_room(room));
         let name = own_name(&self.rooms);
         let mut invitation = None;
+        let mut founded = None;
         if let Some(room) = &request.room {
             // Only the host, which makes the code, may name a new room. If both ends did, each would create
             // its own.
@@ -203,13 +202,15 @@ impl Node {
                     "there is no private room '{room}' here; leave --room out: the end that makes the code names it"
                 )));
             }
-            invitation = Some(self.invite(
+            let (to_room, room_existed) = self.invite(
                 Some(room.clone()),
                 Some(Role::Member),
                 request.roster_name.as_ref(),
                 Terms::ONCE,
                 client,
-            )?);
+            )?;
+            invitation = Some(to_room);
+            founded = (!room_existed).then(|| room.clone());
         }
         // The invitation's ID, by which it is revoked if the pairing ends without using it.
         let unused_invitation = invitation
