@@ -244,8 +244,8 @@ arguments! {
 arguments_with_peers! {
     /// Send messages to a room: the given text, or else each line of standard input that is not empty. With a subject, as
     /// 'den/kitchen/temp', they are data for programs. The node that runs on this machine sends them. If there is none, this
-    /// command runs one, except in a private room or with --queue. The exit code is 4 if all messages were sent, but
-    /// some may not have arrived.
+    /// command runs one until it ends, except in a private room or with --queue. The exit code is 4 if all messages were
+    /// sent, but some may not have arrived.
     struct Publish = subcommand("pub").in_group(Group::Scripts).needs(features::CONTROL);
 
     /// room to send to, if its name has a slash; then all arguments are the text
