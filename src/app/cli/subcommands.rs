@@ -43,8 +43,9 @@ macro_rules! arguments_with_peers {
 }
 
 arguments! {
-    /// Run this machine's node as a service. It remembers its rooms, and joins no public one. With sudo, it uses an installed system
-    /// service, and otherwise a user service. Two homes meet through a relay or the DHT. The command can be repeated.
+    /// Run this machine's node as a service. It remembers its rooms, and joins no public one unless configured to. With sudo, it
+    /// uses an installed system service, and otherwise a user service. Two homes meet through a relay or the DHT. The
+    /// command can be repeated.
     struct Up = subcommand("up").with_help_word().needs(features::PAIRING);
 
     /// the name that others see (default: the host's name)
