@@ -186,7 +186,10 @@ fn a_node_whose_program_was_replaced_says_so() {
     for is_moved_aside in [false, true] {
         let dir = Dir::new();
         let program = dir.path("warren");
-        fs::hard_link(env!("CARGO_BIN_EXE_warren"), &program).expect("a link");
+        // The build can be on another file system, which rules out a hard link. A process of its own copies, because
+        // the children of other tests would inherit the open file, and a file that is open for writing cannot be run.
+        let copied = Command::new("cp").arg(env!("CARGO_BIN_EXE_warren")).arg(&program).status();
+        assert!(copied.expect("cp starts").success());
         let mut command = Command::new(&program);
         command.env_clear().env("HOME", dir.path("")).stdin(std::process::Stdio::piped());
         command.args(quiet(&["run", "--json", "--listen", LOOPBACK]));
