@@ -34,6 +34,7 @@ mod nodes;
 mod observer;
 mod plan;
 mod plots;
+mod png;
 mod progress;
 mod report;
 mod samples;

@@ -1,16 +1,15 @@
 //! Plots of a study, each as PNG and as SVG.
 
-use std::path::Path;
+use std::{fs, path::Path};
 
-use anyhow::{Result, anyhow};
-use epaint_default_fonts::UBUNTU_LIGHT;
+use anyhow::{Context, Result, anyhow};
 use plotters::coord::Shift;
 use plotters::prelude::*;
-use plotters::style::register_font;
 use warren_lab::table::percentile;
 
 use super::Done;
 use super::figures::deliveries;
+use super::png;
 use super::report::punches;
 
 /// Unit: pixels.
@@ -24,8 +23,6 @@ type Bars = Vec<(String, f64)>;
 
 /// Draws everything that there are numbers for.
 pub(super) fn draw(out: &Path, done: &[Done]) -> Result<()> {
-    register_font("sans-serif", FontStyle::Normal, UBUNTU_LIGHT)
-        .map_err(|_| anyhow!("the font of the plots is not one"))?;
     let flat = |done: &&Done| !done.figures.cell.nat;
     for (name, impaired) in [("latency-cdf-impaired", true), ("latency-cdf-clean", false)] {
         let cells = done.iter().filter(flat).filter(|done| done.figures.cell.impaired == impaired);
@@ -109,7 +106,7 @@ fn lines(out: &Path, name: &str, title: &str, axes: (&str, &str), curves: &Curve
     if curves.is_empty() {
         return Ok(());
     }
-    both(out, name, |png| draw_lines(png, title, axes, &curves), |svg| draw_lines(svg, title, axes, &curves))
+    both(out, name, |area| draw_lines(area, title, axes, &curves))
 }
 
 fn bars(out: &Path, name: &str, title: &str, unit: &str, bars: &Bars) -> Result<()> {
@@ -117,25 +114,24 @@ fn bars(out: &Path, name: &str, title: &str, unit: &str, bars: &Bars) -> Result<
     if bars.is_empty() {
         return Ok(());
     }
-    both(out, name, |png| draw_bars(png, title, unit, &bars), |svg| draw_bars(svg, title, unit, &bars))
+    both(out, name, |area| draw_bars(area, title, unit, &bars))
 }
 
 /// The same picture as PNG and as SVG.
 fn both(
     out: &Path,
     name: &str,
-    png: impl FnOnce(&DrawingArea<BitMapBackend<'_>, Shift>) -> Result<()>,
-    svg: impl FnOnce(&DrawingArea<SVGBackend<'_>, Shift>) -> Result<()>,
+    draw: impl FnOnce(&DrawingArea<SVGBackend<'_>, Shift>) -> Result<()>,
 ) -> Result<()> {
-    let path = out.join(format!("{name}.png"));
-    let area = BitMapBackend::new(&path, SIZE).into_drawing_area();
-    png(&area)?;
-    area.present().map_err(|e| anyhow!("{}: {e}", path.display()))?;
-    drop(area);
-    let path = out.join(format!("{name}.svg"));
-    let area = SVGBackend::new(&path, SIZE).into_drawing_area();
-    svg(&area)?;
-    area.present().map_err(|e| anyhow!("{}: {e}", path.display()))
+    let mut svg = String::new();
+    // The backend completes the text when it is dropped.
+    draw(&SVGBackend::with_string(&mut svg, SIZE).into_drawing_area())?;
+    let png = png::from_svg(&svg)?;
+    for (extension, bytes) in [("svg", svg.as_bytes()), ("png", &png)] {
+        let path = out.join(format!("{name}.{extension}"));
+        fs::write(&path, bytes).with_context(|| path.display().to_string())?;
+    }
+    Ok(())
 }
 
 fn draw_lines<B: DrawingBackend>(
@@ -207,8 +203,9 @@ fn draw_bars<B: DrawingBackend>(
         chart.draw_series([Rectangle::new([(0.0, y + 0.15), (*value, y + 0.85)], style)]).map_err(failed)?;
         let font = ("sans-serif", 14).into_font();
         let digits = if value.fract() == 0.0 { 0 } else { 2 };
+        // SVG would drop an ordinary space before the number.
         chart
-            .draw_series([Text::new(format!(" {value:.digits$}"), (*value, y + 0.6), font.clone())])
+            .draw_series([Text::new(format!("\u{a0}{value:.digits$}"), (*value, y + 0.6), font.clone())])
             .map_err(failed)?;
         let at = chart.backend_coord(&(0.0, y + 0.6));
         let base = area.get_base_pixel();
