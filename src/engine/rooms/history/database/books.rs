@@ -13,7 +13,7 @@ use super::{
     failure::{Failure, Result},
     limits,
     rows::{KINDS, RoomId, ShareId, decode_record, encode_record},
-    sql::Sql,
+    sql::{Sql, value_of},
 };
 use crate::{
     base::{
@@ -180,7 +180,7 @@ impl Metadata {
             Metadata { is_age_given: keep.age.is_some(), default_size_limit, ..Metadata::default() };
         sql.each("SELECT room, record FROM books", &[], &mut |row| {
             // The row with room ID 0 has the globals.
-            match row.get(0)? {
+            match value_of(row, 0)? {
                 0 => metadata.globals = decode_record(row, 1).ok_or(Failure::Damaged)?,
                 room => metadata.rooms.insert(room, decode_record(row, 1).ok_or(Failure::Damaged)?),
             }

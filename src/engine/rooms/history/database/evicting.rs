@@ -12,7 +12,7 @@ use super::{
     expiring::Removal,
     failure::{Failure, Result},
     rows::{ANY_KIND, RoomId, cost_of},
-    sql::numbers_of,
+    sql::{numbers_of, value_of},
     walk::Direction,
 };
 use crate::{base::model::dating::Steady, engine::rooms::history::limits::EVICTION_DIVISOR};
@@ -130,8 +130,8 @@ impl Writer<'_> {
                 .max(largest.cost / EVICTION_DIVISOR as i64);
             let text = "SELECT seq, ifnull(size, 0) FROM messages INDEXED BY by_share WHERE room = ? AND share = ? ORDER BY time";
             self.sql.each(text, &[&room, &largest.id], &mut |row| {
-                victims.push([row.get(0)?]);
-                excess -= cost_of(row.get(1)?);
+                victims.push([value_of(row, 0)?]);
+                excess -= cost_of(value_of(row, 1)?);
                 Ok(excess > 0 && victims.len() < max_rows)
             })?;
         }

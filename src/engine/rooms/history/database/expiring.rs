@@ -12,7 +12,7 @@ use super::{
     books::{Denial, Share},
     failure::{Failure, Result},
     rows::{LANES, NOT_CHAT, RoomId, author_of_share, cost_of, lane_start, signed},
-    sql::numbers_of,
+    sql::{numbers_of, value_of},
 };
 use crate::{
     base::model::dating::{Steady, millis},
@@ -105,8 +105,8 @@ impl Writer<'_> {
             let start = lane_start(room, lane);
             let end = lane_start(room, lane + 1);
             self.sql.each(text, &[&horizon.steady, &horizon.wall_ms, &start, &end], &mut |row| {
-                let is_expired_and_fits = expired.len() < max_rows && row.get(1)?;
-                let seq = row.get(0)?;
+                let is_expired_and_fits = expired.len() < max_rows && value_of(row, 1)?;
+                let seq = value_of(row, 0)?;
                 if is_expired_and_fits {
                     expired.push([seq]);
                 }

@@ -81,9 +81,6 @@ impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         let code = match &error {
             Error::SqliteFailure(failure, _) => failure.code,
-            Error::InvalidColumnType(..)
-            | Error::IntegralValueOutOfRange(..)
-            | Error::FromSqlConversionFailure(..) => ErrorCode::DatabaseCorrupt,
             _ => ErrorCode::Unknown,
         };
         match code {

@@ -14,7 +14,7 @@ use std::{cmp::Reverse, fs, io, path::Path};
 
 use libp2p::PeerId;
 
-use super::{Database, Writer, failure::Result, rows::time_column, space::Space};
+use super::{Database, Writer, failure::Result, rows::time_column, space::Space, sql::value_of};
 use crate::{
     base::{
         faults::{Kind, faults},
@@ -181,7 +181,7 @@ impl Database {
         let steady = self.metadata.globals.steady;
         let text = "SELECT open FROM imports WHERE hash = ?";
         let stored_postponed: Option<Vec<u8>> =
-            self.read(|view, _| view.sql.first(text, &[&hash], |row| Ok(row.get(0)?)))?;
+            self.read(|view, _| view.sql.first(text, &[&hash], |row| value_of(row, 0)))?;
         let mut postponed = Vec::new();
         let mut message_index = 0_usize;
         let damaged = disk::decode(&bytes, &mut |room, data| {

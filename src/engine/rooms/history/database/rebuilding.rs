@@ -26,7 +26,7 @@ use super::{
     file, limits,
     pages::{Pages, read_big_endian},
     rows::{self, RoomId},
-    sql::{Sql, numbers_of},
+    sql::{Sql, numbers_of, value_of},
 };
 use crate::{
     base::{
@@ -247,7 +247,7 @@ fn recount(writer: &mut Writer<'_>, identify: Option<Identify<'_>>) -> Result<()
                 tally.kinds |= 1 << kind;
                 tally.log_length = tally.log_length.max(end_offset_of(&entry));
                 tally.oldest_ms = Some(tally.oldest_ms.unwrap_or(u64::MAX).min(entry.shown_ms()));
-                let size: Option<i64> = row.get(rows::Column::Size as usize)?;
+                let size: Option<i64> = value_of(row, rows::Column::Size as usize)?;
                 let cost = rows::cost_of(size.unwrap_or(0));
                 writer.metadata.add_to_share(
                     &writer.sql,

@@ -12,6 +12,7 @@ use super::{
     books::Share,
     failure::Result,
     rows::{RoomId, ShareId, time_column, version_column},
+    sql::value_of,
 };
 use crate::engine::rooms::history::{Entry, limits::VERSIONS};
 
@@ -73,7 +74,7 @@ impl Writer<'_> {
             if let Some(other) = self.view().entry(room, row).filter(|other| other.is_same_line(line))
                 && current.as_ref().is_none_or(|(_, latest)| other.replaces(latest))
             {
-                current = Some((row.get(0)?, other));
+                current = Some((value_of(row, 0)?, other));
             }
             version_count += 1;
             Ok(version_count < VERSIONS)

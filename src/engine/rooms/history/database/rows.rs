@@ -22,7 +22,7 @@ use std::{ops::Range, sync::Arc};
 
 use rusqlite::{Row, types::ValueRef};
 
-use super::{View, failure::Result};
+use super::{View, failure::Result, sql::value_of};
 use crate::{
     base::{
         faults::{Kind, faults},
@@ -219,9 +219,9 @@ impl View<'_, '_> {
 
 /// Decodes a whole row. `current_start` is the number of this start of the node.
 fn decode(row: &Row<'_>, current_start: i64) -> Option<Entry> {
-    let integer = |column: Column| row.get::<_, i64>(column as usize).ok();
+    let integer = |column: Column| value_of::<i64>(row, column as usize).ok();
     let small_integer = |column: Column| u32::try_from(integer(column)?).ok();
-    let id = row.get(Column::Id as usize).ok()?;
+    let id = value_of(row, Column::Id as usize).ok()?;
     let data = match row.get_ref(Column::Data as usize).ok()? {
         ValueRef::Null => None,
         ValueRef::Blob(data) if sha256(data) == id => Some(Arc::from(data)),

@@ -3,9 +3,9 @@
 
 use std::cell::{Cell, RefCell};
 
-use rusqlite::{Connection, Row, Statement, ToSql};
+use rusqlite::{Connection, Row, Statement, ToSql, types::FromSql};
 
-use super::failure::Result;
+use super::failure::{Failure, Result};
 
 pub(super) type Values<'a> = &'a [&'a dyn ToSql];
 
@@ -63,7 +63,7 @@ impl<'a> Sql<'a> {
 
     /// Returns the first column of the first row.
     pub(super) fn number(&self, text: &'static str, values: Values<'_>) -> Result<Option<i64>> {
-        self.first(text, values, |row| Ok(row.get(0)?))
+        self.first(text, values, |row| value_of(row, 0))
     }
 
     /// Returns up to `max_rows` rows, which consist of numbers. `max_rows` has to be at least 1.
@@ -105,17 +105,23 @@ impl<'a> Sql<'a> {
         let mut rows = statement.query(&[] as Values<'_>)?;
         let mut number = 0_i64;
         while let Some(row) = rows.next()? {
-            number = row.get(0).unwrap_or_default();
+            number = value_of(row, 0).unwrap_or_default();
         }
         Ok(number as u64)
     }
+}
+
+/// Reads one column of a row. Use this instead of `Row::get`, which puts the column's name into its error, and
+/// panics if damage to the schema has made that name invalid UTF-8.
+pub(super) fn value_of<T: FromSql>(row: &Row<'_>, column: usize) -> Result<T> {
+    T::column_result(row.get_ref(column)?).map_err(|_| Failure::Damaged)
 }
 
 /// Reads the first `N` columns of a row as numbers.
 pub(super) fn numbers_of<const N: usize>(row: &Row<'_>) -> Result<[i64; N]> {
     let mut numbers = [0; N];
     for (column, number) in numbers.iter_mut().enumerate() {
-        *number = row.get(column)?;
+        *number = value_of(row, column)?;
     }
     Ok(numbers)
 }

@@ -16,7 +16,7 @@ use super::{
     View,
     failure::{Failure, Result},
     rows::{RoomId, ShareId},
-    sql::numbers_of,
+    sql::{numbers_of, value_of},
 };
 use crate::base::model::MessageId;
 
@@ -107,7 +107,7 @@ impl IndexKey {
     /// Reads another position in the same stretch from the columns `shown, time, seq, size, number, id`.
     pub(super) fn read(&self, row: &Row<'_>) -> Result<IndexKey> {
         let [shown, time, seq, size, number] = numbers_of(row)?;
-        Ok(IndexKey { shown, time, id: row.get(5)?, seq, size, number, stretch: self.stretch })
+        Ok(IndexKey { shown, time, id: value_of(row, 5)?, seq, size, number, stretch: self.stretch })
     }
 }
 

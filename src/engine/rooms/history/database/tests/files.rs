@@ -58,6 +58,39 @@ fn a_damaged_message_is_left_out_and_reported() {
 }
 
 #[test]
+fn a_column_with_a_damaged_name_and_a_damaged_value_costs_one_message() {
+    for name in ["subject", "lines", "exact", "dated", "start", "version"] {
+        let (dir, path, _) = stored();
+        let connection = rusqlite::Connection::open(&path).expect("it opens");
+        let damage = format!("UPDATE messages SET {name} = 'text' WHERE number = 47");
+        assert_eq!(connection.execute(&damage, []), Ok(1));
+        drop(connection);
+
+        // The table `messages` has the name only once in its definition. The byte makes it invalid UTF-8.
+        let mut bytes = fs::read(&path).expect("a file");
+        let find = |text: &str, from: usize| {
+            let mut windows = bytes[from..].windows(text.len());
+            from + windows.position(|window| window == text.as_bytes()).expect(text)
+        };
+        let at = find(name, find("CREATE TABLE messages", 0));
+        bytes[at] = 0xe4;
+        fs::write(&path, bytes).expect("it writes");
+
+        let read = || -> io::Result<Vec<u32>> {
+            let entries = open(&dir).0.query(&den(), &Query::FromOffset(40))?.entries;
+            Ok(entries.iter().map(|entry| entry.place.number).collect())
+        };
+        // A query that names the column fails, and the node then rebuilds the file.
+        let numbers = read().or_else(|error| {
+            assert!(error.to_string().contains("the node rebuilds it"), "{name}: {error}");
+            Database::rebuild(&dir.0, None, &FaultList::default())?;
+            read()
+        });
+        assert_eq!(numbers.expect(name), Vec::from_iter((40..47).chain(48..60)), "{name}");
+    }
+}
+
+#[test]
 fn any_damage_gives_true_data_or_an_error() {
     let ((_, _, good), mut rng, mut errors) = (stored(), fastrand::Rng::with_seed(5), 0);
     let used: Vec<usize> = (4096..good.len()).filter(|at| good[*at] != 0).collect();
