@@ -1,6 +1,6 @@
 //! Plots of a study, each as PNG and as SVG.
 
-use std::{fs, path::Path};
+use std::{fs, io, path::Path};
 
 use anyhow::{Context, Result, anyhow};
 use plotters::coord::Shift;
@@ -20,6 +20,9 @@ type Curves = Vec<(String, Vec<(f64, f64)>)>;
 
 /// Names of bars and their lengths.
 type Bars = Vec<(String, f64)>;
+
+/// The surface that a plot is drawn on.
+type Area<'a> = DrawingArea<SVGBackend<'a>, Shift>;
 
 /// Draws everything that there are numbers for.
 pub(super) fn draw(out: &Path, done: &[Done]) -> Result<()> {
@@ -118,11 +121,7 @@ fn bars(out: &Path, name: &str, title: &str, unit: &str, bars: &Bars) -> Result<
 }
 
 /// The same picture as PNG and as SVG.
-fn both(
-    out: &Path,
-    name: &str,
-    draw: impl FnOnce(&DrawingArea<SVGBackend<'_>, Shift>) -> Result<()>,
-) -> Result<()> {
+fn both(out: &Path, name: &str, draw: impl FnOnce(&Area<'_>) -> Result<()>) -> Result<()> {
     let mut svg = String::new();
     // The backend completes the text when it is dropped.
     draw(&SVGBackend::with_string(&mut svg, SIZE).into_drawing_area())?;
@@ -134,13 +133,8 @@ fn both(
     Ok(())
 }
 
-fn draw_lines<B: DrawingBackend>(
-    area: &DrawingArea<B, Shift>,
-    title: &str,
-    (x_name, y_name): (&str, &str),
-    curves: &Curves,
-) -> Result<()> {
-    let failed = |e: DrawingAreaErrorKind<B::ErrorType>| anyhow!("{title}: {e}");
+fn draw_lines(area: &Area<'_>, title: &str, (x_name, y_name): (&str, &str), curves: &Curves) -> Result<()> {
+    let failed = |e: DrawingAreaErrorKind<io::Error>| anyhow!("{title}: {e}");
     let points = || curves.iter().flat_map(|(_, points)| points);
     let most = |of: fn(&(f64, f64)) -> f64| points().map(of).fold(0.0, f64::max).max(0.001);
     area.fill(&WHITE).map_err(failed)?;
@@ -170,13 +164,8 @@ fn draw_lines<B: DrawingBackend>(
         .map_err(failed)
 }
 
-fn draw_bars<B: DrawingBackend>(
-    area: &DrawingArea<B, Shift>,
-    title: &str,
-    unit: &str,
-    bars: &Bars,
-) -> Result<()> {
-    let failed = |e: DrawingAreaErrorKind<B::ErrorType>| anyhow!("{title}: {e}");
+fn draw_bars(area: &Area<'_>, title: &str, unit: &str, bars: &Bars) -> Result<()> {
+    let failed = |e: DrawingAreaErrorKind<io::Error>| anyhow!("{title}: {e}");
     let most = bars.iter().map(|(_, value)| *value).fold(0.0, f64::max).max(0.001);
     let count = bars.len() as f64;
     area.fill(&WHITE).map_err(failed)?;
