@@ -107,9 +107,7 @@ fn a_refusal_says_what_is_wrong() {
     assert_eq!(ada.ask("edit", &[("messageId", &id), ("text", &invitation)]).text("error"), "publish");
     ada.done("delete", &[("messageId", &id)]);
     assert_eq!(ada.ask("edit", &[("messageId", &id), ("text", "back")]).text("error"), "not_changeable");
-    // A program of 0.3 may have a field of this name.
-    ada.done("send", &[("text", "plain"), ("replyTo", "inbox.7")]);
-    assert!(!bob.hear("plain").has("replyTo"));
+    assert_eq!(ada.ask("send", &[("text", "plain"), ("replyTo", "inbox.7")]).text("error"), "bad_value");
 }
 
 #[test]

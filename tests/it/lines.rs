@@ -2,6 +2,8 @@
 
 use warren::limits;
 
+#[cfg(feature = "default")]
+use crate::control::{Client, steered};
 use crate::net::{Json, Node, nested, object, pair};
 
 /// A bad line, the word for programs in its answer, a part of the sentence for people, and its command.
@@ -94,6 +96,68 @@ fn a_command_that_cannot_be_done_is_refused() {
     assert_eq!(node.done("whoami", &[]).texts("rooms").len(), limits::ROOMS);
 }
 
+/// Sends one line on a new connection, and returns the answer.
+#[cfg(feature = "default")]
+fn answer_to(path: &str, line: &str) -> Json {
+    let mut client = Client::new(path);
+    client.write(format!("{line}\n"));
+    client.until(|event| matches!(event.text("event"), "ok" | "error"))
+}
+
+#[test]
+#[cfg(feature = "default")]
+fn a_known_field_of_the_wrong_type_is_refused() {
+    let (mut node, path) = steered("node", &["--room", "den"]);
+    // Each line has the valid part of a request, and the further fields that the request knows.
+    let requests = [
+        (r#""cmd":"invite","room":"new","role":"member""#, "once validFor as"),
+        (
+            r#""cmd":"send","text":"a""#,
+            "room subject bytes kind retain queue impatient outbox replyTo replyTimeMs",
+        ),
+        (r#""cmd":"send","subject":"a","bytes":"YQ==""#, "text kind retain"),
+        (r#""cmd":"send_lines","text":"a""#, "subject queue impatient chained brief"),
+        (r#""cmd":"send_large","subject":"a","size":1"#, "retain queue impatient mediaType name"),
+        (r#""cmd":"visit","room":"new""#, "inviter sendOnly noMessages privateOnly subject"),
+        (r#""cmd":"listen""#, "keep own live"),
+        (r#""cmd":"follow""#, "since cursor filter last late joined resume"),
+        (r#""cmd":"history""#, "limit before subject retained attachments exact"),
+        (r#""cmd":"search","words":"a""#, "all before limit cursor"),
+        (r#""cmd":"delete","match":"a""#, "outbox queue"),
+        (r#""cmd":"remove","nick":"bob""#, "force keepInvitation peerId"),
+        (r#""cmd":"approve","nick":"bob""#, "force"),
+        (r#""cmd":"pair","room":"new""#, "as wait cancel"),
+        (r#""cmd":"send_copy","nick":"bob","name":"a","size":1"#, "more fileType"),
+        (r#""slash":"/me waves""#, "outbox room"),
+        (r#""upgrade":"any","service":"a""#, "room peer tags except list"),
+        (r#""upgrade":"serve","service":"a""#, "from namings"),
+        (r#""upgrade":"open","peer":"bob","service":"22""#, "sockets"),
+        (r#""upgrade":"runner""#, "user"),
+        (r#""upgrade":"chat""#, "dir room join colour private"),
+    ];
+    for (request, names) in requests {
+        for name in names.split(' ') {
+            let answer = answer_to(&path, &format!(r#"{{{request},"{name}":[0.5]}}"#));
+            assert_eq!(answer.text("error"), "bad_value", "{request}, {name}: {answer:?}");
+            assert!(answer.text("message").contains(&format!("'{name}'")), "{request}, {name}: {answer:?}");
+        }
+    }
+    let many_tags = format!(r#"{{"upgrade":"any","service":"a","tags":{:?}}}"#, ["arm"; 300]);
+    for (line, code) in [
+        (r#"{"cmd":"invite","room":"new","role":"member","once":"true"}"#, "bad_value"),
+        (r#"{"upgrade":"any","service":"a","tags":"arm"}"#, "bad_value"),
+        (&many_tags, "bad_value"),
+        (r#"{"cmd":"send","text":"a","queue":true,"subject":""}"#, "bad_value"),
+        (r#"{"cmd":"send","text":"a","queue":true,"retain":true}"#, "bad_command"),
+        (r#"{"cmd":"send","text":"a","queue":true,"bytes":"YQ=="}"#, "bad_command"),
+        (r#"{"cmd":"history","subject":null,"exact":null,"once":"is no field of this command"}"#, ""),
+    ] {
+        assert_eq!(answer_to(&path, line).text("error"), code, "{line}");
+    }
+    assert_eq!(node.done("whoami", &[]).texts("rooms"), ["den"]);
+    assert!(node.done("history", &[]).list("messages").is_empty());
+}
+
 #[test]
 fn answers_repeat_the_id_in_the_order_of_the_commands() {
     let mut node = Node::start("node", &[]);
@@ -106,7 +170,7 @@ fn answers_repeat_the_id_in_the_order_of_the_commands() {
         (r#"{"cmd":"join","id":1790000000000}"#, r#""id":1790000000000"#, "error"),
         ("  {\"cmd\" : \"stats\" , \"id\" : \"\"}  \r", r#""id":"""#, "ok"),
         (r#"{"cmd":"whoami","id":null}"#, "whoami", "ok"),
-        (r#"{"cmd":"whoami","id":[1]}"#, r#""cmd":"whoami","peerId""#, "ok"),
+        (r#"{"cmd":"whoami","id":[1]}"#, "a string or a number", "error"),
         (r#"{"cmd":"peers","id":9007199254740991}"#, r#""id":9007199254740991,"#, "ok"),
         (r#"{"cmd":"peers","id":9007199254740993}"#, r#""id":9007199254740993,"#, "ok"),
         (

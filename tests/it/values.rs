@@ -145,12 +145,15 @@ fn a_value_that_cannot_be_had_is_a_gap() {
 }
 
 #[test]
-fn a_text_with_an_invalid_subject_arrives_as_chat_and_its_answer_warns() {
+fn a_text_with_an_invalid_subject_is_refused() {
     let (_dir, mut ada) = node("ada", &[]);
     let (_dir, mut bob) = node("bob", &["--bootstrap", &ada.addr]);
     ada.meets(&bob);
-    let answer = ada.done("send", &[("subject", "door/#1"), ("text", "open")]);
-    assert!(answer.text("warning").contains("'door/#1'"), "{answer:?}");
-    bob.hear("open");
-    assert!(!ada.done("send", &[("subject", "door/1"), ("text", "open")]).has("warning"));
+    let answer = ada.ask("send", &[("subject", "door/#1"), ("text", "pin 4711")]);
+    assert_eq!(answer.text("error"), "bad_value");
+    assert!(answer.text("message").contains("'door/#1'"), "{answer:?}");
+    ada.done("send", &[("text", "next")]);
+    bob.hear("next");
+    let history = bob.done("history", &[]);
+    assert_eq!(Vec::from_iter(history.list("messages").iter().map(|message| message.text("text"))), ["next"]);
 }

@@ -52,8 +52,6 @@ pub(crate) struct Parsed {
     pub(crate) id: Option<String>,
     /// Set if the line wraps a slash command that a person typed. The answer is then also formatted as text.
     pub(super) typed: Option<AnswerContext>,
-    /// A warning for the answer: the command is accepted, but may not do what the program meant.
-    pub(super) warning: Option<String>,
 }
 
 /// A command that a person gave, with the context for formatting its answer.
@@ -76,42 +74,32 @@ pub(crate) fn parse_line(line: &str) -> Result<Parsed, BadLine> {
         return parse_words(line);
     }
     let fields = Fields::parse(line)?;
-    let id = fields.id(line);
+    let id = fields.id(line)?;
     // If the line has `cmd`, then `slash` is one of the program's own fields, and is ignored.
     if !fields.value.has("cmd") && fields.value.has("slash") {
-        let parse_slash_command =
-            |line: &str| chat::parse(line.strip_prefix('/').unwrap_or(line), fields.optional("room")?);
-        return match fields.text("slash").and_then(parse_slash_command) {
+        return match parse_slash_command(&fields) {
             Ok(UserCommand { command, answer_context }) => {
-                // If the program has asked for it, `via_outbox` makes the node's outbox keep a message until
-                // another member has it.
-                let command = if features::OUTBOX.is_built && fields.mode().uses_outbox {
-                    command.via_outbox()
-                } else {
-                    command
-                };
-                Ok(Parsed {
-                    command,
-                    name: answer_context.row.name,
-                    id,
-                    typed: Some(answer_context),
-                    warning: None,
-                })
+                Ok(Parsed { command, name: answer_context.row.name, id, typed: Some(answer_context) })
             }
             Err(bad) => Err(BadLine { id, ..bad }),
         };
     }
     let row = fields.text("cmd").and_then(named).map_err(|bad| BadLine { id: id.clone(), ..bad })?;
     match row.command(&fields) {
-        Ok(command) => {
-            let warning = match command.without_mode() {
-                Command::Send { content: Content::Text(_) | Content::Action(_), .. } => fields.chat_warning(),
-                _ => None,
-            };
-            Ok(Parsed { command, name: row.name, id, typed: None, warning })
-        }
+        Ok(command) => Ok(Parsed { command, name: row.name, id, typed: None }),
         Err(bad) => Err(BadLine { name: Some(row.name), id, ..bad }),
     }
+}
+
+/// Parses the slash command in the field `slash`.
+fn parse_slash_command(fields: &Fields) -> Result<UserCommand, BadLine> {
+    let line = fields.text("slash")?;
+    let mut parsed = chat::parse(line.strip_prefix('/').unwrap_or(line), fields.optional("room")?)?;
+    // `via_outbox` makes the node's outbox keep a message until another member has it.
+    if fields.flag("outbox")? && features::OUTBOX.is_built {
+        parsed.command = parsed.command.via_outbox();
+    }
+    Ok(parsed)
 }
 
 /// Parses the two commands that need no JSON.
@@ -132,7 +120,7 @@ fn parse_words(line: &str) -> Result<Parsed, BadLine> {
             return Err(BadLine::new("bad_json", message));
         }
     };
-    Ok(Parsed { command, name, id: None, typed: None, warning: None })
+    Ok(Parsed { command, name, id: None, typed: None })
 }
 
 /// Looks up a row by the command's name in JSON (`cmd`).

@@ -69,7 +69,7 @@ pub(crate) fn json_line(input: &[u8]) -> bool {
 
 pub(crate) fn json_lines() -> Vec<Vec<u8>> {
     texts(&[
-        r#"{"cmd":"send","text":"a\n\u00e9","outbox":true,"replyTo":"3fa9","replyTimeMs":5,"id":1}"#,
+        r#"{"cmd":"send","text":"a\n\u00e9","outbox":true,"replyTimeMs":5,"id":1}"#,
         r#"{"cmd":"search","words":"key mat","limit":5,"before":1e3}"#,
         r#"{"cmd":"edit","match":"key","text":"new","own":[{},null]}"#,
         r#"{"cmd":"rename","peerId":"PEER","name":"ada/phone"}"#,

@@ -43,8 +43,6 @@ enum QueuedAnswer {
         id: Option<String>,
         /// The command, if it was given as a typed line. The answer then gets its text for people, too.
         typed: Option<Box<AnswerContext>>,
-        /// A warning to add to the answer if the command succeeds.
-        warning: Option<String>,
         answer: Receiver<Result<Answer, Refusal>>,
     },
     /// An answer that is encoded already, such as the error for an invalid line.
@@ -255,14 +253,13 @@ async fn submit<'a>(
         Err(bad) => Step::Answer(json::error(bad.name, bad.id.as_deref(), bad.code, &bad.message)),
     };
     let answer = match step {
-        Step::Submit(Parsed { command, name, id, typed, warning }) => {
+        Step::Submit(Parsed { command, name, id, typed }) => {
             let answer = handle.enqueue_as(command, carrier == Carrier::Remote).await;
             // Only a stopping node refuses commands. A closed channel makes the writer report that.
             QueuedAnswer::Awaited {
                 name,
                 id,
                 typed: typed.map(Box::new),
-                warning,
                 answer: answer.unwrap_or_else(|_| async_channel::bounded(1).1),
             }
         }
@@ -394,17 +391,14 @@ impl QueuedAnswers<'_> {
         // If the channel is full, a wake-up is pending already.
         let _ = self.taken.try_send(());
         Some(match self.first.take()? {
-            QueuedAnswer::Awaited { name, id, typed, warning, .. } => {
+            QueuedAnswer::Awaited { name, id, typed, .. } => {
                 self.follows_answered += usize::from(name == "follow");
                 let result = result.unwrap_or(Err(Refusal::Ended));
                 // `privacy` adds the fields that depend on the node's state, such as which rooms are private.
                 let line =
                     privacy::of_answer(json::answer_line(name, id.as_deref(), &result), &result, self.handle);
-                match (typed, warning, result) {
-                    (_, Some(warning), Ok(_)) => {
-                        json::Object::continued(line).text("warning", &warning).line()
-                    }
-                    (Some(answer_context), _, Ok(answer)) => json::Object::continued(line)
+                match (typed, result) {
+                    (Some(answer_context), Ok(answer)) => json::Object::continued(line)
                         .text("shown", &answer_context.in_chat(answer, self.handle, false))
                         .line(),
                     _ => line,

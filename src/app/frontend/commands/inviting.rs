@@ -86,9 +86,7 @@ pub(super) fn invite_in_role(fields: &Fields) -> Result<Command, BadLine> {
 pub(super) fn invite(fields: &Fields, role: Option<Role>) -> Result<Command, BadLine> {
     let mut chosen_terms = Terms::default();
     if features::PRIVATE.is_built {
-        // A program written for warren 0.4, which ignored `once`, may use that field for its own data. So
-        // only a boolean counts.
-        let is_once = fields.is_true("once");
+        let is_once = fields.flag("once")?;
         chosen_terms = terms(is_once, fields.optional("validFor")?, role == Some(Role::Keeper))
             .map_err(|why| BadLine::new("bad_value", why))?;
     }

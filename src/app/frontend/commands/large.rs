@@ -19,13 +19,14 @@ pub(super) fn begin(fields: &Fields) -> Result<Command, BadLine> {
     let name = fields.optional("name")?;
     let is_retained = fields.flag("retain")?;
     let room = fields.room()?;
+    let mode = fields.mode()?;
     Ok(Command::Part(Part::Begin(Upload {
         data: Data::new(fields.parsed("subject")?, Vec::new(), is_retained),
         media_type: media_type.unwrap_or_default().into(),
         name: name.unwrap_or_default().into(),
         room,
-        is_queued: fields.mode().is_queued,
-        is_impatient: fields.mode().is_impatient,
+        is_queued: mode.is_queued,
+        is_impatient: mode.is_impatient,
         size,
     })))
 }
@@ -45,7 +46,7 @@ pub(super) fn read(fields: &Fields) -> Result<Command, BadLine> {
     let bad = || BadLine::new("bad_value", "'reference' is not that of an event 'large'".into());
     Ok(Command::Part(Part::Read {
         pauses: fields.flag("pause")?,
-        may_fetch: !fields.is_true("stored"),
+        may_fetch: !fields.flag("stored")?,
         large: Box::new(large.ok_or_else(bad)?),
         room,
         offset,

@@ -60,7 +60,7 @@ pub(super) fn remove(fields: &Fields) -> Result<Command, BadLine> {
 
 /// Builds `approve`, which admits a waiting device as a leaf.
 fn approve(fields: &Fields) -> Result<Command, BadLine> {
-    in_room(fields, RosterCommand::Approve { device: fields.peer()?, is_forced: fields.is_true("force") })
+    in_room(fields, RosterCommand::Approve { device: fields.peer()?, is_forced: fields.flag("force")? })
 }
 
 /// Builds `rollout`. Without the field `room`, the value has the form `ROOM/SUBJECT`.

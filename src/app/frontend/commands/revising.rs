@@ -95,12 +95,17 @@ pub(super) const TYPED_DELETE: Row = variant_of("delete", |f| {
 .chat_answer_template("deleted in {@room}: {@lines}|deleted")
 .only_with(HISTORY);
 
-/// Returns the options of `send`, including the message that it replies to. A program written for 0.3 may
-/// have its own field `replyTo`, so only a valid message ID counts.
-pub(super) fn send_mode(fields: &Fields) -> SendMode {
-    let id = if features::HAS_EDITING { parse_id(fields.value.text("replyTo")) } else { None };
-    let reply = id.map(|id| LineRef { id, time_ms: fields.required_number("replyTimeMs").unwrap_or(0) });
-    SendMode { reply, ..fields.mode() }
+/// Returns the options of `send`, including the message that it replies to.
+pub(super) fn send_mode(fields: &Fields) -> Result<SendMode, BadLine> {
+    let mut mode = fields.mode()?;
+    let time_ms = fields.number("replyTimeMs")?.unwrap_or(0);
+    if features::HAS_EDITING
+        && let Some(word) = fields.optional("replyTo")?
+    {
+        let id = parse_id(word).ok_or_else(|| no_message(word, "the 64 digits of its messageId"))?;
+        mode.reply = Some(LineRef { id, time_ms });
+    }
+    Ok(mode)
 }
 
 /// Quotes the text of the selected message, but only at a terminal.
@@ -116,7 +121,7 @@ fn revise_command(
     selector: MessageSelector,
     action: ReviseAction,
 ) -> Result<Command, BadLine> {
-    Ok(fields.mode().apply(Command::Revise(Box::new(ReviseRequest {
+    Ok(fields.mode()?.apply(Command::Revise(Box::new(ReviseRequest {
         room: fields.room()?,
         selector,
         action,
@@ -126,20 +131,24 @@ fn revise_command(
 
 /// Reads which message is meant from the field `messageId`, or else from `match`.
 fn selected_message(fields: &Fields) -> Result<MessageSelector, BadLine> {
-    let bad =
-        |word, why| BadLine::new("bad_value", format!("'{}' names no message; give {why}", quote(word)));
     match fields.optional("match")? {
         Some(given) if !fields.value.has("messageId") => {
             match given.strip_prefix('^').unwrap_or(given).trim() {
-                "" => Err(bad(given, "a word of it, or its ID")),
+                "" => Err(no_message(given, "a word of it, or its ID")),
                 word => Ok(MessageSelector::of(word)),
             }
         }
         _ => {
             let word = fields.text("messageId")?;
-            parse_id(word).map(MessageSelector::Id).ok_or_else(|| bad(word, "the 64 digits of its messageId"))
+            parse_id(word)
+                .map(MessageSelector::Id)
+                .ok_or_else(|| no_message(word, "the 64 digits of its messageId"))
         }
     }
+}
+
+fn no_message(word: &str, remedy: &str) -> BadLine {
+    BadLine::new("bad_value", format!("'{}' names no message; give {remedy}", quote(word)))
 }
 
 /// Builds `/reply` or `/edit` from a text that may begin with `^WORD`.

@@ -95,12 +95,10 @@ pub(super) const RECOVER: Row = command("recover", recover)
         and makes this node an owner.",
     );
 
-/// Reads the field `as`: the roster name for devices that join by an invitation. A program written for warren
-/// 0.3 may send a field `as` for its own purposes, so a value that is not a string is ignored.
+/// Reads the field `as`: the roster name for devices that join by an invitation.
 #[inline]
 pub(super) fn roster_name(fields: &Fields) -> Result<Option<RosterName>, BadLine> {
-    let is_given = features::PRIVATE.is_built && matches!(fields.optional("as"), Ok(Some(_)));
-    if is_given { fields.parsed("as").map(Some) } else { Ok(None) }
+    if features::PRIVATE.is_built { fields.parsed_if_any("as") } else { Ok(None) }
 }
 
 /// Formats the recovery code of an answer, with advice on how to keep it.

@@ -66,13 +66,14 @@ fn build(fields: &Fields) -> Result<Command, BadLine> {
     }
     let words = Words::new(typed);
     // With `all`, a search without words is allowed. `warren export` uses that to read every message.
-    if words.is_empty() && !fields.flag("all")? {
+    if !fields.flag("all")? && words.is_empty() {
         return Err(bad("'words' is empty; give at least one word to search for".into()));
     }
+    let before = fields.number("before")?.unwrap_or(u64::MAX);
     let start = match fields.optional("cursor")? {
         Some(text) => Bookmark::decode(text)
             .ok_or_else(|| bad(format!("'{}' is not the 'cursor' of an answer to 'search'", quote(text))))?,
-        None => Bookmark::before(fields.number("before")?.unwrap_or(u64::MAX)),
+        None => Bookmark::before(before),
     };
     let limit = match fields.number("limit")? {
         None => limits::HISTORY_SHOWN,

@@ -47,7 +47,7 @@ const TRANSFER: Spec = operand("number", "").json_number_field("transfer");
 
 /// Sends a message to a room. A line that is typed in a chat without a slash is this command, too.
 pub(super) const SEND: Row = command("send", |f| {
-    Ok(revising::send_mode(f).apply(Command::Send { room: f.room()?, content: f.content()? }))
+    Ok(revising::send_mode(f)?.apply(Command::Send { room: f.room()?, content: f.content()? }))
 })
 .takes(&[ROOM_OPTION, TEXT])
 .shell(
@@ -84,7 +84,7 @@ pub(super) const HISTORY: Row = command("history", |f| {
         limit: limit.min(max_messages as u64) as usize,
         before,
         wanted,
-        page: f.paging(),
+        page: f.paging()?,
     })
 })
 .takes(&[
@@ -146,13 +146,11 @@ pub(super) static TABLE: &[Row] = &[
         .chat_answer_template("you left {room}, and deleted {@lines}|you left {room}"),
     // `visit` enters a room only for as long as the client is connected.
     command("visit", |f| {
-        // A client may add fields of its own to a command. One that was written for warren 0.2 may use the
-        // name `inviter` for such a field, so an invalid value is ignored.
-        let inviter = if MAINLINE.is_built { f.parsed("inviter").ok() } else { None };
-        let sends_only = f.is_true("sendOnly");
-        let is_private_only = f.is_true("privateOnly");
-        let subject = if LEAVES.is_built { f.parsed("subject").ok() } else { None };
-        let mutes_messages = f.is_true("noMessages");
+        let inviter = if MAINLINE.is_built { f.parsed_if_any("inviter")? } else { None };
+        let sends_only = f.flag("sendOnly")?;
+        let is_private_only = f.flag("privateOnly")?;
+        let subject = if LEAVES.is_built { f.parsed_if_any("subject")? } else { None };
+        let mutes_messages = f.flag("noMessages")?;
         Ok(Command::Visit { room: f.parsed("room")?, inviter, sends_only, mutes_messages, is_private_only, subject })
     }),
     SEND,
@@ -195,8 +193,8 @@ pub(super) static TABLE: &[Row] = &[
     })
     .only_with(QR),
     command("listen", |f| {
-        let is_own_receiver = f.is_true("keep");
-        Ok(Command::Listen { own: f.flag("own")?, live: f.flag_if_any("live"), is_own_receiver })
+        let is_own_receiver = f.flag("keep")?;
+        Ok(Command::Listen { own: f.flag("own")?, live: f.flag_if_any("live")?, is_own_receiver })
     })
         .takes(&[
             option("room", "name", "room whose messages to print; may be repeated (default: all that the node is in)")
@@ -215,7 +213,7 @@ pub(super) static TABLE: &[Row] = &[
     super::search::EXPORT,
     // `follow` streams a room's messages, from now on or from an earlier point.
     command("follow", |f| {
-        let start = f.start()?.with_late_if(f.is_true("late"));
+        let start = f.start()?.with_late_if(f.flag("late")?);
         let wants_retained = f.flag("last")?;
         let room = f.room()?;
         Ok(Command::Follow { room, start, wants_retained, joins_batches: f.flag("joined")?, filter: f.filter()? })
@@ -223,9 +221,9 @@ pub(super) static TABLE: &[Row] = &[
     // `send_lines` sends several messages. `chained` sends nothing unless the client's previous batch was
     // sent completely, and `brief` asks for a count instead of the message IDs.
     command("send_lines", |f| {
-        let mut mode = f.mode();
-        mode.is_chained = f.is_true("chained");
-        mode.is_brief = f.is_true("brief");
+        let mut mode = f.mode()?;
+        mode.is_chained = f.flag("chained")?;
+        mode.is_brief = f.flag("brief")?;
         Ok(mode.apply(Command::SendLines { room: f.room()?, lines: f.lines()? }))
     }),
     command("confirm_queued", |f| Ok(Command::ConfirmQueued(f.parsed("room")?))),
@@ -260,10 +258,10 @@ pub(super) static TABLE: &[Row] = &[
     roster::RECOVERY_CODE.only_with(PRIVATE),
     roster::RECOVER.only_with(PRIVATE),
     command("remove", |f| {
-        if LEAVES.is_built && f.is_true("keepInvitation") {
+        let is_forced = PRIVATE.is_built && f.flag("force")?;
+        if LEAVES.is_built && f.flag("keepInvitation")? {
             return leaves::remove(f);
         }
-        let is_forced = PRIVATE.is_built && f.is_true("force");
         Ok(Command::Remove { room: f.room()?, peer: f.peer()?, is_forced })
     })
         .takes(const { if PRIVATE.is_built { &[roster::PRIVATE_ROOM, roster::FORCE, leaves::KEEP_INVITATION, roster::MEMBER] } else { &[ROOM_OPTION, PEER] } })
@@ -317,7 +315,11 @@ pub(super) static TABLE: &[Row] = &[
     command("send_copy", |f| {
         let details = f.upload_details()?;
         // With `has_more`, the size is not known yet, and `u64::MAX` is a placeholder.
-        let size = if details.has_more { u64::MAX } else { f.required_number("size")? };
+        let size = match f.number("size")? {
+            _ if details.has_more => u64::MAX,
+            Some(size) => size,
+            None => f.required_number("size")?,
+        };
         let peer = f.peer()?;
         Ok(Command::File(FileCommand::SendCopy { size, peer, name: f.text("name")?.into() }, details))
     })
@@ -421,10 +423,9 @@ pub(super) static TABLE: &[Row] = &[
         .chat_answer_template(""),
 ];
 
-/// Builds `disconnect`, for a peer that is given by `peerId` or else by `nick`. A client may add fields of
-/// its own to a command, so a `nick` next to a `peerId` is taken for one of those, and is ignored.
+/// Builds `disconnect`, for a peer that is given by `peerId` or else by `nick`.
 fn disconnect(fields: &Fields) -> Result<Command, BadLine> {
-    if fields.value.has("nick") && !fields.value.has("peerId") {
+    if fields.optional("nick")?.is_some() && fields.optional("peerId")?.is_none() {
         return Ok(Command::DisconnectNamed(fields.peer()?));
     }
     Ok(Command::Disconnect(fields.parsed("peerId")?))
@@ -432,7 +433,7 @@ fn disconnect(fields: &Fields) -> Result<Command, BadLine> {
 
 /// Builds `typing` for one peer, or for a room if only a room is named.
 fn typing(fields: &Fields) -> Result<Command, BadLine> {
-    if fields.value.has("room") && fields.peer_if_any()?.is_none() {
+    if fields.optional("room")?.is_some() && fields.peer_if_any()?.is_none() {
         return Ok(Command::Typing(fields.parsed("room")?));
     }
     Ok(Command::Mail(MailCommand::Typing(fields.peer()?)))

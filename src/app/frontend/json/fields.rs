@@ -2,17 +2,17 @@
 //!
 //! A command is either a JSON line from a program, or a typed line whose words were converted into the same
 //! fields. The table of commands (`commands/table.rs`) builds a [`Command`] with the accessors here. Each
-//! accessor reports an invalid field as a [`BadLine`].
+//! accessor reports an invalid field as a [`BadLine`]. A field of the wrong type is never ignored, because the
+//! command would then run without the limit that the field was meant to set. `null` counts as a missing field.
 //!
 //! A message is either *chat*, or *data*, which has a *subject*: a label such as `kitchen/temp`. A *retained*
-//! data message is kept as the current one of its subject. A *custom field* is one that a program adds to a
-//! command for its own use, and expects the node to ignore.
+//! data message is kept as the current one of its subject.
 
 use libp2p::{Multiaddr, PeerId};
 use tinyjson::JsonValue;
 
 use super::{
-    BadLine, Reading,
+    BadLine,
     value::{brief, field, number_text, parse_command, string},
 };
 use crate::{
@@ -53,13 +53,13 @@ impl Fields {
         Fields { value, is_typed: true }
     }
 
-    /// Returns the `id`, encoded as JSON, if it is a string or a number. `line` is the text that the fields
-    /// were parsed from.
-    pub(in crate::app::frontend) fn id(&self, line: &str) -> Option<String> {
-        match field(&self.value, "id")? {
-            JsonValue::String(id) => Some(string(id)),
-            JsonValue::Number(_) => Some(number_text(line, "id").into()),
-            _ => None,
+    /// Returns the `id`, encoded as JSON. `line` is the text that the fields were parsed from.
+    pub(in crate::app::frontend) fn id(&self, line: &str) -> Result<Option<String>, BadLine> {
+        match field(&self.value, "id") {
+            None | Some(JsonValue::Null) => Ok(None),
+            Some(JsonValue::String(id)) => Ok(Some(string(id))),
+            Some(JsonValue::Number(_)) => Ok(Some(number_text(line, "id").into())),
+            Some(other) => Err(bad_value("id", &brief(other), "it must be a string or a number")),
         }
     }
 
@@ -68,8 +68,16 @@ impl Fields {
         read(name, self.text(name)?, self.is_typed)
     }
 
+    /// Parses an optional string field as a `T`.
+    pub(in crate::app::frontend) fn parsed_if_any<T: FromWord>(
+        &self,
+        name: &str,
+    ) -> Result<Option<T>, BadLine> {
+        self.optional(name)?.map(|word| read(name, word, self.is_typed)).transpose()
+    }
+
     pub(in crate::app::frontend) fn room(&self) -> Result<Option<Room>, BadLine> {
-        if self.optional("room")?.is_some() { self.parsed("room").map(Some) } else { Ok(None) }
+        self.parsed_if_any("room")
     }
 
     /// Builds the command for `join`, whose field `room` is a room's name or an invitation.
@@ -127,8 +135,8 @@ impl Fields {
         if !features::CONTROL.is_built {
             return Ok(None);
         }
+        let is_resumable = self.flag_if_any("resume")?.unwrap_or(true);
         let Some(pattern) = self.optional("filter")? else { return Ok(None) };
-        let is_resumable = self.flag_if_any("resume").unwrap_or(true);
         Ok(Some(SubjectFilter::new(value("filter", pattern)?, is_resumable)))
     }
 
@@ -141,9 +149,9 @@ impl Fields {
 
     /// Returns the peer that `nick` or else `peerId` names.
     pub(in crate::app::frontend) fn peer(&self) -> Result<PeerName, BadLine> {
-        match self.optional("nick")? {
-            Some(_) => self.parsed("nick"),
-            None => self.parsed("peerId").map(PeerName::Id),
+        match (self.optional("nick")?, self.optional("peerId")?) {
+            (Some(_), _) => self.parsed("nick"),
+            (None, _) => self.parsed("peerId").map(PeerName::Id),
         }
     }
 
@@ -158,17 +166,21 @@ impl Fields {
         base64::decode(word).ok_or_else(|| bad_value("bytes", word, "it must be base64"))
     }
 
-    /// Returns the content of a message: data if the command has a subject, and otherwise chat.
+    /// Returns the content of a message: data if the command has any field of data, and otherwise chat.
     pub(in crate::app::frontend) fn content(&self) -> Result<Content, BadLine> {
-        let Some(subject) = self.subject()? else {
-            let text = self.text("text")?.into();
-            return match self.optional("kind")? {
-                None | Some("text") => Ok(Content::Text(text)),
-                Some("action") => Ok(Content::Action(text)),
-                Some(kind) => Err(bad_value("kind", kind, "use text or action")),
-            };
-        };
-        Ok(Content::Data(Data::new(subject, self.payload()?, self.flag("retain")?)))
+        let kind = self.optional("kind")?;
+        let is_retained = self.flag("retain")?;
+        let has_bytes = self.optional("bytes")?.is_some();
+        if self.optional("subject")?.is_some() || is_retained || has_bytes {
+            let subject = value("subject", self.text("subject")?)?;
+            return Ok(Content::Data(Data::new(subject, self.payload()?, is_retained)));
+        }
+        let text = self.text("text")?.into();
+        match kind {
+            None | Some("text") => Ok(Content::Text(text)),
+            Some("action") => Ok(Content::Action(text)),
+            Some(kind) => Err(bad_value("kind", kind, "use text or action")),
+        }
     }
 
     /// Returns one message for each line of `text`, under the subject if there is one.
@@ -191,39 +203,10 @@ impl Fields {
 
     /// Returns the payload of a data message: the decoded `bytes`, or else `text`.
     pub(in crate::app::frontend) fn payload(&self) -> Result<Vec<u8>, BadLine> {
-        match self.optional("bytes")? {
-            Some(_) => self.bytes(),
-            None => Ok(self.text("text")?.into()),
+        match (self.optional("bytes")?, self.optional("text")?) {
+            (Some(_), _) => self.bytes(),
+            (None, _) => Ok(self.text("text")?.into()),
         }
-    }
-
-    /// Returns the subject if the command sends data.
-    ///
-    /// Programs written for version 0.1 may use `subject`, `bytes` and `retain` as custom fields. So a `text`
-    /// with a missing or invalid subject is sent as chat. An invalid subject is an error only if `retain` is
-    /// true or there is no `text`. A missing one is an error only if there is `bytes` but no `text`.
-    fn subject(&self) -> Result<Option<Subject>, BadLine> {
-        let word = self.text("subject");
-        let has_subject = word.is_ok();
-        let is_retained = has_subject && matches!(self.flag("retain"), Ok(true));
-        let has_data_field = has_subject || self.value.has("bytes");
-        let is_data = is_retained || (has_data_field && !self.value.has("text"));
-        match word.and_then(|word| value("subject", word)) {
-            Err(bad) if is_data => Err(bad),
-            subject => Ok(subject.ok()),
-        }
-    }
-
-    /// Explains why a `send` that has fields of a data message is sent as chat. See [`Self::subject`].
-    pub(in crate::app::frontend) fn chat_warning(&self) -> Option<String> {
-        let reason = match self.optional("subject") {
-            Err(bad) => bad.message,
-            Ok(Some(word)) => value::<Subject>("subject", word).err()?.message,
-            Ok(None) if self.is_true("retain") => "'retain' needs a 'subject'".into(),
-            Ok(None) if matches!(self.optional("bytes"), Ok(Some(_))) => "'bytes' needs a 'subject'".into(),
-            Ok(None) => return None,
-        };
-        Some(Invitation::hide_secrets(&format!("the text was sent as chat, because {reason}")))
     }
 
     /// Returns which earlier messages are requested: chat, data, or retained data.
@@ -239,11 +222,12 @@ impl Fields {
     }
 
     /// Returns the options for a page of history. A typed command always gets attachments, and exactly the
-    /// requested number of messages. Programs written for version 0.2 may use `attachments` and `exact` as
-    /// custom fields.
-    pub(in crate::app::frontend) fn paging(&self) -> Paging {
-        let is_set = |name| self.is_typed || self.is_true(name);
-        Paging { has_attachments: is_set("attachments"), is_exact: is_set("exact") }
+    /// requested number of messages.
+    pub(in crate::app::frontend) fn paging(&self) -> Result<Paging, BadLine> {
+        Ok(Paging {
+            has_attachments: self.is_typed || self.flag("attachments")?,
+            is_exact: self.is_typed || self.flag("exact")?,
+        })
     }
 
     /// Returns a required string field.
@@ -255,36 +239,30 @@ impl Fields {
 
     /// Returns a boolean field, which is `false` if it is missing.
     pub(in crate::app::frontend) fn flag(&self, name: &str) -> Result<bool, BadLine> {
+        Ok(self.flag_if_any(name)?.unwrap_or(false))
+    }
+
+    /// Returns an optional boolean field.
+    pub(in crate::app::frontend) fn flag_if_any(&self, name: &str) -> Result<Option<bool>, BadLine> {
         match field(&self.value, name) {
-            None | Some(JsonValue::Null) => Ok(false),
-            Some(JsonValue::Boolean(flag)) => Ok(*flag),
+            None | Some(JsonValue::Null) => Ok(None),
+            Some(JsonValue::Boolean(flag)) => Ok(Some(*flag)),
             Some(other) => Err(bad_value(name, &brief(other), "it must be true or false")),
         }
-    }
-
-    /// Returns a boolean field, and ignores a value of another type. Programs written for version 0.2 may use
-    /// the name as a custom field.
-    pub(in crate::app::frontend) fn flag_if_any(&self, name: &str) -> Option<bool> {
-        field(&self.value, name)?.get().copied()
-    }
-
-    /// Whether a field is the boolean `true`. Like [`Self::flag_if_any`], it ignores a value of another type.
-    pub(in crate::app::frontend) fn is_true(&self, name: &str) -> bool {
-        matches!(self.flag_if_any(name), Some(true))
     }
 
     /// Returns how messages are to be sent. `queue` accepts them even if nobody is there to receive them,
     /// `impatient` skips the wait for a peer that has just disconnected, and `outbox` keeps them until
     /// another member has them.
-    pub(in crate::app::frontend) fn mode(&self) -> SendMode {
-        SendMode {
-            is_queued: self.is_true("queue"),
+    pub(in crate::app::frontend) fn mode(&self) -> Result<SendMode, BadLine> {
+        Ok(SendMode {
+            is_queued: self.flag("queue")?,
             is_chained: false,
             is_brief: false,
-            is_impatient: self.is_true("impatient"),
+            is_impatient: self.flag("impatient")?,
             reply: None,
-            uses_outbox: self.is_true("outbox"),
-        }
+            uses_outbox: self.flag("outbox")?,
+        })
     }
 
     /// Like [`Self::number`], but the field is required.
@@ -313,6 +291,18 @@ impl Fields {
             None | Some(JsonValue::Null) => Ok(None),
             Some(JsonValue::String(text)) => Ok(Some(text)),
             Some(other) => Err(bad_value(name, &brief(other), "it must be a string")),
+        }
+    }
+
+    /// Returns a field that must be a list of strings, and is empty if it is missing.
+    pub(super) fn texts(&self, name: &str) -> Result<Vec<&str>, BadLine> {
+        let bad = |other| bad_value(name, &brief(other), "it must be a list of strings");
+        match field(&self.value, name) {
+            None | Some(JsonValue::Null) => Ok(Vec::new()),
+            Some(JsonValue::Array(values)) => {
+                values.iter().map(|value| value.get().map(String::as_str).ok_or_else(|| bad(value))).collect()
+            }
+            Some(other) => Err(bad(other)),
         }
     }
 }

@@ -39,45 +39,14 @@ fn an_id_comes_back_as_it_was_written() {
         }
         assert_eq!(bad(&format!(r#"{{"cmd":"dance","id":{id}}}"#)).id.as_deref(), Some(id));
     }
-    for id in ["null", "true", "[1]", r#"{"id":1}"#] {
-        assert_eq!(parsed(&format!(r#"{{"cmd":"peers","id":{id}}}"#)).1, None, "{id}");
+    assert_eq!(parsed(r#"{"cmd":"peers","id":null}"#).1, None);
+    for id in ["true", "[1]", r#"{"id":1}"#] {
+        assert_eq!(bad(&format!(r#"{{"cmd":"peers","id":{id}}}"#)).code, "bad_value", "{id}");
     }
 }
 
 #[test]
-fn data_that_is_sent_as_chat_has_a_warning() {
-    let warning = |fields: &str| {
-        parse_line(&format!(r#"{{"cmd":"send","text":"a",{fields}}}"#)).expect("a command").warning
-    };
-    for (fields, quoted) in [
-        (r#""subject":"door/#1""#, "'door/#1'"),
-        (r#""subject":"door/+","queue":true"#, "'door/+'"),
-        (r#""subject":"door/+","kind":"action""#, "'door/+'"),
-        (r#""subject":"""#, "''"),
-        (r#""subject":7"#, "'7'"),
-        (r#""retain":true"#, "'retain'"),
-        (r#""bytes":"YQ==""#, "'bytes'"),
-    ] {
-        assert!(warning(fields).is_some_and(|text| text.contains(quoted)), "{fields}: {:?}", warning(fields));
-    }
-    for fields in [r#""subject":"door/1""#, r#""subject":null"#, r#""retain":false"#, r#""id":1"#] {
-        assert_eq!(warning(fields), None, "{fields}");
-    }
-}
-
-#[test]
-fn a_text_with_fields_of_the_sender_is_chat() {
-    for own in
-        [r#""subject":"Re: #1""#, r#""subject":7"#, r#""bytes":1"#, r#""bytes":"YQ==""#, r#""retain":true"#]
-    {
-        let (command, _) = parsed(&format!(r#"{{"cmd":"send","text":"a",{own}}}"#));
-        assert!(
-            matches!(command, Command::Send { content: Content::Text(text), .. } if text == "a"),
-            "{own}"
-        );
-    }
-    let (command, _) = parsed(r#"{"cmd":"send","text":"a","subject":"a/b"}"#);
-    assert!(matches!(command, Command::Send { content: Content::Data(_), .. }));
+fn a_command_may_have_a_field_named_upgrade() {
     assert!(Upgrade::parse(r#"{"cmd":"send","text":"a","upgrade":"fleet"}"#).is_none());
     assert!(matches!(Upgrade::parse(r#"{"upgrade":"fleet"}"#), Some(Ok(Upgrade::Fleet { .. }))));
 }

@@ -24,7 +24,7 @@ impl Fields {
         let modified = self.optional("modifiedNs")?.map(str::parse).transpose();
         let modified =
             modified.map_err(|_| wrong("'modifiedNs' must be nanoseconds since 1970, as a string"))?;
-        Ok(UploadDetails { traits: FileMetadata { kind, modified }, has_more: self.is_true("more") })
+        Ok(UploadDetails { traits: FileMetadata { kind, modified }, has_more: self.flag("more")? })
     }
 }
 

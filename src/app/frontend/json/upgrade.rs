@@ -8,10 +8,10 @@
 use tinyjson::JsonValue;
 
 use super::{
-    BadLine, Reading,
+    BadLine, Fields, Reading,
     fields::{quote, value},
     object::Object,
-    value::{parse_command, string},
+    value::{has_too_many_inner_values, string},
 };
 use crate::{
     base::model::PeerName,
@@ -38,8 +38,15 @@ pub enum Upgrade {
     Fleet { or_members: bool },
 }
 
+/// The boolean fields of all upgrades.
+const SWITCHES: [&str; 4] = ["sockets", "list", "colour", "private"];
+
 /// The fields of a line that asks for an upgrade.
-pub(crate) struct UpgradeLine(JsonValue);
+pub(crate) struct UpgradeLine {
+    fields: Fields,
+    /// Whether the line's lists were too long to be read.
+    has_lost_lists: bool,
+}
 
 impl UpgradeLine {
     /// Returns `None` if the line does not ask for an upgrade.
@@ -48,33 +55,78 @@ impl UpgradeLine {
         if line.starts_with("{\"cmd\":") || !line.contains("\"upgrade\"") {
             return None;
         }
-        let object = parse_command(line).ok()?;
+        let mut fields = Fields::parse(line).ok()?;
         // An object with `cmd` is a command. Its `upgrade` is then a field that the client has added for its
         // own use.
-        (object.has("upgrade") && !object.has("cmd")).then_some(UpgradeLine(object))
+        if !fields.value.has("upgrade") || fields.value.has("cmd") {
+            return None;
+        }
+        if let JsonValue::Object(object) = &mut fields.value {
+            // Those who serve an upgrade only ask whether a switch or an optional field is present.
+            object.retain(|name, value| match value {
+                JsonValue::Null => false,
+                JsonValue::Boolean(false) => !SWITCHES.contains(&name.as_str()),
+                _ => true,
+            });
+        }
+        Some(UpgradeLine { fields, has_lost_lists: has_too_many_inner_values(line) })
     }
 
     /// Whether a terminal wants to attach to the node's chat. That upgrade is no [`Upgrade`].
     pub(crate) fn is_chat(&self) -> bool {
-        self.0.text("upgrade") == "chat"
+        self.is_valid("chat")
     }
 
     /// Whether the client looks for any free device. That upgrade is no [`Upgrade`].
     pub(crate) fn is_any(&self) -> bool {
-        self.0.text("upgrade") == "any"
+        self.is_valid("any")
     }
 
     /// Whether the client is `warren runner`. That upgrade is no [`Upgrade`].
     pub(crate) fn is_runner(&self) -> bool {
-        self.0.text("upgrade") == "runner"
+        self.is_valid("runner")
     }
 
     pub(crate) fn into_fields(self) -> JsonValue {
-        self.0
+        self.fields.value
+    }
+
+    /// Whether the line asks for this upgrade, with fields of the right types. For a line with a wrong type,
+    /// [`Self::upgrade`] returns the error.
+    fn is_valid(&self, upgrade: &str) -> bool {
+        self.fields.value.text("upgrade") == upgrade && self.check_types().is_ok()
+    }
+
+    fn check_types(&self) -> Result<(), BadLine> {
+        let names: &[&str] = match self.fields.optional("upgrade")?.unwrap_or_default() {
+            "open" => &["peer", "service", "sockets"],
+            "forward" => &["peer", "service", "listen", "sockets"],
+            "serve" => &["service", "from", "namings"],
+            "resolve" => &["peer"],
+            "any" => &["service", "room", "peer", "tags", "except", "list"],
+            "runner" => &["user"],
+            "chat" => &["dir", "room", "join", "colour", "private"],
+            _ => &[],
+        };
+        for &name in names {
+            match name {
+                "from" | "namings" | "tags" | "except" | "join" => {
+                    if self.has_lost_lists && self.fields.value.has(name) {
+                        return Err(BadLine::new("bad_value", "the lists have too many entries".into()));
+                    }
+                    self.fields.texts(name)?;
+                }
+                "user" => _ = self.fields.number(name)?,
+                _ if SWITCHES.contains(&name) => _ = self.fields.flag(name)?,
+                _ => _ = self.fields.optional(name)?,
+            }
+        }
+        Ok(())
     }
 
     pub(crate) fn upgrade(&self) -> Result<Upgrade, BadLine> {
-        let object = &self.0;
+        self.check_types()?;
+        let object = &self.fields.value;
         let peer = || value("peer", object.text("peer"));
         let service = || value::<Service>("service", object.text("service"));
         let bad = |why: &str| BadLine::new("bad_value", why.into());
@@ -100,7 +152,7 @@ impl UpgradeLine {
     /// them, the client sends one byte with the sockets attached (`SCM_RIGHTS`). After `open`, the node then
     /// answers twice more: when the channel opens, and when it closes.
     pub(crate) fn offers_sockets(&self) -> bool {
-        self.0.has("sockets")
+        self.fields.value.has("sockets")
     }
 
     /// Parses the field `namings` of `serve`, which the client copies from the answer to `allow`. A naming
@@ -112,7 +164,8 @@ impl UpgradeLine {
                 format!("'{}' is none of the 'namings' that 'allow' returns", quote(text)),
             )
         };
-        self.0.texts("namings").into_iter().map(|text| Naming::parse(text).ok_or_else(|| bad(text))).collect()
+        let namings = self.fields.value.texts("namings");
+        namings.into_iter().map(|text| Naming::parse(text).ok_or_else(|| bad(text))).collect()
     }
 }
 

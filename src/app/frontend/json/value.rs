@@ -33,6 +33,11 @@ pub(super) fn parse_command(text: &str) -> Result<JsonValue, String> {
     with_inner_values_emptied(text).and_then(|text| text.parse().ok()).ok_or_else(|| "is not JSON".into())
 }
 
+/// Whether [`parse_command`] empties the inner arrays and objects of this text.
+pub(super) fn has_too_many_inner_values(text: &str) -> bool {
+    Shape::of(text).inner_values > limits::COMMAND_COMMAS
+}
+
 /// Returns the source text of a numeric field, since an `f64` would lose digits. `object` must be valid JSON.
 pub(super) fn number_text<'a>(object: &'a str, name: &str) -> &'a str {
     // Fast path: clients put the `id` last, after a long text.

@@ -87,7 +87,7 @@ impl<'a> Parts<'a> {
             Some(Upload { room, data, media_type, name: file, is_queued, is_impatient, .. }) => {
                 let command = Command::SendLarge { room, data, media_type, name: file };
                 let command = SendMode { is_queued, is_impatient, ..SendMode::default() }.apply(command);
-                Step::Submit(Parsed { command, name, id, typed: None, warning: None })
+                Step::Submit(Parsed { command, name, id, typed: None })
             }
             None => Step::Answer(json::answer_line(name, id.as_deref(), &result)),
         }
@@ -143,13 +143,12 @@ impl<'a> Parts<'a> {
 
 /// Submits a search, and queues its answer.
 async fn search(parsed: Parsed, handle: Handle, answers: Sender<QueuedAnswer>) {
-    let Parsed { command, name, id, typed, warning } = parsed;
+    let Parsed { command, name, id, typed } = parsed;
     // Only a stopping node refuses commands. The fallback is a receiver whose sender is dropped, from which
     // the task that writes the client's answers learns that the node has stopped.
     let answer = handle.enqueue(command).await.unwrap_or_else(|_| async_channel::bounded(1).1);
     // The client may be gone.
-    let _ =
-        answers.send(QueuedAnswer::Awaited { name, id, typed: typed.map(Box::new), warning, answer }).await;
+    let _ = answers.send(QueuedAnswer::Awaited { name, id, typed: typed.map(Box::new), answer }).await;
 }
 
 /// Reads the part of a body that begins at `offset`.
