@@ -46,6 +46,9 @@ const PREEMPTION_ODDS: u32 = 16;
 /// reaches the limit has a loop that would keep a real processor busy.
 const MOST_TURNS_IN_A_ROW: u32 = 1_000_000;
 
+/// The memory of a small Raspberry Pi.
+const DEFAULT_MEMORY_BYTES: u64 = 1 << 30;
+
 /// A point at which a machine halts, so that a test can let it crash there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CrashPoint {
@@ -82,6 +85,8 @@ pub(crate) struct Machine {
     pub(crate) host: HostId,
     /// Whether its processes are told that no other machine is in their local network.
     pub(crate) is_remote: bool,
+    /// The size of the memory that its processes are told. They can use more.
+    pub(crate) memory_bytes: u64,
     pub(crate) clock: Clock,
     pub(crate) disk: Disk,
     clock_file: PathBuf,
@@ -112,6 +117,7 @@ impl Machine {
         Machine {
             host,
             is_remote: false,
+            memory_bytes: DEFAULT_MEMORY_BYTES,
             clock: Clock::create(&clock_file, now, &mut rng),
             disk: Disk::new(directory.into()),
             clock_file,

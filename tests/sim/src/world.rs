@@ -62,6 +62,8 @@ pub struct World {
     clients: Vec<Client>,
     mqtt_clients: Vec<MqttClient>,
     trace: Trace,
+    /// The sum of the times given to [`World::rest`].
+    rested: Duration,
 }
 
 impl World {
@@ -77,6 +79,7 @@ impl World {
                 jobs: Vec::new(),
                 clients: Vec::new(),
                 mqtt_clients: Vec::new(),
+                rested: Duration::ZERO,
             })
         })
     }
@@ -236,9 +239,30 @@ impl World {
         &mut self.kernel.machines[machine.0].disk.faults
     }
 
+    /// Lets other programs fill a machine's disk, so that its files can grow only by `free_bytes`.
+    pub fn fill_disk(&mut self, machine: MachineId, free_bytes: u64) {
+        self.record(machine, &format!("has {free_bytes} bytes free on its disk"));
+        let disk = &mut self.kernel.machines[machine.0].disk;
+        disk.faults.capacity = Some(disk.used_bytes() + free_bytes);
+    }
+
+    /// Sets the size of a machine's memory, from which a node derives its budget when it starts.
+    pub fn set_memory(&mut self, machine: MachineId, bytes: u64) {
+        self.kernel.machines[machine.0].memory_bytes = bytes;
+    }
+
+    /// Lets a long time pass at no cost, as if all machines were suspended or off. [`World::now`] does not count it.
+    pub fn rest(&mut self, time: Duration) {
+        self.note(&format!("all machines rest for {time:?}"));
+        self.rested += time;
+        for machine in &mut self.kernel.machines {
+            machine.clock.add_suspension(time);
+        }
+    }
+
     /// Returns the time that a correct wall clock shows.
     pub fn true_time(&self) -> SystemTime {
-        SystemTime::UNIX_EPOCH + crate::EPOCH + self.now()
+        SystemTime::UNIX_EPOCH + crate::EPOCH + self.now() + self.rested
     }
 
     /// Sets a machine's wall clock. It runs on from there, also while the machine is off.

@@ -64,6 +64,11 @@ impl Clock {
     /// Takes a time of suspension out of the monotonic clock. The wall clock goes on.
     pub(super) fn skip(&mut self, suspended: Duration) {
         self.offset_ns -= nanos(suspended);
+        self.add_suspension(suspended);
+    }
+
+    /// Advances the wall clock and the uptime, but not the monotonic clock.
+    pub(crate) fn add_suspension(&mut self, suspended: Duration) {
         self.change(|page| {
             page.wall_offset_ns += nanos(suspended);
             page.suspended_ns += nanos(suspended);

@@ -22,6 +22,9 @@ use rustix::io::Errno;
 /// The time after which Linux writes changed pages without being asked (`vm.dirty_expire_centisecs`).
 const WRITEBACK: Duration = Duration::from_secs(30);
 
+/// The unit in which files take space.
+pub(super) const BLOCK_BYTES: u64 = 4096;
+
 /// How a disk misbehaves. The default is a sound disk that takes no time.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DiskFaults {
@@ -31,6 +34,8 @@ pub struct DiskFaults {
     pub hangs_until: Duration,
     /// The error with which all writes fail, such as `Errno::NOSPC`.
     pub error: Option<Errno>,
+    /// The bytes that all files together can take. A write beyond that fails, but one within a file still succeeds.
+    pub capacity: Option<u64>,
 }
 
 pub(crate) struct Disk {
@@ -72,6 +77,32 @@ impl Disk {
 
     pub(crate) fn root(&self) -> &Path {
         &self.root
+    }
+
+    /// Returns the bytes that all files take.
+    pub(crate) fn used_bytes(&self) -> u64 {
+        let mut used = 0;
+        for directory in directories(&self.root) {
+            for name in regular_files(&directory) {
+                let length = directory.join(name).metadata().map_or(0, |metadata| metadata.len());
+                used += length.next_multiple_of(BLOCK_BYTES);
+            }
+        }
+        used
+    }
+
+    /// Returns the bytes by which files can still grow, if a fault limits them.
+    pub(super) fn free_bytes(&self) -> Option<u64> {
+        if self.faults.error == Some(Errno::NOSPC) {
+            return Some(0);
+        }
+        Some(self.faults.capacity?.saturating_sub(self.used_bytes()))
+    }
+
+    /// Returns whether a file of `length` bytes can be written up to `end`.
+    pub(super) fn has_space(&self, length: u64, end: u64) -> bool {
+        let growth = end.next_multiple_of(BLOCK_BYTES).saturating_sub(length.next_multiple_of(BLOCK_BYTES));
+        growth == 0 || self.free_bytes().is_none_or(|free| growth <= free)
     }
 
     /// Records that a directory is about to change.
@@ -239,6 +270,19 @@ mod tests {
         };
         assert_eq!(outcomes(Duration::ZERO, change), ["one", "two", "two+three"]);
         assert_eq!(outcomes(WRITEBACK, change), ["two+three"]);
+    }
+
+    #[test]
+    fn a_full_disk_refuses_only_writes_that_need_another_block() {
+        let scratch = Scratch::new();
+        fs::write(scratch.path().join("file"), "old").expect("writes");
+        let mut disk = Disk::new(scratch.path().into());
+        disk.faults.capacity = Some(2 * BLOCK_BYTES);
+        assert_eq!(disk.free_bytes(), Some(BLOCK_BYTES));
+        assert!(disk.has_space(3, 2 * BLOCK_BYTES));
+        assert!(!disk.has_space(3, 2 * BLOCK_BYTES + 1));
+        disk.faults.capacity = Some(0);
+        assert!(disk.has_space(3, BLOCK_BYTES));
     }
 
     #[test]

@@ -17,7 +17,7 @@ use rustix::{
 };
 
 use super::{Handled, Handler, Outcome, PASS, value};
-use crate::machine::{CrashPoint, seccomp::Syscall, threads::Wait};
+use crate::machine::{CrashPoint, disk::BLOCK_BYTES, seccomp::Syscall, threads::Wait};
 
 /// Paths that describe the real machine. They do not exist in the simulation, unless `system_file` has their contents.
 const HIDDEN: [&str; 11] = [
@@ -34,7 +34,7 @@ const HIDDEN: [&str; 11] = [
     "/sys",
 ];
 
-/// The size of each disk, all of which counts as free.
+/// The size of each disk, all of which counts as free unless the disk has a fault.
 const DISK_BYTES: u64 = 16 << 30;
 
 /// The time between two attempts of a process that waits for a lock.
@@ -130,20 +130,19 @@ impl Handler<'_> {
         let mut result: libc::statfs = unsafe { mem::zeroed() };
         result.f_type = libc::EXT4_SUPER_MAGIC as _;
         result.f_namelen = 255;
-        result.f_bsize = 4096;
+        result.f_bsize = BLOCK_BYTES as _;
         result.f_frsize = result.f_bsize;
-        result.f_blocks = (DISK_BYTES / result.f_bsize as u64) as _;
-        if self.machine.disk.faults.error != Some(Errno::NOSPC) {
-            result.f_bfree = result.f_blocks;
-            result.f_bavail = result.f_blocks;
-        }
+        result.f_blocks = (DISK_BYTES / BLOCK_BYTES) as _;
+        result.f_bfree = (self.machine.disk.free_bytes().unwrap_or(DISK_BYTES) / BLOCK_BYTES) as _;
+        result.f_bavail = result.f_bfree;
         self.process.write(self.args[1], &result)?;
         value(0)
     }
 
     fn change_file(&mut self, file: &OwnedFd, offset: u64, count: u64) -> Handled {
+        let stat = fs::fstat(file)?;
         // A file without a name, such as one in memory, does not outlast a power cut anyway.
-        if fs::fstat(file)?.st_nlink == 0 {
+        if stat.st_nlink == 0 {
             return PASS;
         }
         if let Some(delay) = self.wait_for_disk(Duration::ZERO) {
@@ -151,6 +150,10 @@ impl Handler<'_> {
         }
         if let Some(error) = self.machine.disk.faults.error {
             return Err(error);
+        }
+        let end = if self.thread.call.syscall == Syscall::Truncate { offset } else { offset + count };
+        if !self.machine.disk.has_space(stat.st_size as u64, end) {
+            return Err(Errno::NOSPC);
         }
         self.machine.disk.before_write(file.as_fd(), offset, count, self.now);
         PASS
@@ -172,7 +175,10 @@ impl Handler<'_> {
 
     fn system_file(&self, path: &Path) -> Option<String> {
         match path.to_str()? {
-            "/proc/meminfo" => Some("MemTotal: 1048576 kB\nMemAvailable: 786432 kB\n".into()),
+            "/proc/meminfo" => {
+                let total_kib = self.machine.memory_bytes / 1024;
+                Some(format!("MemTotal: {total_kib} kB\nMemAvailable: {} kB\n", total_kib / 4 * 3))
+            }
             "/proc/uptime" => Some(format!("{:.2} 0.00\n", self.machine.clock.uptime().as_secs_f64())),
             "/proc/sys/kernel/random/boot_id" => {
                 let id = format!("{:032x}", self.machine.boot_id);
