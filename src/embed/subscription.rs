@@ -19,7 +19,13 @@ use smol::future::Boxed;
 use super::{Error, Result, Warren, gap::Gap, large, message::Message};
 use crate::{
     base::{
-        model::{self, Data, Pattern, Timestamp, cursor},
+        model::{
+            self, Data, Pattern, Timestamp,
+            cursor::{
+                self,
+                saved::{ReadValue, ReadValues, SavedCursor},
+            },
+        },
         mutex::Mutex,
     },
     engine::api::{self, Event, EventReader, Item},
@@ -58,7 +64,7 @@ pub struct Subscription {
     events: EventReader,
     /// The subjects to deliver, or `None` for a subscription to chat.
     pattern: Option<Pattern>,
-    cursor: cursor::Cursor,
+    saved: SavedCursor,
     fetch: Option<Fetch>,
 }
 
@@ -68,6 +74,7 @@ struct Fetch {
     future: Mutex<Boxed<Result<Message, Gap>>>,
     /// The update that advances the cursor when the message is returned.
     step: Option<cursor::Step>,
+    value: Option<ReadValue>,
 }
 
 /// Where a subscription begins.
@@ -77,7 +84,8 @@ pub enum Start {
     /// Begins with the next message.
     Now,
     /// Begins with the [retained](crate::Room::publish_retained) message of each subject, however old, and continues with
-    /// the next message.
+    /// the next message. The subscription's [`Cursor`] lists the retained messages that it has read, so the others
+    /// still come when it resumes. That takes 34 characters for each subject.
     Retained,
     /// Begins with the messages sent since this time, as far back as the members' histories reach.
     Since(SystemTime),
@@ -96,19 +104,19 @@ impl Start {
         Start::WithLate(Box::new(self))
     }
 
-    /// Returns the engine's starting point, and whether the retained messages come first.
-    fn into_engine_start(self) -> (api::Start, bool) {
+    /// Returns the engine's starting point, and the retained messages that were read if those come first.
+    fn into_engine_start(self) -> (api::Start, Option<ReadValues>) {
         match self {
-            Start::Now => (api::Start::Now, false),
-            Start::Retained => (api::Start::Now, true),
+            Start::Now => (api::Start::Now, None),
+            Start::Retained => (api::Start::Now, Some(ReadValues::default())),
             Start::Since(time) => {
                 let ms = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
-                (api::Start::Since(ms.try_into().unwrap_or(u64::MAX)), false)
+                (api::Start::Since(ms.try_into().unwrap_or(u64::MAX)), None)
             }
-            Start::Cursor(cursor) => (api::Start::Cursor(cursor.0), false),
+            Start::Cursor(Cursor(saved)) => (api::Start::Cursor(saved.cursor), saved.retained),
             Start::WithLate(start) => {
-                let (start, with_retained) = start.into_engine_start();
-                (api::Start::WithLate(Box::new(start)), with_retained)
+                let (start, retained) = start.into_engine_start();
+                (api::Start::WithLate(Box::new(start)), retained)
             }
         }
     }
@@ -118,7 +126,7 @@ impl Start {
 /// any member of the room. Store it as text, with `to_string` and `parse`. It does not name its room or pattern, so keep
 /// one cursor for each subscription.
 #[derive(Clone)]
-pub struct Cursor(cursor::Cursor);
+pub struct Cursor(SavedCursor);
 
 impl Subscription {
     /// Waits for the next message or gap. Returns `None` once the node has left the room, or has stopped.
@@ -130,7 +138,7 @@ impl Subscription {
 
     /// Returns the position after the last message or gap that [`next`](Self::next) has returned, for [`Start::Cursor`].
     pub fn cursor(&self) -> Cursor {
-        Cursor(self.cursor.clone())
+        Cursor(self.saved.clone())
     }
 
     pub(super) async fn new(
@@ -139,17 +147,28 @@ impl Subscription {
         pattern: Option<Pattern>,
         start: Start,
     ) -> Result<Self> {
-        let (start, with_retained) = start.into_engine_start();
-        let with_retained = with_retained && pattern.is_some();
+        let (start, retained) = start.into_engine_start();
+        let retained = if pattern.is_some() { retained } else { None };
         let (client, events) = node.handle().subscribe_to(|event| matches!(event, Event::At(..)));
-        let cursor = client.follow(room, start, with_retained).await?;
-        Ok(Subscription { node, fetch: None, events, pattern, cursor })
+        let cursor = client.follow(room, start, retained.is_some()).await?;
+        Ok(Subscription { node, fetch: None, events, pattern, saved: SavedCursor { cursor, retained } })
     }
 
-    fn advance(&mut self, step: Option<cursor::Step>) {
+    fn advance(&mut self, step: Option<cursor::Step>, value: Option<ReadValue>) {
         if let Some(step) = step {
-            self.cursor.apply_step(&step, Timestamp::from_wall(SystemTime::now()));
+            self.saved.cursor.apply_step(&step, Timestamp::from_wall(SystemTime::now()));
         }
+        if let Some((read_values, value)) = self.saved.retained.as_mut().zip(value) {
+            read_values.insert(value);
+        }
+    }
+
+    fn has_read(&self, value: Option<ReadValue>) -> bool {
+        self.saved
+            .retained
+            .as_ref()
+            .zip(value)
+            .is_some_and(|(read_values, value)| read_values.contains(value))
     }
 
     /// Returns the message or gap that an event means for this subscription, if any.
@@ -184,11 +203,12 @@ impl futures::Stream for Subscription {
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         loop {
-            if let Some(Fetch { future, step }) = &mut self.fetch {
+            if let Some(Fetch { future, step, value }) = &mut self.fetch {
                 let next = ready!(future.get_mut().as_mut().poll(cx));
                 let step = step.take();
+                let value = *value;
                 self.fetch = None;
-                self.advance(step);
+                self.advance(step, value);
                 return Poll::Ready(Some(next));
             }
             let Some(item) = ready!(pin!(self.events.recv()).poll(cx)) else { return Poll::Ready(None) };
@@ -198,19 +218,30 @@ impl futures::Stream for Subscription {
             let Event::At(event, step) = &*event else { continue };
             let next = self.select(event);
             let step = step.clone();
+            let value = next.as_ref().and_then(|next| read_value(&next.as_ref().ok()?.inner));
             match next {
+                // When a cursor is resumed, the node sends all retained messages again, without steps.
+                Some(_) if step.is_none() && self.has_read(value) => {}
                 Some(Ok(message)) if message.inner.content.data().is_some_and(Data::is_large) => {
                     let future = Mutex::new(large::fetch_payload(self.node.handle(), message));
-                    self.fetch = Some(Fetch { future, step });
+                    self.fetch = Some(Fetch { future, step, value });
                 }
                 Some(next) => {
-                    self.advance(step);
+                    self.advance(step, value);
                     return Poll::Ready(Some(next));
                 }
-                None => self.advance(step),
+                None => self.advance(step, None),
             }
         }
     }
+}
+
+/// Identifies a message for the cursor, if the message is retained.
+fn read_value(message: &model::Message) -> Option<ReadValue> {
+    let data = message.content.data().filter(|data| data.is_retained)?;
+    let id = u64::from_be_bytes(*message.id.first_chunk()?);
+    let is_deletion = data.bytes.is_empty() && !data.is_large();
+    Some(ReadValue { subject: data.subject.hash(), id: (!is_deletion).then_some(id) })
 }
 
 impl fmt::Debug for Subscription {

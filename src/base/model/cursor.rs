@@ -21,6 +21,7 @@
 //! ```
 
 mod floors;
+pub(crate) mod saved;
 mod skipped;
 
 use std::{fmt, str::FromStr};
@@ -220,6 +221,11 @@ impl Cursor {
     /// cursor has lost its position in that run.
     pub(crate) fn floor(&self, in_run: Position) -> u32 {
         self.floors.in_run_of(in_run)
+    }
+
+    /// Records that the reader wants nothing of a run before `position`.
+    pub(crate) fn set_floor(&mut self, position: Position) {
+        self.floors.insert(position);
     }
 
     /// Returns the most recently reached position of an author.

@@ -7,7 +7,7 @@
 //! ```text
 //! warren cursor 1 ROOM
 //! CURSOR
-//! POSITION        one line for each event since
+//! POSITION        one line for each event since, with a further word for a retained message
 //! ```
 //!
 //! The position of each event is appended, but the file is not synced each time, so after a power cut the
@@ -30,7 +30,7 @@ use crate::{
         files::{durable, os_text, owner},
         model::{
             Room,
-            cursor::Cursor,
+            cursor::saved::{RETAINED_CHARS, ReadValue, SavedCursor},
             limits::{CURSOR_CHARS, CURSOR_WORD_CHARS},
         },
         standard_streams::print_error,
@@ -39,11 +39,12 @@ use crate::{
     engine::settings::home_state_dir,
 };
 
-/// Size at which a cursor file is compacted. That waits for the disk, so it happens only about every 5,000
+/// Bytes of appended lines at which a cursor file is compacted. That waits for the disk, so it happens only about every 5,000
 /// lines.
 const CURSOR_FILE_BYTES: usize = 256 * 1024;
 
-const _: () = assert!(4 * CURSOR_CHARS < CURSOR_FILE_BYTES);
+/// Maximum size of a cursor file. It has space for the longest cursor, and twice the appended lines.
+const MAX_FILE_BYTES: usize = CURSOR_CHARS + RETAINED_CHARS + 2 * CURSOR_FILE_BYTES;
 
 /// An open cursor file, locked against other processes.
 pub(in crate::app::frontend) struct CursorFile {
@@ -54,6 +55,8 @@ pub(in crate::app::frontend) struct CursorFile {
     header: String,
     /// The remaining lines: the cursor and the appended positions.
     cursor_lines: String,
+    /// The length of `cursor_lines` after the latest compaction.
+    compacted_bytes: usize,
 }
 
 impl CursorFile {
@@ -61,7 +64,7 @@ impl CursorFile {
     pub(in crate::app::frontend) fn open(
         path: String,
         room: &Room,
-    ) -> Result<(Self, Option<Cursor>), CtlError> {
+    ) -> Result<(Self, Option<SavedCursor>), CtlError> {
         let path = os_text::decode(path);
         // While this value lives, a disk that hangs is reported on standard error.
         let _watch = Watch::printing(&path, print_error);
@@ -78,6 +81,7 @@ impl CursorFile {
             file,
             header: format!("warren cursor 1 {room}\n"),
             cursor_lines: String::new(),
+            compacted_bytes: 0,
         };
         let cursor = this.read().map_err(|e| failure(&this.path, &e))?;
         if did_exist && cursor.is_none() {
@@ -90,17 +94,23 @@ impl CursorFile {
     }
 
     /// Replaces the content with the cursor from the node's answer.
-    pub(super) fn begin(&mut self, cursor: &str) -> Result<(), CtlError> {
-        self.cursor_lines = cursor.into();
+    pub(super) fn begin(&mut self, cursor: &SavedCursor) -> Result<(), CtlError> {
+        self.cursor_lines = cursor.to_string();
         self.rewrite().map_err(|e| failure(&self.path, &e))
     }
 
-    /// Records that the event at `position` has been printed or skipped.
-    pub(super) fn advance(&mut self, position: &str) -> Result<(), CtlError> {
+    /// Records that an event has been printed or skipped. Its `position` may be empty, and `value` is set for
+    /// a retained message.
+    pub(super) fn advance(&mut self, position: &str, value: Option<ReadValue>) -> Result<(), CtlError> {
         let old_length = self.cursor_lines.len();
         self.cursor_lines += position;
+        match value {
+            Some(value) => self.cursor_lines += &format!(" {value}"),
+            None if position.is_empty() => return Ok(()),
+            None => {}
+        }
         self.cursor_lines.push('\n');
-        let written = if self.cursor_lines.len() < CURSOR_FILE_BYTES {
+        let written = if self.cursor_lines.len() < self.compacted_bytes + CURSOR_FILE_BYTES {
             self.file.write_all(&self.cursor_lines.as_bytes()[old_length..])
         } else {
             self.rewrite()
@@ -108,15 +118,14 @@ impl CursorFile {
         written.map_err(|e| failure(&self.path, &e))
     }
 
-    fn read(&mut self) -> io::Result<Option<Cursor>> {
+    fn read(&mut self) -> io::Result<Option<SavedCursor>> {
         let mut bytes = Vec::new();
-        let max_bytes = 2 * CURSOR_FILE_BYTES;
-        self.file.try_clone()?.take(max_bytes as u64).read_to_end(&mut bytes)?;
+        self.file.try_clone()?.take(MAX_FILE_BYTES as u64).read_to_end(&mut bytes)?;
         let text = crate::base::text_input::decode(&bytes);
         match text.strip_prefix(self.header.as_str()) {
             _ if bytes.is_empty() => Ok(None),
-            Some(_) if bytes.len() == max_bytes => {
-                Err(io::Error::other(format!("it has more than {} bytes", max_bytes - 1)))
+            Some(_) if bytes.len() == MAX_FILE_BYTES => {
+                Err(io::Error::other(format!("it has more than {} bytes", MAX_FILE_BYTES - 1)))
             }
             // Ignore a last line without a newline as incomplete, unless it is the cursor, which is never
             // appended.
@@ -137,6 +146,7 @@ impl CursorFile {
     /// renamed, so that no other process can take it in between.
     fn rewrite(&mut self) -> io::Result<()> {
         self.cursor_lines = format!("{}\n", parse(&self.cursor_lines)?);
+        self.compacted_bytes = self.cursor_lines.len();
         let temporary = store::with_suffix(&self.path, ".warren-new");
         // A process that was killed may have left a temporary file.
         let _ = fs::remove_file(&temporary);
@@ -159,8 +169,8 @@ impl Drop for CursorFile {
     }
 }
 
-fn parse(cursor_lines: &str) -> io::Result<Cursor> {
-    cursor_lines.parse::<Cursor>().map_err(|e| io::Error::other(e.to_string()))
+fn parse(cursor_lines: &str) -> io::Result<SavedCursor> {
+    cursor_lines.parse::<SavedCursor>().map_err(|e| io::Error::other(e.to_string()))
 }
 
 /// Fails if the file is missing because its disk is not mounted. A new cursor would skip the messages that
@@ -223,9 +233,9 @@ mod tests {
         let dir = TestDir::new();
         let (mut file, cursor) = open(&dir).expect("new");
         assert_eq!(cursor, None);
-        file.begin("7").expect("writes");
+        file.begin(&parse("7").expect("valid")).expect("writes");
         for number in 1..=0x10000 {
-            file.advance(&format!("4.9.1.{number:x}")).expect("writes");
+            file.advance(&format!("4.9.1.{number:x}"), None).expect("writes");
         }
         assert!(open(&dir).is_err_and(|why| why.contains("another 'warren sub'")));
         assert!(file.file.metadata().expect("there").len() < CURSOR_FILE_BYTES as u64);

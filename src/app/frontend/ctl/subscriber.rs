@@ -35,7 +35,11 @@ use crate::{
     },
     base::{
         base64, files,
-        model::{Pattern, Room, spelling},
+        model::{
+            Pattern, Room, Subject,
+            cursor::saved::{ReadValue, ReadValues, SavedCursor},
+            spelling,
+        },
         signals::Signals,
         standard_streams::{Waiting, print_error, waiting, write},
     },
@@ -83,11 +87,13 @@ pub(crate) fn print_room(args: Subscribe, start_node: own_node::Start<'_>) -> Re
     let (file, cursor) = args.cursor.map(|path| CursorFile::open(path, &room)).transpose()?.unzip();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     // A stored cursor takes precedence over `--since` and `--last`.
-    let (start, starts_with_retained) = match (cursor.flatten(), since) {
-        (Some(cursor), _) => (Start::Cursor(cursor), false),
-        (None, Some(since)) => (Start::Since(now.saturating_sub(since).as_millis() as u64), args.last),
-        (None, None) => (Start::Now, args.last),
+    let none_read = args.last.then(ReadValues::default);
+    let (start, read_values) = match (cursor.flatten(), since) {
+        (Some(SavedCursor { cursor, retained }), _) => (Start::Cursor(cursor), retained),
+        (None, Some(since)) => (Start::Since(now.saturating_sub(since).as_millis() as u64), none_read),
+        (None, None) => (Start::Now, none_read),
     };
+    let starts_with_retained = read_values.is_some();
     let (client, is_temporary) = super::room_guard::open(&room, room_kind, args.control, own, start_node)?;
     let is_terminal = super::is_terminal();
     let mut subscriber = Subscriber {
@@ -98,6 +104,7 @@ pub(crate) fn print_room(args: Subscribe, start_node: own_node::Start<'_>) -> Re
         may_suggest_pattern: pattern.is_none(),
         pattern,
         file,
+        read_values,
         count,
         deadline,
         has_names: args.names || (is_terminal && !args.escape),
@@ -134,6 +141,8 @@ struct Subscriber {
     /// The file of `--cursor`. A *cursor* records how far the room has been read, and each event has a
     /// *position* that advances it.
     file: Option<CursorFile>,
+    /// The retained messages that were printed, if the reader wants those. Only a cursor file needs them.
+    read_values: Option<ReadValues>,
     /// The number of messages after which to exit.
     count: Option<usize>,
     deadline: Option<Instant>,
@@ -190,7 +199,8 @@ impl Subscriber {
             return Err(CtlError::Failed("the node is too old for --late; restart it".into()));
         }
         if let Some(file) = &mut self.file {
-            file.begin(answer.text("cursor"))?;
+            let cursor = answer.text("cursor").parse().map_err(|e| CtlError::Failed(format!("{e}")))?;
+            file.begin(&SavedCursor { cursor, retained: self.read_values.clone() })?;
             self.client.signals = Some(catch_signals().map_err(|e| CtlError::Failed(e.to_string()))?);
         }
         Ok(true)
@@ -279,6 +289,13 @@ impl Subscriber {
             Some(pattern) => value.has("subject") && pattern.matches(value.text("subject")),
         };
         let is_same = |other: &JsonValue| other.text("messageId") == value.text("messageId");
+        let read_value = if is_ours && is_selected { self.read_value(value) } else { None };
+        // When a cursor is resumed, the node sends all retained messages again, without positions.
+        let is_repeated = position.is_empty()
+            && self.read_values.as_ref().zip(read_value).is_some_and(|(read, value)| read.contains(value));
+        if is_repeated {
+            return Ok(true);
+        }
         let is_printed = || value.has("retain") && retained.iter().any(is_same);
         let should_continue = match value.text("event") {
             // `said` is a message that another client of this node has sent. `large` only refers to its
@@ -304,13 +321,24 @@ impl Subscriber {
             "stopped" => return Err(CtlError::Gone),
             _ => true,
         };
-        if should_continue
-            && !position.is_empty()
-            && let Some(file) = &mut self.file
-        {
-            file.advance(position)?;
+        if should_continue && let Some(file) = &mut self.file {
+            file.advance(position, read_value)?;
+            if let Some((read_values, value)) = self.read_values.as_mut().zip(read_value) {
+                read_values.insert(value);
+            }
         }
         Ok(should_continue)
+    }
+
+    /// Identifies the retained message of an event, if the cursor file has to record it.
+    fn read_value(&self, event: &JsonValue) -> Option<ReadValue> {
+        if self.file.is_none() || self.read_values.is_none() || !event.has("retain") {
+            return None;
+        }
+        let subject = event.text("subject").parse::<Subject>().ok()?.hash();
+        let id = u64::from_str_radix(event.text("messageId").get(..16)?, 16).ok()?;
+        let is_deletion = event.text("text").is_empty() && !event.has("bytes") && !event.has("reference");
+        Some(ReadValue { subject, id: (!is_deletion).then_some(id) })
     }
 
     /// Prints a message, whose JSON text is `line`. Returns whether the message, or its loss, was printed.
