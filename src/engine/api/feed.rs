@@ -332,6 +332,7 @@ impl Feed {
         if !self.has_begun_run(first.end)
             && !self.start_point().is_some_and(|start_point| start_point.wants(&first))
         {
+            let number = number.max(self.cursor.floor(first.end));
             let start = Position { next: SequenceNumber { number, ..head.place }, ..first.end };
             self.enter_run(start);
             self.leave_out(start, now);

@@ -5,6 +5,7 @@
 //! of the room. A *reader* is a client that receives a room's posts, and a *feed* is its state in that room.
 
 mod backlog;
+mod floors;
 mod log_pages;
 mod pages;
 mod retained;
@@ -20,7 +21,7 @@ use crate::{
         flat::FlatMap,
         logs,
         model::{
-            Room,
+            Room, Timestamp,
             cursor::author_of,
             leaf,
             post::{Appended, Origin, Post},
@@ -140,8 +141,12 @@ impl Readers {
         // A node *visits* a room while it only sends or listens there, and wants no history. A reader that
         // needs earlier messages ends that, and `was_visited` is set if this reader is the first.
         let was_visited = (is_behind || wants_retained) && shared.want_history(&room);
-        let start_point = start_point(&room, start, shared).ok_or(Refusal::NoRoom)?;
+        let mut start_point = start_point(&room, start, shared).ok_or(Refusal::NoRoom)?;
         let state = shared.log.logged(&room).ok_or(Refusal::NoRoom)?;
+        if !start_point.is_from_now && !start_point.is_resumed {
+            let entries = shared.log.history().entries(&room, Timestamp::default());
+            floors::set_floors(&mut start_point, &state.order.ledger, entries);
+        }
         let cursor = start_point.cursor.clone();
         // The reader pauses if lines in the log could overtake earlier lines that this node has yet to fetch.
         // That can happen in two cases. First, the cursor comes from another log (it is not `is_native`), and

@@ -34,7 +34,7 @@ use crate::{
             delivery::{Cache, Delivery},
             feed::Feed,
             queue::Queue,
-            start_point::StartPoint,
+            start_point::{LineInfo, StartPoint},
         },
         rooms::{
             history::{
@@ -381,8 +381,12 @@ fn skip_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
     // A run may have lines from before and after this node joined. If the later part begins in the skipped
     // range, and the reader was there for it, its missing lines count as a loss for the reader.
     for run in order.ledger.runs() {
+        // A floor is the exact number at which the reader began, unless its client has dropped positions.
+        let first = LineInfo::first_of(&run.head()).end;
+        let begins_at_floor = feed.cursor().floor(first) > 0 && !feed.cursor().is_partial;
+        let continues_at_floor = begins_at_floor && run.end_offset > start && !has_begun(feed, run);
         if let Some(PartSinceJoin { offset, number, written_until }) = run.since_join
-            && (start..end).contains(&offset)
+            && ((start..end).contains(&offset) || continues_at_floor)
             && feed.was_present_for(&run.head(), offset, written_until)
         {
             feed.record_presence(&run.head(), number, shared.clocks.time());
