@@ -1,11 +1,11 @@
 //! A command that reaches the hub after later ones of its author must not undo them at the leaf.
 
-use warren_sim::Errno;
+use warren_sim::{Errno, Follower, World};
 
 use super::site::{REMEMBER, Site, read_until, retain, send};
 use crate::{
     numbered::{link_down, meet, restart},
-    room::{private_room, seconds},
+    room::{Member, private_room, seconds},
     simulate,
 };
 
@@ -54,28 +54,54 @@ fn commands_that_a_restored_hub_fetches_again_become_a_gap() {
     }
 }
 
+/// Has the hub give up two commands of a member whose disk fails. Returns the leaf's reader too.
+fn with_missed_commands(world: &mut World) -> (Site, Member, Follower) {
+    let [hub, member] = private_room(world, [REMEMBER; 2]);
+    let site = Site::with_hub(world, hub);
+    let leaf = site.leaf(world, "valve", REMEMBER);
+    let at_leaf = leaf.follow(world);
+    send(world, &member, "to/valve/do", "first");
+    read_until(world, &at_leaf, "first");
+    link_down(world, &site.hub, &member);
+    for text in ["open", "open fully"] {
+        send(world, &member, "to/valve/do", text);
+    }
+    world.stop(member.machine);
+
+    world.disk_faults(member.machine).error = Some(Errno::IO);
+    member.start(world);
+    meet(world, &site.hub, &member);
+    world.wait_until("the hub has given up", |world| !at_leaf.gaps(world).is_empty());
+    (site, member, at_leaf)
+}
+
 #[test]
 fn commands_that_a_member_supplies_after_their_gap_stay_at_the_hub() {
     simulate(|world| {
-        let [hub, member] = private_room(world, [REMEMBER; 2]);
-        let site = Site::with_hub(world, hub);
-        let leaf = site.leaf(world, "valve", REMEMBER);
-        let at_leaf = leaf.follow(world);
-        send(world, &member, "to/valve/do", "first");
-        read_until(world, &at_leaf, "first");
-        link_down(world, &site.hub, &member);
-        for text in ["open", "open fully"] {
-            send(world, &member, "to/valve/do", text);
-        }
-        world.stop(member.machine);
-
-        world.disk_faults(member.machine).error = Some(Errno::IO);
-        member.start(world);
-        meet(world, &site.hub, &member);
-        world.wait_until("the hub has given up", |world| !at_leaf.gaps(world).is_empty());
+        let (_, member, at_leaf) = with_missed_commands(world);
         world.disk_faults(member.machine).error = None;
         world.run_for(seconds(60));
         send(world, &member, "to/valve/do", "end");
         assert_eq!(read_until(world, &at_leaf, "end"), ["first", "GAP", "GAP", "end"]);
+    });
+}
+
+#[test]
+fn late_commands_that_arrive_while_the_disk_of_the_hub_is_away_stay_at_the_hub() {
+    simulate(|world| {
+        let (site, member, at_leaf) = with_missed_commands(world);
+        world.stop(site.hub.machine);
+        world.disk_faults(member.machine).error = None;
+        world.run_for(seconds(60));
+        world.disk_faults(site.hub.machine).error = Some(Errno::IO);
+        site.hub.start(world);
+        let at_hub = site.hub.follow(world);
+        read_until(world, &at_hub, "open fully");
+        world.disk_faults(site.hub.machine).error = None;
+        world.run_for(seconds(60));
+        send(world, &member, "to/valve/do", "end");
+        let mut read = read_until(world, &at_leaf, "end");
+        read.dedup();
+        assert_eq!(read, ["first", "GAP", "end"]);
     });
 }

@@ -11,9 +11,16 @@ use async_channel::Receiver;
 
 use super::{RoomLog, store::PendingRestore};
 use crate::{
-    base::model::Room,
+    base::{
+        flat::FlatMap,
+        model::{
+            Room, Timestamp,
+            cursor::{Author, SequenceNumber},
+        },
+    },
     engine::rooms::{
         history::{
+            Entry,
             ledger::Ledger,
             record::{Opened, Write},
         },
@@ -87,6 +94,8 @@ impl RoomLog {
                 && let Some(ledger) = store.parked_ledgers.remove(&room)
             {
                 let ledger_in_memory = mem::replace(&mut state.order.ledger, ledger);
+                let entries = self.history.entries(&room, Timestamp::default());
+                note_late_commands(&mut state.order.ledger, &ledger_in_memory, entries);
                 state.order.ledger.append(&ledger_in_memory);
                 // The readers have yet to get the stored messages.
                 store.rooms_to_restore.push(PendingRestore {
@@ -103,4 +112,46 @@ impl RoomLog {
         }
         Some(merged)
     }
+}
+
+/// Records in a hub's `stored` ledger which of the messages in memory have arrived after later messages of their
+/// authors. Without its disk, the hub knew neither its leaves nor the stored messages, so it could not tell.
+fn note_late_commands<'a>(stored: &mut Ledger, in_memory: &Ledger, entries: impl Iterator<Item = &'a Entry>) {
+    if !stored.leaf_links.has_leaves() {
+        return;
+    }
+    let is_before = |author: Author, one: SequenceNumber, other: SequenceNumber| {
+        if one.shares_run(other) {
+            return one.number < other.number;
+        }
+        let by_ledger = |ledger: &Ledger| ledger.run_order.precedes(author, one.run, other.run);
+        // A run's ID is the timestamp at which it began.
+        by_ledger(in_memory).or_else(|| by_ledger(stored)).unwrap_or(one.run < other.run)
+    };
+    // The number after the latest message of each author.
+    let mut reached = FlatMap::<Author, SequenceNumber>::default();
+    let mut advance = |author: Author, first: SequenceNumber, lines: u32| {
+        let next = reached.get_or_insert(author, first);
+        let is_late = is_before(author, first, *next);
+        if !is_late {
+            *next = first.after(lines);
+        }
+        is_late
+    };
+    for run in stored.runs().filter(|run| run.next_number > 0) {
+        advance(run.id().0, run.place(), 0);
+    }
+    let mut entries: Vec<_> =
+        entries.filter(|entry| entry.offset.is_some() && entry.place.run != 0).collect();
+    entries.sort_unstable_by_key(|entry| entry.offsets().start);
+    let mut late = stored.leaf_links.late.clone().unwrap_or_default();
+    late.on_timely();
+    for entry in entries {
+        if advance(entry.author(), entry.place, entry.lines) {
+            late.on_late(entry.offsets().start, entry.offsets().end);
+        } else {
+            late.on_timely();
+        }
+    }
+    stored.leaf_links.late = Some(late);
 }
