@@ -43,6 +43,9 @@ pub(super) struct Peer {
     pub(super) knows_idontwant: bool,
     /// The joined topics that the peer is subscribed to.
     pub(super) subscribed: TopicSet,
+    /// The joined topics that the peer has subscribed to, but whose audience lacks it. They are not in
+    /// `subscribed`.
+    pub(super) barred: TopicSet,
     /// The subscriptions that the peer has sent or repeated since its newest connection was established.
     pub(super) subscribed_since_connect: TopicSet,
     /// The peer's subscriptions before it restarted. It will probably repeat them soon.
@@ -195,6 +198,7 @@ impl Peer {
             branch: Branch::default(),
             knows_idontwant: false,
             subscribed: TopicSet::default(),
+            barred: TopicSet::default(),
             subscribed_before_restart: TopicSet::default(),
             unreported_departures: TopicSet::default(),
             subscribed_since_connect: TopicSet::default(),
@@ -251,6 +255,7 @@ impl Peer {
     /// returns.
     pub(super) fn disconnect(&mut self) {
         self.unreported_departures = TopicSet::default();
+        self.barred = TopicSet::default();
         self.queue.clear();
         self.outbox.clear();
         self.known_messages = RecentIds::default();

@@ -10,6 +10,7 @@
 //!   messages.
 //! - `senders` handles subscribers that only send, and acknowledges their messages. All other subscribers are
 //!   *receivers*.
+//! - `audience` limits a topic to certain peers.
 //!
 //! A full queue causes back pressure instead of loss: a publisher has to wait, and a peer whose messages
 //! cannot be forwarded fast enough is no longer read. A peer loses its queue only if it has stalled or has no
@@ -21,6 +22,7 @@
 //!
 //! A message's *short ID* is the first 8 bytes of its ID, and its *key* combines that with the topic.
 
+mod audience;
 mod cadence;
 mod connections;
 mod control;

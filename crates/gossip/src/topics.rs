@@ -3,6 +3,8 @@
 //! Each joined topic has a small number, its [`TopicId`]. The router keeps several sets of topics for each
 //! peer, such as its subscriptions and its meshes, and stores them as bit sets.
 
+use libp2p::PeerId;
+
 use crate::{limits, spans::Spans};
 
 /// Number of topics in one word of a [`TopicSet`].
@@ -34,6 +36,8 @@ pub(super) struct Topic {
     pub(super) sends_only: bool,
     /// If this node only sends: its messages that a subscriber which reads the topic has acknowledged.
     pub(super) acknowledged: Spans,
+    /// The only peers that may get messages, or `None` for all. See `router/audience.rs`.
+    pub(super) audience: Option<Vec<PeerId>>,
 }
 
 /// The table of joined topics.
@@ -140,6 +144,11 @@ impl Topics {
         self.slots.get_mut(usize::from(id.0))?.as_mut()
     }
 
+    /// Whether a peer may get the messages of a topic.
+    pub(super) fn is_open_to(&self, id: TopicId, peer: &PeerId) -> bool {
+        self.get(id).and_then(|topic| topic.audience.as_ref()).is_none_or(|audience| audience.contains(peer))
+    }
+
     /// Adds a topic under the lowest free number. Returns `None` if the table is full.
     pub(super) fn insert(&mut self, name: &str) -> Option<TopicId> {
         let free = self.slots.iter().position(Option::is_none).unwrap_or(self.slots.len());
@@ -155,6 +164,7 @@ impl Topics {
             bytes: 0,
             sends_only: false,
             acknowledged: Spans::default(),
+            audience: None,
         });
         Some(TopicId(free as u16))
     }

@@ -218,9 +218,13 @@ impl Router {
 
     /// Records that a peer is subscribed to a topic, because it has subscribed or has sent a GRAFT or IHAVE
     /// for it.
-    fn on_subscriber(&mut self, id: &PeerId, topic: TopicId, now: Instant) {
+    pub(super) fn on_subscriber(&mut self, id: &PeerId, topic: TopicId, now: Instant) {
         let mesh_size = self.mesh(topic).count();
         let Some(peer) = self.peers.get_mut(id) else { return };
+        if !self.topics.is_open_to(topic, id) {
+            peer.barred.insert(topic);
+            return;
+        }
         // Each change causes an event, so ignore a peer that keeps leaving and joining. Within one heartbeat,
         // an honest peer does not leave more topics than it has.
         if peer.budget(now).unsubscriptions > self.bounds.peer_topics {
@@ -347,6 +351,7 @@ impl Router {
                 break;
             }
             if let Some(entry) = self.store.get(id)
+                && self.topics.is_open_to(entry.topic, from)
                 && peer.queue_requested(entry, max_bytes)
             {
                 queued_count += 1;
@@ -363,7 +368,8 @@ impl Router {
         let [_, _, high] = self.mesh_sizes;
         let sources = self.sources(topic);
         let Some(peer) = self.peers.get_mut(from) else { return };
-        if peer.mesh.contains(topic) {
+        // A barred peer gets no PRUNE, whose backoff would outlast its admission to the audience.
+        if peer.mesh.contains(topic) || peer.barred.contains(topic) {
             return;
         }
         // A mesh is full at `high` peers, gossipsub's D_high. It then still accepts a peer that this node
@@ -505,7 +511,8 @@ impl Peer {
 
     /// Removes the peer from a topic. Returns whether it was subscribed. The backoff stays, because the peer
     /// may come back before its PRUNE allows a GRAFT.
-    fn remove_subscription(&mut self, topic: TopicId) -> bool {
+    pub(super) fn remove_subscription(&mut self, topic: TopicId) -> bool {
+        self.barred.remove(topic);
         self.leave_mesh(topic);
         self.subscribed_since_connect.remove(topic);
         self.subscribed_before_restart.remove(topic);
@@ -518,7 +525,8 @@ impl Peer {
     fn on_topic_left(&mut self, topic: TopicId) -> bool {
         self.backoff.retain(|(other, _)| *other != topic);
         self.branch.on_topic_left(topic);
-        self.remove_subscription(topic)
+        let was_barred = self.barred.contains(topic);
+        self.remove_subscription(topic) || was_barred
     }
 
     /// Charges message IDs to the peer's budget for this heartbeat, and returns those that fit. Skips

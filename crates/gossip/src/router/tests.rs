@@ -1,5 +1,6 @@
 //! Routers that are connected by simulated links. Time is virtual.
 
+mod audience;
 mod config;
 mod hostile;
 mod pace;

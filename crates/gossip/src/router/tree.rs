@@ -276,7 +276,9 @@ impl Router {
                 }
                 Note::Want => {
                     peer.branch.last_request = Some(now);
-                    if let Some(entry) = self.store.find(key) {
+                    if let Some(entry) = self.store.find(key)
+                        && self.topics.is_open_to(entry.topic, from)
+                    {
                         peer.branch.choked.remove(topic.key(entry.author_tag));
                         peer.queue_requested(entry, self.bounds.answer_bytes);
                     }
