@@ -54,6 +54,7 @@ export const RECOVERIES = 32;
 export const LINKS = SUCCESSIONS + 2 * RECOVERIES;
 export const LINEAGE_BYTES = (LINKS + 1) * 180;
 export const DIGEST_BYTES = 16;
+export const APPLICANTS = 16;
 export const HISTORY_AGE = 72 * HOUR;
 export const HISTORY_ENTRIES = 5000;
 export const HISTORY_RANGE_BYTES = 32 * KIB;

@@ -111,6 +111,12 @@ fn has_history(world: &mut World, pod: &Member) -> bool {
         .is_empty()
 }
 
+/// Returns the payloads that a node has got in the room.
+fn payloads(world: &mut World, node: &Member) -> Vec<String> {
+    let answer = world.ask(node.machine, json!({"cmd": "history", "room": ROOM, "subject": "log"}));
+    answer.list("messages").iter().filter_map(|message| Some(message["text"].as_str()?.into())).collect()
+}
+
 fn trouble(world: &mut World, pod: &Member) -> String {
     world.ok(pod.machine, json!({"cmd": "members", "room": ROOM})).text("trouble").into()
 }
@@ -197,5 +203,25 @@ fn a_member_whose_clock_is_in_1970_serves_a_pod_until_the_true_end() {
         world.kill(plant.owner.machine);
         world.set_wall_clock(plant.member.machine, SystemTime::UNIX_EPOCH + world.now());
         plant.assert_ends_on_time(world);
+    });
+}
+
+#[test]
+fn an_ordinary_invitation_that_has_expired_gives_no_messages_to_a_slow_clock() {
+    simulate(|world| {
+        let plant = Plant::new(world);
+        let short = world.ok(plant.owner.machine, json!({"cmd": "invite", "room": ROOM, "validFor": "10s"}));
+        world.run_for(seconds(2));
+        world.kill(plant.owner.machine);
+        plant.member.publish(world, "before");
+        world.run_for(seconds(10));
+        let machine = world.add_machine("late");
+        world.set_wall_clock(machine, world.true_time() - seconds(3600));
+        let late = start_pod(world, machine, &short, [&plant.owner, &plant.member]);
+        world.run_for(seconds(10));
+        plant.member.publish(world, "after");
+        world.run_for(seconds(10));
+        assert_eq!(payloads(world, &plant.pod), ["before", "after"]);
+        assert!(payloads(world, &late).is_empty());
     });
 }

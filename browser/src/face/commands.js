@@ -48,6 +48,7 @@ export function troubleIn({ leftPrivate }, { name, access, outOfTime }) {
   // The interface warns of the private rooms that it shows.
   if (!access && leftPrivate.some((other) => lookOf(other) === lookOf(name))) return lookAlikeWarning(name, leftPrivate);
   if (access?.isRefused) return `You were removed from '${name}', or the invitation has ended. Ask an owner for a new one.`;
+  if (access?.awaitsOwner) return `The room '${name}' opens when an owner is online and has admitted this device.`;
   return outOfTime ? `The messages of ${outOfTime.nick} are not shown: its clock or this device's is wrong.` : "";
 }
 

@@ -108,7 +108,7 @@ export class Events {
       const ownership = room.access?.ownership, changed = ownership && told.ownership && ownersChanged(room.name, told.ownership, ownership);
       told.ownership = ownership ?? told.ownership;
       if (changed) yield changed;
-      if (room.topic || room.access?.isRefused) told.closedNote = Infinity;
+      if (room.topic || room.access?.isRefused || room.access?.awaitsOwner) told.closedNote = Infinity;
       if (now >= told.closedNote) {
         told.closedNote = Infinity;
         yield { event: "error", error: "closed", message: `The room '${room.name}' opens when one of its members is connected.` };

@@ -25,7 +25,7 @@ const Subscription = message({ isOn: [1, explicit], topic: [2, string] });
 const Rpc = message({ subscriptions: [1, repeated(Subscription)], messages: [2, repeated(Message)], control: [3, Control] });
 
 export class Gossip {
-  /** Joined topics, each with `onNeighbour(connection)` and `validate(message, connection)`, which is true to forward. */
+  /** Joined topics, each with `onNeighbour(connection)`, `mayRead(connection)`, and `validate(message, connection)`, which is true to forward. */
   #topics = new Map();
   /** By connection: `{ ready, stream, topics }`, and by each of the peer's topics `{ isMesh, backoff }`. */
   #links = new Map();
@@ -83,6 +83,10 @@ export class Gossip {
     return [...this.#links.values()].filter((link) => link.connection.isOpen && link.topics.has(topic));
   }
 
+  #audience(topic) {
+    return this.#in(topic).filter(({ connection }) => this.#topics.get(topic)?.mayRead(connection));
+  }
+
   neighbours(topic) {
     return this.#in(topic).map((link) => link.connection);
   }
@@ -96,7 +100,7 @@ export class Gossip {
     const id = hash(message.data);
     ensure(!this.#hasSeen(message.topic, id), "the same text was sent a moment ago, and peers would drop it; change it");
     this.#keep(message, id);
-    for (const { stream } of this.#in(message.topic)) stream.send(Rpc, { messages: [message] });
+    for (const { stream } of this.#audience(message.topic)) stream.send(Rpc, { messages: [message] });
   }
 
   /** No peer gets this message any more by asking for its ID. */
@@ -148,13 +152,13 @@ export class Gossip {
     const { topic } = message, id = hash(message.data);
     if (this.#hasSeen(topic, id) || !attempt(() => this.#topics.get(topic)?.validate(message, from.connection))) return;
     this.#keep(message, id);
-    for (const { connection, stream, topics } of this.#in(topic)) {
+    for (const { connection, stream, topics } of this.#audience(topic)) {
       if (connection.peer === from.connection.peer) continue;
       stream.send(Rpc, topics.get(topic).isMesh ? { messages: [message] } : { control: { ihave: [{ topic, ids: [id] }] } });
     }
   }
 
-  #onControl({ stream, topics }, { ihave, iwant, graft, prune }) {
+  #onControl({ connection, stream, topics }, { ihave, iwant, graft, prune }) {
     const isShared = ({ topic }) => topics.has(topic) && this.#topics.has(topic);
     for (const { topic } of graft.filter(isShared)) topics.get(topic).isMesh = true;
     for (const { topic, backoff } of prune.filter(isShared)) {
@@ -165,6 +169,7 @@ export class Gossip {
     for (const id of iwant.flatMap(({ ids }) => ids)) {
       const stored = this.#stored.get(hex(id));
       if (!stored || stored.askers.has(stream) || !isShared(stored.message)) continue;
+      if (!this.#topics.get(stored.message.topic).mayRead(connection)) continue;
       stored.askers.add(stream);
       stream.send(Rpc, { messages: [stored.message] });
     }

@@ -14,6 +14,9 @@ import { Lineage } from "./lineage.js";
 /** Whether an ephemeral invitation has expired at a time in milliseconds. Its holders are no members from then on. */
 export const hasLapsed = (invited, ms) => Boolean(invited?.isEphemeral && invited.expires) && ms >= invited.expires * 1000;
 
+/** Whether no notice has a key for an invitation, so that an owner has to admit its holder. */
+const needsOwner = ({ seal }) => /^0+$/.test(seal);
+
 const BOX_BYTES = 56, TAG_BYTES = 8, EPOCH_BOX = 0, SALT_BYTES = 16, KEY_BYTES = 32;
 /** The longest digest of a peer ID, by the code of its multihash: the key itself, or SHA-256. */
 const PEER_DIGEST_BYTES = { 0: 42, 18: 64 };
@@ -58,7 +61,7 @@ const State = message({
   code: [8, hexBytes],
   lineage: [9, bytes],
 });
-const Admission = message({ invitation: [1, fixed32], seal: [2, bytes], signature: [3, bytes] });
+export const Admission = message({ invitation: [1, fixed32], seal: [2, bytes], signature: [3, bytes] });
 const Letter = message({ data: [1, bytes], admission: [2, Admission] });
 const Frame = message({
   time: [1, fixed64],
@@ -88,6 +91,12 @@ function openBox({ boxes, sender }, { seal }) {
   return box && cipher(derived.slice(TAG_BYTES)).decrypt(box.slice(TAG_BYTES));
 }
 
+// A placeholder stands for the box of an open invitation that needs an owner.
+function hasPlaceholder({ boxes, sender }, { signer }) {
+  const placeholder = derive("warren-placeholder", signer.key, sender, BOX_BYTES);
+  return [...chunks(boxes, BOX_BYTES)].some((box) => equal(box, placeholder));
+}
+
 // It drops the entries that a node drops, behind which a thief could hide a reader. Of two for one peer, the last counts.
 function readState(data) {
   const state = State.decode(data), isKey = (digits) => digits.length === 2 * KEY_BYTES, members = new Map();
@@ -115,6 +124,8 @@ export class Access {
   roster;
   /** Why this page must not write, if so: `Hold` in forks.js. */
   hold;
+  /** Whether the room is closed until an owner admits this page by its invitation. */
+  awaitsOwner = false;
   /** Counts the changes of all these. */
   changes = 0;
   /** The key that has signed the latest notice. */
@@ -157,7 +168,7 @@ export class Access {
   }
 
   get isRefused() {
-    return !this.#epoch && this.secrets.every(({ issued }) => envelope.msOf(this.revision.time) >= issued);
+    return !this.#epoch && !this.awaitsOwner && this.secrets.every(({ issued }) => envelope.msOf(this.revision.time) >= issued);
   }
 
   /** Two peers with the same digest have no lineage and no fork to tell each other. */
@@ -309,6 +320,7 @@ export class Access {
     if (opened?.invited) this.secrets = [...new Set([opened.invited, ...this.secrets])];
     this.#present = opened;
     this.#epoch = opened?.epoch;
+    this.awaitsOwner = !opened && this.secrets.some(({ seed }) => hasPlaceholder(notice, party(seed)));
     this.#owner = notice.owner;
     this.notice = notice.data;
     this.revision = { epoch: notice.epoch, time: notice.time, sender: notice.sender };
@@ -383,11 +395,29 @@ export class Access {
     return isSigned(this.#epoch.key, this.#pass(peer, this.#own.peer), proof) || this.isKeeper(peer, proof);
   }
 
-  /** Whether a peer may fetch lines and large values. An expired invitation yields the key until an owner has closed it. */
+  /** Whether a peer may fetch lines and large values. */
   sharesWith(peer, proof) {
-    if (!this.accepts(peer, proof)) return false;
-    if (!this.roster.invitations.some((invited) => !invited.isClosed && hasLapsed(invited, Date.now()))) return true;
-    return Boolean(this.member(peer)) || this.newcomers.some((one) => one.peer === peer) || this.isKeeper(peer, proof);
+    return this.accepts(peer, proof) && (!this.bars(peer) || this.isKeeper(peer, proof));
+  }
+
+  /** Whether a peer gets nothing unless it is a keeper. An expired invitation yields the key until an owner has closed it. */
+  bars(peer) {
+    if (!this.roster?.invitations.some(({ isClosed, expires }) => !isClosed && expires && Date.now() >= expires * 1000)) return false;
+    return !this.member(peer) && !this.newcomers.some((one) => one.peer === peer);
+  }
+
+  /** The proofs of this page's invitations, which it shows in the exchange of notices until an owner has listed it. */
+  get admissions() {
+    const isPending = ({ seed }) => needsOwner(this.#openInvitation(party(seed).signer.key) ?? {});
+    const shown = this.isListed ? [] : this.secrets.filter((secret) => !this.#epoch || secret === this.secret || isPending(secret));
+    return shown.map((secret) => ({ peer: fromBase58(this.#own.peer), admission: this.#prove(secret) }));
+  }
+
+  /** Takes the proofs that a peer has shown in the exchange of notices. */
+  onAdmissions(shown, peer) {
+    for (const { admission } of shown.slice(0, limits.SECRETS)) {
+      if (this.#epoch && admission && this.bars(peer)) this.#admits({ author: peer, time: 0n }, admission, Date.now());
+    }
   }
 
   isKeeper(peer, proof) {
@@ -409,8 +439,11 @@ export class Access {
 
   // It goes with each message until an owner has listed this page.
   #admission() {
-    if (this.isListed) return;
-    const { key, sign } = party(this.secret.seed).signer, seal = this.#member.seal.key;
+    return this.isListed ? undefined : this.#prove(this.secret);
+  }
+
+  #prove({ seed }) {
+    const { key, sign } = party(seed).signer, seal = this.#member.seal.key;
     return { invitation: numberOf(key), seal, signature: sign(this.#signedAdmission(seal, this.#own.peer)) };
   }
 
@@ -420,7 +453,7 @@ export class Access {
     if (listed && !now) return time < listed.changed;
     const isOpen = ({ isClosed, expires }) => !now || (!isClosed && (!expires || now < expires * 1000));
     const isNamed = ({ key, role }) => role !== KEEPER && numberOf(key) === admission?.invitation;
-    const invitations = this.roster.invitations.filter(isNamed).filter(isOpen);
+    const invitations = this.roster.invitations.filter((one) => isNamed(one) && isOpen(one) && !needsOwner(one));
     const invited = invitations.find(({ key }) => isSigned(key, this.#signedAdmission(admission.seal, author), admission.signature));
     if (hasLapsed(invited, Date.now()) && hasLapsed(invited, Number(time >> 16n))) return false;
     if (invited && now && author !== this.#own.peer) remember(this.#admitted, limits.MEMBERS, author, invited.key);

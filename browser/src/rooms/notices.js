@@ -3,10 +3,10 @@ import { EMPTY, ensure, equal, random } from "../bytes.js";
 import { hash } from "../keys.js";
 import * as limits from "../limits.js";
 import { bool, bytes, fixed64, message, repeated, uint } from "../protobuf.js";
-import { compareRevisions } from "./access.js";
+import { Admission, compareRevisions } from "./access.js";
 
 export const PROTOCOL = "/warren/notice/1.0.0";
-const MESSAGE_BYTES = 2 * limits.NOTICE_BYTES + limits.LINEAGE_BYTES + 512;
+const MESSAGE_BYTES = 2 * limits.NOTICE_BYTES + limits.LINEAGE_BYTES + 256 * (limits.APPLICANTS + 1) + 512;
 const Message = message({
   salt: [1, bytes],
   room: [2, bytes],
@@ -20,6 +20,8 @@ const Message = message({
   digest: [10, bytes],
   lineage: [11, bytes],
   forks: [12, repeated(bytes)],
+  pushesAdmissions: [14, bool],
+  admissions: [15, repeated(message({ peer: [1, bytes], admission: [2, Admission] }))],
 });
 
 /** Peers before 0.4 send no digest. */
@@ -44,13 +46,15 @@ export async function ask(stream, connection, room) {
   const { access } = room, { secret } = access, { peer } = connection, own = standing(access, peer), salt = random(16);
   // An owner that does not list this page has to ask for the lost notice, and does so only after a question without a digest.
   if (access.lost && !access.isListed && access.member(peer)?.isOwner) own.digest = EMPTY;
-  stream.send(Message, { salt, room: hash("ask", salt, secret.room), ...own, hasLost: Boolean(access.lost) });
+  stream.send(Message, { salt, room: hash("ask", salt, secret.room), ...own, hasLost: Boolean(access.lost), pushesAdmissions: !access.isListed });
   // A peer that does not know the room ends the stream.
   if (!(await stream.hasMore())) return;
   const answer = await stream.receive(Message, MESSAGE_BYTES);
   ensure(equal(answer.room, hash("answer", salt, secret.room)), "the peer does not know the room");
-  if (lacks(answer, own)) stream.send(Message, newsFor(access, peer, differ(answer, own)));
+  const news = lacks(answer, own) && newsFor(access, peer, differ(answer, own));
+  if (news || answer.pushesAdmissions) stream.send(Message, { ...news, admissions: answer.pushesAdmissions ? access.admissions : [] });
   room.onNews(answer, peer);
+  access.onAdmissions(answer.admissions, peer);
   room.onProof(connection, answer.proof);
 }
 
@@ -66,7 +70,13 @@ export async function answer(stream, connection, rooms) {
     ...own,
     ...(lacks(asked, own) && newsFor(access, peer, differ(asked, own))),
     ...(lost && { lost, forks: [] }),
+    pushesAdmissions: asked.pushesAdmissions,
+    admissions: access.admissions,
   });
-  if (lacks(own, asked)) room.onNews(await stream.receive(Message, MESSAGE_BYTES), peer);
+  if (lacks(own, asked) || asked.pushesAdmissions) {
+    const push = await stream.receive(Message, MESSAGE_BYTES);
+    room.onNews(push, peer);
+    access.onAdmissions(push.admissions, peer);
+  }
   room.onProof(connection, asked.proof);
 }

@@ -106,7 +106,13 @@ export class Room {
 
   /** Connections to members. In a private room a subscription proves nothing. */
   get neighbours() {
-    return this.#client.gossip.neighbours(this.topic).filter((connection) => !this.access || this.#proven.has(connection));
+    const isProven = (connection) => !this.access || this.#proven.has(connection);
+    return this.#client.gossip.neighbours(this.topic).filter((connection) => isProven(connection) && this.mayRead(connection));
+  }
+
+  /** Whether the peer of a connection may get messages. */
+  mayRead(connection) {
+    return !this.access?.bars(connection.peer) || this.#keeping.has(connection);
   }
 
   // Every node that knows envelopes offers history; one with `--plain` and other programs do not. Strangers have no say.
@@ -140,6 +146,7 @@ export class Room {
   /** Why the lines of the outbox wait. Undefined while all goes well. */
   get whyWaiting() {
     if (this.access?.isRefused) return `you are no member of '${this.name}'`;
+    if (this.access?.awaitsOwner) return `an owner of '${this.name}' has to be online to admit you`;
     return this.whyHeld ?? (this.neighbours.length ? undefined : `no member of '${this.name}' is connected`);
   }
 

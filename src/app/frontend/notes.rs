@@ -22,7 +22,6 @@ pub(super) fn for_new_invitation(
 ) -> Vec<String> {
     let mut notes = Vec::new();
     for (applies, effect) in [
-        (terms.is_once, "may admit more than one device by this invitation"),
         (terms.is_ephemeral, "makes permanent members of the holders of this invitation"),
         // The invitation is valid for longer than older versions allow.
         (terms.exceed_default_lifetime(), "shortens this invitation to 7 days"),
@@ -41,11 +40,12 @@ pub(super) fn for_new_invitation(
     if terms.is_ephemeral {
         notes.push(EPHEMERAL.into());
     }
-    if terms.is_once && *role == Role::Owner {
-        notes.push(
-            "until it is used, each holder of this invitation gets the owners' key, and can admit itself"
-                .into(),
-        );
+    if terms.need_owner() {
+        notes.push(format!(
+            "an owner has to be online to admit the new {}; this invitation needs warren 0.7 or later at the \
+             guest and the owners",
+            role.word()
+        ));
     }
     notes
 }
@@ -146,7 +146,7 @@ fn contact_note(name: &Nick) -> String {
     format!("{name} stays a contact until 'warren contacts remove {name}'")
 }
 
-fn other_room_note(OtherRoom { room, devices, has_rights }: &OtherRoom) -> String {
+pub(super) fn other_room_note(OtherRoom { room, devices, has_rights }: &OtherRoom) -> String {
     let rights = if *has_rights { ", whose members have permissions at this node" } else { "" };
     format!(
         "still in {room}{rights}: {}; an owner ends that with 'warren remove --room {room} NAME'",

@@ -9,6 +9,8 @@
 //!
 //! A private invitation with a chosen lifetime has `t=SECONDS` after its `p`. This only tells the holder when
 //! to give up. Members enforce the expiry from the room's notice, the state that an owner has signed.
+//!
+//! An invitation whose holder an owner has to admit has [`NEEDS_OWNER`] before its addresses.
 
 pub(crate) mod secret;
 pub(crate) mod terms;
@@ -31,6 +33,11 @@ use crate::base::{
 };
 
 const SCHEME: &str = "warren:";
+
+/// The parameter of an invitation that opens nothing until an owner has admitted its holder. It has the form
+/// of an address, because a node that cannot ask to be admitted then refuses the invitation, and quotes these
+/// words.
+const NEEDS_OWNER: &str = "a=needs-warren-0-7-or-later";
 
 /// An invitation to a room.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -193,6 +200,9 @@ impl fmt::Display for Invitation {
             {
                 write!(f, "&t={}", lifetime.seconds())?;
             }
+            if features::PRIVATE.is_built && self.secret.as_ref().is_some_and(|secret| secret.needs_owner) {
+                write!(f, "&{NEEDS_OWNER}")?;
+            }
         } else if self.addrs.is_empty() && url::decoded(start.clone()) != start {
             // Parsing would percent-decode this line once more, as it does for an invitation that was encoded
             // for a URL. The parameter `n` has no meaning, and only shows where the name ends.
@@ -262,11 +272,12 @@ impl Invitation {
             let seconds =
                 parameters.split('&').find_map(|parameter| parameter.strip_prefix("t=")?.parse().ok());
             secret.lifetime = seconds.and_then(terms::Lifetime::new);
+            secret.needs_owner = parameters.split('&').any(|parameter| parameter == NEEDS_OWNER);
         }
         let room = url::without_slashes(room, !parameters.is_empty());
         let room = decode_percent(room).ok_or(InvitationError::Encoding)?.parse()?;
         let addrs = parameters.split('&').filter_map(|parameter| match parameter.as_bytes() {
-            [b'a', b'=', ..] => parameter.get(2..),
+            [b'a', b'=', ..] if parameter != NEEDS_OWNER => parameter.get(2..),
             [b'm', b'=', ..] if features::MAINLINE.is_built => parameter.get(2..),
             _ => None,
         });

@@ -206,7 +206,7 @@ impl Node {
                 Some(room.clone()),
                 Some(Role::Member),
                 request.roster_name.as_ref(),
-                Terms::ONCE,
+                Terms::PAIRED,
                 client,
             )?;
             invitation = Some(to_room);
@@ -215,7 +215,7 @@ impl Node {
         // The invitation's ID, by which it is revoked if the pairing ends without using it.
         let unused_invitation = invitation
             .as_ref()
-            .and_then(|invitation| describe_invitation(&self.rooms, invitation, Terms::ONCE))
+            .and_then(|invitation| describe_invitation(&self.rooms, invitation, Terms::PAIRED))
             .map(|issue| issue.id);
         let greeting = Greeting::compose(&name, &request.rights, invitation.as_ref());
         let wait = request.wait;

@@ -40,6 +40,9 @@ pub struct Secret {
     /// How long the invitation is valid, or `None` for the default. It is carried in a parameter of the
     /// invitation, since older nodes reject a longer secret.
     pub(crate) lifetime: Option<Lifetime>,
+    /// Whether an owner has to admit the holder. This is carried in a parameter too, and only informs: the
+    /// room's notice has no key for such an invitation.
+    pub(crate) needs_owner: bool,
 }
 
 /// The seed from which an invitation's keys are derived.
@@ -60,7 +63,8 @@ impl Ticket {
 
 impl Secret {
     pub(crate) fn new(role: Role, issued: u32, room: RoomId, seed: Seed, owner: &[u8]) -> Self {
-        Secret { role, is_leaf: false, issued, room, seed, owner: fingerprint(owner), lifetime: None }
+        let owner = fingerprint(owner);
+        Secret { role, is_leaf: false, issued, room, seed, owner, lifetime: None, needs_owner: false }
     }
 
     /// Returns the expiry time in seconds since 1970, or 0 for a keeper's invitation, which does not expire.
@@ -129,6 +133,7 @@ impl FromStr for Secret {
                 seed: *seed,
                 owner: owner.try_into().ok()?,
                 lifetime: None,
+                needs_owner: false,
             };
             (*checksum == fingerprint::<3>(payload)).then_some(secret)
         };

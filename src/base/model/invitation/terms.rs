@@ -15,6 +15,8 @@ const INVITATION_YEARS: u64 = 20;
 pub(crate) struct Terms {
     /// The invitation closes when it has admitted one device.
     pub(crate) is_once: bool,
+    /// Whether a pairing hands the invitation to one device, so that nobody else sees it.
+    pub(crate) is_paired: bool,
     /// Whether the holders become leaves of this node instead of members. A leaf takes part in the room only
     /// through this node.
     pub(crate) is_leaf: bool,
@@ -34,8 +36,14 @@ pub(crate) struct Lifetime(u32);
 pub(crate) struct InvitationId(pub(crate) u32);
 
 impl Terms {
-    pub(crate) const ONCE: Terms =
-        Terms { is_once: true, is_leaf: false, is_ephemeral: false, lifetime: None };
+    pub(crate) const PAIRED: Terms =
+        Terms { is_once: true, is_paired: true, is_leaf: false, is_ephemeral: false, lifetime: None };
+
+    /// Whether the holder gets the room's key only when an owner admits it. Only an owner can choose one of
+    /// several holders.
+    pub(crate) fn need_owner(self) -> bool {
+        self.is_once && !self.is_paired && !self.is_leaf
+    }
 
     /// Whether any option differs from its default.
     pub(crate) fn differ_from_default(self) -> bool {

@@ -9,6 +9,7 @@
 //! This module does no I/O, except for drawing random keys.
 
 mod amendment;
+mod applications;
 mod forks;
 mod membership;
 pub(super) mod relations;
@@ -67,8 +68,8 @@ pub struct Access {
     ticket: Option<Ticket>,
     /// A further invitation, which may open a later notice.
     pub(super) spare_ticket: Option<Ticket>,
-    /// Which *ephemeral* invitations have expired. The holder of such an invitation is never listed, and is a
-    /// member only until it expires.
+    /// Which invitations have expired. The holder of an *ephemeral* one is never listed, and is a member only
+    /// until it expires.
     pub(super) expiries: Expiries,
     view: View,
 }
@@ -337,7 +338,7 @@ impl Access {
         self.keepers().next().is_some()
     }
 
-    fn keepers(&self) -> impl Iterator<Item = &InvitationEntry> {
+    pub(super) fn keepers(&self) -> impl Iterator<Item = &InvitationEntry> {
         let invitations = self.member_view().into_iter().flat_map(|view| view.state.open_invitations());
         invitations.filter(|invitation| invitation.is(Role::Keeper))
     }
@@ -556,7 +557,7 @@ impl Access {
     /// keeper.
     pub(crate) fn pass_for_content(&self, own: &PeerId, peer: &PeerId) -> Pass {
         let is_known = self.is_listed_or_ephemeral(peer) || self.is_lasting_member(peer);
-        if is_known || !self.expiries.has_any_expired() {
+        if is_known || !self.has_expired_invitation() {
             self.pass(own, peer)
         } else {
             self.pass_accepting(None, own, peer)

@@ -5,13 +5,16 @@ use libp2p::PeerId;
 use super::{
     FrameError,
     boxes::is_recipient,
-    keys::{PartyKeys, public},
+    keys::{Identity, PartyKeys, public},
     lineage::is_signed,
     notice::{InvitationEntry, Member, State, number},
 };
 use crate::base::model::{
     Role, Secret,
-    invitation::{secret::RoomId, terms::InvitationId},
+    invitation::{
+        secret::{RoomId, Seed},
+        terms::InvitationId,
+    },
 };
 
 /// A peer's proof that it was invited. It is sent with each of the peer's messages until an owner has listed
@@ -40,6 +43,11 @@ impl Admission {
         let seal = member_keys.seal_key().to_vec();
         let signature = invitation_keys.signer.sign(&Self::signed(room, &seal, peer))?;
         Ok(Admission { invitation: number(&public(&invitation_keys.signer)?), seal, signature })
+    }
+
+    /// Signs this node's proof for the invitation with this seed.
+    pub(super) fn from_seed(room: &RoomId, seed: &Seed, own: &Identity) -> Result<Self, FrameError> {
+        Admission::new(room, &PartyKeys::new(seed)?, &PartyKeys::of_member(own, room)?, &own.peer)
     }
 
     /// Builds the entry for the admitted `peer` in the room's list of members. `changed_at` is the entry's

@@ -1,10 +1,11 @@
-//! Decides when a private room's ephemeral invitations have expired at this node, so that no owner has to be
-//! online for it. The holders of an *ephemeral* invitation are members only until it expires. This module
-//! does no I/O and takes the time as an argument.
+//! Decides when a private room's invitations have expired at this node, so that no owner has to be online for
+//! it. The holders of an *ephemeral* invitation are members only until it expires. This module does no I/O
+//! and takes the time as an argument.
 //!
 //! The system clock may be unset or wrong, and may step in either direction. An invitation therefore ends for
 //! good only when elapsed time or a confirmed clock shows that it is over. A clock that starts or jumps
-//! beyond the end merely suspends the invitation, until that clock is corrected.
+//! beyond the end merely suspends the invitation, until that clock is corrected. An owner closes only an
+//! invitation that has ended for good.
 
 use std::time::Duration;
 
@@ -15,7 +16,11 @@ use crate::base::model::{
     invitation::terms::Lifetime,
 };
 
-/// The status of each open ephemeral invitation of one room.
+/// How much earlier than by elapsed time a running clock may reach the end of an invitation, in milliseconds.
+/// The two are not read at the same instant, and NTP adjusts the clock.
+const CLOCK_DRIFT_MS: i64 = 2000;
+
+/// The status of each open invitation of one room, unless it never expires.
 #[derive(Default)]
 pub(super) struct Expiries(Vec<TrackedInvitation>);
 
@@ -40,6 +45,8 @@ pub(super) struct Review {
     pub(super) has_changed: bool,
     /// A suspended invitation is valid again.
     pub(super) has_resumed: bool,
+    /// An invitation has just ended for good.
+    pub(super) has_ended: bool,
     /// The time until the next invitation expires.
     pub(super) next_expiry_in: Option<Duration>,
 }
@@ -56,17 +63,20 @@ pub(super) struct StoredExpiry {
     is_final: bool,
 }
 
-/// The state of one ephemeral invitation.
+/// The state of one invitation.
 struct TrackedInvitation {
     /// The number that identifies the invitation.
     invitation: u32,
     /// The invitation's end, in seconds since 1970.
     expires: u32,
     status: Status,
+    /// True for a stored entry until the first review.
+    is_ephemeral: bool,
     /// When the invitation's whole lifetime will have passed since this process first saw it. This deadline
     /// and the next two are in elapsed time, so that no step of the system clock moves them.
     lifetime_end: Option<Steady>,
-    /// When the invitation expires, according to the latest confirmed reading of the clock.
+    /// When the invitation expires, according to the first confirmed reading of the clock. Later readings do
+    /// not count, since neighbours also confirm a jump that they share.
     confirmed_end: Option<Steady>,
     /// When the invitation expires, according to the latest reading of the clock, confirmed or not. `None`
     /// unless the invitation was valid at that reading.
@@ -104,7 +114,24 @@ impl Expiries {
     /// invitation, and before the first review.
     pub(super) fn has_expired(&self, invitation: u32) -> Option<bool> {
         let tracked = self.0.iter().find(|tracked| tracked.invitation == invitation)?;
-        Some(tracked.status != Status::Valid)
+        tracked.is_ephemeral.then_some(tracked.status != Status::Valid)
+    }
+
+    /// Whether the invitation with this number is suspended or has ended, whether it is ephemeral or not.
+    pub(super) fn is_invalid(&self, invitation: u32) -> bool {
+        self.0.iter().any(|tracked| tracked.invitation == invitation && tracked.status != Status::Valid)
+    }
+
+    /// Whether an invitation has ended for good, so that an owner may close it. `now`, in seconds since 1970,
+    /// decides only before the invitation's first review.
+    pub(super) fn has_ended(&self, invitation: &InvitationEntry, now: u32) -> bool {
+        let is_same = |tracked: &&TrackedInvitation| {
+            tracked.invitation == invitation.number() && tracked.expires == invitation.expires
+        };
+        match self.0.iter().find(is_same) {
+            Some(tracked) => tracked.status == Status::Ended,
+            None => invitation.has_expired(now),
+        }
     }
 
     pub(super) fn has_any_expired(&self) -> bool {
@@ -115,11 +142,11 @@ impl Expiries {
         self.0.is_empty()
     }
 
-    /// Updates the status of each ephemeral invitation that is open in `state`, and forgets all others.
+    /// Updates the status of each invitation that is open in `state`, and forgets all others.
     pub(super) fn review(&mut self, state: &State, clock: ClockReading) -> Review {
         let mut review = Review::default();
-        self.0.retain(|tracked| state.is_ephemeral(tracked.invitation));
-        for invitation in state.open_invitations().filter(|invitation| invitation.is_ephemeral) {
+        self.0.retain(|tracked| state.open_invitations().any(|open| open.number() == tracked.invitation));
+        for invitation in state.open_invitations().filter(|invitation| invitation.expires != 0) {
             let known_index = self.0.iter().position(|tracked| tracked.invitation == invitation.number());
             let index = known_index.unwrap_or(self.0.len());
             if known_index.is_none() {
@@ -130,6 +157,7 @@ impl Expiries {
             tracked.update(invitation, clock);
             review.has_changed |= tracked.status != before;
             review.has_resumed |= tracked.status == Status::Valid && before != Status::Valid;
+            review.has_ended |= tracked.status == Status::Ended && before != Status::Ended;
             review.next_expiry_in =
                 review.next_expiry_in.into_iter().chain(tracked.time_left(clock.steady)).min();
         }
@@ -143,6 +171,7 @@ impl TrackedInvitation {
             invitation,
             expires,
             status,
+            is_ephemeral: true,
             lifetime_end: None,
             confirmed_end: None,
             expected_end: None,
@@ -154,9 +183,12 @@ impl TrackedInvitation {
         if invitation.expires > self.expires {
             // An owner has signed a later end.
             *self = TrackedInvitation::new(self.invitation, invitation.expires, Status::Valid);
+        } else if invitation.expires < self.expires {
+            self.confirmed_end = None;
         }
         self.expires = invitation.expires;
-        if self.status == Status::Ended || self.expires == 0 {
+        self.is_ephemeral = invitation.is_ephemeral;
+        if self.status == Status::Ended {
             return;
         }
         let lifetime = Lifetime::new(invitation.lifetime.into()).unwrap_or_default().seconds();
@@ -166,17 +198,19 @@ impl TrackedInvitation {
         let end_by_clock = clock.steady + end.ms().cast_signed() - clock.time.ms().cast_signed();
         self.lifetime_end.get_or_insert(clock.steady + millis(lifetime));
         if clock.is_confirmed {
-            self.confirmed_end = Some(end_by_clock);
+            self.confirmed_end.get_or_insert(end_by_clock);
         }
         let has_passed = |deadline: Option<Steady>| deadline.is_some_and(|deadline| deadline <= clock.steady);
         // The clock has reached the end by running, and not by a jump, if the time that was left at the
         // previous reading has also elapsed.
-        let has_run_out = clock.time >= end && has_passed(self.expected_end);
+        let has_run_out = clock.time >= end && has_passed(self.expected_end.map(|end| end - CLOCK_DRIFT_MS));
         let has_ended = has_run_out || has_passed(self.lifetime_end) || has_passed(self.confirmed_end);
         let made_at = end.back(lifetime);
         let is_clock_within_lifetime = (made_at..end).contains(&clock.latest);
         self.status = if has_ended {
             Status::Ended
+        } else if clock.is_confirmed && clock.time >= end {
+            Status::Suspended
         } else if clock.is_confirmed || is_clock_within_lifetime {
             Status::Valid
         } else if clock.latest >= end {
@@ -278,6 +312,11 @@ mod tests {
             &[(0, MADE + YEAR, false, true)],
             &[(0, 0, false, true), (1, MADE + 60, false, false)],
         ]);
+    }
+
+    #[test]
+    fn a_jump_that_neighbours_share_only_suspends_the_invitation() {
+        play(&[&[(0, MADE, true, false), (1, MADE + YEAR, true, true), (2, MADE + 2, true, false)]]);
     }
 
     #[test]

@@ -10,14 +10,17 @@ use std::{sync::Arc, time::Instant};
 use libp2p::PeerId;
 
 use super::{
-    Access,
+    Access, Admission,
     expiries::StoredExpiry,
-    keys::CodeKeys,
+    keys::{CodeKeys, Identity},
     notice::Revision,
     sightings::{Sighting, Sightings},
 };
 use crate::{
-    base::model::{Role, Room, Secret, invitation::secret::RoomId},
+    base::{
+        flat::FlatMap,
+        model::{Role, Room, Secret, invitation::secret::RoomId},
+    },
     engine::api::roster::{Device, Roster},
 };
 
@@ -50,6 +53,19 @@ pub(super) struct KnownRoom {
     /// The invitation with which the user has chosen a side in a dispute over the recovery code. It is kept
     /// until a notice from that side arrives.
     pub(super) chosen_invitation: Option<Secret>,
+    /// The connected peers that wait for an owner to admit them. A member shows their proofs to the owners,
+    /// which they may be unable to reach.
+    pub(super) applicants: FlatMap<PeerId, Admission>,
+}
+
+/// Whether this node's invitation is open, and needs an owner to admit the node.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum OwnerWait {
+    No,
+    /// The wait has just begun. An owner that is online ends it within seconds.
+    Begun,
+    /// No owner has answered, and the user knows that.
+    Reported,
 }
 
 /// The wait for further answers after the first proof of a key.
@@ -83,11 +99,19 @@ pub(super) struct ClosedRoom {
     /// The notice that has shut this node out. It is passed on, since the owner that issued it may have lost
     /// it before a member got it.
     pub(super) notice: Option<Arc<[u8]>>,
+    pub(super) owner_wait: OwnerWait,
 }
 
 impl ClosedRoom {
     pub(super) fn new(secret: Secret, refused_revision: Revision) -> Self {
-        ClosedRoom { secret, refused_revision, unreadable_record: None, former: None, notice: None }
+        ClosedRoom {
+            secret,
+            refused_revision,
+            unreadable_record: None,
+            former: None,
+            notice: None,
+            owner_wait: OwnerWait::No,
+        }
     }
 
     /// Creates the state of a room that a recovery code is to open.
@@ -113,6 +137,7 @@ impl ClosedRoom {
             unreadable_record: Some(Box::new(stored)),
             former: None,
             notice: None,
+            owner_wait: OwnerWait::No,
         }
     }
 
@@ -131,6 +156,11 @@ impl ClosedRoom {
         if self.is_lost() {
             return format!(
                 "'{name}' is a private room of another identity than this node has; use the node that has that identity.key, or restore the file"
+            );
+        }
+        if self.owner_wait != OwnerWait::No {
+            return format!(
+                "this node waits for an owner of '{name}' to admit it; an owner has to be online"
             );
         }
         let why = match self.secret.issued {
@@ -162,6 +192,7 @@ impl KnownRoom {
             proven: None,
             sightings: Sightings::default(),
             chosen_invitation: None,
+            applicants: FlatMap::default(),
         }
     }
 
@@ -241,6 +272,25 @@ impl KnownRoom {
     /// Whether this node knows that a peer is a member.
     pub(super) fn lists(&self, peer: &PeerId) -> bool {
         self.access().is_some_and(|access| access.lists(peer))
+    }
+
+    /// Returns the proof of the invitation by which this node waits to be admitted.
+    pub(super) fn own_admission(&self, own: &Identity) -> Option<Admission> {
+        match &self.status {
+            RoomStatus::Open(access) => access.own_admission(own),
+            RoomStatus::Closed(closed) if closed.has_recovery_secret() => None,
+            RoomStatus::Closed(closed) if closed.secret.issued == NO_INVITATION_MARKER => None,
+            RoomStatus::Closed(closed) => Admission::from_seed(self.id(), &closed.secret.seed, own).ok(),
+        }
+    }
+
+    /// Returns the peers that this node knows as members or keepers, or `None` if it cannot read the roster.
+    pub(super) fn audience(&self) -> Option<Vec<PeerId>> {
+        let access = self.access().filter(|access| !access.is_keeper())?;
+        let mut audience = access.listed();
+        audience.extend(access.newcomers());
+        audience.extend(access.keepers().flat_map(|invitation| self.sightings.keepers(invitation.number())));
+        Some(audience)
     }
 
     /// Starts the wait for further answers, because a peer has proved that it has the same key.
@@ -329,9 +379,14 @@ pub(super) struct StoredRoom {
     /// The notice that has shut this node out. See [`ClosedRoom::notice`].
     #[prost(bytes = "vec", tag = "14")]
     pub(super) refusing_notice: Vec<u8>,
-    /// The ephemeral invitations that have expired, and that no owner has closed yet.
+    /// The invitations that have expired, and that no owner has closed yet.
     #[prost(message, repeated, tag = "15")]
     pub(super) expired: Vec<StoredExpiry>,
     #[prost(bool, tag = "16")]
     pub(super) is_left: bool,
+    /// This field and the next are the ticket of [`Access::pending_ticket`], if there is one.
+    #[prost(uint32, tag = "17")]
+    pub(super) pending_role: u32,
+    #[prost(bytes = "vec", tag = "18")]
+    pub(super) pending_seed: Vec<u8>,
 }

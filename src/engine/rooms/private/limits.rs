@@ -97,6 +97,10 @@ pub(crate) const DIGEST_BYTES: usize = 16;
 /// many as a notice can list: members, removed members and invitations.
 pub(crate) const SIGHTINGS: usize = PRIVATE_MEMBERS + PRIVATE_REMOVED + PRIVATE_INVITATIONS;
 
+/// Maximum number of connected peers per room whose wish to be admitted a member passes on to the owners. An
+/// owner checks a signature for each. Further ones get their turn when they ask again.
+pub(crate) const APPLICANTS: usize = 16;
+
 /// Maximum bytes of a request for a notice.
 pub const NOTICE_ASK_BYTES: usize = 512;
 

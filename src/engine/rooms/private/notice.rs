@@ -37,7 +37,7 @@ use super::{
     boxes::{self, BOX_BYTES, BoxContent, Recipient},
     epoch::Epoch,
     frame::verifier,
-    keys::{KeyBytes, public, public_x25519, random, signer},
+    keys::{Derivation, KeyBytes, public, public_x25519, random, signer},
     limits,
 };
 use crate::{
@@ -53,6 +53,10 @@ const DOMAIN: &[u8] = b"warren-notice:";
 
 /// Dummy boxes are added until their number is a multiple of this, to obscure the number of members.
 const BOX_COUNT_MULTIPLE: usize = 8;
+
+/// The `seal_key` of an invitation that [needs an owner](InvitationEntry::needs_owner). Nothing can be
+/// encrypted to this key, so no owner can give such an invitation a box.
+pub(super) const NO_SEAL_KEY: Recipient = [0; 32];
 
 /// A notice whose signature was checked.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -144,7 +148,7 @@ pub(super) struct InvitationEntry {
     /// The invitation's Ed25519 public key.
     #[prost(bytes = "vec", tag = "1")]
     pub(super) signing_key: Vec<u8>,
-    /// The invitation's X25519 public key.
+    /// The invitation's X25519 public key, or [`NO_SEAL_KEY`].
     #[prost(bytes = "vec", tag = "2")]
     pub(super) seal_key: Vec<u8>,
     /// When it expires, in seconds since 1970, or 0 for never.
@@ -223,6 +227,11 @@ impl Notice {
         open(content, &self.boxes, &self.sender, party)
     }
 
+    /// Whether the invitation with this Ed25519 public key is open, and needs an owner to admit its holder.
+    pub(super) fn has_placeholder(&self, signing_key: &[u8]) -> bool {
+        placeholder(signing_key, &self.sender).is_ok_and(|own| self.boxes.as_chunks().0.contains(&own))
+    }
+
     /// Decrypts the state. Malformed entries are dropped: the list of members that users see would not show
     /// them, so somebody who has stolen the owners' key could hide a reader in them.
     pub(super) fn state(&self, epoch: &Epoch) -> Option<State> {
@@ -261,6 +270,10 @@ impl Draft<'_> {
         let keeper_boxes =
             boxes::seal(BoxContent::Topic, &topic, &outer_sender, &recipients(state.keepers()));
         let mut outer_boxes = [reader_boxes, keeper_boxes].concat();
+        let sender = public_x25519(&outer_sender);
+        for invitation in state.open_invitations().filter(|invitation| invitation.needs_owner()) {
+            outer_boxes.push(placeholder(&invitation.signing_key, &sender)?);
+        }
         while !outer_boxes.len().is_multiple_of(BOX_COUNT_MULTIPLE) {
             outer_boxes.push(random()?);
         }
@@ -271,7 +284,6 @@ impl Draft<'_> {
         state.boxes = boxes::seal(BoxContent::Owner, owners_secret, &inner_sender, &owners).concat();
         state.sender = public_x25519(&inner_sender).to_vec();
 
-        let sender = public_x25519(&outer_sender);
         let mut notice = Notice {
             room: room.to_vec(),
             epoch: epoch_number,
@@ -336,11 +348,21 @@ impl State {
         self.open_invitations().any(|invitation| invitation.is_ephemeral && invitation.number() == number)
     }
 
+    /// Whether the invitation with this number, open or closed, needs an owner to admit its holder.
+    pub(super) fn needs_owner(&self, number: u32) -> bool {
+        self.invitations.iter().any(|invitation| invitation.number() == number && invitation.needs_owner())
+    }
+
+    /// Returns the open invitations that have a key to which secrets are encrypted.
+    fn invitations_with_keys(&self) -> impl Iterator<Item = &InvitationEntry> {
+        self.open_invitations().filter(|invitation| !invitation.needs_owner())
+    }
+
     /// Returns the X25519 keys of all readers: members, open invitations except keepers', and the recovery
     /// code.
     pub(super) fn readers(&self) -> impl Iterator<Item = &Vec<u8>> {
         let members = self.current_members().map(|member| &member.seal_key);
-        let invitations = self.open_invitations().filter(|invitation| !invitation.is(Role::Keeper));
+        let invitations = self.invitations_with_keys().filter(|invitation| !invitation.is(Role::Keeper));
         members
             .chain(invitations.map(|invitation| &invitation.seal_key))
             .chain(Some(&self.code_key).filter(|code| !code.is_empty()))
@@ -356,14 +378,18 @@ impl State {
     /// Returns the X25519 keys of the owners, and of the open invitations for owners.
     fn owners(&self) -> impl Iterator<Item = &Vec<u8>> {
         let members = self.current_members().filter(|member| member.is_owner);
-        let invitations = self.open_invitations().filter(|invitation| invitation.is(Role::Owner));
+        let invitations = self.invitations_with_keys().filter(|invitation| invitation.is(Role::Owner));
         members.map(|member| &member.seal_key).chain(invitations.map(|invitation| &invitation.seal_key))
     }
 
-    /// Whether all readers and keepers of this state are still readers or keepers in `later`.
+    /// Whether all readers and keepers of this state are still readers or keepers in `later`. An
+    /// invitation that needs an owner counts as a reader, since an owner that is apart may admit a holder.
     pub(super) fn retains_readers_in(&self, later: &State) -> bool {
         self.readers().all(|key| later.readers().any(|other| other == key))
             && self.keepers().all(|key| later.keepers().any(|other| other == key))
+            && self.open_invitations().filter(|invitation| invitation.needs_owner()).all(|invitation| {
+                later.open_invitations().any(|other| other.signing_key == invitation.signing_key)
+            })
     }
 
     /// Whether both states have the same entries and keys, ignoring timestamps.
@@ -390,16 +416,6 @@ impl State {
                 .eq(other.invitations.iter().map(invitation_fields))
             && self.past_secrets == other.past_secrets
             && self.code_key == other.code_key
-    }
-
-    /// Closes the expired invitations. `now` is in seconds since 1970, and `changed_at` is the timestamp of
-    /// the change.
-    pub(super) fn expire(&mut self, now: u32, changed_at: u64) {
-        let has_expired =
-            |invitation: &&mut InvitationEntry| !invitation.is_closed && invitation.has_expired(now);
-        for invitation in self.invitations.iter_mut().filter(has_expired) {
-            invitation.close(changed_at);
-        }
     }
 
     /// Adds or replaces a member's entry.
@@ -474,6 +490,12 @@ impl InvitationEntry {
         self.role == role as u32
     }
 
+    /// Whether the notice has no secret for the invitation, so that its holder can read only when an owner has
+    /// listed it.
+    pub(super) fn needs_owner(&self) -> bool {
+        self.seal_key == NO_SEAL_KEY
+    }
+
     /// Whether the invitation has expired at `now`, in seconds since 1970.
     pub(super) fn has_expired(&self, now: u32) -> bool {
         self.expires != 0 && self.expires <= now
@@ -488,6 +510,12 @@ impl InvitationEntry {
 /// Returns the first four bytes of a public key as a number.
 pub(super) fn number(key: &[u8]) -> u32 {
     key.first_chunk().map_or(0, |first| u32::from_be_bytes(*first))
+}
+
+/// Derives the *placeholder* that stands for the box of an invitation that needs an owner. It contains no
+/// secret, and only shows the holder that the invitation is still open.
+fn placeholder(signing_key: &[u8], sender: &[u8]) -> Result<[u8; BOX_BYTES], FrameError> {
+    Ok(*Derivation::new(b"warren-placeholder", signing_key).bytes(&[sender])?)
 }
 
 /// Decrypts the box for the secret key `party` among the concatenated `boxes`.

@@ -8,6 +8,7 @@
 //! A *question* asks one peer for its notice of one room. A room's key is *confirmed* once a peer has proved
 //! that it has the same key, and the other peers have had time to report a later one.
 
+mod admitting;
 mod exchange;
 #[cfg(test)]
 mod in_memory;
@@ -36,7 +37,7 @@ use self::{
 use super::{
     Access, Admission, Change, Frame, Hold, Identity, Opened, OwnershipChange, Source,
     access::seconds,
-    known::{ClosedRoom, KnownRoom, RoomStatus},
+    known::{ClosedRoom, KnownRoom, OwnerWait, RoomStatus},
     known_rooms::KnownRooms,
     limits,
     notice::Revision,
@@ -77,8 +78,12 @@ pub struct PrivateRooms {
     needs_amendment: bool,
     /// When this node issues the new notices of its untidy rooms.
     amend_at: Option<Instant>,
-    /// When the next *ephemeral* invitation expires: one whose holders are members only until then.
+    /// When the next invitation expires.
     next_expiry: Option<Instant>,
+    /// Whether an invitation has ended for good since the last [`Self::poll`].
+    has_invitation_ended: bool,
+    /// See [`Self::take_audience_changed`].
+    has_audience_changed: bool,
     events: VecDeque<(Room, PrivateEvent)>,
     /// Changes of owners that have not been reported to the user yet.
     ownership_changes: VecDeque<(Room, OwnershipChange)>,
@@ -116,6 +121,8 @@ impl PrivateRooms {
             needs_amendment: false,
             amend_at: None,
             next_expiry: None,
+            has_invitation_ended: false,
+            has_audience_changed: false,
             events: VecDeque::new(),
             ownership_changes: VecDeque::new(),
             polled_at_seconds: 0,
@@ -156,8 +163,10 @@ impl PrivateRooms {
 
     /// Decrypts a message of a private room.
     pub fn read(&self, room: &Room, data: &[u8], source: Source) -> Result<Opened, OpenError> {
-        let access = self.get(room).ok_or(OpenError::Unreadable)?;
-        Ok(access.read(Frame::read(data)?, source)?)
+        let known = self.known(room).ok_or(OpenError::Unreadable)?;
+        // A node that is no longer a member can still read what it has stored.
+        let access = if source == Source::Memory { known.last_access() } else { known.access() };
+        Ok(access.ok_or(OpenError::Unreadable)?.read(Frame::read(data)?, source)?)
     }
 
     /// Verifies that a member made a message, without decrypting it. Returns its time, and whether to store
@@ -218,7 +227,9 @@ impl PrivateRooms {
         let Some(KnownRoom { status: RoomStatus::Open(access), .. }) = self.rooms.get_mut(room) else {
             return false;
         };
+        let may_be_new = admission.is_some() && access.newcomers().all(|newcomer| newcomer != peer);
         let is_admitted = access.admits(peer, admission, time);
+        self.has_audience_changed |= may_be_new && is_admitted;
         if is_admitted && !access.is_listed_or_ephemeral(peer) && access.is_owner() {
             self.needs_amendment = true;
         }
@@ -259,6 +270,8 @@ impl PrivateRooms {
             return;
         }
         if is_urgent {
+            // The device's name in the roster may have waited for its nickname.
+            self.needs_amendment |= known.access().is_some_and(Access::has_changes_to_issue);
             self.file.on_change();
         } else {
             self.file.on_activity();
@@ -334,6 +347,7 @@ impl PrivateRooms {
                 RoomStatus::Closed(closed) => {
                     closed.secret = secret.clone();
                     closed.refused_revision = Revision::default();
+                    closed.owner_wait = OwnerWait::No;
                 }
             }
             self.file.on_change();
@@ -391,13 +405,14 @@ impl PrivateRooms {
     /// if no member was reached yet.
     pub fn why_refused(&self, name: &Room) -> Option<String> {
         let RoomStatus::Closed(closed) = &self.known(name)?.status else { return None };
-        closed.is_refused().then(|| closed.why(name))
+        (closed.is_refused() || closed.owner_wait == OwnerWait::Reported).then(|| closed.why(name))
     }
 
     /// Records that this node has joined a room, and asks the peers for the room's latest notice.
     pub fn on_joined(&mut self, name: &Room, now: Instant) {
         let Some(known) = self.rooms.get_mut(name) else { return };
         known.is_joined = true;
+        self.has_audience_changed = true;
         if known.is_given_up || known.is_left {
             known.is_given_up = false;
             known.is_left = false;
@@ -475,6 +490,9 @@ impl PrivateRooms {
             return;
         }
         self.questions.on_disconnected(peer);
+        for (_, known) in self.rooms.iter_mut() {
+            known.applicants.remove(peer);
+        }
         #[cfg(test)]
         self.exchanges.take_held(peer);
     }
@@ -550,7 +568,7 @@ impl PrivateRooms {
             && let Some((peer, name)) = self.questions.next(now)
         {
             let joined = self.rooms.get(&name).filter(|known| known.is_joined);
-            match joined.and_then(|known| Question::new(&self.own.peer, peer, &name, known)) {
+            match joined.and_then(|known| Question::new(&self.own, peer, &name, known)) {
                 Some(question) => self.exchanges.ask(question),
                 None => self.questions.on_end(&peer, &name, Outcome::Abandoned),
             }
@@ -585,6 +603,7 @@ impl PrivateRooms {
     fn ask_again(&mut self, now: Instant) {
         let unconfirmed = self.rooms.names_of(&|known| known.is_joined && !known.is_confirmed);
         self.questions.repeat_failed();
+        self.report_waits_for_owners();
         if !unconfirmed.is_empty() {
             self.retry_interval = RETRY.after(self.retry_interval);
             self.retry_at = Some(now + self.retry_interval);

@@ -127,14 +127,17 @@ fn restore_status(room: &StoredRoom, own: &Identity) -> Option<RoomStatus> {
 
 /// Opens the stored notice of a room, and restores its keys and forks.
 fn restore_access(room: &StoredRoom, own: &Identity) -> Option<Box<Access>> {
-    let seed = Seed::try_from(room.seed.as_slice()).ok();
-    let role = Role::ALL.into_iter().find(|role| *role as u32 == room.role);
-    let ticket = seed.zip(role).map(|(seed, role)| Ticket { role, seed });
-    let mut access = Access::open(&room.notice, own, ticket).ok()?;
+    let mut access = Access::open(&room.notice, own, restore_ticket(room.role, &room.seed)).ok()?;
+    access.spare_ticket = restore_ticket(room.pending_role, &room.pending_seed);
     access.expiries = Expiries::decode(&room.expired);
     access.restore_secrets(&room.old_secrets);
     access.restore(Lineage::read(&room.lineage), &room.forks, own);
     Some(Box::new(access))
+}
+
+fn restore_ticket(role: u32, seed: &[u8]) -> Option<Ticket> {
+    let role = Role::ALL.into_iter().find(|known| *known as u32 == role)?;
+    Some(Ticket { role, seed: Seed::try_from(seed).ok()? })
 }
 
 /// Encodes the file.
@@ -152,6 +155,10 @@ pub(super) fn encode(rooms: &KnownRooms) -> Vec<u8> {
             if let Some(ticket) = access.ticket() {
                 room.role = ticket.role as u32;
                 room.seed = ticket.seed.to_vec();
+            }
+            if let Some(ticket) = access.pending_ticket() {
+                room.pending_role = ticket.role as u32;
+                room.pending_seed = ticket.seed.to_vec();
             }
         }
         match &known.status {

@@ -30,7 +30,7 @@ use crate::{
             keys::{CodeKeys, Derivation, Identity, KeyBytes, PartyKeys, public, random, signer},
             limits,
             lineage::Lineage,
-            notice::{Draft, InvitationEntry, Member, State},
+            notice::{Draft, InvitationEntry, Member, NO_SEAL_KEY, State},
             sightings::Sightings,
         },
     },
@@ -228,7 +228,7 @@ impl Amendment<'_> {
                 let party = PartyKeys::new(&secret.seed)?;
                 self.state.set_invitation(InvitationEntry {
                     signing_key: public(&party.signer)?.to_vec(),
-                    seal_key: party.seal_key().to_vec(),
+                    seal_key: if secret.needs_owner { NO_SEAL_KEY } else { party.seal_key() }.to_vec(),
                     expires: secret.expires(),
                     role: secret.role as u32,
                     changed_at: self.time.bits(),
@@ -423,12 +423,14 @@ impl Amendment<'_> {
 
     /// Signs the notice, with a new room key if anybody has lost access. Returns `None` if nothing has
     /// changed.
-    fn sign(self) -> Result<Option<Issued>, Denied> {
+    fn sign(mut self) -> Result<Option<Issued>, Denied> {
+        let expiries = &self.access.expiries;
+        let now_seconds = seconds(self.now);
+        self.close_invitations(&|invitation| expiries.has_ended(invitation, now_seconds));
         let Amendment { access, view, mut state, mut lineage, new_owners_secret, now, time, .. } = self;
         let owners_secret =
             new_owners_secret.as_ref().or(view.owners_secret.as_ref()).ok_or(Denied::NotInvited)?;
         let is_succession = new_owners_secret.is_some();
-        state.expire(seconds(now), time.bits());
         state.drop_old_entries(now.back(limits::REMOVED_AGE).bits());
         if lineage.code().is_some() {
             state.code_key = lineage
@@ -524,6 +526,10 @@ impl Amendment<'_> {
         name: &RosterName,
         nick: Option<Nick>,
     ) {
+        // A device that an owner has to admit can announce its nickname only after its listing.
+        if nick.is_none() && name.device().is_none() && self.state.needs_owner(invitation_number) {
+            return;
+        }
         self.name(peer, name, nick);
         self.close_invitations(&|invitation| {
             invitation.number() == invitation_number && name.device().is_some()

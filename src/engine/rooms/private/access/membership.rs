@@ -52,7 +52,8 @@ impl Access {
             .expiries
             .has_expired(invitation.number())
             .unwrap_or_else(|| invitation.has_expired(seconds(now)));
-        if invitation.is_closed || has_expired {
+        let awaits_owner = invitation.needs_owner() && view.owners_secret.is_none();
+        if invitation.is_closed || has_expired || awaits_owner {
             return was_admitted;
         }
         // An ephemeral member is never listed, so it needs no free entry in the list.
@@ -75,12 +76,23 @@ impl Access {
     pub(in crate::engine::rooms::private) fn has_expiries(&self) -> bool {
         !self.expiries.is_empty()
             || self.member_view().is_some_and(|view| {
-                view.roster().open_invitations().any(|invitation| invitation.is_ephemeral)
+                view.roster().open_invitations().any(|invitation| invitation.expires != 0)
             })
     }
 
-    /// Checks which ephemeral invitations have expired, and forgets their holders. Returns the result of the
-    /// check, and those holders.
+    /// Whether an invitation has expired that no owner has closed yet. Its holders have the room's key, so
+    /// only known members and keepers may get messages.
+    pub(crate) fn has_expired_invitation(&self) -> bool {
+        self.expiries.has_any_expired()
+    }
+
+    /// Returns the peers that have proved an invitation, but are not listed.
+    pub(in crate::engine::rooms::private) fn newcomers(&self) -> impl Iterator<Item = &PeerId> {
+        self.member_view().into_iter().flat_map(|view| view.newcomers.keys())
+    }
+
+    /// Checks which invitations have expired, and forgets the holders of the ephemeral ones. Returns the result
+    /// of the check, and those holders.
     pub(in crate::engine::rooms::private) fn review_expiries(
         &mut self,
         clock: ClockReading,
@@ -157,15 +169,6 @@ impl Access {
         view.roster().invitations.iter().any(|invitation| invitation.is_closed && invitation.number() == id.0)
     }
 
-    /// Whether an open invitation expires between `before` and `now`, in seconds since 1970. Invitations with
-    /// the default lifetime (`lifetime` 0) do not count.
-    pub(in crate::engine::rooms::private) fn has_lifetime_ended(&self, before: u32, now: u32) -> bool {
-        let mut open = self.member_view().into_iter().flat_map(|view| view.state.open_invitations());
-        open.any(|invitation| {
-            invitation.lifetime != 0 && invitation.has_expired(now) && !invitation.has_expired(before)
-        })
-    }
-
     /// Returns how many members the state lists as present, and how many as removed.
     pub(crate) fn entry_counts(&self) -> (usize, usize) {
         let Some(MemberView { state, .. }) = self.member_view() else { return (0, 0) };
@@ -198,7 +201,7 @@ impl Access {
         // expired at `time`.
         let has_ended = invitation.is_closed || self.expiries.has_expired(invitation.number()) == Some(true);
         let was_too_late = invitation.is_ephemeral && has_ended && invitation.has_expired(seconds(time));
-        !was_too_late
+        !was_too_late && !invitation.needs_owner()
     }
 
     /// Whether this node is an owner and should issue a new notice: to list or name members, close expired
@@ -207,7 +210,7 @@ impl Access {
         let Some(view) = self.member_view().filter(|view| view.owners_secret.is_some()) else { return false };
         let has_newcomers = view.awaiting_listing().next().is_some();
         let has_expired_invitations =
-            view.roster().open_invitations().any(|invitation| invitation.has_expired(time));
+            view.roster().open_invitations().any(|invitation| self.expiries.has_ended(invitation, time));
         let has_unnamed_members = view.roster().members_lacking_names().next().is_some();
         has_newcomers
             || has_expired_invitations
@@ -216,7 +219,7 @@ impl Access {
             || view.lacks_code(&self.lineage)
     }
 
-    /// Like [`Self::is_untidy`], but disregards expired invitations, and so needs no clock.
+    /// Like [`Self::is_untidy`], but needs no clock: only a review of the expiries ends an invitation.
     pub(in crate::engine::rooms::private) fn has_changes_to_issue(&self) -> bool {
         // At the time 0, no invitation has expired.
         self.is_untidy(0)
@@ -345,8 +348,7 @@ impl MemberView {
         self.index_names();
     }
 
-    /// Whether this node, as an owner, has reserved a single-use invitation for a newcomer. Other members
-    /// cannot know whom an owner will choose, and have to forward the messages of all holders.
+    /// Whether this node, as an owner, has reserved a single-use invitation for a newcomer.
     fn is_reserved(&self, invitation: &InvitationEntry) -> bool {
         invitation.is_once
             && self.owners_secret.is_some()

@@ -58,7 +58,8 @@ impl Access {
         // The derived seed gives an invitation's public key only if this node has issued that invitation.
         let seeds = invitations.into_iter().filter_map(|invitation| {
             let seed = seed(own, &self.id, Timestamp::from_bits(invitation.changed_at))?;
-            (PartyKeys::new(&seed).ok()?.seal_key() == *invitation.seal_key).then_some(seed)
+            (keys::public(&PartyKeys::new(&seed).ok()?.signer).ok()? == *invitation.signing_key)
+                .then_some(seed)
         });
         all.extend(seeds.take(limits::RELATIONS).filter_map(|seed| of_invitation(&seed, With::Guests)));
 

@@ -16,6 +16,9 @@
 //!
 //! The digest covers lineage and forks. If the digests differ, each side sends its notice, lineage and forks.
 //!
+//! The answer and the push also carry the *admissions* (proofs of an invitation) of peers that no notice lists.
+//! The request only says that there are some, since it may go to a stranger.
+//!
 //! A responder that does not know the room learns nothing, and closes the stream. Any peer that knows the
 //! room's ID gets the notice, which only its recipients can open.
 //!
@@ -36,8 +39,8 @@ use crate::{
         timeout::io_timeout,
     },
     engine::rooms::private::{
-        Access, access::NoticeBundle, keys::random, known::KnownRoom, limits, notice::Revision,
-        sightings::Release,
+        Access, Admission, Identity, access::NoticeBundle, keys::random, known::KnownRoom, limits,
+        notice::Revision, sightings::Release,
     },
     net::{
         protocols::{Caller, Protocol, StreamEvent, Streams, frame},
@@ -47,8 +50,9 @@ use crate::{
 
 pub const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/notice/1.0.0");
 
-/// Maximum bytes of an answer or a push: enough for two notices and a lineage.
-const MAX_ANSWER_BYTES: usize = 2 * limits::NOTICE_BYTES + limits::LINEAGE_BYTES + 512;
+/// Maximum bytes of an answer or a push: enough for two notices, a lineage, and the admissions.
+const MAX_ANSWER_BYTES: usize =
+    2 * limits::NOTICE_BYTES + limits::LINEAGE_BYTES + 256 * (limits::APPLICANTS + 1) + 512;
 
 /// Rate at which one peer may send requests.
 const REQUEST_RATE: Rate = Rate { burst: limits::NOTICE_BURST, interval: limits::NOTICE_PACE };
@@ -96,6 +100,7 @@ pub(super) struct Question {
     notice: Option<Arc<[u8]>>,
     lineage: Vec<u8>,
     forks: Vec<Vec<u8>>,
+    admissions: Vec<ShownAdmission>,
 }
 
 /// The responder's side of one exchange.
@@ -147,6 +152,21 @@ pub struct Message {
     /// single use. Nodes before warren 0.5 do not.
     #[prost(bool, tag = "13")]
     knows_terms: bool,
+    /// In a request, whether the caller has admissions to show. In an answer, whether it is to push them.
+    #[prost(bool, tag = "14")]
+    pushes_admissions: bool,
+    #[prost(message, repeated, tag = "15")]
+    pub(super) admissions: Vec<ShownAdmission>,
+}
+
+/// A peer's proof of its invitation.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct ShownAdmission {
+    /// The ID of the invited peer, which need not be the sender.
+    #[prost(bytes = "vec", tag = "1")]
+    pub(super) peer: Vec<u8>,
+    #[prost(message, optional, tag = "2")]
+    pub(super) admission: Option<Admission>,
 }
 
 impl Message {
@@ -211,6 +231,20 @@ fn pick_forks_for(access: &Access, peer: &PeerId) -> Vec<Vec<u8>> {
     forks
 }
 
+/// Returns the admissions to show to a peer: this node's own, and to an owner those of the applicants.
+fn admissions_for(known: &KnownRoom, own: &Identity, peer: &PeerId) -> Vec<ShownAdmission> {
+    let mut shown = Vec::new();
+    if let Some(admission) = known.own_admission(own) {
+        shown.push(ShownAdmission { peer: own.peer.to_bytes(), admission: Some(admission) });
+    }
+    if known.access().is_some_and(|access| access.is_other_owner(peer)) {
+        for (applicant, admission) in known.applicants.iter() {
+            shown.push(ShownAdmission { peer: applicant.to_bytes(), admission: Some(admission.clone()) });
+        }
+    }
+    shown
+}
+
 impl Exchanges {
     /// Creates the protocol handler. Peers may open streams to this node only if `is_offered`.
     pub(super) fn new(streams: &Streams, is_offered: bool) -> Self {
@@ -266,11 +300,11 @@ impl Exchanges {
         REQUEST_RATE.admit_key(&mut self.request_buckets, CONNECTIONS as usize, peer, now)
     }
 
-    /// Writes the answer. If this node needs the caller's notice, it then reads the push, which leads to
+    /// Writes the answer. If this node needs the caller's notice or admissions, it then reads the push, which leads to
     /// [`Exchanged::Pushed`].
     pub(super) fn answer(&mut self, caller: Caller, request: &Message, reply: Reply, mut stream: Stream) {
         let Reply { room, answer } = reply;
-        let expects_push = answer.needs_notice_of(request);
+        let expects_push = answer.needs_notice_of(request) || answer.pushes_admissions;
         let respond = async move {
             let exchange = async {
                 frame::write(&mut stream, &answer).await?;
@@ -302,14 +336,17 @@ impl Exchanges {
 }
 
 impl Reply {
-    /// Builds the answer to a peer's request for the room of `access`.
-    pub(super) fn new(own: &PeerId, peer: &PeerId, request: &Message, access: &Access) -> Self {
+    /// Builds the answer to a peer's request for a room. Returns `None` if the room is closed.
+    pub(super) fn new(own: &Identity, peer: &PeerId, request: &Message, known: &KnownRoom) -> Option<Self> {
+        let access = known.access()?;
         let room = *access.id();
         debug_assert!(request.asks_for(&room), "only a peer that knows the room gets its notice");
-        let proof = access.pass(own, peer).proof().to_vec();
+        let proof = access.pass(&own.peer, peer).proof().to_vec();
         let mut answer =
             Message::new(access.revision().clone(), hash(b"answer", &request.salt, &room), proof);
         answer.digest = access.digest();
+        answer.pushes_admissions = request.pushes_admissions && !access.is_keeper();
+        answer.admissions = admissions_for(known, own, peer);
         if request.needs_notice_of(&answer) {
             answer.notice = access.notice().to_vec();
         }
@@ -323,20 +360,22 @@ impl Reply {
         {
             answer.lost = lost.to_vec();
         }
-        Reply { room, answer }
+        Some(Reply { room, answer })
     }
 }
 
 impl Question {
     /// Prepares a question about a room. Returns `None` if the system has no random numbers.
-    pub(super) fn new(own: &PeerId, peer: PeerId, name: &Room, known: &KnownRoom) -> Option<Self> {
+    pub(super) fn new(own: &Identity, peer: PeerId, name: &Room, known: &KnownRoom) -> Option<Self> {
         debug_assert!(known.is_joined, "peers are not asked about a room that this node has left");
         let salt = random::<16>().ok()?;
         let access = known.access();
-        let proof = access.map(|access| access.pass(own, &peer).proof().to_vec());
+        let proof = access.map(|access| access.pass(&own.peer, &peer).proof().to_vec());
+        let admissions = admissions_for(known, own, &peer);
         let room_hash = hash(b"ask", &salt, known.id());
         let request = Message {
             salt: salt.to_vec(),
+            pushes_admissions: !admissions.is_empty(),
             has_lost: access.is_some_and(|access| access.lost().is_some()),
             // An empty digest would make this node look like 0.2 or 0.3.
             digest: known.last_access().map_or(vec![0], Access::digest),
@@ -346,10 +385,10 @@ impl Question {
         let notice = known.notice().cloned();
         let lineage = known.last_access().map(Access::encode_lineage).unwrap_or_default();
         let forks = access.map(|access| pick_forks_for(access, &peer)).unwrap_or_default();
-        Some(Question { peer, room: name.clone(), request, answer_hash, notice, lineage, forks })
+        Some(Question { peer, room: name.clone(), request, answer_hash, notice, lineage, forks, admissions })
     }
 
-    /// Checks an answer. Returns the push, if the responder needs this node's notice.
+    /// Checks an answer. Returns the push, if the responder needs this node's notice or admissions.
     ///
     /// # Errors
     /// [`io::ErrorKind::UnexpectedEof`] if the hash is wrong. Like a closed stream, that means that the peer
@@ -358,11 +397,15 @@ impl Question {
         if answer.room_hash != self.answer_hash {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        let Some(notice) = &self.notice else { return Ok(None) };
-        if !answer.needs_notice_of(&self.request) {
-            return Ok(None);
+        let mut push = Message::default();
+        if answer.pushes_admissions {
+            push.admissions = self.admissions.clone();
         }
-        let mut push = Message { notice: notice.to_vec(), ..Message::default() };
+        let needs_notice = answer.needs_notice_of(&self.request);
+        let (Some(notice), true) = (&self.notice, needs_notice) else {
+            return Ok(answer.pushes_admissions.then_some(push));
+        };
+        push.notice = notice.to_vec();
         if answer.has_other_digest_than(&self.request) {
             push.lineage = self.lineage.clone();
             push.forks = self.forks.clone();
@@ -392,10 +435,7 @@ mod tests {
     use libp2p::identity::Keypair;
 
     use super::*;
-    use crate::{
-        base::model::Timestamp,
-        engine::rooms::private::{Identity, known::RoomStatus},
-    };
+    use crate::{base::model::Timestamp, engine::rooms::private::known::RoomStatus};
 
     /// A question, and the answer of a peer that has the same notice.
     fn exchange() -> (Question, Message) {
@@ -403,8 +443,8 @@ mod tests {
         let (own, peer) = (Identity { peer: key.public().to_peer_id(), key }, PeerId::random());
         let access = Access::found(&name, &own, Timestamp::from_ms(1_800_000_000_000)).expect("a new room");
         let known = KnownRoom { is_joined: true, ..KnownRoom::new(RoomStatus::Open(Box::new(access))) };
-        let question = Question::new(&own.peer, peer, &name, &known).expect("a salt");
-        let reply = Reply::new(&peer, &own.peer, &question.request, known.access().expect("open"));
+        let question = Question::new(&own, peer, &name, &known).expect("a salt");
+        let reply = Reply::new(&own, &peer, &question.request, &known).expect("open");
         (question, reply.answer)
     }
 

@@ -21,7 +21,7 @@ use crate::{
         api::{Refusal, roster::Device},
         rooms::private::{
             Change, ClockReading,
-            access::{NoticeBundle, seconds},
+            access::NoticeBundle,
             invitation_id,
             known::{KnownRoom, RoomStatus},
         },
@@ -44,7 +44,7 @@ impl PrivateRooms {
         name: &Room,
         role: Role,
         guest: Option<&RosterName>,
-        terms: Terms,
+        mut terms: Terms,
         time: Timestamp,
     ) -> Result<Secret, Refusal> {
         let access = self.owner_access(name)?;
@@ -53,7 +53,9 @@ impl PrivateRooms {
             return Err(Refusal::TooManyInvitations);
         }
         let mut secret = access.invitation(role, time).map_err(|e| Refusal::Private(e.to_string()))?;
+        terms.is_once |= role != Role::Keeper && guest.is_some_and(|guest| guest.device().is_some());
         secret.lifetime = terms.lifetime;
+        secret.needs_owner = terms.need_owner();
         let own_nick = self.known(name).and_then(|known| known.sightings.nick(&own));
         let mut own_name: Option<RosterName> = None;
         if let (Some(guest), Some(own_nick)) = (guest, own_nick)
@@ -84,13 +86,18 @@ impl PrivateRooms {
         {
             for peer in &access.forget_offline_ephemerals(is_online) {
                 sightings.forget(peer);
+                self.has_audience_changed = true;
+                // A peer that is still connected gets no messages until it has shown its admission again.
+                if access.has_expired_invitation() {
+                    self.questions.ask(peer, name);
+                }
             }
         }
     }
 
     /// Ends the membership of those whose ephemeral invitation has expired. Returns the rooms in which a
     /// corrected clock has made such an invitation valid again. `read_clock` is called only for rooms that
-    /// have ephemeral invitations.
+    /// have open invitations.
     pub(crate) fn review_expiries(
         &mut self,
         read_clock: &dyn Fn() -> ClockReading,
@@ -110,7 +117,11 @@ impl PrivateRooms {
             if review.has_changed {
                 self.file.on_change();
                 self.events.push_back((name.clone(), PrivateEvent::Changed));
+                self.has_audience_changed = true;
+                // The answers show which unlisted peers belong to the audience.
+                self.questions.ask_all(name, None, |peer| access.lists(peer));
             }
+            self.has_invitation_ended |= review.has_ended;
             if review.has_resumed {
                 revived_rooms.push(name.clone());
             }
@@ -159,20 +170,18 @@ impl PrivateRooms {
         }
     }
 
-    /// Closes the invitations whose chosen lifetime has ended since the last poll. A lifetime may be a few
+    /// Closes the invitations that have ended since the last poll. A lifetime may be a few
     /// seconds, so this does not wait for [`Self::tidy`].
     ///
     /// This node first waits until a peer has confirmed that its room key is current. A sole owner need not
     /// wait, since nobody else can have issued a later notice.
     pub(super) fn close_ended_invitations(&mut self, time: Timestamp) {
-        let last_poll_seconds = self.polled_at_seconds;
-        let now_seconds = seconds(time);
-        if last_poll_seconds == now_seconds {
+        if !std::mem::take(&mut self.has_invitation_ended) {
             return;
         }
         let has_invitation_to_close = |known: &KnownRoom| {
             let Some(access) = known.access() else { return false };
-            if !access.has_lifetime_ended(last_poll_seconds, now_seconds) {
+            if !access.has_expired_invitation() {
                 return false;
             }
             let is_other_owner = |peer: &_| *peer != self.own.peer && access.is_other_owner(peer);

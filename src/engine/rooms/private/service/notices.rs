@@ -52,16 +52,15 @@ impl PrivateRooms {
     /// Handles a peer's request. Returns `None` if this node is not in that room, or has no access to it.
     pub(super) fn on_request(&mut self, peer: &PeerId, request: &Message, now: Instant) -> Option<Reply> {
         let (name, known) = self.rooms.joined().find(|(_, known)| request.asks_for(known.id()))?;
-        // This node has a notice, but it gives no access. A member with another notice may have admitted this
-        // node again, so ask for that notice.
-        let is_shut_out = known.access().is_none() && known.notice().is_some();
+        // This node has no access. A member with another notice may have admitted it, so ask for that notice.
+        let is_shut_out = known.access().is_none();
         let claims_access = !request.proof.is_empty();
         if is_shut_out && claims_access && request.revision() != *known.revision() {
             self.questions.ask(peer, name);
         }
         let name = name.clone();
         let access = known.access()?;
-        let reply = Reply::new(&self.own.peer, peer, request, access);
+        let reply = Reply::new(&self.own, peer, request, known)?;
         // A *fork* is a notice that has lost against a concurrent one, and that an owner has to merge. A
         // member with an old version sends its fork only in an answer, so an owner has to ask for it.
         let asks_back = request.offers_legacy_fork() && access.is_owner();
@@ -73,13 +72,13 @@ impl PrivateRooms {
         Some(reply)
     }
 
-    /// Handles a notice that a peer has pushed.
+    /// Handles the notice and the admissions that a peer has pushed.
     pub(super) fn on_push(&mut self, peer: &PeerId, id: &RoomId, push: &Message, now: Instant) {
-        if let Some(name) = self.rooms.names_of(&|known| known.id() == id).first()
-            && let Some(bundle) = push.notice_bundle(peer)
-        {
-            self.on_notice(peer, name, bundle, now);
+        let Some(name) = self.rooms.names_of(&|known| known.id() == id).pop() else { return };
+        if let Some(bundle) = push.notice_bundle(peer) {
+            self.on_notice(peer, &name, bundle, now);
         }
+        self.on_admissions(peer, &name, &push.admissions);
     }
 
     /// Handles the end of a question of this node, with its answer or error.
@@ -95,6 +94,7 @@ impl PrivateRooms {
             if let Some(bundle) = answer.notice_bundle(peer) {
                 self.on_notice(peer, name, bundle, now);
             }
+            self.on_admissions(peer, name, &answer.admissions);
             self.record_exchange_sighting(name, peer, &answer);
             if let Some(KnownRoom { status: RoomStatus::Open(access), .. }) = self.rooms.get_mut(name)
                 && !answer.lost.is_empty()
@@ -195,6 +195,7 @@ impl PrivateRooms {
     /// Stores and reports a room's new notice, and offers it to all peers except its `source`.
     pub(super) fn on_update(&mut self, name: &Room, event: PrivateEvent, source: Option<&PeerId>) {
         self.needs_amendment |= self.get(name).is_some_and(Access::has_changes_to_issue);
+        self.has_audience_changed = true;
         self.file.on_change();
         self.events.push_back((name.clone(), event));
         self.ask_all(name, source);
@@ -220,6 +221,7 @@ impl PrivateRooms {
         };
         if let Some(keeper_invitation) = keeper_invitation {
             known.sightings.on_exchange(peer, keeper_invitation, message.release(), self.polled_at_seconds);
+            self.has_audience_changed |= keeper_invitation != 0;
             self.file.on_activity();
         }
     }

@@ -14,8 +14,8 @@ use crate::{
     engine::rooms::private::{
         Access, Denied, Identity, OwnershipChange, Update,
         access::{NoticeBundle, seconds},
-        keys::{bound_reader_seed, is_seal_key_of},
-        known::{ClosedRoom, KnownRoom, NO_INVITATION_MARKER, RoomStatus},
+        keys::{PartyKeys, bound_reader_seed, is_seal_key_of, public},
+        known::{ClosedRoom, KnownRoom, NO_INVITATION_MARKER, OwnerWait, RoomStatus},
         lineage::Lineage,
         notice::{Notice, Revision},
     },
@@ -101,6 +101,15 @@ impl ClosedRoom {
     /// Creates the state of a room whose new notice shuts this node out. It keeps this node's *ticket*, the
     /// part of an invitation or code that opens notices.
     fn shut_out_by(access: &Access, notice: &Notice) -> Self {
+        // A removed node may learn of its removal only after it has got a new invitation.
+        if let Some(ticket) = access.spare_ticket.filter(|ticket| awaits_owner(ticket, notice)) {
+            let issued = seconds(Timestamp::from_bits(notice.revision().time));
+            let secret = Secret::new(ticket.role, issued, *access.id(), ticket.seed, &notice.owners_key);
+            return ClosedRoom {
+                owner_wait: OwnerWait::Begun,
+                ..ClosedRoom::new(secret, Revision::default())
+            };
+        }
         let (role, seed) =
             access.ticket().map_or((Role::Member, [0; 16]), |ticket| (ticket.role, ticket.seed));
         ClosedRoom::new(
@@ -209,6 +218,14 @@ impl ClosedRoom {
         if is_before_invitation || is_incomparable {
             return Denied::Forged;
         }
+        if awaits_owner(&self.secret.ticket(), notice) {
+            self.refused_revision = Revision::default();
+            if self.owner_wait == OwnerWait::No {
+                self.owner_wait = OwnerWait::Begun;
+            }
+            return Denied::Forged;
+        }
+        self.owner_wait = OwnerWait::No;
         self.refused_revision = revision;
         Denied::NotInvited
     }
@@ -228,4 +245,10 @@ impl ClosedRoom {
         let is_replaced = offered_lineage.code().is_some_and(|code| !self.secret.is_of(&code.to));
         if is_unbound || is_replaced { Ok((&offered_lineage.root, ticket)) } else { Err(Denied::Forged) }
     }
+}
+
+/// Whether a notice shows that an invitation is open, and needs an owner to admit its holder.
+fn awaits_owner(ticket: &Ticket, notice: &Notice) -> bool {
+    let key = PartyKeys::new(&ticket.seed).and_then(|party| public(&party.signer));
+    key.is_ok_and(|key| notice.has_placeholder(&key))
 }

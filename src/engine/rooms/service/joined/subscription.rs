@@ -6,6 +6,8 @@
 
 use std::{sync::Arc, time::Instant};
 
+use libp2p::PeerId;
+
 use crate::{
     engine::rooms::{
         abridging::Envelopes,
@@ -72,6 +74,23 @@ impl Subscription {
         }
         self.topic = topic;
         true
+    }
+
+    /// Limits the former topic to the peers that `audience` returns, since whoever has lost access still has
+    /// its key. If `is_key_exposed`, that also applies to the current topic.
+    pub(crate) fn set_audience(
+        &self,
+        audience: &dyn Fn() -> Option<Vec<PeerId>>,
+        is_key_exposed: bool,
+        mesh: &mut Router,
+        now: Instant,
+    ) {
+        if let Some((former, _)) = self.former {
+            mesh.set_audience(former, audience(), now);
+        }
+        if let Some(topic) = self.topic {
+            mesh.set_audience(topic, if is_key_exposed { audience() } else { None }, now);
+        }
     }
 
     /// Returns when [`Self::poll`] has to leave the former topic.

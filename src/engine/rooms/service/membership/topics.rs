@@ -26,7 +26,7 @@ use crate::{
             roster::{OwnersChanged, RosterChange, if_private},
         },
         rooms::{
-            private::{OwnershipChange, PrivateEvent, PrivateRooms},
+            private::{Access, OwnershipChange, PrivateEvent, PrivateRooms},
             service::{AwaitedFile, Context, clocks::Clocks},
         },
     },
@@ -71,6 +71,18 @@ impl Membership {
         report_ownership_changes(&mut self.privacy.private_rooms, self.outlet.event_bus());
         for state in self.joined.values_mut() {
             state.subscription.poll(&self.codecs, mesh, now);
+        }
+        if features::PRIVATE.is_built && self.privacy.private_rooms.take_audience_changed() {
+            self.set_audiences(mesh, now);
+        }
+    }
+
+    /// Keeps gossip from passing messages to peers that have a room's key, but are no members any more.
+    fn set_audiences(&self, mesh: &mut Router, now: Instant) {
+        let private_rooms = &self.privacy.private_rooms;
+        for (room, state) in self.joined.iter() {
+            let is_key_exposed = private_rooms.get(room).is_some_and(Access::has_expired_invitation);
+            state.subscription.set_audience(&|| private_rooms.audience(room), is_key_exposed, mesh, now);
         }
     }
 
@@ -141,6 +153,7 @@ impl Membership {
         // Even if the topic is unchanged, a keeper may have become a member. It then has the key that the
         // codec needs to shorten messages.
         self.codecs.register(topic, self.privacy.private_rooms.get(room), cx.mesh);
+        self.set_audiences(cx.mesh, now);
         if !has_moved {
             return;
         }

@@ -27,7 +27,7 @@ fn come(family: &mut Family, secret: &Secret, host: usize) -> usize {
 fn owners_that_were_apart_keep_the_first_guest_of_an_invitation_for_one_use() {
     for hosts in [[LAPTOP, PI], [PI, LAPTOP]] {
         let mut family = Family::new(&[Role::Owner]);
-        let secret = invite(&mut family, Terms::ONCE);
+        let secret = invite(&mut family, Terms { is_once: true, ..Terms::default() });
         family.part(&[PI]);
         let [first, _] = hosts.map(|host| come(&mut family, &secret, host));
         family.part(&[]);
@@ -64,8 +64,8 @@ fn a_member_remembers_over_a_restart_that_an_ephemeral_invitation_has_expired() 
     let frame = family.frame(pod).expect("a member");
     let admission = family.nodes[BOB].read(&room(), &frame, Source::Topic).expect("the key").admission;
     let valid = family.time(BOB);
-    let is_admitted_at = |family: &mut Family, time| {
-        let clock = ClockReading { time, latest: time, is_confirmed: true, steady: 0 };
+    let is_admitted_at = |family: &mut Family, time: Timestamp| {
+        let clock = ClockReading { time, latest: time, is_confirmed: true, steady: time.ms().cast_signed() };
         family.nodes[BOB].review_expiries(&|| clock, family.now);
         family.nodes[BOB].admits(&room(), &peer, admission.as_ref(), time)
     };
