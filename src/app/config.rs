@@ -32,7 +32,7 @@ use crate::{
     engine::{
         rooms::limits::AUTHOR_RATE_MOST,
         settings::{
-            Config, DEFAULT_ROOM, IdentitySource, access, at_most,
+            Config, ConfigSource, DEFAULT_ROOM, IdentitySource, access, at_most,
             common::CommonSettings,
             error::ConfigError,
             file_rule, keep,
@@ -115,7 +115,9 @@ impl Config {
         if has_only_empty_room_file {
             config.rooms.clear();
         }
+        let bare_invitations = std::mem::take(&mut config.source.bare_invitations);
         config.source = ReadOptions { given, all, is_default_file }.into_source(empty_file);
+        config.source.bare_invitations = bare_invitations;
         Ok(config)
     }
 
@@ -211,7 +213,7 @@ fn check_node(
     let (mqtt, mqtt_files) = check_mqtt(&options)?;
     let default_rooms = if mqtt.is_some() { &[] } else { default_rooms };
     options.room.extend(options.room_file.as_deref().map(file::room_file).transpose()?.unwrap_or_default());
-    let NamedRooms { rooms, invitation_addrs, inviters, secrets } =
+    let NamedRooms { rooms, invitation_addrs, inviters, secrets, bare_invitations } =
         named_rooms(&options.room, default_rooms)?;
     let default_listen = everywhere(relay_port.unwrap_or(0), udp_port, !options.no_ipv6, transports);
     let keep = keep::keep(options.keep.as_deref(), options.keep_bytes.as_deref())?;
@@ -249,6 +251,7 @@ fn check_node(
         needs_key_file: relay_port.is_some() || state_dir.is_some(),
         private_rooms: Kept::private_rooms(&identity, state_dir.clone()),
         kept: Kept::new(&identity, state_dir),
+        source: ConfigSource { bare_invitations, ..ConfigSource::default() },
         rooms,
         secrets,
         inviters,

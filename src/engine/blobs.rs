@@ -356,13 +356,19 @@ impl Blobs {
         }
     }
 
-    /// Expires the bodies of a room that the node has left.
-    pub(crate) fn on_left(&mut self, room: &Room, now: Instant) {
+    /// Stops fetching the bodies of a room that the node has left. They stay for as long as their messages do.
+    pub(crate) fn on_left(&mut self, room: &Room) {
+        for entry in self.cache.entries.iter_mut().filter(|entry| entry.room == *room) {
+            entry.search.due = None;
+            entry.answer(&Err(Refusal::NotInRoom(room.clone())));
+        }
+    }
+
+    /// Expires the bodies of a room whose history was deleted.
+    pub(crate) fn on_forgotten(&mut self, room: &Room, now: Instant) {
         for entry in self.cache.entries.iter_mut().filter(|entry| entry.room == *room) {
             entry.expiry = Expiry::Immediate;
             entry.base_rank = Rank::Spare;
-            entry.search.due = None;
-            entry.answer(&Err(Refusal::NotInRoom(room.clone())));
             self.due = Some(now);
         }
     }

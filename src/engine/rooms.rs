@@ -14,7 +14,7 @@ pub(crate) mod envelope;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 pub(crate) mod history;
-mod known_names;
+pub(crate) mod known_names;
 pub(crate) mod limits;
 pub(crate) mod members;
 mod muted;

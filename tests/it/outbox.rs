@@ -174,7 +174,10 @@ fn a_full_outbox_refuses_and_lines_can_be_taken_out() {
     assert!(ada.ask("unsend", &[("outboxId", "first")]).text("message").contains("'first'"));
     assert_eq!(write(&mut ada, "lobby", "more").text("state"), "waiting");
     ada.done("leave", &[("room", "lobby")]);
-    assert!(waiting(&mut Node::at_home(&stop(ada), "ada", &[])).is_empty());
+    let ada = &mut Node::at_home(&stop(ada), "ada", &[]);
+    assert_eq!(waiting(ada).len(), 32);
+    assert_eq!(finish(&ada.dir, &["leave", "--delete", "lobby"]).code, Some(0));
+    assert!(waiting(ada).is_empty());
 }
 
 #[test]

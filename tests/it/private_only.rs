@@ -1,4 +1,5 @@
-//! With `--no-public-rooms`, no name leads into a public room.
+//! With `--no-public-rooms`, no name leads into a public room. Without the option, a node that has a private
+//! room enters a new public one only by `join`, or by an option that names it.
 
 use std::{fs, sync::Arc};
 
@@ -94,4 +95,58 @@ fn options_that_need_a_public_room_are_refused() {
         let ended = finish(&Dir::new(), &["run", "--check", FLAG, option]);
         assert!(ended.code == Some(2) && ended.stderr.contains(option), "{ended:?}");
     }
+}
+
+#[track_caller]
+fn commands_suggest_family(dir: &Dir) {
+    for words in [&["pub", "famly/alarm", "4711"][..], &["sub", "Family"], &["pub", "warren:fam", "4711"]] {
+        let ended = finish(dir, words);
+        let has_advice =
+            ended.stderr.contains("private room 'family'?") && ended.stderr.contains("'warren join ");
+        assert!(ended.code == Some(1) && has_advice, "{words:?}: {ended:?}");
+    }
+}
+
+#[test]
+fn a_mistyped_name_leads_into_no_public_room() {
+    let mut ada = Node::called("ada", &[]);
+    ada.invitation("family");
+    commands_suggest_family(&ada.dir);
+    assert!(ada.ask("visit", &[("room", "famly")]).text("message").contains("private room 'family'?"));
+    for command in ["send", "follow", "invite", "history"] {
+        assert_eq!(ada.ask(command, &[("room", "famly"), ("text", "4711")]).text("error"), "not_in_room");
+    }
+    assert!(ada.ask("join", &[("room", "warren:fam")]).text("message").contains("copy the whole line"));
+    assert_eq!(rooms(&mut ada), ["lobby", "family"]);
+
+    // A room that was joined is not new, even after a restart, until it is left.
+    ada.done("join", &[("room", "square")]);
+    ada.done("join", &[("room", "famly")]);
+    ada.done("leave", &[("room", "famly")]);
+    let mut ada = Node::at_home(&stop(ada), "ada", &[]);
+    ada.done("visit", &[("room", "square")]);
+    commands_suggest_family(&ada.dir);
+}
+
+#[test]
+fn a_mistyped_name_is_refused_while_the_node_is_stopped() {
+    for has_own_directory in [false, true] {
+        let dir = Arc::new(Dir::new());
+        let state = dir.path("service");
+        let options: &[&str] = if has_own_directory { &["--state-dir", &state] } else { &[] };
+        let mut ada = Node::at_home(&dir, "ada", options);
+        ada.invitation("family");
+        commands_suggest_family(&stop(ada));
+    }
+}
+
+#[test]
+fn neither_a_cut_invitation_nor_a_missing_option_leads_into_a_new_public_room() {
+    let mut ada = Node::called("ada", &["--room", "den"]);
+    ada.invitation("family");
+    let mut ada = Node::at_home(&stop(ada), "ada", &["--room", "warren:cell", "--room", "attic"]);
+    assert_eq!(ada.done("whoami", &[]).texts("privateRooms"), ["cell"]);
+    assert_eq!(ada.ask("send", &[("text", "4711")]).text("error"), "closed");
+    assert_eq!(rooms(&mut ada), ["cell", "attic"]);
+    assert!(rooms(&mut Node::at_home(&stop(ada), "ada", &[])).is_empty());
 }

@@ -1,5 +1,7 @@
 //! What a node takes from one start to the next: nickname, rooms, the conversation, and the user's configuration file.
 
+mod leaving;
+
 use std::{fs, sync::Arc};
 
 use crate::{
@@ -40,7 +42,7 @@ fn a_service_remembers_only_with_the_option_and_options_come_first() {
     ada.done("invite", &[("room", "family"), ("role", "member")]);
     end(ada);
     let (nick, rooms) = started(&dir, &[]);
-    assert!(nick != "Ada L." && rooms == ["lobby"], "{nick} {rooms:?}");
+    assert!(nick != "Ada L." && rooms.is_empty(), "{nick} {rooms:?}");
     let (nick, rooms) = started(&dir, &["--remember"]);
     assert!(nick == "Ada L." && rooms == ["attic", "den", "family"], "{nick} {rooms:?}");
     let (nick, rooms) = started(&dir, &["--remember", "--room", "hall", "--nick", "countess"]);

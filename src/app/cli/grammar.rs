@@ -9,7 +9,7 @@ use super::{
     parser::{NO_OPTIONS, Parser},
     spec::{Field, Mode, Spec},
 };
-use crate::base::features::Feature;
+use crate::base::{features::Feature, model::spelling::edit_distance};
 
 /// The syntax of a subcommand, or of the program itself, whose `name` is empty.
 #[derive(Clone, Copy)]
@@ -168,22 +168,4 @@ pub(super) fn closest_match(word: &str, words: &[&str]) -> Option<String> {
         return None;
     }
     Some(format!("{dashes}{}", best.replace('_', "-")))
-}
-
-/// Returns the Levenshtein distance: the number of bytes that must be inserted, removed or replaced.
-fn edit_distance(from: &str, to: &str) -> usize {
-    // `distances[n]` is the distance between the bytes of `from` that were read so far and `to[..n]`.
-    let mut distances: Vec<usize> = (0..=to.len()).collect();
-    for (from_index, from_byte) in from.bytes().enumerate() {
-        // The distance between the two prefixes that end just before `from_byte` and `to_byte`.
-        let mut without_both = std::mem::replace(&mut distances[0], from_index + 1);
-        for (to_index, to_byte) in to.bytes().enumerate() {
-            let by_replacing = without_both + usize::from(from_byte != to_byte);
-            let by_removing = distances[to_index + 1] + 1;
-            let by_inserting = distances[to_index] + 1;
-            without_both = distances[to_index + 1];
-            distances[to_index + 1] = by_replacing.min(by_removing).min(by_inserting);
-        }
-    }
-    distances[to.len()]
 }

@@ -191,7 +191,7 @@ impl Row {
 
 /// Adds the value of an argument to a JSON command.
 fn add_argument(command_json: Object, argument: &Spec, word: &str) -> Result<Object, BadLine> {
-    if features::PRIVATE.is_built && argument.is_switch() {
+    if argument.is_switch() {
         return Ok(command_json.flag(argument.json_key, true));
     }
     if !argument.is_number {

@@ -189,6 +189,24 @@ pub(crate) fn misspelling_warning(what: &str, name: &str) -> Option<String> {
     Some(format!("the {what} '{name}' is used as written{why}; if you mean {other}, {advice}"))
 }
 
+/// Returns the Levenshtein distance: the number of bytes that must be inserted, removed or replaced.
+pub(crate) fn edit_distance(from: &str, to: &str) -> usize {
+    // `distances[n]` is the distance between the bytes of `from` that were read so far and `to[..n]`.
+    let mut distances: Vec<usize> = (0..=to.len()).collect();
+    for (from_index, from_byte) in from.bytes().enumerate() {
+        // The distance between the two prefixes that end just before `from_byte` and `to_byte`.
+        let mut without_both = std::mem::replace(&mut distances[0], from_index + 1);
+        for (to_index, to_byte) in to.bytes().enumerate() {
+            let by_replacing = without_both + usize::from(from_byte != to_byte);
+            let by_removing = distances[to_index + 1] + 1;
+            let by_inserting = distances[to_index] + 1;
+            without_both = distances[to_index + 1];
+            distances[to_index + 1] = by_replacing.min(by_removing).min(by_inserting);
+        }
+    }
+    distances[to.len()]
+}
+
 /// Returns the ASCII form of a full-width letter or digit, as Chinese and Japanese keyboards write them.
 fn ascii_of_full_width(c: char) -> Option<char> {
     // Unicode has the full-width forms at a fixed distance from ASCII.

@@ -313,7 +313,7 @@ twins! {
         Mute(a), Unmute(a), Muted, Mail(a), File(a; Default::default()), Tunnel(a), Nick(a), Peers, Rooms,
         History { room, before, limit, wanted; page: Default::default() }, WhoAmI, Stats, Status, Nat, Reload, Quit,
     }
-    [Visit(room; inviter: None, sends_only: false, mutes_messages: false, is_private_only: false, subject: None),]
+    [Visit(room; inviter: None, sends_only: false, mutes_messages: false, is_private_only: false, is_public: false, subject: None),]
     except Disconnected => Option<live::Command>,
     else _ => Option<Command>: None
 }

@@ -113,8 +113,10 @@ pub(crate) enum Command {
     Remove { room: Option<Room>, peer: PeerName, is_forced: bool },
     /// List or change who may read a private room, or the first one joined.
     Roster(Option<Room>, IfPrivate<RosterCommand>),
-    /// Leave a room.
+    /// Leave a room, and keep its history, its undelivered messages and its keys.
     Leave(Room),
+    /// Leave a room, and delete what `Leave` keeps.
+    Forget(Room),
     /// Join a room only until the requesting client disconnects.
     Visit {
         room: Room,
@@ -126,6 +128,8 @@ pub(crate) enum Command {
         mutes_messages: bool,
         /// Whether to fail unless the room is private.
         is_private_only: bool,
+        /// Whether the client means a public room, which may then be new to a node that has private rooms.
+        is_public: bool,
         /// The subject under which the client will publish. A hub reports whether any leaf would receive it.
         subject: Option<Subject>,
     },
@@ -255,6 +259,7 @@ impl Command {
                 | Command::Revoke { .. }
                 | Command::Remove { .. }
                 | Command::Leave(_)
+                | Command::Forget(_)
                 | Command::Visit { .. }
                 | Command::Listen { .. }
                 | Command::Connect(_)
@@ -399,7 +404,7 @@ pub(crate) enum Answer {
     Mainline { choice: Option<bool>, is_wanted: bool, is_local: bool },
     /// To `Command::Join`, `Command::Accept` and `InternalRequest::CreatePrivate`: the room's name at this node.
     Joined { room: Room, is_private: bool },
-    /// To `Command::Leave`: how many of the deleted messages no other member had.
+    /// To `Command::Forget`: how many of the deleted messages no other member had.
     Left(u64),
     /// To `Command::Roster` and `Command::Remove`.
     Roster(IfPrivate<RosterAnswer>),

@@ -189,8 +189,11 @@ impl LargeValues {
             // Collect the references among the retained values that were read from disk, so that their bodies
             // are kept.
             RoomEvent::Joined(room) if bodies.has_disk() => rooms.note_retained(room),
-            RoomEvent::Left(room) => bodies.on_left(room, now),
+            RoomEvent::Left(room) => bodies.on_left(room),
             _ => {}
+        }
+        for room in rooms.take_forgotten() {
+            bodies.on_forgotten(&room, now);
         }
     }
 
@@ -202,12 +205,16 @@ impl LargeValues {
         }
         let references = rooms.take_references();
         let replaced = rooms.take_replaced();
+        let forgotten = rooms.take_forgotten();
         let Some((bodies, view)) = self.store_and_view(rooms, mesh) else { return };
         for reference in references {
             bodies.on_reference(reference, &view);
         }
         for (room, line) in &replaced {
             bodies.on_replaced(room, *line, view.now);
+        }
+        for room in &forgotten {
+            bodies.on_forgotten(room, view.now);
         }
         bodies.poll(&view);
         while let Some((bodies, view)) = self.store_and_view(rooms, mesh)

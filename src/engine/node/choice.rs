@@ -8,7 +8,7 @@
 use libp2p::PeerId;
 
 use super::{
-    paired_rooms::{PairedRooms, Reply},
+    paired_rooms::{PairedRooms, Reply, after_writes},
     remembered::Remembered,
 };
 use crate::{
@@ -82,9 +82,9 @@ impl Choices {
         self.paired_rooms.with(|paired| paired.add(room, joined_rooms));
     }
 
-    /// Removes a room from the paired ones, and returns whether it was among them.
-    pub(super) fn remove_paired_room(&mut self, room: &Room) -> bool {
-        self.paired_rooms.get_mut().is_some_and(|paired| paired.remove(room))
+    /// Removes a room from the paired ones.
+    pub(super) fn remove_paired_room(&mut self, room: &Room) {
+        self.paired_rooms.with(|paired| paired.remove(room));
     }
 
     /// Records whether the node is in the *lobby*, the public room that it joins by default, because the user
@@ -200,8 +200,24 @@ impl Choices {
     /// learns the rooms.
     pub(super) fn after_writes(&self, answer: Reply, rooms: &mut Rooms) -> Reply {
         let Some(paired) = self.paired_rooms.get() else { return answer };
-        let other_writes = [Some(self.remembered.file().written()), rooms.membership_mut().keys_written()];
-        paired.after_writes(other_writes, answer)
+        let keys_written = rooms.membership_mut().keys_written();
+        // A failed write is reported as a fault, and the node is in the room anyway.
+        let reports_failure = false;
+        after_writes(
+            [Some(self.remembered.file().written()), keys_written, Some(paired.written())],
+            reports_failure,
+            answer,
+        )
+    }
+
+    /// Like [`Self::after_writes`], but a failed write turns a success into [`Refusal::NotStored`].
+    pub(super) fn once_stored(&self, answer: Reply, keys_written: Option<Written>) -> Reply {
+        let reports_failure = true;
+        after_writes(
+            [Some(self.remembered.file().written()), keys_written, self.paired_rooms_written()],
+            reports_failure,
+            answer,
+        )
     }
 
     /// Waits until both files are written.

@@ -63,6 +63,7 @@ impl Node {
             | Command::Remove { .. }
             | Command::Roster(..)
             | Command::Leave(..)
+            | Command::Forget(..)
             | Command::Visit { .. }
             | Command::Mute(..)
             | Command::Unmute(..)
@@ -197,13 +198,17 @@ impl Node {
             Command::Roster(room, mut command) => {
                 return command.with(|command| self.on_roster_command(room, command, answer));
             }
-            Command::Leave(room) => return self.leave_permanently(&room, answer),
+            Command::Leave(room) => return self.leave_permanently(&room, false, answer),
+            Command::Forget(room) => return self.leave_permanently(&room, true, answer),
             Command::Visit { room, is_private_only: true, .. }
                 if !self.rooms.membership().is_private(&room) =>
             {
                 Err(Refusal::NoPublicRooms(room))
             }
-            Command::Visit { room, inviter, sends_only, mutes_messages, subject, .. } => {
+            Command::Visit { room, inviter, sends_only, mutes_messages, is_public, subject, .. } => {
+                if !is_public && let Err(refusal) = self.rooms.membership().check_unchosen(&room) {
+                    return reply(&answer, Err(refusal));
+                }
                 if let Some(inviter) = inviter {
                     // The invitation says that the inviter can be found in BitTorrent's mainline DHT.
                     self.on_mainline_inviter(&room, inviter);
@@ -221,11 +226,7 @@ impl Node {
                 })
             }
             Command::Muted => Ok(self.muted_answer()),
-            Command::Nick(nick) => {
-                self.choices.set_nick(Some(&nick));
-                self.rooms.set_nick(nick);
-                Ok(Answer::Done)
-            }
+            Command::Nick(nick) => return self.change_nick(nick, answer),
             Command::Rooms => Ok(Answer::Rooms {
                 rooms: self.rooms.membership().infos(&self.swarm.behaviour().mesh),
                 roles: self.devices().own_roles(),

@@ -67,13 +67,16 @@ pub(super) fn empty_file_complaint(config: &Config, rooms: &Rooms) -> Option<Str
 }
 
 /// Returns the `wanted` rooms without those that `--no-public-rooms` forbids: the lobby and remembered public
-/// rooms, which no option names.
+/// rooms, which no option names. A node with a private room also stays out of a lobby that it has not been in.
 ///
 /// A forbidden remembered room causes a warning and not a failure, since only a running node can forget it.
 pub(super) fn without_forbidden(wanted: &[Room], config: &Config, rooms: &mut Rooms) -> Vec<Room> {
     let mut allowed = Vec::new();
     let only_private = config.source.forbids_public_rooms && !config.source.has_explicit_rooms;
     for room in wanted {
+        if is_lobby(room) && !config.source.has_explicit_rooms && rooms.membership().is_new_public(room) {
+            continue;
+        }
         if !only_private || rooms.membership().is_private(room) {
             allowed.push(room.clone());
         } else if !is_lobby(room) {

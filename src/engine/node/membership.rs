@@ -18,7 +18,9 @@ use super::{
 use crate::{
     base::{
         features, logs,
-        model::{Invitation, Role, Room, Secret, invitation::terms::Terms, limits, roster_name::RosterName},
+        model::{
+            Invitation, Nick, Role, Room, Secret, invitation::terms::Terms, limits, roster_name::RosterName,
+        },
     },
     engine::{
         api::{
@@ -54,8 +56,10 @@ impl Node {
         let must_avoid_lobby = has_default_rooms
             && self.choices.remembered().is_unattended()
             && self.rooms.membership().has_private();
+        let is_lobby_new =
+            has_default_rooms && config.rooms.iter().all(|room| self.rooms.membership().is_new_public(room));
         let why_no_rooms = empty_file_complaint(config, &self.rooms)
-            .or(must_avoid_lobby.then(|| "no room is remembered".into()));
+            .or((must_avoid_lobby || is_lobby_new).then(|| "no room is remembered".into()));
         let uses_configured_rooms = remembered.is_empty() && why_no_rooms.is_none();
         let rooms = if uses_configured_rooms { &config.rooms } else { &remembered };
         let rooms = &without_forbidden(rooms, config, &mut self.rooms);
@@ -73,10 +77,13 @@ impl Node {
                 .report(format!("{why_no_rooms}, so this node is in no room; join one, or give --room"));
         }
         // When the node runs at a terminal, `remember_room` puts each room in front of the others. The first
-        // room is therefore remembered once more, so that it stays the first.
+        // room is therefore remembered once more, so that it stays the first. A room whose invitation was
+        // refused is not remembered, since its name alone would lead to a public room.
         if remembered.is_empty() {
             for room in rooms.iter().chain(rooms.first()) {
-                self.choices.remember_room(room, rooms);
+                if !self.rooms.membership().is_keyless(room) {
+                    self.choices.remember_room(room, rooms);
+                }
             }
         }
         // The lobby is *named* if the user has chosen it explicitly, and so means to write there.
@@ -122,6 +129,7 @@ impl Node {
     /// Joins a room of the configuration while the node runs, and reports a failure to the frontends.
     pub(super) fn join_or_report(&mut self, room: &Room, config: &Config) {
         match self.join_configured(room, config) {
+            Ok(()) if self.rooms.membership().is_keyless(room) => {}
             Ok(()) => self.choices.remember_room(room, self.rooms.membership().room_names()),
             Err(why) => {
                 self.api.event_bus.emit(Event::Problem(format!("room '{room}' was not joined: {why}")))
@@ -154,6 +162,7 @@ impl Node {
                 }
                 Ok(())
             }),
+            None if config.source.bare_invitations.contains(room) => self.join_by_bare_invitation(room),
             None => self.join(room.clone()),
         };
         match result {
@@ -170,6 +179,18 @@ impl Node {
         self.in_rooms(|rooms, cx| rooms.join_room(room.clone(), cx))?;
         self.rooms.membership_mut().note_public(&room);
         Ok(())
+    }
+
+    /// Joins the room of an invitation that has only a name. That may be what is left of a private room's
+    /// invitation, so it does not count as the choice of a public room.
+    fn join_by_bare_invitation(&mut self, room: &Room) -> Result<(), Refusal> {
+        if self.rooms.membership().is_new_public(room) {
+            return Err(Refusal::NotAdmitted(format!(
+                "the invitation to '{room}' ends with the room's name, and would lead to a public room; copy the \
+                 whole line again, or give only the name for the public room"
+            )));
+        }
+        self.join(room.clone())
     }
 
     /// Joins a private room, and first creates it if there is none of that name. Answers when its key is
@@ -261,6 +282,7 @@ impl Node {
                 room
             }
             Some(secret) => self.in_rooms(|rooms, cx| rooms.accept_secret(&room, &secret, cx))?,
+            None if addrs.is_empty() => self.join_by_bare_invitation(&room).map(|()| room)?,
             None => {
                 self.join(room.clone())?;
                 room
@@ -411,24 +433,38 @@ impl Node {
         }
     }
 
-    /// Leaves a room at the user's request. For a paired room, the answer waits until a restart would not
-    /// join it again.
-    pub(super) fn leave_permanently(&mut self, room: &Room, answer: Reply) {
-        // The number of this node's messages that no other member has, and that are lost by leaving.
-        let dropped = self.rooms.unshared_message_count(room);
-        let result =
-            self.leave(room).map(|()| if dropped > 0 { Answer::Left(dropped) } else { Answer::Done });
-        let was_paired = self.choices.remove_paired_room(room);
-        let answer = if was_paired { self.choices.after_writes(answer, &mut self.rooms) } else { answer };
-        reply(&answer, result);
-    }
-
-    pub(super) fn leave(&mut self, room: &Room) -> Result<(), Refusal> {
+    /// Leaves a room at the user's request, and with `deletes` also deletes what the node has of it. The answer
+    /// waits until a restart would not undo that.
+    pub(super) fn leave_permanently(&mut self, room: &Room, deletes: bool, answer: Reply) {
+        let unshared = self.rooms.unshared_message_count(room);
         self.choices.forget_room(room);
+        self.choices.remove_paired_room(room);
         if is_lobby(room) {
             self.choices.set_lobby_named(false, &mut self.rooms);
         }
-        self.in_rooms(|rooms, cx| rooms.leave_room(room, cx))
+        let is_private = self.rooms.membership().is_private(room);
+        let result =
+            self.in_rooms(
+                |rooms, cx| if deletes { rooms.delete_room(room, cx) } else { rooms.leave_room(room, cx) },
+            );
+        let keys_written = if is_private { self.rooms.membership_mut().keys_written() } else { None };
+        let answer = self.choices.once_stored(answer, keys_written);
+        let deleted = if unshared > 0 { Answer::Left(unshared) } else { Answer::Done };
+        match result {
+            Ok(()) if deletes => self.rooms.answer_when_committed(deleted, answer),
+            result => reply(&answer, result.map(|()| Answer::Done)),
+        }
+    }
+
+    /// Changes the nickname, and answers when a node that remembers has stored it.
+    pub(super) fn change_nick(&mut self, nick: Nick, answer: Reply) {
+        self.choices.set_nick(Some(&nick));
+        self.rooms.set_nick(nick);
+        if self.reloads.config().remembers {
+            reply_when_stored(answer, Answer::Done, self.choices.remembered().file());
+        } else {
+            reply(&answer, Ok(Answer::Done));
+        }
     }
 }
 

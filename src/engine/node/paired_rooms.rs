@@ -100,35 +100,14 @@ impl PairedRooms {
         }
     }
 
-    /// Removes a room, and returns whether it was in the list.
-    pub(super) fn remove(&mut self, room: &Room) -> bool {
+    pub(super) fn remove(&mut self, room: &Room) {
         if self.file.obstacle().is_some() && !self.left_while_unreadable.contains(room) {
             self.left_while_unreadable.push(room.clone());
         }
-        let was_there = self.rooms.contains(room);
-        if was_there {
+        if self.rooms.contains(room) {
             self.rooms.retain(|other| other != room);
             self.save();
         }
-        was_there
-    }
-
-    /// Wraps a client's channel, so that the answer waits until this file is written and the writes of
-    /// `others` have ended.
-    pub(super) fn after_writes(&self, others: [Option<Written>; 2], client: Reply) -> Reply {
-        let own_write = self.file.written();
-        let undelayed = client.clone();
-        let (sender, receiver) = async_channel::bounded(1);
-        // The results are ignored: a failed write is reported as a fault, and the command has had its effect
-        // anyway.
-        let wait = move || {
-            for written in others.into_iter().flatten().chain([own_write]) {
-                drop(smol::future::block_on(written));
-            }
-            reply(&client, receiver.recv_blocking().unwrap_or(Err(Refusal::Ended)));
-        };
-        // If the thread cannot be spawned, return the client's own channel, so the answer does not wait.
-        on_thread::detach(wait).map_or(undelayed, |()| sender)
     }
 
     fn save(&self) {
@@ -138,6 +117,27 @@ impl PairedRooms {
         }
         self.file.write(text.into_bytes());
     }
+}
+
+/// Wraps a client's channel, so that the answer waits until the `writes` have ended. With `reports_failure`, a
+/// failed write turns a success into [`Refusal::NotStored`].
+pub(super) fn after_writes(writes: [Option<Written>; 3], reports_failure: bool, client: Reply) -> Reply {
+    let undelayed = client.clone();
+    let (sender, receiver) = async_channel::bounded(1);
+    let wait = move || {
+        let mut stored = Ok(());
+        for written in writes.into_iter().flatten() {
+            if let Ok(Err(e)) = smol::future::block_on(written)
+                && reports_failure
+            {
+                stored = Err(Refusal::NotStored(e.to_string()));
+            }
+        }
+        let result: Result<Answer, Refusal> = receiver.recv_blocking().unwrap_or(Err(Refusal::Ended));
+        reply(&client, result.and_then(|answer| stored.map(|()| answer)));
+    };
+    // If the thread cannot be spawned, return the client's own channel, so the answer does not wait.
+    on_thread::detach(wait).map_or(undelayed, |()| sender)
 }
 
 /// Adds the rooms of a file to a list. Returns whether all of the file was understood.

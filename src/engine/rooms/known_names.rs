@@ -12,11 +12,14 @@
 use std::path::Path;
 
 use super::limits;
-use crate::base::{
-    faults::FaultList,
-    model::{Room, limits::ROOMS},
-    store::{self, StateFile},
-    text_input,
+use crate::{
+    base::{
+        faults::FaultList,
+        model::{Room, limits::ROOMS, names::look, spelling::edit_distance},
+        store::{self, StateFile},
+        text_input,
+    },
+    engine::api::Refusal,
 };
 
 /// The first line of the file.
@@ -66,6 +69,11 @@ impl KnownNames {
         self.names.iter().find(|(name, _)| name == room).map(|(_, is_private)| *is_private)
     }
 
+    /// Returns each name with whether it is private.
+    pub(super) fn all(&self) -> &[(Room, bool)] {
+        &self.names
+    }
+
     /// Returns the private names.
     pub(super) fn private(&self) -> impl Iterator<Item = &Room> + Clone {
         self.names.iter().filter(|(_, is_private)| *is_private).map(|(name, _)| name)
@@ -95,7 +103,7 @@ impl KnownNames {
     pub(super) fn forget(&mut self, room: &Room) -> bool {
         let Some(at) = self.names.iter().position(|(name, _)| name == room) else { return false };
         let (_, was_private) = self.names.remove(at);
-        self.is_changed |= was_private;
+        self.is_changed |= was_private || self.private().next().is_some();
         true
     }
 
@@ -114,6 +122,31 @@ impl KnownNames {
             self.file.write(text.into_bytes());
         }
     }
+}
+
+/// Fails if `room` is a *new public room* of a user who has private rooms: a name that is not among `names`,
+/// which have each known name with whether it is private. Such a name may be a private room's with a typing
+/// error, so only a `join` or an option may lead there.
+pub(crate) fn refuse_new_public(room: &Room, names: &[(Room, bool)]) -> Result<(), Refusal> {
+    if names.iter().any(|(name, _)| name == room) {
+        return Ok(());
+    }
+    let typed = look(room.as_str());
+    let distance = |name: &Room| edit_distance(&typed, &look(name.as_str()));
+    let private = names.iter().filter(|(_, is_private)| *is_private).map(|(name, _)| name);
+    let Some(closest) = private.min_by_key(|name| distance(name)) else { return Ok(()) };
+    // A name that was cut off is far from the whole name, by the count of edits.
+    let is_likely =
+        distance(closest) <= typed.len().div_ceil(2) || closest.as_str().starts_with(room.as_str());
+    let hint = if is_likely {
+        format!("did you mean the private room '{closest}'?")
+    } else {
+        "check the name.".into()
+    };
+    Err(Refusal::NotAdmitted(format!(
+        "'{room}' would be a new public room, which anybody can read; {hint} To use the public room, run \
+         'warren join {room}' once, or give --public to pub and sub"
+    )))
 }
 
 /// Parses the file. Returns each name with whether it is private, and whether the whole text was valid.
@@ -168,6 +201,20 @@ mod tests {
         names.note(&room("family"), true);
         (0..1000).for_each(|number| names.note(&room(&format!("room{number}")), false));
         assert_eq!((names.names.len(), names.is_private(&room("family"))), (2 * ROOMS + 1, Some(true)));
+    }
+
+    #[test]
+    fn a_new_public_room_is_refused_with_the_likely_private_one() {
+        let names = [(room("cellar"), true), (room("family"), true), (room("square"), false)];
+        for (typed, meant) in
+            [("famly", Some("family")), ("FAMILY", Some("family")), ("ce", Some("cellar")), ("zoo", None)]
+        {
+            let why = refuse_new_public(&room(typed), &names).expect_err("a new name").to_string();
+            let named = ["cellar", "family"].into_iter().find(|name| why.contains(&format!("room '{name}'")));
+            assert_eq!(named, meant, "{why}");
+        }
+        assert_eq!(refuse_new_public(&room("square"), &names), Ok(()));
+        assert_eq!(refuse_new_public(&room("zoo"), &names[2..]), Ok(()));
     }
 
     #[test]

@@ -134,7 +134,7 @@ pub(crate) fn is_private(path: &Path, room: &Room) -> io::Result<Option<bool>> {
 }
 
 /// Reads a file of names. Returns each name with whether it is private, and whether the file was intact.
-fn read(path: &Path) -> io::Result<(Vec<(Room, bool)>, bool)> {
+pub(crate) fn read(path: &Path) -> io::Result<(Vec<(Room, bool)>, bool)> {
     store::read(path, limits::ROOM_NAMES_FILE_BYTES).map(|bytes| parse(&text_input::decode(&bytes)))
 }
 

@@ -69,25 +69,8 @@ pub(super) const JOIN: Row = command("join", |f| f.join())
         you are in {room} now; what you type goes there",
     );
 
-/// Lists earlier messages. The terminal also uses this row to show the messages from before it joined.
-pub(super) const HISTORY: Row = command("history", |f| {
-    let room = f.room()?;
-    let limit = f.number("limit")?.unwrap_or(limits::HISTORY_SHOWN as u64);
-    let before = f.number("before")?;
-    let wanted = f.earlier()?;
-    // A retained message is the current value of its subject. A list of those is limited only by its size,
-    // and not by their number.
-    let max_messages =
-        if matches!(wanted, Earlier::Last(_)) { usize::MAX } else { limits::HISTORY_SHOWN_MOST };
-    Ok(Command::History {
-        room,
-        limit: limit.min(max_messages as u64) as usize,
-        before,
-        wanted,
-        page: f.paging()?,
-    })
-})
-.takes(&[
+/// The arguments of `history`.
+const HISTORY_ARGUMENTS: &[Spec] = &[
     option("count", "n", "how many messages, the latest ones (default: 50)")
         .json_number_field("limit")
         .in_chat(),
@@ -95,11 +78,24 @@ pub(super) const HISTORY: Row = command("history", |f| {
         .json_field("subject")
         .in_chat(),
     OPTIONAL_ROOM,
-])
+];
+
+/// Lists earlier messages in a chat. The terminal also uses this row to show the messages from before it joined.
+pub(super) const HISTORY: Row = variant_of("history", |f| {
+    let most = CHAT_HISTORY_MESSAGES;
+    if f.number("limit")?.is_some_and(|count| count > most as u64) {
+        let why = format!("a chat lists at most {most} messages; 'warren history --count' lists any number");
+        return Err(BadLine::new("bad_value", why));
+    }
+    history(f, most)
+})
+.takes(HISTORY_ARGUMENTS)
 .answer_lines(display::history)
-.shell(Group::Messages, "history", "List what was said in a room lately, also while this node was away.")
 .chat("history", "list what was said [--count N]")
 .chat_answer_template("said before in {@room}:\n{@lines}|nothing was said in {@room} lately");
+
+/// Maximum number of messages that a chat lists. The node formats them at once, which takes about 2 kB each.
+const CHAT_HISTORY_MESSAGES: usize = 5000;
 
 /// All commands, in the order of the help.
 pub(super) static TABLE: &[Row] = &[
@@ -136,13 +132,19 @@ pub(super) static TABLE: &[Row] = &[
         .chat("names", "list who is in the current room")
         .chat_answer_template("rooms:\n  {@lines}|you are in no room; /join ROOM enters one"),
     JOIN,
-    command("leave", |f| Ok(Command::Leave(f.parsed("room")?)))
-        .takes(&[ROOM])
+    command("leave", |f| {
+        let room = f.parsed("room")?;
+        Ok(if f.flag("delete")? { Command::Forget(room) } else { Command::Leave(room) })
+    })
+        .takes(&[
+            switch("delete", "also delete the room's history, its undelivered messages and its key").json_field("delete").in_chat(),
+            ROOM,
+        ])
         .or_current_room()
-        .shell(Group::Rooms, "leave", "Leave a room.")
+        .shell(Group::Rooms, "leave", "Leave a room. The node keeps its history and its key, so that it can return.")
         .answer_lines(|view| view.answer.number("dropped").map(|count| messages_only_here(count as u64)).into_iter().collect())
         .answer_template("left {room}, and deleted {@lines}|left {room}")
-        .chat("leave", "leave a room")
+        .chat("leave", "leave a room; --delete deletes its history")
         .chat_answer_template("you left {room}, and deleted {@lines}|you left {room}"),
     // `visit` enters a room only for as long as the client is connected.
     command("visit", |f| {
@@ -151,7 +153,8 @@ pub(super) static TABLE: &[Row] = &[
         let is_private_only = f.flag("privateOnly")?;
         let subject = if LEAVES.is_built { f.parsed_if_any("subject")? } else { None };
         let mutes_messages = f.flag("noMessages")?;
-        Ok(Command::Visit { room: f.parsed("room")?, inviter, sends_only, mutes_messages, is_private_only, subject })
+        let is_public = f.flag("public")?;
+        Ok(Command::Visit { room: f.parsed("room")?, inviter, sends_only, mutes_messages, is_private_only, is_public, subject })
     }),
     SEND,
     variant_of("send", |f| Ok(Command::Send { room: f.room()?, content: Content::Action(f.text("text")?.into()) }))
@@ -208,6 +211,10 @@ pub(super) static TABLE: &[Row] = &[
             "Print received messages, one per line, until interrupted or the node ends. At a terminal with room and \
             author, otherwise the texts alone.",
         ),
+    command("history", |f| history(f, limits::HISTORY_SHOWN_MOST))
+        .takes(HISTORY_ARGUMENTS)
+        .answer_lines(display::history)
+        .shell(Group::Messages, "history", "List what was said in a room lately, also while this node was away."),
     HISTORY,
     super::search::SEARCH,
     super::search::EXPORT,
@@ -422,6 +429,19 @@ pub(super) static TABLE: &[Row] = &[
         .chat("quit q exit", "end the chat, as Ctrl-D does")
         .chat_answer_template(""),
 ];
+
+/// Builds `history`, for a page of at most `max_messages`.
+fn history(fields: &Fields, max_messages: usize) -> Result<Command, BadLine> {
+    let room = fields.room()?;
+    let limit = fields.number("limit")?.unwrap_or(limits::HISTORY_SHOWN as u64);
+    let before = fields.number("before")?;
+    let wanted = fields.earlier()?;
+    // A retained message is the current value of its subject. A list of those is limited only by its size,
+    // and not by their number.
+    let max_messages = if matches!(wanted, Earlier::Last(_)) { usize::MAX } else { max_messages };
+    let limit = limit.min(max_messages as u64) as usize;
+    Ok(Command::History { room, limit, before, wanted, page: fields.paging()? })
+}
 
 /// Builds `disconnect`, for a peer that is given by `peerId` or else by `nick`.
 fn disconnect(fields: &Fields) -> Result<Command, BadLine> {

@@ -4,7 +4,9 @@
 //! node is stopped, still starting, or inaccessible to this user. So this module reads that node's files: its
 //! [`NameNotes`] (lists of room names), its state directory, and the invitations in its configuration.
 //!
-//! With `--no-public-rooms`, the commands stay out of all public rooms.
+//! If such a node has private rooms, a name that it does not know may be one of theirs with a typing error.
+//! The commands then refuse the name, as that node would. With `--no-public-rooms`, the commands stay out of
+//! all public rooms.
 
 use std::{
     fs,
@@ -30,12 +32,12 @@ use crate::{
     },
     base::{
         files::{expanded, os_text},
-        model::{Invitation, Room},
+        model::{Invitation, Room, spelling},
         store, text_input,
     },
     engine::{
         api::Refusal,
-        rooms::noted_names,
+        rooms::{known_names, noted_names},
         settings::{
             self,
             name_notes::{NameNotes, SERVICE_SOCKETS, SERVICE_STATE_DIRS},
@@ -51,7 +53,7 @@ const SERVICE_FILES: [&str; 3] = ["/etc/warren/warren.conf", "/etc/warren/warren
 pub(super) enum RoomKind {
     /// `--no-public-rooms` was given.
     Private,
-    /// The room was given as an invitation with an address and without a key.
+    /// `--public` was given, or the room as an invitation with an address and without a key.
     Public,
     /// The room was given only by its name.
     Either,
@@ -73,6 +75,8 @@ struct Findings<'a> {
     room: &'a Room,
     /// A file that lists the room as private.
     listed_as_private_in: Option<PathBuf>,
+    /// The names in all of those files, each with whether it is private.
+    names: Vec<(Room, bool)>,
     /// Why a file that might list the room as private cannot be read.
     read_failure: Option<String>,
 }
@@ -92,7 +96,7 @@ pub(super) fn open(
         if room_kind == RoomKind::Either && own.identity.is_none() { &SERVICE_FILES[..] } else { &[] };
     let (mut client, is_temporary) = match room_kind {
         RoomKind::Public => own_node::open(control, own, start)?,
-        _ => open_by_name(room, control, own, start)?,
+        _ => open_by_name(room, room_kind, control, own, start)?,
     };
     if room_kind == RoomKind::Private {
         visit_private(&mut client, room)?;
@@ -130,16 +134,42 @@ fn visit_private(client: &mut ControlClient, room: &Room) -> Result<(), CtlError
 
 /// Converts the options in OpenWrt's UCI format and in `WARREN_OPTIONS` to lines of a configuration file.
 /// Other lines are unchanged.
+///
+/// A typing error in such an option may be why the service does not run, so the conversion also accepts what
+/// the service would reject: any white space, quotes and dashes, and the syntax of a shell.
 fn to_config_format(text: &str) -> String {
-    let rewrite = |(_, line): (usize, &str)| {
-        let bare = line.trim().replace(['"', '\''], "");
-        match bare.split_once(['=', ' ', '\t']) {
-            Some(("option", option)) => option.replace("enabled", "on").replace("disabled", "off"),
-            Some(("WARREN_OPTIONS", options)) => options.replace(" -", "\n-"),
-            _ => line.into(),
+    let mut lines = Vec::new();
+    // Whether the value of `WARREN_OPTIONS` continues, after a backslash or within quotes.
+    let mut is_continued = false;
+    let mut is_in_quotes = false;
+    for (_, line) in text_input::entries(text).filter(|(_, line)| !line.starts_with(';')) {
+        let words = plain_words(text_input::without_comment(line));
+        let variable_at = words.iter().take(2).position(|word| word == "WARREN_OPTIONS");
+        if is_continued || variable_at.is_some() {
+            let options = &words[variable_at.map_or(0, |at| at + 1)..];
+            lines.push(options.join(" ").replace(" -", "\n-"));
+            is_in_quotes ^= line.matches(spelling::is_quote).count() % 2 == 1;
+            is_continued = is_in_quotes || line.ends_with('\\');
+        } else if let Some(option) = words.join(" ").strip_prefix("option ") {
+            lines.push(option.replace("enabled", "on").replace("disabled", "off"));
+        } else {
+            lines.push(line.into());
         }
+    }
+    lines.join("\n")
+}
+
+/// Splits a line at white space, quotes, backslashes and `=`. Drops invisible characters, and gives a word that
+/// begins with any kind of dash the two dashes of an option.
+fn plain_words(line: &str) -> Vec<String> {
+    let is_separator = |c: char| c.is_whitespace() || spelling::is_quote(c) || matches!(c, '=' | '\\');
+    // The hyphens, dashes and the minus sign that word processors and web pages put in place of `-`.
+    let line = line.replace(|c| matches!(c, '\u{2010}'..='\u{2015}' | '\u{2212}'), "-");
+    let words = line.split(is_separator).map(|word| word.replace(spelling::is_invisible, ""));
+    let as_option = |word: String| {
+        if word.starts_with('-') { format!("--{}", word.trim_start_matches('-')) } else { word }
     };
-    text_input::entries(text).map(rewrite).collect::<Vec<_>>().join("\n")
+    words.filter(|word| !word.is_empty()).map(as_option).collect()
 }
 
 /// Returns the text of a configuration file, or an empty text if it cannot be read.
@@ -150,11 +180,12 @@ fn read(path: &Path) -> String {
 /// Connects to a node, unless that node would treat the name of a private room as a public one.
 fn open_by_name(
     room: &Room,
+    room_kind: RoomKind,
     control: Option<String>,
     own: OwnNode,
     start: Start<'_>,
 ) -> Result<(ControlClient, bool), CtlError> {
-    let mut findings = Findings { room, listed_as_private_in: None, read_failure: None };
+    let mut findings = Findings { room, listed_as_private_in: None, names: Vec::new(), read_failure: None };
     // A socket that the user has set explicitly selects that node, so other nodes' files do not matter.
     let control = control.or_else(sockets::socket_from_environment);
     // An identity named `identity.key` is taken for the key of a state directory, whose private rooms are
@@ -169,13 +200,14 @@ fn open_by_name(
         None if control.is_none() => findings.search()?,
         _ => {}
     }
-    let Some(refusal) = findings.refusal() else { return own_node::open(control, own, start) };
-    // The room is or may be private, so only a running node will do. The closure, which would start a
-    // temporary node, therefore always fails.
-    let mut client = match own_node::open(control, own, &|_| Err(String::new())) {
-        Err(CtlError::Start(_)) => return Err(refusal),
-        opened => opened?.0,
+    let Some(refusal) = findings.refusal() else {
+        return match known_names::refuse_new_public(room, &findings.names) {
+            Err(refusal) if room_kind == RoomKind::Either => open_for_new_name(room, &refusal, control, own),
+            _ => own_node::open(control, own, start),
+        };
     };
+    // The room is or may be private, so only a running node will do.
+    let Some(mut client) = open_running(control, own)? else { return Err(refusal) };
     let sent_commands = client.sent_commands;
     // The answering node may not be the one that has the private room. If the node is not in the room yet,
     // enter it, and check which kind of room the node takes it for.
@@ -189,6 +221,37 @@ fn open_by_name(
     // Restore the counter, since --json prints the IDs of the command's own requests.
     client.sent_commands = sent_commands;
     Ok((client, false))
+}
+
+/// Connects to a running node for a name that the files of this machine's nodes lack. Fails with `refusal`
+/// unless that node is in the room, or has private rooms and so checks the name itself.
+fn open_for_new_name(
+    room: &Room,
+    refusal: &Refusal,
+    control: Option<String>,
+    own: OwnNode,
+) -> Result<(ControlClient, bool), CtlError> {
+    if let Some(mut client) = open_running(control, own)? {
+        let sent_commands = client.sent_commands;
+        let me = client.ask(&Object::command("whoami"))?.value;
+        client.sent_commands = sent_commands;
+        if me.texts("rooms").contains(&room.as_str())
+            || !me.texts("privateRooms").is_empty()
+            || me.has("needsRoom")
+        {
+            return Ok((client, false));
+        }
+    }
+    Err(CtlError::Failed(refusal.to_string()))
+}
+
+/// Connects to a running node, or returns `None` if the command would need a temporary one.
+fn open_running(control: Option<String>, own: OwnNode) -> Result<Option<ControlClient>, CtlError> {
+    match own_node::open(control, own, &|_| Err(String::new())) {
+        Ok((client, _)) => Ok(Some(client)),
+        Err(CtlError::Start(_)) => Ok(None),
+        Err(e) => Err(e),
+    }
 }
 
 /// Returns whether the room is private at the node, or `None` if the node is not in the room.
@@ -250,6 +313,9 @@ impl Findings<'_> {
     /// Searches a list of room names, and returns whether it has the room, be it as private or as public.
     fn read_names(&mut self, path: &Path) -> bool {
         let found = noted_names::is_private(path, self.room).inspect_err(|e| self.on_error(path, e));
+        if let Ok((names, _)) = noted_names::read(path) {
+            self.names.extend(names);
+        }
         if let Ok(Some(true)) = found {
             self.listed_as_private_in = Some(path.into());
         }
@@ -271,7 +337,13 @@ impl Findings<'_> {
     /// in it may be why its node is not running.
     fn read_configuration(&mut self, path: &Path) {
         let text = self.read_invitations(path);
-        for line in text_input::entries(&text).map(|(_, line)| Line::new(line)) {
+        let options = to_config_format(&text);
+        for line in text_input::entries(&options).map(|(_, line)| Line::new(line)) {
+            if line.name == "room"
+                && let Some(Ok(room)) = line.value.map(Room::read)
+            {
+                self.names.push((room, false));
+            }
             let Some(value) = line.value.map(|value| os_text::decode(expanded(value))) else { continue };
             match line.name.as_str() {
                 "room-file" => _ = self.read_invitations(&value),
@@ -286,10 +358,11 @@ impl Findings<'_> {
     /// cannot read the file, the state of its node is unreadable too, and that sets `read_failure`.
     fn read_invitations(&mut self, path: &Path) -> String {
         let text = read(path);
-        if text_input::entries(&text)
-            .any(|(_, line)| Invitation::private_room(line).as_ref() == Some(self.room))
-        {
-            self.listed_as_private_in = Some(path.into());
+        for room in text_input::entries(&text).filter_map(|(_, line)| Invitation::private_room(line)) {
+            if room == *self.room {
+                self.listed_as_private_in = Some(path.into());
+            }
+            self.names.push((room, true));
         }
         text
     }
@@ -329,6 +402,13 @@ mod tests {
             "no-pubic-rooms",
             "no-public-rooms = ja",
             "WARREN_OPTIONS=\"--nick pi --no-public-rooms --no-mdns\"",
+            "WARREN_OPTIONS=--nick pi\u{a0}--no-public-rooms",
+            "WARREN_OPTIONS=--no-public-rooms\u{a0}--nick\tpi",
+            "WARREN_OPTIONS\u{a0}= “--nick pi \u{200b}–no‑public‑rooms” # private",
+            "export WARREN_OPTIONS='--nick pi\t--no-public-rooms'",
+            "WARREN_OPTIONS=--nick pi \\\n--no-mdns --no-public-rooms",
+            "WARREN_OPTIONS=\"--nick pi\n--no-mdns --no-public-rooms\"",
+            "option\u{a0}public_rooms  “0” # private",
         ] {
             assert!(forbids_public_rooms(&to_config_format(text)), "{text}");
         }
@@ -337,6 +417,7 @@ mod tests {
             "option public_rooms enabled",
             "#WARREN_OPTIONS=--no-public-rooms",
             "; no-public-rooms",
+            "WARREN_OPTIONS=--nick pi # --no-public-rooms",
             "no-public-rooms = off",
             "option public_rooms '1'",
         ] {

@@ -17,7 +17,7 @@ use crate::{
             roster_name::RosterName,
         },
     },
-    engine::api::Refusal,
+    engine::api::{Answer, AnswerSender, Refusal},
 };
 
 impl Rooms {
@@ -105,6 +105,7 @@ impl Rooms {
         let is_private = membership.enter(room, is_closed, clocks, cx)?;
         log.on_joined(room, is_private, membership.knows_private_room(room), clocks);
         rejoin_readers(room, &mut self.shared);
+        self.shared.log.restore_from_memory(room, self.shared.membership.privacy(), &self.shared.clocks);
         self.sending.restore_staged(room, &mut self.shared, cx);
         self.sending.on_joined(room, &mut self.shared);
         // The node has no neighbour in the room yet, and may lack much of its history.
@@ -144,29 +145,66 @@ impl Rooms {
         }
     }
 
-    /// Leaves a room. A private room may also be *forgotten*, which deletes its record:
-    ///
-    /// - A closed room is forgotten at once. If this identity cannot read its record, another identity may
-    ///   own the room, so it is forgotten only when the user leaves it a second time.
-    /// - Any other room is forgotten when the user leaves it a second time, unless this node owns it.
+    /// Leaves a room at the user's request. The node keeps the room's history, its undelivered messages and
+    /// its keys. It forgets a private room only if it has none of these.
     pub(crate) fn leave_room(&mut self, room: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
-        let has_dropped_messages = self.sending.drop_outbox_lines(room, &self.shared);
         let result = self.leave_keeping_keys(room, cx);
         // The only error is that this node was not in the room.
         let was_joined = result.is_ok();
-        let is_forgotten = self.shared.membership.privacy_mut().forget(room, was_joined);
+        let has_messages = self.shared.log.may_have_messages(room) || self.sending.unsigned_lines(room) > 0;
+        let privacy = self.shared.membership.privacy_mut();
+        privacy.on_left_by_user(room, was_joined);
+        let spares_foreign_keys = true;
+        let is_forgotten =
+            !has_messages && privacy.has_never_opened(room) && privacy.forget(room, spares_foreign_keys);
         self.shared.membership.report_room_list();
-        let is_left_or_forgotten = was_joined || is_forgotten;
-        if is_left_or_forgotten {
-            self.shared.log.forget(room, self.shared.clocks.now());
+        if !is_forgotten {
+            return result;
         }
-        // The outbox can have messages for a room that is not joined. The caller tells the user how many
-        // messages were dropped only after a success, so dropping any counts as one.
-        if is_left_or_forgotten || has_dropped_messages { Ok(()) } else { result }
+        self.shared.log.forget(room, self.shared.clocks.now());
+        Ok(())
     }
 
-    /// Leaves a room, but keeps its keys. The history on disk is kept too, unless the node has only visited
-    /// the room.
+    /// Leaves a room if this node is in it, and deletes the room's history, its undelivered messages and its
+    /// keys. An owner keeps the keys, since nothing could restore them.
+    pub(crate) fn delete_room(&mut self, room: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
+        let has_dropped_messages = self.sending.drop_outbox_lines(room, &self.shared);
+        let result = self.leave_keeping_keys(room, cx);
+        let privacy = self.shared.membership.privacy_mut();
+        let is_known = privacy.is_private(room) || self.shared.log.has_left(room);
+        let was_joined = true;
+        privacy.on_left_by_user(room, was_joined);
+        let spares_foreign_keys = false;
+        privacy.forget(room, spares_foreign_keys);
+        self.shared.membership.report_room_list();
+        if result.is_err() && !is_known && !has_dropped_messages {
+            return result;
+        }
+        self.shared.log.forget(room, self.shared.clocks.now());
+        Ok(())
+    }
+
+    /// Answers a client once the history on disk has all changes so far.
+    pub(crate) fn answer_when_committed(&mut self, answer: Answer, client: AnswerSender) {
+        self.shared.log.answer_sent(Some(client), Ok(answer), &self.shared.clocks);
+    }
+
+    /// Takes the rooms whose history was deleted since the last call.
+    pub(crate) fn take_forgotten(&mut self) -> Vec<Room> {
+        self.shared.log.take_forgotten()
+    }
+
+    /// Checks that this node can have a private room of a name. The private room replaces the history of a
+    /// public room of that name, which must not have messages that are still undelivered.
+    fn check_private(&self, name: &Room) -> Result<(), Refusal> {
+        self.shared.membership.check_private(name)?;
+        if !self.shared.membership.is_private(name) && self.shared.log.extent(name).queued > 0 {
+            return Err(Refusal::NameTaken(name.clone()));
+        }
+        Ok(())
+    }
+
+    /// Leaves a room, but keeps its keys. The history is kept too, unless the node has only visited the room.
     pub(crate) fn leave_keeping_keys(&mut self, room: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
         if !self.shared.membership.joined().contains_key(room) {
             return Err(Refusal::NotInRoom(room.clone()));
@@ -217,7 +255,7 @@ impl Rooms {
         if secret.is_leaf {
             return Err(Refusal::NotBuilt(features::LEAVES.noun));
         }
-        self.shared.membership.check_private(name)?;
+        self.check_private(name)?;
         let was_keyless = self.shared.membership.is_keyless(name);
         // The time against which the invitation's expiry is checked. A *guest* is an invited node.
         let time = self.shared.membership.admissions_mut().time_as_guest(&secret.room, &self.shared.clocks);
@@ -291,8 +329,8 @@ impl Rooms {
         if has_lost_key {
             return Err(self.shared.membership.privacy().why_closed(name));
         }
-        // An owner *gives up* a room by leaving it twice, or by leaving it to another owner. The node keeps
-        // the key, but the user expects a new room under this name.
+        // An owner *gives up* a room by leaving it twice, deleting it, or leaving it to another owner. The node
+        // keeps the key, but the user expects a new room under this name.
         if self.shared.membership.privacy().private_rooms.is_given_up(name) {
             return Err(Refusal::NotAdmitted(format!(
                 "'{name}' would not be a new room: this node still owns the one that it left, and all its members could read \
@@ -301,7 +339,7 @@ impl Rooms {
         }
         let is_new_room = !self.shared.membership.knows_private_room(name);
         if is_new_room {
-            self.shared.membership.check_private(name)?;
+            self.check_private(name)?;
             self.shared
                 .membership
                 .privacy_mut()
@@ -318,10 +356,10 @@ impl Rooms {
         code: &RecoveryCode,
         cx: &mut Context<'_>,
     ) -> Result<(), Refusal> {
-        self.shared.membership.check_private(name).map_err(|refusal| match refusal {
-            Refusal::NameTaken(_) => {
-                Refusal::Private(format!("this node is in a public room '{name}'; leave that first"))
-            }
+        self.check_private(name).map_err(|refusal| match refusal {
+            Refusal::NameTaken(_) => Refusal::Private(format!(
+                "this node has a public room '{name}'; run 'warren leave --delete {name}' first"
+            )),
             refusal => refusal,
         })?;
         let was_keyless = self.shared.membership.is_keyless(name);

@@ -179,6 +179,17 @@ impl Membership {
         Ok(is_private)
     }
 
+    /// Checks that this node is in a room, or may enter it although neither a `join` nor an option has chosen
+    /// it. That excludes a new public room if this node has a private one.
+    pub(crate) fn check_unchosen(&self, room: &Room) -> Result<(), Refusal> {
+        if self.joined.contains_key(room) { Ok(()) } else { self.privacy.check_unchosen(room) }
+    }
+
+    /// Whether `join` would enter a room, and [`Self::check_unchosen`] refuses it.
+    pub(crate) fn is_new_public(&self, room: &Room) -> bool {
+        self.privacy.check_join(room).is_ok() && self.check_unchosen(room).is_err()
+    }
+
     /// Warns the user if a room that was just joined may not be the intended one.
     fn warn_if_unintended(&mut self, room: &Room, is_private: bool) {
         if self.is_keyless(room) {

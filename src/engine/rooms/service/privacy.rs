@@ -30,7 +30,7 @@ use crate::{
             Settings,
             envelope::{self, Envelope, OpenError, Unverified},
             history::Entry,
-            known_names::KnownNames,
+            known_names::{self, KnownNames},
             noted_names::NotedNames,
             private::{Access, Admission, FrameError, PrivateEvent, PrivateRooms, Source},
         },
@@ -96,6 +96,17 @@ impl Privacy {
         }
         self.check_public(room)?;
         if self.forbids_public { Err(Refusal::NoPublicRooms(room.clone())) } else { Ok(false) }
+    }
+
+    /// Checks that a room may be entered although neither a `join` nor an option has chosen it.
+    pub(super) fn check_unchosen(&self, room: &Room) -> Result<(), Refusal> {
+        let is_private = self.check_join(room)?;
+        if is_private {
+            return Ok(());
+        }
+        let mut names = self.names.all().to_vec();
+        names.extend(self.noted_names.lost.iter().map(|name| (name.clone(), true)));
+        known_names::refuse_new_public(room, &names)
     }
 
     /// Checks that a command which names no room may use the first of the `joined` rooms. A user who has a
@@ -198,16 +209,40 @@ impl Privacy {
         self.names.note(room, true);
     }
 
-    /// Handles the user's command to leave a room. Returns whether a private room is forgotten as a result.
-    pub(super) fn forget(&mut self, room: &Room, was_joined: bool) -> bool {
+    /// Handles the user's command to leave a room, which keeps the keys of a private room. A public room is a
+    /// new one again, since the user may have joined it by mistake.
+    pub(super) fn on_left_by_user(&mut self, room: &Room, was_joined: bool) {
+        if let Some(access) = self.private_rooms.get(room) {
+            // An owner keeps its keys in any case. Any other member keeps them if it counts as joined.
+            let counts_as_joined = was_joined || !access.is_owner();
+            self.private_rooms.forget(room, counts_as_joined);
+        } else if !self.is_private(room) {
+            self.names.forget(room);
+        }
+    }
+
+    /// Whether this node has no more than the name of a private room, or an invitation that has never opened
+    /// it.
+    pub(super) fn has_never_opened(&self, room: &Room) -> bool {
+        let is_closed = self.private_rooms.has(room) && self.private_rooms.get(room).is_none();
+        self.is_keyless(room) || (is_closed && self.private_rooms.roster(room).is_none())
+    }
+
+    /// Forgets a private room, unless this node owns it. Returns whether the room is forgotten.
+    ///
+    /// With `spares_foreign_keys`, a record that only another identity can open stays.
+    pub(super) fn forget(&mut self, room: &Room, spares_foreign_keys: bool) -> bool {
         if self.noted_names.forget(room) {
             // Record the name as public. Otherwise the next start would take it from the notes again.
             self.names.note(room, false);
             self.names.set_changed();
             return true;
         }
+        // An owner gives a room up only if there are members that could read on.
+        let is_alone = |access: &Access| access.is_owner() && access.listed().len() <= 1;
+        let counts_as_joined = spares_foreign_keys || self.private_rooms.get(room).is_some_and(is_alone);
         // The name stays private for as long as this node has a key or an invitation for the room.
-        let has_no_key = self.private_rooms.forget(room, was_joined) || self.is_keyless(room);
+        let has_no_key = self.private_rooms.forget(room, counts_as_joined) || self.is_keyless(room);
         has_no_key && self.names.forget(room)
     }
 
@@ -247,7 +282,7 @@ impl Privacy {
                 .map_or(Refusal::Closed(room.clone()), Refusal::NotAdmitted);
         }
         self.check_public(room).err().unwrap_or_else(|| {
-            let remedy = "join it with a new invitation, or leave it to forget that it is private";
+            let remedy = "join it with a new invitation, or forget it with 'warren leave --delete'";
             let why = self.private_rooms.lost_rooms_warning().unwrap_or(remedy);
             Refusal::NotAdmitted(format!("this node has no key for the private room '{room}': {why}"))
         })

@@ -8,6 +8,7 @@
 //! earlier lines, and gets its *offset*. An offset counts the lines of a room in the order in which this node
 //! delivers them. Its SQL column is named `turn`.
 
+mod left;
 mod lone;
 mod queries;
 mod queue;
@@ -19,7 +20,7 @@ use std::{collections::VecDeque, time::Instant};
 
 use libp2p::PeerId;
 
-use self::store::Store;
+use self::{left::LeftRooms, store::Store};
 pub(super) use self::{rooms::LoggedRoom, store::Restored};
 use super::{
     Context, Requester,
@@ -64,6 +65,7 @@ pub(crate) struct RoomLog {
     /// The history on disk, or `None` if the log is in memory only.
     store: Optional<Option<Box<Store>>, { features::HISTORY.is_built as usize }>,
     rooms: FlatMap<Room, Box<LoggedRoom>>,
+    left: LeftRooms,
     /// Events for the other parts of [`Rooms`](super::Rooms), which it passes on after each step.
     events: VecDeque<LogEvent>,
     /// Answers to queries, which `Rooms` also passes on after each step.
@@ -116,6 +118,7 @@ impl RoomLog {
             history,
             store,
             rooms: FlatMap::default(),
+            left: LeftRooms::default(),
             events: VecDeque::new(),
             answers: VecDeque::new(),
             share: Share::default(),
@@ -411,14 +414,6 @@ impl RoomLog {
             }
         }
         is_retained
-    }
-
-    /// Deletes a room's history from memory and disk.
-    pub(super) fn forget(&mut self, room: &Room, now: Instant) {
-        self.history.forget(room);
-        if let Some(store) = self.store_mut() {
-            store.forget(room, now);
-        }
     }
 
     /// Forgets the messages of the authors that the settings deny.

@@ -93,11 +93,8 @@ impl RoomLog {
     /// Returns the extent of a room's history, and the number of its queued lines.
     pub(crate) fn extent(&self, room: &Room) -> HistoryExtent {
         let stored = self.store().and_then(|store| store.archive.extent(room));
-        let ledger = self
-            .rooms
-            .get(room)
-            .map(|state| &state.order.ledger)
-            .or_else(|| self.store()?.parked_ledgers.get(room));
+        let ledger =
+            self.rooms.get(room).map(|state| &state.order.ledger).or_else(|| self.parked_ledger(room));
         let queued = ledger.map_or(0, |ledger| ledger.queued);
         HistoryExtent {
             queued,

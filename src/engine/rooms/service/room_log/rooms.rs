@@ -49,6 +49,8 @@ pub(crate) struct LoggedRoom {
     /// Whether this node is leaving, and so stops waiting for missing lines that it could fetch when it is
     /// back.
     pub(crate) is_leaving: bool,
+    /// Whether this node has stayed in the room, now or before it last left, as opposed to only visiting it.
+    pub(super) has_stayed: bool,
     /// The retained values that this node wrote while it had no neighbour.
     pub(super) lone_values: Vec<LoneValue>,
     /// When the *checkpoints* were last reset, because this node wanted more of the past. A checkpoint is how
@@ -97,16 +99,19 @@ impl RoomLog {
         order.listening.local = Some(self.local);
         // Delete the history of a public room of the same name, so that it is not sent to the private room's
         // members.
-        if has_key && self.store().is_some_and(|store| store.has_public(room)) {
+        if has_key && self.has_left_public(room) {
             self.forget(room, now);
         }
-        if let Some(ledger) = self.store_mut().and_then(|store| store.on_joined(room, is_private, now)) {
+        let ledger = self.take_parked_ledger(room, is_private, now);
+        let has_stayed = ledger.is_some() && !self.has_disk();
+        if let Some(ledger) = ledger {
             order.ledger = ledger;
         }
         if let Some(time_ms) = order.ledger.edit_search_from_ms {
             self.suspect_stray_edits(room, time_ms);
         }
         let state = LoggedRoom {
+            has_stayed: has_stayed || order.ledger.joined.is_some(),
             order,
             joined_at: now,
             wants_history: true,
@@ -126,12 +131,13 @@ impl RoomLog {
     pub(crate) fn listen_since_first_stay(&mut self, room: &Room, is_private: bool, clocks: &Clocks) {
         let steady = clocks.steady();
         let now_ms = clocks.time().ms();
-        let Some(Some(store)) = self.store.get_mut() else { return };
         let Some(state) = self.rooms.get_mut(room) else { return };
+        state.has_stayed = true;
         let order = &mut state.order;
         if order.ledger.joined.is_none() && !is_private {
             order.ledger.is_public = true;
         }
+        let Some(Some(store)) = self.store.get_mut() else { return };
         // The ledger stores when this node first stayed in the room, in steady time and by the wall clock.
         let (first_stay, first_stay_ms) = *order.ledger.joined.get_or_insert((steady, now_ms));
         // Only the wall clock has counted the time for which the node was off. It is ignored if it has gone
@@ -260,14 +266,12 @@ impl RoomLog {
     /// such line.
     pub(crate) fn expiring_queues(&self) -> impl Iterator<Item = (&Room, Steady)> {
         let joined = self.rooms.iter().map(|(room, state)| (room, &state.order.ledger));
-        let parked_ledgers = self.store().into_iter().flat_map(|store| store.parked_ledgers.iter());
-        joined.chain(parked_ledgers).filter_map(|(room, ledger)| Some((room, ledger.queued_since?)))
+        joined.chain(self.parked_ledgers()).filter_map(|(room, ledger)| Some((room, ledger.queued_since?)))
     }
 
     /// Returns the rooms that this node is not in, but in which it has lines that no member has.
     pub(crate) fn left_rooms_with_queue(&self) -> impl Iterator<Item = &Room> {
-        let parked_ledgers = self.store().into_iter().flat_map(|store| store.parked_ledgers.iter());
-        parked_ledgers.filter(|(_, ledger)| ledger.queued > 0).map(|(room, _)| room)
+        self.parked_ledgers().filter(|(_, ledger)| ledger.queued > 0).map(|(room, _)| room)
     }
 
     /// Records how far an exchange has read a neighbour's ledger, and clears the queue if the neighbour now
@@ -346,17 +350,6 @@ impl RoomLog {
             state.is_leaving = true;
             state.order.end(clocks.now());
             self.append_ready(room, clocks);
-        }
-    }
-
-    /// Removes the state of a room that this node has left. The history is kept only if it is on disk and the
-    /// node was more than a visitor.
-    pub(crate) fn on_left(&mut self, room: &Room, now: Instant) {
-        debug_assert!(self.is_drained(), "readers get a room's last posts before it is left");
-        let Some(left) = self.rooms.remove(room) else { return };
-        match self.store_mut() {
-            Some(store) if left.order.ledger.joined.is_some() => store.park(room, left.order.ledger),
-            _ => self.forget(room, now),
         }
     }
 }
