@@ -43,6 +43,8 @@ pub(super) struct KnownRoom {
     /// Whether the user has left the room, and has not joined it since. The key is kept, so the node can
     /// return.
     pub(super) is_left: bool,
+    /// Whether this node has seen a test board in the room.
+    pub(super) has_had_board: bool,
     /// Whether a peer has confirmed that this node's key is current, since the node joined or was last alone.
     pub(super) is_confirmed: bool,
     /// Set while a peer has proved the same key, but this node still waits for others that may know a later
@@ -188,6 +190,7 @@ impl KnownRoom {
             is_joined: false,
             is_given_up: false,
             is_left: false,
+            has_had_board: false,
             is_confirmed: false,
             proven: None,
             sightings: Sightings::default(),
@@ -389,4 +392,6 @@ pub(super) struct StoredRoom {
     pub(super) pending_role: u32,
     #[prost(bytes = "vec", tag = "18")]
     pub(super) pending_seed: Vec<u8>,
+    #[prost(bool, tag = "20")]
+    pub(super) has_had_board: bool,
 }

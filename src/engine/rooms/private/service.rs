@@ -46,7 +46,10 @@ use crate::{
     base::{
         backoff::Backoff,
         base64, features, logs,
-        model::{InvitationError, Nick, Role, Room, Secret, Timestamp, relation::Relation},
+        model::{
+            InvitationError, Nick, Role, Room, Secret, Timestamp, invitation::secret::RoomId,
+            relation::Relation,
+        },
         store::StateFile,
     },
     engine::{
@@ -450,6 +453,24 @@ impl PrivateRooms {
     /// Whether the user has tried to get rid of a room, and so expects a new one under its name.
     pub(crate) fn is_given_up(&self, name: &Room) -> bool {
         self.known(name).is_some_and(|known| known.is_given_up)
+    }
+
+    /// Records that a test board has been seen in a room.
+    pub(crate) fn note_board(&mut self, name: &Room) {
+        if let Some(known) = self.rooms.get_mut(name).filter(|known| !known.has_had_board) {
+            known.has_had_board = true;
+            self.file.on_change();
+        }
+    }
+
+    /// Returns the rooms in which a test board has ever been seen.
+    pub(crate) fn rooms_with_boards(&self) -> Vec<Room> {
+        self.rooms.names_of(&|known| known.has_had_board)
+    }
+
+    /// Returns the local name of the room with this ID.
+    pub(crate) fn name_by_id(&self, id: &RoomId) -> Option<Room> {
+        self.rooms.names_of(&|known| known.id() == id).pop()
     }
 
     /// Handles the loss of the last neighbour in a room. The key has to be confirmed again, since it may

@@ -79,11 +79,15 @@ pub(super) fn decode(bytes: &[u8], own: &Identity) -> DecodedFile {
         let is_given_up = room.is_given_up;
         let sightings = Sightings::decode(&room.sightings);
         let is_left = room.is_left;
+        let has_had_board = room.has_had_board;
         let status = restore_status(&room, own).unwrap_or_else(|| {
             logs::info!("the file of private rooms has no key of this node for the room '{name}'");
             RoomStatus::Closed(ClosedRoom::lost(room))
         });
-        rooms.insert(name, KnownRoom { is_given_up, is_left, sightings, ..KnownRoom::new(status) });
+        rooms.insert(
+            name,
+            KnownRoom { is_given_up, is_left, has_had_board, sightings, ..KnownRoom::new(status) },
+        );
     }
     DecodedFile { rooms, is_intact, truncated_room }
 }
@@ -175,6 +179,7 @@ pub(super) fn encode(rooms: &KnownRooms) -> Vec<u8> {
             RoomStatus::Open(_) => room.is_given_up = known.is_given_up,
         }
         room.is_left = known.is_left;
+        room.has_had_board = known.has_had_board;
         room
     };
     let mut bytes = MAGIC.to_vec();
