@@ -38,6 +38,7 @@ LEFT_OUT = {
     "check": "for the script", "skipped": "for the script",
     "control": "found in the environment", "state-dir": "always /etc/warren", "log-format": "always plain",
     "no-stdin": "always", "room-file": "the file itself is as secret",
+    "piped-commands": "it reads no input",
     "no-stdout": "procd discards it", "offline-after": "for clusters",
     "live": "its output is not read, and a client of the control socket asks for that itself",
     "remember": "nickname and rooms are in UCI, and flash is spared", "no-remember": "`warren leave` ends a paired room",

@@ -39,7 +39,7 @@ use crate::{
             metrics::MetricsServer,
             mqtt::MqttServer,
             stdio::{self, Lines, Output},
-            terminal,
+            terminal::{self, Pipe},
             web::WebServer,
         },
         limits, nat_report,
@@ -366,9 +366,7 @@ fn run_node(
     }
     let stop = handle_signals(signals, handle.clone(), deadline);
     let stop_handle = handle.clone();
-    // A quiet terminal hides addresses and connections. That does not suit a relay, whose operator wants its
-    // addresses, or plain rooms (a simpler format for other libp2p programs), whose members have no names.
-    let is_quiet = config.log.verbosity == 0 && !config.is_relay && !config.plain;
+    let pipe = Arc::new(Pipe::new(ReadOptions::of(&config.source).all.piped_commands));
     let frontend = async {
         if features::PAIRING.is_built
             && let Some(prelude) = prelude
@@ -379,7 +377,8 @@ fn run_node(
         if config.json {
             json_lines::run(&handle, events, input, output, Carrier::Stdio).await
         } else {
-            terminal::serve(handle, events, input, output, typed_lines_file, is_quiet).await
+            terminal::serve(handle, events, input, output, typed_lines_file, is_quiet(&config), pipe.clone())
+                .await
         }
     };
     let mut result = Ok(false);
@@ -395,7 +394,26 @@ fn run_node(
             timeout(GOODBYE, finished).await;
         }
     }));
-    result.map(drop)
+    result.and_then(|_| check_all_sent(&config.publish, &pipe, &stop_handle))
+}
+
+/// Whether a terminal hides addresses and connections. That does not suit a relay, whose operator wants its
+/// addresses, or plain rooms (a simpler format for other libp2p programs), whose members have no names.
+fn is_quiet(config: &Config) -> bool {
+    config.log.verbosity == 0 && !config.is_relay && !config.plain
+}
+
+/// Fails if a node has stopped without sending all `texts` of `--publish`, or all lines of its piped input.
+fn check_all_sent(texts: &[String], pipe: &Pipe, node: &Handle) -> Result<(), Fault> {
+    let mut failures = Vec::from_iter(pipe.failure());
+    let unsent = texts.len().saturating_sub(node.configured_texts_sent());
+    if unsent > 0 {
+        failures.push(format!(
+            "not sent: {unsent} of {} texts of --publish; 'warren pub' waits for a member",
+            texts.len()
+        ));
+    }
+    if failures.is_empty() { Ok(()) } else { Err(Fault::Ctl { code: 1, why: failures.join("; ") }) }
 }
 
 /// Spawns the background tasks that run beside the node and its servers.

@@ -53,15 +53,24 @@ impl Warren {
     ///
     /// # Errors
     /// [`Invalid`](ErrorKind::Invalid), [`TooLarge`](ErrorKind::TooLarge), and [`Limit`](ErrorKind::Limit) if the outbox
-    /// is full.
+    /// is full. After [`Storage`](ErrorKind::Storage), the message waits in memory: see [`Error::sent`].
     pub async fn send_direct(&self, peer: PeerId, text: impl Into<String>) -> Result<Receipt> {
+        self.check_running().await?;
         match self.new_client().send_direct(peer, text.into()).await {
             Ok(direct) => Ok(Receipt { node: self.clone(), peer, id: direct.id }),
             Err(Refusal::Mail(why)) if why.contains(Refusal::OUTBOX_FULL) => {
                 Err(Error::new(ErrorKind::Limit, why))
             }
             Err(Refusal::Mail(why)) => Err(Error::invalid(why)),
-            Err(refusal) => Err(refusal.into()),
+            Err(refusal) => Err(Error::of_sending(refusal, 1)),
+        }
+    }
+
+    /// Fails if the node has ended. A message that is refused for that reason was certainly not sent.
+    pub(super) async fn check_running(&self) -> Result<()> {
+        match smol::future::poll_once(self.handle().ended()).await {
+            Some(()) => Err(Refusal::Stopping.into()),
+            None => Ok(()),
         }
     }
 

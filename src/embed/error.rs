@@ -32,6 +32,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 pub struct Error {
     kind: ErrorKind,
     message: String,
+    sent: usize,
 }
 
 /// The kinds of [`Error`].
@@ -79,9 +80,30 @@ impl Error {
         self.kind
     }
 
+    /// Returns how many messages the failed call has sent, or may have sent if the node has
+    /// [stopped](ErrorKind::Stopped). Sending those again can create duplicates. The call's other messages
+    /// never arrive.
+    ///
+    /// This applies to the methods that send messages, such as [`Room::publish`](crate::Room::publish). For
+    /// other methods it is 0.
+    pub fn sent(&self) -> usize {
+        self.sent
+    }
+
+    /// Converts the refusal of a command that had `count` messages.
+    pub(super) fn of_sending(refusal: Refusal, count: usize) -> Self {
+        let may_be_sent = matches!(refusal, Refusal::NotStored(_) | Refusal::Ended);
+        Error::from(refusal).after_sending(if may_be_sent { count } else { 0 })
+    }
+
+    /// Adds `count` messages to those that the call has sent.
+    pub(super) fn after_sending(self, count: usize) -> Self {
+        Error { sent: self.sent + count, ..self }
+    }
+
     /// Creates an error, and hides the secret of any invitation in its message.
     pub(super) fn new(kind: ErrorKind, message: impl ToString) -> Self {
-        Error { kind, message: Invitation::hide_secrets(&message.to_string()) }
+        Error { kind, message: Invitation::hide_secrets(&message.to_string()), sent: 0 }
     }
 
     pub(super) fn invalid(message: impl ToString) -> Self {
@@ -141,7 +163,9 @@ impl From<Refusal> for Error {
                 let why = format!("the private room '{room}' is not open yet: no member was reached");
                 return Error::new(ErrorKind::NoMembers, why);
             }
-            Refusal::Ended => return Error::new(ErrorKind::Stopped, "the node has ended"),
+            Refusal::Ended | Refusal::Stopping => {
+                return Error::new(ErrorKind::Stopped, "the node has ended");
+            }
             Refusal::NoPeers(_) => ErrorKind::NoMembers,
             Refusal::NotInRoom(_) | Refusal::NoRoom | Refusal::WhichRoom(_) => ErrorKind::NotInRoom,
             Refusal::TooLong(_) | Refusal::TooLarge { .. } => ErrorKind::TooLarge,

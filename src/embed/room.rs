@@ -106,7 +106,8 @@ impl Room {
     /// [`NoMembers`](crate::ErrorKind::NoMembers) if no other member is reached [in time](Self::with_patience),
     /// [`Invalid`](crate::ErrorKind::Invalid), [`TooLarge`](crate::ErrorKind::TooLarge), and
     /// [`Denied`](crate::ErrorKind::Denied) if the node was removed from the room. After
-    /// [`Storage`](crate::ErrorKind::Storage) members may have the message, but the node's disk does not.
+    /// [`Storage`](crate::ErrorKind::Storage) the message is sent, but the node's disk lacks it.
+    /// [`Error::sent`] tells whether it is safe to publish the message again.
     pub async fn publish(&self, subject: impl AsRef<str>, payload: impl Into<Vec<u8>>) -> Result<()> {
         self.send(data(subject.as_ref(), payload.into(), false)?).await
     }
@@ -115,8 +116,8 @@ impl Room {
     /// around [`publish`](Self::publish), which waits for each payload. Concurrent calls share signatures, too.
     ///
     /// # Errors
-    /// Those of [`publish`](Self::publish). The payloads before the one that fails are sent, and no later one. Only
-    /// after [`Storage`](crate::ErrorKind::Storage) may later ones have gone out, too.
+    /// Those of [`publish`](Self::publish). [`Error::sent`] is the number of payloads that were sent. The later ones
+    /// never arrive.
     pub async fn publish_all(
         &self,
         subject: impl AsRef<str>,
@@ -300,24 +301,29 @@ impl Room {
     /// Sends messages in order, and batches the small ones.
     async fn send_all(&self, all: impl Iterator<Item = Content>) -> Result<()> {
         let mut all = all.peekable();
+        let mut sent = 0;
         // The first message of each iteration is sent alone, because it has to wait for a member and may be
         // large.
         while let Some(first) = all.next() {
-            self.send(first).await?;
+            self.send(first).await.map_err(|error| error.after_sending(sent))?;
+            sent += 1;
             let short = std::iter::from_fn(|| all.next_if(|line| line.size() <= SEND_BYTES));
             let lines: Vec<_> = short.take(BATCH_LINES).collect();
             let mode = self.mode_after(Duration::ZERO);
+            let answer = self.handle().send_lines(self.id(), lines.clone(), mode).await;
             let SentLines { count, refusal } =
-                self.handle().send_lines(self.id(), lines.clone(), mode).await?;
+                answer.map_err(|refusal| Error::of_sending(refusal, lines.len()).after_sending(sent))?;
             self.add_unconfirmed(count as u32);
+            sent += count;
             if let Some(refusal) = refusal
                 && !matches!(*refusal, Refusal::NoPeers(_) | Refusal::Closed(_))
             {
-                return Err((*refusal).into());
+                return Err(Error::from(*refusal).after_sending(sent));
             }
             // Send what the node did not accept one by one, which waits for a member again.
             for line in lines.into_iter().skip(count) {
-                self.send(line).await?;
+                self.send(line).await.map_err(|error| error.after_sending(sent))?;
+                sent += 1;
             }
         }
         Ok(())
@@ -340,6 +346,7 @@ impl Room {
         let began = Instant::now();
         loop {
             self.check_joined()?;
+            self.node.check_running().await?;
             let attempt_began = Instant::now();
             let command = Command::Send { room: Some(self.id()), content: content.clone() };
             match self.client.ask(self.mode_after(began.elapsed()).apply(command)).await {
@@ -350,7 +357,11 @@ impl Room {
                     let pause = limits::PUBLISH_RETRY + 2 * attempt_began.elapsed();
                     Delay::new(pause.min(self.patience.saturating_sub(began.elapsed()))).await;
                 }
-                Err(refusal) => return Err(refusal.into()),
+                Err(refusal) => {
+                    let error = Error::of_sending(refusal, 1);
+                    self.add_unconfirmed(error.sent() as u32);
+                    return Err(error);
+                }
             }
         }
         self.add_unconfirmed(1);

@@ -207,6 +207,11 @@ impl Handle {
         self.event_bus.leaf().filter(|leaf| leaf.room == *room)
     }
 
+    /// Returns how many texts of `--publish` the node has sent, even after it has ended.
+    pub(crate) fn configured_texts_sent(&self) -> usize {
+        self.event_bus.configured_texts_sent()
+    }
+
     /// Returns a handle for one of the node's own tasks. That handle does not keep the node running: the node
     /// stops when all other handles are dropped.
     pub(crate) fn internal(&self) -> Self {

@@ -35,7 +35,11 @@ fn an_attachment_outlasts_its_sender_and_is_saved_under_a_safe_new_name() {
     assert_eq!((large[1].text("mediaType"), large[1].number("index")), ("image/jpeg", 1.0));
     assert!(!bob.done("history", &[]).has("large"));
 
-    let mut eve = Program::start("eve", &dir, &["run", "--listen", LOOPBACK, "--bootstrap", &bob.addr]);
+    let mut eve = Program::start(
+        "eve",
+        &dir,
+        &["run", "--piped-commands", "--listen", LOOPBACK, "--bootstrap", &bob.addr],
+    );
     let line = eve.line_with("attached '_._.a_[2J_.txt', 2 bytes; /save ");
     assert!(line.contains("] * ada (…") && line.ends_with(&large[0].text("messageId")[..6]), "{line}");
     eve.write("/attach /no\\ where\n/save “dog.jpg”\n");

@@ -125,7 +125,11 @@ fn a_chat_in_a_pipe_shares_envelopes_and_a_terminal_shows_each_line() {
     let words = ["run", "--listen", LOOPBACK, "--no-discovery", "--bootstrap", &bob.addr.clone(), "--nick"];
     let mut eve = Program::start("eve", &dirs[0], &[&words[..], &["eve"]].concat());
     bob.until_mesh(1);
-    let mut ada = Program::start("ada", &dirs[1], &[&words[..], &["ada", "--batch-texts", "lobby"]].concat());
+    let mut ada = Program::start(
+        "ada",
+        &dirs[1],
+        &[&words[..], &["ada", "--piped-commands", "--batch-texts", "lobby"]].concat(),
+    );
     ada.line_with("bob (");
     bob.until_mesh(2);
     ada.write(lines(0..100) + "/me ends\n");

@@ -147,7 +147,7 @@ fn a_closed_output_hides_no_failure() {
         &["ctl", "--all", "--timeout", "1", "status"],
         &["msg", "--wait", "1", &absent, "hello"],
     ];
-    assert_eq!(failing.map(|words| code(&mut unread(&ada, words))), [Some(1); 4]);
+    assert_eq!(failing.map(|words| code(&mut unread(&ada, words))), [1, 1, 1, 4].map(Some));
 }
 
 #[test]

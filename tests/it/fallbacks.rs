@@ -202,7 +202,8 @@ fn a_reload_takes_an_invitation_in_place_of_a_public_room() {
 #[test]
 fn piped_lines_behind_a_failed_join_do_not_go_to_the_room_before() {
     let mut home = Home::new();
-    let words = [&RUN[..], &["--bootstrap", &home.stranger.addr, "--room", "den"]].concat();
+    let words =
+        [&RUN[..], &["--piped-commands", "--bootstrap", &home.stranger.addr, "--room", "den"]].concat();
     let mut pipe = Program::start("pipe", &home.dir, &words);
     pipe.line_with("is in den");
     for line in ["/join ", "/private den", "warren:family?p&a=BM"] {

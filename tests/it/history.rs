@@ -64,8 +64,11 @@ fn a_pipe_can_have_live_messages_only() {
     ada.say("open the door");
     bob.hear("open the door");
     let dir = Dir::new();
-    let mut bot =
-        Program::start("bot", &dir, &["run", "--live", "--listen", LOOPBACK, "--bootstrap", &ada.addr]);
+    let mut bot = Program::start(
+        "bot",
+        &dir,
+        &["run", "--piped-commands", "--live", "--listen", LOOPBACK, "--bootstrap", &ada.addr],
+    );
     until("the history", || {
         bot.write("/history\n");
         let mut lines = std::iter::from_fn(|| bot.next_line());

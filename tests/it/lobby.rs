@@ -41,7 +41,8 @@ fn a_command_without_a_room_fails_and_lists_the_rooms() {
 fn piped_lines_and_first_texts_stay_out_of_the_lobby() {
     let mut stranger = Node::start("stranger", &[]);
     let dir = stop(founder(&[]));
-    let words = [&RUN[..], &["--bootstrap", &stranger.addr, "--publish", "the PIN"]].concat();
+    let words =
+        [&RUN[..], &["--piped-commands", "--bootstrap", &stranger.addr, "--publish", "the PIN"]].concat();
     let mut pipe = Program::start("pipe", &dir, &words);
     assert!(pipe.line_with("--publish failed").contains("'family' (private, not joined)"));
     pipe.write("the PIN\n/join family\n/leave\nthe PIN\n/join lobby\nfor all\n");

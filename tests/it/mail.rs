@@ -106,7 +106,17 @@ impl Eve {
 fn a_terminal_writes_to_a_member_that_is_no_neighbour() {
     let (mut hub, mut bob) = pair();
     let dir = Dir::new();
-    let words = ["run", "--listen", LOOPBACK, "--no-discovery", "--nick", "cy", "--bootstrap", &hub.addr];
+    let words = [
+        "run",
+        "--piped-commands",
+        "--listen",
+        LOOPBACK,
+        "--no-discovery",
+        "--nick",
+        "cy",
+        "--bootstrap",
+        &hub.addr,
+    ];
     let mut cy = Program::start("cy", &dir, &words);
     cy.line_with("bob (");
     cy.write("/msg bob for you\n");
@@ -130,7 +140,7 @@ fn letters_outlast_a_killed_sender_and_a_lost_receipt_shows_none_twice() {
     ada.event("member_left");
     write(&mut ada, "bob", "one");
     let waited = adas.ctl(&["msg", "--wait", "0", "bob", "two"]);
-    assert_eq!((waited.code, &*waited.stdout), (Some(1), "sent\n"));
+    assert_eq!((waited.code, &*waited.stdout), (Some(4), "sent\n"));
     drop(ada);
     let undelivered = fs::read(adas.0.path("kept/mail")).expect("a journal");
 

@@ -142,6 +142,8 @@ mod tunnels;
 #[cfg(feature = "autonat")]
 mod unread;
 #[cfg(feature = "default")]
+mod unsent;
+#[cfg(feature = "default")]
 mod up;
 #[cfg(feature = "default")]
 mod urls;

@@ -91,7 +91,8 @@ fn the_list_outlasts_a_restart_and_a_damaged_line() {
 #[test]
 fn people_mute_each_other_by_name() {
     let dir = Dir::new();
-    let mut ada = Program::start("ada", &dir, &["run", "--listen", LOOPBACK, "--nick", "ada"]);
+    let mut ada =
+        Program::start("ada", &dir, &["run", "--piped-commands", "--listen", LOOPBACK, "--nick", "ada"]);
     let listening = ada.line_with("listening on ");
     let addr = listening.rsplit(' ').next().expect("an address");
     let mut bob = Node::start("bob", &["--bootstrap", addr, "--nick", "bob"]);

@@ -30,7 +30,8 @@ fn a_name_that_was_another_members_is_marked() {
 #[test]
 fn people_see_the_mark() {
     let dir = Dir::new();
-    let mut ada = Program::start("ada", &dir, &["run", "--listen", LOOPBACK, "--nick", "ada"]);
+    let mut ada =
+        Program::start("ada", &dir, &["run", "--piped-commands", "--listen", LOOPBACK, "--nick", "ada"]);
     let listening = ada.line_with("listening on ");
     let addr = listening.rsplit(' ').next().expect("an address");
     let mut eve = Node::start("eve", &["--bootstrap", addr, "--nick", "ada"]);

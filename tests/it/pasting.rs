@@ -167,9 +167,9 @@ fn options_and_commands_take_a_wrapped_invitation() {
 }
 
 #[test]
-fn piped_lines_are_data_unless_they_have_a_secret_or_an_address() {
+fn piped_commands_are_data_unless_they_have_a_secret_or_an_address() {
     let (dir, (mut bob, line)) = (Dir::new(), listener());
-    let mut ada = Program::start("ada", &dir, &[&["run"], &options(&bob)[3..]].concat());
+    let mut ada = Program::start("ada", &dir, &[&["run", "--piped-commands"], &options(&bob)[3..]].concat());
     ada.line_with(" is in lobby");
     for text in ["first", "warren:started", "warren:pump?a=1", "last"] {
         ada.write(format!("{text}\n"));

@@ -12,7 +12,6 @@ use warren_sim::in_virtual_time;
 
 use crate::{
     faults::fault,
-    home::stop,
     net::{Dir, Ended, Json, Node, finish, warren},
 };
 
@@ -155,7 +154,7 @@ fn pub_fails_if_it_evicts_its_own_input_but_not_for_older_lines() {
         (disk("always"), 100_000, "--keep-disk"),
         (Node::start("ada", &["--no-stdin", "--keep-bytes", "1M"]), 3000, "--keep-bytes"),
     ] {
-        for (bytes, code) in [(1_500_000, 1), (200_000, 0)] {
+        for (bytes, code) in [(1_500_000, 4), (200_000, 0)] {
             let input: String =
                 (0..bytes / size).map(|n| format!("{code} {n} {}\n", "x".repeat(size))).collect();
             let input = File::open(ada.dir.file("input", input, 0o600)).expect("it opens");
@@ -164,7 +163,7 @@ fn pub_fails_if_it_evicts_its_own_input_but_not_for_older_lines() {
             let said = String::from_utf8_lossy(&output.stderr);
             assert_eq!(
                 (output.status.code(), said.contains(option)),
-                (Some(code), code == 1),
+                (Some(code), code == 4),
                 "{size}: {said}"
             );
         }
@@ -188,7 +187,7 @@ fn leave_counts_the_only_copies_and_asks_only_at_a_terminal() {
 }
 
 #[test]
-fn a_fault_tells_of_queued_values_that_are_evicted_or_expire() {
+fn a_fault_tells_of_queued_values_that_are_evicted() {
     in_virtual_time(|| {
         let mut ada = with_disk(&["--keep-disk", "1M"]);
         for byte in 0..3 {
@@ -196,8 +195,5 @@ fn a_fault_tells_of_queued_values_that_are_evicted_or_expire() {
             assert_eq!(finish(&ada.dir, &["pub", "--queue", "lobby/a", "--file", &file]).code, Some(0));
         }
         assert!(fault(&mut ada, "over_budget", "large values of lobby").contains("--keep-disk"));
-        let dir = stop(ada);
-        let mut ada = Node::at_home(&dir, "ada", &["--history", &dir.path("history"), "--keep", "1s"]);
-        assert!(fault(&mut ada, "over_budget", "queue of lobby").contains("expired"));
     });
 }

@@ -11,7 +11,7 @@ use crate::net::{Dir, LOOPBACK, Node, Program, until};
 
 /// A node for people, with the address at which it listens.
 fn person(dir: &Dir, nick: &str, options: &[&str]) -> (Program, String) {
-    let words = [&["run", "--listen", LOOPBACK, "--nick", nick], options].concat();
+    let words = [&["run", "--piped-commands", "--listen", LOOPBACK, "--nick", nick], options].concat();
     let mut program = Program::start(nick, dir, &words);
     let line = program.line_with("listening on ");
     let addr = line.rsplit(' ').next().expect("an address").to_owned();

@@ -132,7 +132,11 @@ fn a_shell_and_a_chat_show_hits_as_text_and_explain_mistakes() {
     }
     assert_eq!(ada.ask("search", &[("words", "it"), ("cursor", "AAAA")]).text("error"), "bad_value");
 
-    let mut eve = Program::start("eve", &dir, &["run", "--listen", LOOPBACK, "--bootstrap", &ada.addr]);
+    let mut eve = Program::start(
+        "eve",
+        &dir,
+        &["run", "--piped-commands", "--listen", LOOPBACK, "--bootstrap", &ada.addr],
+    );
     eve.line_with("still -5");
     eve.write("/search OUTSIDE is\n");
     eve.line_with("found in lobby:");

@@ -164,8 +164,16 @@ fn a_terminal_accepts_and_sends() {
     let dir = Arc::new(Dir::new());
     let config = dir.file("config", "", 0o600);
     let mut ada = Node::lasting(&dir, "ada", &["--config", &config]);
-    let words =
-        ["run", "--listen", LOOPBACK, "-b", &ada.addr, "--allow-files", &format!("from {}", ada.peer)];
+    let words = [
+        "run",
+        "--piped-commands",
+        "--listen",
+        LOOPBACK,
+        "-b",
+        &ada.addr,
+        "--allow-files",
+        &format!("from {}", ada.peer),
+    ];
     let mut bob = Program::start("bob", &dir, &words);
     let peer = ada.event("peer_connected").text("peerId").to_owned();
     ada.done("send_file", &[("peerId", &peer), ("path", &dir.file("my map", "north", 0o600))]);

@@ -41,7 +41,7 @@ fn an_invitation_as_a_url_leads_to_its_room() {
             "{url}"
         );
         let dir = Dir::new();
-        let mut chat = Program::start("chat", &dir, &RUN);
+        let mut chat = Program::start("chat", &dir, &[&RUN[..], &["--piped-commands"]].concat());
         chat.write(url + "\n");
         chat.line_with("the private room family now");
     }

@@ -45,6 +45,23 @@ fn a_large_value_comes_whole_and_in_its_turn() {
 }
 
 #[test]
+fn an_error_counts_the_messages_that_were_sent() {
+    run(async {
+        let [(ada, home), (_bob, room)] = family().await?;
+        let mut chat = room.chat().await?;
+        let refused = home.say_all(["one", "two", "three", "", "never"]).await.expect_err("an empty text");
+        assert_eq!((refused.kind(), refused.sent()), (ErrorKind::Invalid, 3));
+        home.say("the end").await?;
+        for text in ["one", "two", "three", "the end"] {
+            assert_eq!(next_text(&mut chat).await?, text);
+        }
+        ada.shutdown().await?;
+        assert_eq!(home.say("too late").await.expect_err("no node").sent(), 0);
+        Ok(())
+    });
+}
+
+#[test]
 fn a_value_beyond_the_budget_is_a_gap() {
     run(async {
         let ada = builder("ada").spawn().await?;

@@ -190,6 +190,9 @@ options! {
     /// control socket's events
     live: bool = switch();
 
+    /// obey slash commands and invitations in piped input, as at a terminal (default: each line is a message)
+    piped_commands: bool = switch().only(Mode::Run);
+
     /// text to send once to the first room, as soon as another member is there; may be repeated
     publish: Vec<String> = value("text").only(Mode::Run);
 

@@ -21,6 +21,7 @@ pub(crate) mod limits;
 mod mail;
 mod mainline;
 mod orders;
+mod outcome;
 mod own_node;
 mod page;
 mod pairing;
@@ -29,6 +30,7 @@ mod pubsub;
 mod recovery;
 mod requests;
 mod room_guard;
+mod send;
 mod service;
 pub(crate) mod sockets;
 mod subscriber;
@@ -137,7 +139,7 @@ pub enum CtlError {
     /// The node has refused the command.
     #[error("{}", .0.why)]
     Refused(RefusedCommand),
-    #[error("line {line} of standard input: {why}; the lines before it were sent")]
+    #[error("line {line} of standard input: {why}")]
     Line { line: usize, why: String },
     #[error("standard input or output failed: {0}")]
     Stdio(io::Error),
@@ -216,7 +218,7 @@ impl CtlError {
     }
 
     /// Returns the exit code: 2 for an invalid argument, 3 if no node answers, 4 if messages were sent but
-    /// did not arrive, and 1 for any other failure.
+    /// may not arrive, and 1 for any other failure.
     pub fn code(&self) -> u8 {
         match self {
             CtlError::Usage(_) | CtlError::Invite | CtlError::AcceptAndCancel | CtlError::Private(_) => 2,

@@ -518,6 +518,7 @@ fn direction(inbound: bool) -> &'static str {
 fn refusal(name: &str, id: Option<&str>, why: &Refusal) -> Object {
     Object::continued(error(Some(name), id, code(why), &why.to_string()))
         .flag_if("opening", features::PRIVATE.is_built && matches!(why, Refusal::Closed(_)))
+        .flag_if("unsent", matches!(why, Refusal::Stopping))
 }
 
 /// Returns the error code by which programs recognise a refusal.
@@ -559,7 +560,7 @@ fn code(refusal: &Refusal) -> &'static str {
         Refusal::NotAMember(_) | Refusal::IsOwner(_) | Refusal::OwnerFromAfar(_) => "no_member",
         Refusal::NotStored(_) => "not_stored",
         Refusal::Mainline(_) => "mainline",
-        Refusal::Ended | Refusal::WrongAnswer => "ended",
+        Refusal::Ended | Refusal::Stopping | Refusal::WrongAnswer => "ended",
     }
 }
 

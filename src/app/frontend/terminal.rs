@@ -11,25 +11,32 @@ mod input;
 #[cfg_attr(not(feature = "terminal"), path = "terminal/inert.rs")]
 mod interactive;
 pub(super) mod parse;
+mod pipe;
 mod question;
 mod render;
 
 use std::{
     io,
     path::PathBuf,
-    sync::atomic::{AtomicBool, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use async_channel::{Receiver, Sender};
 use smol::future;
 
-pub(crate) use self::interactive::{Attached, forget_withdrawn, history_file, serve_attached};
 use self::{
     input::{Input, Source},
     interactive::Interactive,
     parse::ParsedLine,
     question::{Occasion, Question},
     render::render,
+};
+pub(crate) use self::{
+    interactive::{Attached, forget_withdrawn, history_file, serve_attached},
+    pipe::Pipe,
 };
 use super::{
     commands::{AnswerContext, UserCommand, chat},
@@ -134,7 +141,7 @@ impl Style<'_> {
 }
 
 /// Runs the chat until the node stops. `history` is the file of typed lines. If `is_quiet`, a terminal shows
-/// no events about addresses and connections.
+/// no events about addresses and connections. `pipe` applies if the input is no terminal.
 pub(crate) async fn serve(
     handle: Handle,
     events: EventReader,
@@ -142,6 +149,7 @@ pub(crate) async fn serve(
     output: Output,
     history: Option<PathBuf>,
     is_quiet: bool,
+    pipe: Arc<Pipe>,
 ) -> io::Result<()> {
     events.want_chat();
     let is_terminal = output.is_terminal();
@@ -166,8 +174,11 @@ pub(crate) async fn serve(
             future::or(edit, future::or(read(style, Source::Editor(lines), screen, None), notice)).await
         }
         Err(output) => {
-            future::or(write(style, events, updates, output), read(style, Source::Stdin(input), screen, None))
-                .await
+            future::or(
+                write(style, events, updates, output),
+                read(style, Source::Stdin(input, pipe), screen, None),
+            )
+            .await
         }
     }
 }
@@ -201,7 +212,7 @@ async fn read(
     let mut occasion_to_ask = Some(Occasion::Join);
     loop {
         if pending_sends.len() >= SENDS || !input.is_ready() {
-            await_sent(&mut pending_sends, handle, &mut updates).await;
+            await_sent(&mut pending_sends, &input, handle, &mut updates).await;
         }
         if Question::IS_BUILT
             && let Some(occasion) = occasion_to_ask.take()
@@ -227,7 +238,7 @@ async fn read(
         let parsed = match repeated {
             Some(user_command) => ParsedLine::UserCommand(user_command),
             None => {
-                let Some((parsed, line)) = input.next(current.as_ref()).await? else { break };
+                let Some((parsed, line)) = input.next(current.as_ref(), handle).await? else { break };
                 let parsed =
                     refuse_if_misdirected(question.close(parsed, &line), &input, handle, current.as_ref());
                 if may_save_line(&parsed, handle.room(current.as_ref())) && style.is_terminal {
@@ -238,14 +249,14 @@ async fn read(
             }
         };
         if let ParsedLine::UserCommand(UserCommand { command: command @ Command::Send { .. }, .. }) = parsed {
-            pending_sends.extend(handle.enqueue(input.with_send_mode(command)).await);
+            pending_sends.extend(enqueue_message(command, &input, handle).await);
             continue;
         }
-        await_sent(&mut pending_sends, handle, &mut updates).await;
+        await_sent(&mut pending_sends, &input, handle, &mut updates).await;
         let before = current.clone();
         updates.push(ScreenUpdate::Text(match parsed {
             ParsedLine::Nothing => continue,
-            ParsedLine::Bad(why) => format!("! {}", Invitation::hide_secrets(&why)),
+            ParsedLine::Bad(why) => input.on_failed(input.line_number(), &Invitation::hide_secrets(&why)),
             ParsedLine::UserCommand(UserCommand { command: Command::Quit, .. }) if attached().is_some() => {
                 break;
             }
@@ -292,7 +303,10 @@ async fn execute(
             *occasion_to_ask = on_success;
             text
         }
-        Err(refusal) => apply_refusal(&room_change, &refusal, current),
+        Err(refusal) => {
+            apply_refusal(&room_change, &refusal, current);
+            input.on_refused(input.line_number(), &refusal)
+        }
     }
 }
 
@@ -366,17 +380,31 @@ fn refuse_if_misdirected(
     parsed
 }
 
+/// The number of a line of input, and the channel for the answer to its message.
+type PendingSend = (usize, Receiver<Result<Answer, Refusal>>);
+
+/// Gives the node the message of the latest line. Returns `None` if the node has stopped.
+async fn enqueue_message(command: Command, input: &Input, handle: &Handle) -> Option<PendingSend> {
+    let answer = handle.enqueue(input.with_send_mode(command)).await.ok()?;
+    Some((input.line_number(), answer))
+}
+
 /// Waits for the answers to pipelined messages, and adds any refusals to `updates`.
 async fn await_sent(
-    pending_sends: &mut Vec<Receiver<Result<Answer, Refusal>>>,
+    pending_sends: &mut Vec<PendingSend>,
+    input: &Input,
     handle: &Handle,
     updates: &mut Vec<ScreenUpdate>,
 ) {
-    for answer in pending_sends.drain(..) {
+    for (line_number, answer) in pending_sends.drain(..) {
         let Ok(Err(refusal)) = answer.recv().await else { continue };
         let advice = if matches!(refusal, Refusal::NoPeers(_)) { advice(handle).await } else { None };
         let advice = advice.map(|advice| format!("\n* {advice}"));
-        updates.push(ScreenUpdate::Text(format!("! {refusal}{}", advice.unwrap_or_default())));
+        let mut text = input.on_refused(line_number, &refusal);
+        if let Refusal::NotStored(_) = refusal {
+            text += "; the message was sent, so do not send it again";
+        }
+        updates.push(ScreenUpdate::Text(text + &advice.unwrap_or_default()));
     }
 }
 
@@ -454,16 +482,15 @@ fn apply_answer(
     }
 }
 
-/// Formats a refusal. If a room that may be private could not be stored or joined, it still becomes
+/// Handles a refusal. If a room that may be private could not be stored or joined, it still becomes
 /// `current`: the next lines are meant for it, and must not go to the previous room.
-fn apply_refusal(room_change: &RoomChange, refusal: &Refusal, current: &mut Option<Room>) -> String {
+fn apply_refusal(room_change: &RoomChange, refusal: &Refusal, current: &mut Option<Room>) {
     if let Refusal::NotStored(_) | Refusal::NotAdmitted(_) | Refusal::NoPublicRooms(_) = refusal
         && let RoomChange::Join(room) | RoomChange::Accept(room) | RoomChange::InvitePrivate(Some(room)) =
             room_change
     {
         *current = Some(room.clone());
     }
-    format!("! {refusal}")
 }
 
 /// Writes the texts of the input side and the node's events as plain lines, without the line editor.

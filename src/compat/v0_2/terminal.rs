@@ -1,11 +1,11 @@
 //! The released function `face::repl::run`, which starts the terminal chat with the arguments that it had in 0.2.
 
-use std::{io, path::PathBuf};
+use std::{io, path::PathBuf, sync::Arc};
 
 use crate::{
     app::frontend::{
         stdio::{Lines, Output},
-        terminal::serve,
+        terminal::{Pipe, serve},
     },
     engine::api::{EventReader, Handle},
 };
@@ -21,5 +21,6 @@ pub async fn run(
 ) -> io::Result<()> {
     // The terminal also shows events about addresses and connections.
     let is_quiet = false;
-    serve(handle, events, input, output, history, is_quiet).await
+    let has_commands = true;
+    serve(handle, events, input, output, history, is_quiet, Arc::new(Pipe::new(has_commands))).await
 }

@@ -63,6 +63,8 @@ struct Readers {
     links: Option<Vec<LinkState>>,
     /// The initial value of [`Queue::skips_earlier`] for new readers.
     skips_earlier: bool,
+    /// How many texts of `--publish` the node has sent.
+    configured_texts_sent: usize,
     /// Whether the node has stopped.
     is_closed: bool,
 }
@@ -295,6 +297,14 @@ impl EventBus {
     /// Returns a joined room (by default the first), and whether it is private.
     pub(crate) fn room(&self, room: Option<&Room>) -> Option<(Room, bool)> {
         self.0.lock().rooms.iter().find(|(other, _)| room.is_none_or(|room| room == other)).cloned()
+    }
+
+    pub(crate) fn on_configured_text_sent(&self) {
+        self.0.lock().configured_texts_sent += 1;
+    }
+
+    pub(super) fn configured_texts_sent(&self) -> usize {
+        self.0.lock().configured_texts_sent
     }
 
     pub(crate) fn set_leaf(&self, leaf: Option<LeafRoom>) {

@@ -145,7 +145,8 @@ pub(crate) enum Refusal {
     PlainOnly,
     #[error("the private room cannot be changed: {0}")]
     Private(String),
-    /// The command has taken effect, but could not be written to disk.
+    /// The command has taken effect, but could not be written to disk. Clients rely on that: they do not
+    /// send such a message again.
     #[error("not stored, so this does not outlast the node: {0}")]
     NotStored(String),
     /// The command comes from the web page or from an operator, a peer that controls this node from another
@@ -160,8 +161,12 @@ pub(crate) enum Refusal {
     Mainline(&'static str),
     #[error("the node gave an unexpected answer; this is a bug in warren")]
     WrongAnswer,
+    /// The node has stopped without answering, so the command may have taken effect.
     #[error("the node is shutting down")]
     Ended,
+    /// The node has stopped before it could send a message.
+    #[error("the node is shutting down; the message was not sent")]
+    Stopping,
 }
 
 impl Refusal {

@@ -86,7 +86,7 @@ impl Queued {
     }
 
     /// Whether the request publishes something in a room.
-    fn is_message(&self) -> bool {
+    pub(crate) fn is_message(&self) -> bool {
         matches!(
             self,
             Queued::Command(Request {

@@ -110,7 +110,8 @@ impl Node {
         self.api.shutdown.answer(&self.api.faults);
         // Commands that are still queued are refused rather than forgotten.
         for request in self.api.inbox.requests.drain() {
-            request.refuse(Refusal::Ended);
+            let refusal = if request.is_message() { Refusal::Stopping } else { Refusal::Ended };
+            request.refuse(refusal);
         }
         self.api.event_bus.stop();
     }

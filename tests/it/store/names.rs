@@ -234,7 +234,18 @@ fn lines_for_a_room_that_could_not_be_joined_or_stored_do_not_go_to_another() {
 
     fs::write(home.path("private-rooms"), "warren private rooms 2\n").expect("written");
     let (state, addr) = (home.path(""), home.stranger.addr.clone());
-    let words = ["run", "--listen", LOOPBACK, "--state-dir", &state, "--bootstrap", &addr, "--room", "den"];
+    let words = [
+        "run",
+        "--piped-commands",
+        "--listen",
+        LOOPBACK,
+        "--state-dir",
+        &state,
+        "--bootstrap",
+        &addr,
+        "--room",
+        "den",
+    ];
     let mut ada = Program::start("ada", &home.dir, &words);
     ada.line_with("is in den");
     for command in [&club, "/join attic", "/private cellar"] {

@@ -61,6 +61,9 @@ pub(super) struct ControlClient {
     stream: BufReader<UnixStream>,
     /// The number of commands sent so far, which is also the ID of the latest one.
     pub(super) sent_commands: u32,
+    /// Whether the node may have received a whole message in the latest exchange. If that exchange has
+    /// failed without an answer, the node may then have sent the message.
+    pub(super) may_have_delivered_message: bool,
     /// The path of the node's socket, for reconnecting during the first exchange (a command and its answer).
     /// It is `None` after that exchange, and for a node in this process.
     reconnect_path: Option<PathBuf>,
@@ -125,6 +128,7 @@ impl ControlClient {
         ControlClient {
             stream,
             sent_commands: 0,
+            may_have_delivered_message: false,
             is_service: path
                 .as_ref()
                 .and_then(|path| path.to_str())
@@ -352,7 +356,9 @@ impl ControlClient {
 
     fn exchange_once(&mut self, line: &str, id: u32) -> Result<ReceivedLine, CtlError> {
         let began = Instant::now();
-        if let Err(e) = self.stream.get_mut().write_all(line.as_bytes()) {
+        let written = self.stream.get_mut().write_all(line.as_bytes());
+        self.may_have_delivered_message = written.is_ok();
+        if let Err(e) = written {
             return Err(self.read_refusal().unwrap_or_else(|| connection_error(e, self.answer_timeout)));
         }
         self.answer(id, began)

@@ -92,6 +92,11 @@ impl InputLines {
         self.look_ahead(Some(&Timespec { tv_sec: 0, tv_nsec: 0 }))
     }
 
+    /// Whether the input has ended, and all its lines were returned. This does not block.
+    pub(super) fn has_ended(&mut self) -> bool {
+        !self.is_ready() && self.splitter.has_ended()
+    }
+
     /// Counts the remaining lines, until the input ends or pauses. Also returns whether counting was cut
     /// short, since some inputs never end.
     pub(super) fn count_rest(&mut self) -> (usize, bool) {

@@ -52,7 +52,8 @@ pub(super) fn send(
     // fetch it.
     client.answer_timeout = limits::CONTROL_TIMEOUT + BODY_PATIENCE_MOST;
     for part in data.bytes.chunks(PART_BYTES) {
-        // Stop if the node has refused the beginning or the previous part.
+        // Stop if the beginning or the previous part has failed. The node sends only a complete payload.
+        client.may_have_delivered_message = false;
         answer?;
         answer = client.ask(&Object::command("append").text("bytes", &base64::encode(part)));
     }

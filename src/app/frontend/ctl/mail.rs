@@ -4,13 +4,18 @@
 //! *outbox* until it is *delivered* to the peer, or *held* by the peer's mailbox, a node that stores messages
 //! while the peer is offline.
 
-use std::{fs::File, os::fd::AsFd, time::Instant};
+use std::{
+    fs::File,
+    os::fd::AsFd,
+    time::{Duration, Instant},
+};
 
 use super::{
-    CtlError, RefusedCommand,
-    client::{ReceivedLine, limit_first_answer},
+    CtlError,
+    client::{ControlClient, ReceivedLine, limit_first_answer},
     fleet::Need,
     job::Job,
+    outcome::{self, Outcome},
     print_json, print_progress,
     pubsub::seconds,
 };
@@ -22,26 +27,47 @@ use crate::{
 
 /// Sends a message, and prints its state. With `--wait`, also waits until it is held or delivered.
 pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
-    let json = job.is_json;
     let peer = job.words("peer").concat();
     let wait = seconds("wait", job.words("wait").pop())?;
     limit_first_answer(wait);
     peer.parse::<PeerName>()?;
     let command = Object::command("direct").text("nick", &peer).text("text", &job.words("text").join(" "));
-    let show = |received: &ReceivedLine| {
-        print_progress(if json { &received.line } else { received.value.text("state") })
-    };
     // If no node is running and the peer is a contact, a temporary node is started.
     let (mut client, is_temporary) = job.node.connect_for(Need::Contact(&peer))?;
     // A temporary node stops with this command, so always wait for the delivery in that case. The default is
     // the time that it may take to find the peer in BitTorrent's mainline DHT.
     let wait = wait.or(is_temporary.then_some(limits::TUNNEL_SEEK_TIMEOUT));
+    outcome::check_answering(&mut client)?;
     let sent = match client.ask(&command) {
-        refused @ Err(_) if json => return print_json(refused),
-        answer => answer?,
+        Ok(sent) => sent,
+        Err(error) => {
+            let outcome = Outcome::of(&error, &client);
+            let result = if job.is_json { print_json(Err(error)) } else { Err(error) };
+            return result.map_err(|error| outcome.explain(error));
+        }
     };
-    show(&sent)?;
-    let Some(wait) = wait else { return Ok(()) };
+    let result = show(&sent, job).and_then(|()| match wait {
+        Some(wait) => await_delivery(&sent, wait, &mut client, job),
+        None => Ok(()),
+    });
+    result.map_err(|error| {
+        outcome::undelivered(format!("{error}; it stays in the outbox, so do not send it again"))
+    })
+}
+
+/// Prints the state of a message.
+fn show(received: &ReceivedLine, job: &Job<'_>) -> Result<(), CtlError> {
+    print_progress(if job.is_json { &received.line } else { received.value.text("state") })
+}
+
+/// Waits until the message whose answer is `sent` is held or delivered.
+fn await_delivery(
+    sent: &ReceivedLine,
+    wait: Duration,
+    client: &mut ControlClient,
+    job: &Job<'_>,
+) -> Result<(), CtlError> {
+    let peer = job.words("peer").concat();
     let deadline = Instant::now().checked_add(wait);
     let wait = wait.as_secs();
     let _waiting = waiting(&format_args!("{peer} to receive it, for up to {wait} s"));
@@ -53,9 +79,8 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
         let mut all = sent.value.list("copies").iter().chain([&sent.value]);
         let is_about_sent_message = all.any(|one| one.text("messageId") == next.value.text("messageId"));
         if is_about_sent_message && matches!(next.value.text("state"), "held" | "delivered") {
-            return show(&next);
+            return show(&next, job);
         }
     }
-    let why = format!("the message was not delivered within {wait} s; it stays in the outbox");
-    Err(CtlError::Refused(RefusedCommand { why, line: None }))
+    Err(CtlError::Failed(format!("the message was not delivered within {wait} s")))
 }

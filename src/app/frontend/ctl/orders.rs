@@ -18,16 +18,17 @@ use super::{
     client::{ControlClient, ReceivedLine},
     export,
     fleet::{Addressee, Need, StartUserNode},
-    input::InputLines,
     is_terminal,
     job::Job,
-    limits, mail, mainline, ping, print, print_json, recovery, transfers, unless_closed,
+    limits, mail, mainline,
+    outcome::Outcome,
+    ping, print, recovery, send, transfers,
 };
 use crate::{
     app::{
         cli::{Ctl, Values},
         frontend::{
-            commands::{self, AnswerContext, UserCommand},
+            commands::{self, UserCommand},
             display,
             json::{self, Object, Reading},
             mainline::{TO_JOIN, answer},
@@ -75,7 +76,7 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
     row.check_built().map_err(|bad| CtlError::Refused(RefusedCommand { why: bad.message, line: None }))?;
     match name {
         "overview" => return overview(&job),
-        "send" => return send(&job),
+        "send" => return send::run(&job),
         "listen" => return listen(&job),
         "ping" => return ping::run(&job),
         "search" if features::HISTORY.is_built => return export::search(&job),
@@ -125,7 +126,12 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
     {
         client.warn_of_restart(join_answer.value.text("room"));
     }
-    job.show(&answer_context, answer)?;
+    let is_message = matches!(name, "attach" | "reply" | "edit" | "delete");
+    let outcome = answer.as_ref().err().map(|error| Outcome::of(error, &client));
+    job.show(&answer_context, answer).map_err(|error| match outcome {
+        Some(outcome) if is_message && outcome != Outcome::Unsent => outcome.explain(error),
+        _ => error,
+    })?;
     // An invitation has a *mark* if its inviter can be found in BitTorrent's mainline DHT.
     if matches!(&command, Command::Accept(invitation) if invitation.has_mainline_inviter())
         && job.node.is_local()
@@ -296,35 +302,6 @@ fn overview(job: &Job<'_>) -> Result<(), CtlError> {
         }
         let (user_command, command_json) = job.build_command(name)?;
         job.show(&user_command.answer_context, client.ask(&command_json))?;
-    }
-    Ok(())
-}
-
-/// Sends the given words, or else each non-empty line of standard input, one message at a time.
-fn send(job: &Job<'_>) -> Result<(), CtlError> {
-    let room: Option<Room> = job.words("room").pop().map(Room::read).transpose()?;
-    let mut client = job.node.connect()?;
-    let mut send = |text: &str| {
-        let answer = client.ask(&Object::command("send").maybe("room", room.as_ref()).text("text", text));
-        match answer {
-            answer if job.is_json => unless_closed(print_json(answer)),
-            Ok(_) if is_terminal() => job.show(&AnswerContext::bare(job.row), answer),
-            answer => answer.map(drop),
-        }
-    };
-    if job.has("text") {
-        return send(&job.words("text").join(" "));
-    }
-    // The lines are chat texts instead of data, and are not escaped.
-    let mut lines = InputLines::new(false, false)?;
-    while let Some(next) = lines.next() {
-        let (line, text) = next?;
-        match send(&String::from_utf8_lossy(text)) {
-            Err(CtlError::Refused(refusal)) => {
-                return Err(CtlError::Line { line, why: refusal.why });
-            }
-            printed => printed?,
-        }
     }
     Ok(())
 }

@@ -2,7 +2,8 @@
 //!
 //! `pub` uses the running node, or else starts a temporary one. Lines of standard input are sent in batches
 //! with `send_lines`, several at a time while the node keeps up. A line that cannot be batched, or that has
-//! to wait for a receiver, is sent alone. At the end, `pub` waits for the delivery to be confirmed.
+//! to wait for a receiver, is sent alone. At the end, `pub` waits for the delivery to be confirmed. After a
+//! failure it reports which lines were not sent, and `outcome` decides the exit code.
 //!
 //! A *subject* is a label such as `kitchen/temp`, which makes a message data for programs instead of chat. A
 //! *retained* message is kept as the current value of its subject. The client *visits* the room, which means
@@ -11,7 +12,7 @@
 use std::{
     collections::VecDeque,
     fs::File,
-    io::{ErrorKind, Read as _},
+    io::Read as _,
     time::{Duration, Instant},
 };
 
@@ -20,8 +21,9 @@ use tinyjson::JsonValue;
 
 use super::{
     CtlError, InputLines, address,
-    client::{ControlClient, limit_first_answer},
+    client::{ControlClient, ReceivedLine, limit_first_answer},
     input, large,
+    outcome::{self, Outcome, Unstored},
     own_node::{OwnNode, Start},
     print_json, room_guard,
 };
@@ -67,7 +69,7 @@ const JSON_ESCAPE_BYTES: usize = 6;
 ///
 /// # Errors
 /// Fails at the first line that cannot be sent or, with `--keep-going`, at the end if there were any. Also
-/// fails if sent messages did not arrive.
+/// fails, with exit code 4, if all messages were sent, but some may not arrive.
 pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlError> {
     let Target { room, path, words, mut addrs } = target(args.room, args.words)?;
     let room_kind = room_guard::RoomKind::new(args.no_public_rooms, &addrs);
@@ -110,6 +112,9 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
         wait,
         is_json: args.json,
         sent: 0,
+        unstored: Unstored::default(),
+        last_handled_line: 0,
+        unknown_lines: 0,
         has_large: false,
         is_legacy_node: false,
         room_wait_timed_out: false,
@@ -120,33 +125,15 @@ pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlErr
         max_in_flight: 1,
     };
     let result = match file {
-        Some(bytes) => publisher.send(bytes),
+        Some(bytes) => publisher.send_only(bytes),
         None if words.is_empty() => publisher.send_standard_input(args.keep_going, args.escape),
-        None => publisher.send(words.join(" ").into()),
+        None => publisher.send_only(words.join(" ").into()),
     };
-    let result = match result {
-        Ok(()) => publisher.confirm(),
-        Err(unsent @ CtlError::Unsent { .. }) => {
-            publisher.confirm().unwrap_or_else(|e| print_error(&e.to_string()));
-            Err(unsent)
-        }
-        Err(CtlError::Refused(mut refusal)) if refusal.is("not_stored") => {
-            refusal.why += "; members may have the message all the same";
-            Err(CtlError::Refused(refusal))
-        }
-        failed => failed,
-    };
+    let result = publisher.finish(result);
     if is_temporary {
         end(publisher.client);
     }
-    match result {
-        // Other commands ignore a closed output, but here it means that the work is incomplete.
-        Err(CtlError::Stdio(e)) if e.kind() == ErrorKind::BrokenPipe => Err(CtlError::Failed(
-            "the output was closed before all was sent and confirmed; read all of it, or leave out --json"
-                .into(),
-        )),
-        result => result,
-    }
+    result
 }
 
 /// Marks a `visit` command as that of a client which reads nothing.
@@ -176,11 +163,19 @@ fn check_queue(visit: &JsonValue) -> Result<(), CtlError> {
 /// Turns a refusal into an error that names the line of standard input. Other errors stay as they are.
 fn with_line_number(error: CtlError, line: usize) -> CtlError {
     match error {
-        CtlError::Refused(refusal) if refusal.is("not_stored") => CtlError::Failed(format!(
-            "line {line} of standard input: {}; members may have it and some later lines",
-            refusal.why
+        // A node that stops refuses all further lines too, so `--keep-going` must not skip this one.
+        CtlError::Refused(refusal) if !refusal.is("ended") => CtlError::Line { line, why: refusal.why },
+        error => error,
+    }
+}
+
+/// Replaces the error of a failed output. Other commands ignore a closed output, but here it means that the
+/// work is incomplete.
+fn output_failure(error: CtlError) -> CtlError {
+    match error {
+        CtlError::Stdio(e) => CtlError::Failed(format!(
+            "the output failed or was closed ({e}); read all of it, or leave out --json"
         )),
-        CtlError::Refused(refusal) => CtlError::Line { line, why: refusal.why },
         error => error,
     }
 }
@@ -201,6 +196,12 @@ struct Publisher {
     is_json: bool,
     /// The number of messages that the node has accepted.
     sent: usize,
+    /// Those of the accepted messages that the node's disk lacks.
+    unstored: Unstored,
+    /// The number of the last line of standard input that was sent or skipped.
+    last_handled_line: usize,
+    /// After a failure: how many of the following messages the node may have sent without answering.
+    unknown_lines: usize,
     /// Whether a large payload was sent, which a neighbour may take minutes to fetch.
     has_large: bool,
     /// Whether the node is version 0.2, which accepts only one line per command.
@@ -226,42 +227,130 @@ struct Publisher {
 type ReadyLines = VecDeque<Result<(usize, Vec<u8>), CtlError>>;
 
 impl Publisher {
+    /// Sends the only message of this invocation.
+    fn send_only(&mut self, bytes: Vec<u8>) -> Result<(), CtlError> {
+        match self.send(bytes) {
+            Ok(()) => Ok(()),
+            Err(error) if self.sent > 0 => {
+                Err(outcome::undelivered(format!("{error}; the message was sent")))
+            }
+            Err(error) if self.unknown_lines > 0 => Err(Outcome::Unknown.explain(error)),
+            Err(error) => Err(Outcome::Unsent.explain(error)),
+        }
+    }
+
     /// Sends each line of standard input. With `keeps_going`, a refused line is reported and skipped.
     fn send_standard_input(&mut self, keeps_going: bool, is_escaped: bool) -> Result<(), CtlError> {
         let mut lines = InputLines::new(self.subject.is_some(), is_escaped)?;
         let mut ready = ReadyLines::new();
         let mut failed = 0;
+        let mut has_reported_disk = false;
         loop {
+            // An input may never end, so the failure of the disk cannot wait for the exit.
+            if !has_reported_disk && !self.unstored.is_empty() && !lines.has_ended() {
+                has_reported_disk = true;
+                self.unstored.check().unwrap_or_else(|e| print_error(&e.to_string()));
+            }
             self.read_ahead(&mut lines, &mut ready);
-            let batch_refusal = match self.send_pipelined(&mut ready) {
-                Ok(true) => continue,
-                Ok(false) => None,
-                Err(e @ CtlError::Refused(_)) => Some(e),
-                Err(e) => return Err(e),
-            };
-            // The first line was refused as part of a batch, or has to be sent alone.
-            let Some(next) = ready.pop_front() else { break };
-            let sent = next.and_then(|(line_number, bytes)| {
-                let result = match batch_refusal {
-                    Some(refusal) => Err(refusal),
-                    None => self.send(bytes),
-                };
-                result.map_err(|e| with_line_number(e, line_number))
-            });
-            match sent {
+            if ready.is_empty() {
+                break;
+            }
+            match self.send_next(&mut ready) {
                 Ok(()) => {}
-                Err(CtlError::Alone { room, wait, .. }) => {
-                    let (rest, has_more) = lines.count_rest();
-                    return Err(CtlError::Alone { room, wait, unsent: 1 + ready.len() + rest, has_more });
-                }
-                Err(e @ CtlError::Line { .. }) if keeps_going => {
-                    print_error(&e.to_string());
+                Err(CtlError::Line { line, why }) if keeps_going => {
+                    print_error(&format!("line {line} of standard input was not sent: {why}"));
+                    self.last_handled_line = line;
                     failed += 1;
                 }
-                Err(e) => return Err(e),
+                Err(error) => return Err(self.report_unsent(error, &ready, &mut lines, failed)),
             }
         }
         if failed > 0 { Err(CtlError::Unsent { failed, sent: self.sent }) } else { Ok(()) }
+    }
+
+    /// Sends the first lines of `ready`, and removes those that were sent, and one that was refused.
+    fn send_next(&mut self, ready: &mut ReadyLines) -> Result<(), CtlError> {
+        let batch_refusal = match self.send_pipelined(ready) {
+            Ok(true) => return Ok(()),
+            Ok(false) => None,
+            Err(e @ CtlError::Refused(_)) if self.unknown_lines == 0 => Some(e),
+            Err(e) => return Err(e),
+        };
+        // The first line was refused as part of a batch, or has to be sent alone.
+        let Some(next) = ready.pop_front() else { return Ok(()) };
+        let (line_number, bytes) = next?;
+        let sent_before = self.sent;
+        let result = match batch_refusal {
+            Some(refusal) => Err(refusal),
+            None => self.send(bytes),
+        };
+        let result = result.map_err(|e| with_line_number(e, line_number));
+        if self.sent > sent_before {
+            self.last_handled_line = line_number;
+        } else if !matches!(result, Err(CtlError::Line { .. })) {
+            // Only the line's number is still needed, for the report.
+            ready.push_front(Ok((line_number, Vec::new())));
+        }
+        result
+    }
+
+    /// Reports which lines were not sent because of `error`, and returns the error to exit with. `skipped`
+    /// is the number of lines that `--keep-going` has reported already.
+    fn report_unsent(
+        &self,
+        error: CtlError,
+        ready: &ReadyLines,
+        lines: &mut InputLines,
+        skipped: usize,
+    ) -> CtlError {
+        let mut last_line = self.last_handled_line;
+        let mut unknown = None;
+        if let Some((last_unknown, _)) = ready.iter().take(self.unknown_lines).flatten().next_back() {
+            unknown = Some(outcome::unknown_lines(last_line + 1, *last_unknown));
+            last_line = *last_unknown;
+        }
+        let is_input_bad = matches!(error, CtlError::Line { .. } | CtlError::Stdio(_));
+        let is_all_handled = !is_input_bad && ready.len() <= self.unknown_lines && lines.has_ended();
+        if is_all_handled && skipped == 0 {
+            let state = unknown.unwrap_or_else(|| "all lines were sent".into());
+            return outcome::undelivered(format!("{error}; {state}"));
+        }
+        if let Some(unknown) = unknown {
+            print_error(&unknown);
+        }
+        if !is_all_handled {
+            print_error(&outcome::unsent_after(last_line));
+        }
+        match error {
+            CtlError::Alone { room, wait, .. } => {
+                let (rest, has_more) = lines.count_rest();
+                CtlError::Alone { room, wait, unsent: ready.len() + rest, has_more }
+            }
+            error => error,
+        }
+    }
+
+    /// Confirms the sent messages, unless sending has stopped early. Returns the worst failure, and prints
+    /// the others.
+    fn finish(&mut self, sending: Result<(), CtlError>) -> Result<(), CtlError> {
+        let mut failures = Vec::from_iter(self.unstored.check().err());
+        if matches!(sending, Ok(()) | Err(CtlError::Unsent { .. })) {
+            match self.confirm() {
+                Ok(()) => {}
+                Err(CtlError::Refused(refusal)) if refusal.is("undelivered") => {
+                    failures.push(CtlError::Refused(refusal));
+                }
+                Err(error) => failures.push(outcome::undelivered(format!(
+                    "{error}; sending the messages again can create duplicates"
+                ))),
+            }
+        }
+        failures.extend(sending.err());
+        let Some(worst) = failures.pop() else { return Ok(()) };
+        for failure in failures {
+            print_error(&failure.to_string());
+        }
+        Err(worst)
     }
 
     /// Waits for one line if `ready` is empty. Then adds the lines that need no waiting, up to what the
@@ -339,10 +428,32 @@ impl Publisher {
     ///
     /// Returns `false` if the first line has to be sent alone. A refusal applies to the first remaining line.
     fn send_pipelined(&mut self, ready: &mut ReadyLines) -> Result<bool, CtlError> {
-        while self.batch_sizes_in_flight.len() < self.max_in_flight && self.send_batch(ready)? {}
-        let Some(batch_size) = self.batch_sizes_in_flight.pop_front() else { return Ok(false) };
+        let result = self.fill_pipeline(ready).and_then(|()| self.receive_batch_answer(ready));
+        if result.is_err() {
+            self.unknown_lines = self.batch_sizes_in_flight.drain(..).sum();
+        }
+        result
+    }
+
+    /// Sends as many batches as may be in flight.
+    fn fill_pipeline(&mut self, ready: &ReadyLines) -> Result<(), CtlError> {
+        while self.batch_sizes_in_flight.len() < self.max_in_flight {
+            match self.send_batch(ready) {
+                Ok(true) => {}
+                Ok(false) => break,
+                // The node may have answered the earlier commands before it stopped.
+                Err(CtlError::Gone) if !self.batch_sizes_in_flight.is_empty() => break,
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Handles the answer to the oldest batch in flight, with the result of [`Self::send_pipelined`]. After
+    /// an error, the batches that the node may have sent are still in flight.
+    fn receive_batch_answer(&mut self, ready: &mut ReadyLines) -> Result<bool, CtlError> {
+        let Some(&batch_size) = self.batch_sizes_in_flight.front() else { return Ok(false) };
         let began = Instant::now();
-        let sent_if_complete = self.sent + batch_size;
         // Batches all have the ID 0. The counter supplies the IDs for the answers that `--json` prints.
         self.client.sent_commands += 1;
         let (answer, refusal) = match self.client.next_answer() {
@@ -352,48 +463,75 @@ impl Publisher {
             }
             Err(e) => return Err(e),
         };
-        // The answer has either the count or the IDs of the accepted lines. With --json, print the answer
-        // that the node would have given to each single line.
-        let mut printed = String::new();
-        let mut accepted = answer.number("sent").unwrap_or_default() as usize;
-        for id in answer.text("messageIds").split_terminator(' ') {
-            if self.is_json {
-                let ok = Object::event("ok")
-                    .text("cmd", "send")
-                    .number("id", self.client.sent_commands)
-                    .show("room", &self.room);
-                printed +=
-                    &(ok.text("messageId", id).flag_if("private", answer.has("private")).line() + "\n");
-                self.client.sent_commands += 1;
+        // The answer has either the count or the IDs of the accepted lines.
+        let is_counted = answer.has("messageIds") || answer.has("sent");
+        let accepted = answer.number("sent").unwrap_or_default() as usize
+            + answer.text("messageIds").split_terminator(' ').count();
+        let refusal = match refusal.map(|refusal| (Outcome::of_refusal(&refusal), refusal)) {
+            None => None,
+            Some((Outcome::Unstored, refusal)) if is_counted => {
+                self.unstored.add(accepted, refusal.why);
+                None
             }
-            accepted += 1;
+            Some((Outcome::Unsent, refusal)) => Some(refusal),
+            Some((_, refusal)) => return Err(CtlError::Refused(refusal)),
+        };
+        self.batch_sizes_in_flight.pop_front();
+        if let Some((line_number, _)) = ready.drain(..accepted.min(batch_size)).flatten().next_back() {
+            self.last_handled_line = line_number;
         }
-        ready.drain(..accepted.min(batch_size));
         self.sent += accepted;
-        let is_fast = self.sent == sent_if_complete && began.elapsed() < FAST_ANSWER;
+        let is_complete = accepted >= batch_size;
+        let is_fast = is_complete && began.elapsed() < FAST_ANSWER;
         self.max_in_flight = if self.can_chain && is_fast { MAX_COMMANDS_IN_FLIGHT } else { 1 };
-        write(printed).map_err(CtlError::Stdio)?;
-        // Discard the answers to the commands chained to an incomplete one, since the node sends none of
-        // their lines. It may have sent some if the cause is a disk failure, but that ends this program.
-        while self.sent < sent_if_complete && self.batch_sizes_in_flight.pop_front().is_some() {
+        // The node sends no line of the commands that are chained to an incomplete one.
+        let dropped = if is_complete { 0 } else { self.batch_sizes_in_flight.drain(..).count() };
+        if self.is_json {
+            self.print_accepted(&answer).map_err(output_failure)?;
+        }
+        for _ in 0..dropped {
             match self.client.next_answer() {
                 Ok(_) | Err(CtlError::Refused(_)) => {}
                 Err(e) => return Err(e),
             }
         }
+        let Some(mut refusal) = refusal else { return Ok(is_counted) };
         let code = answer.text("error");
-        let Some(mut refusal) = refusal else {
-            return Ok(answer.has("messageIds") || answer.has("sent"));
-        };
         self.is_legacy_node = code == "bad_command";
         // In these cases the first line is tried alone: `send` needs no batches, and waits for a receiver.
         if self.is_legacy_node || code == "no_peers" || refusal.is_opening() {
             return Ok(false);
         }
-        refusal.line =
-            Some(json::error(Some("send"), Some(&self.client.sent_commands.to_string()), code, &refusal.why));
-        let refused = CtlError::Refused(refusal);
-        if self.is_json { print_json(Err(refused)).map(|()| false) } else { Err(refused) }
+        let line =
+            json::error(Some("send"), Some(&self.client.sent_commands.to_string()), code, &refusal.why);
+        refusal.line = Some(Object::continued(line).flag_if("unsent", answer.has("unsent")).line());
+        self.print_answer(Err(CtlError::Refused(refusal))).map(|()| false)
+    }
+
+    /// Prints the answer that the node would have given to each single line that a batch has sent.
+    fn print_accepted(&mut self, answer: &JsonValue) -> Result<(), CtlError> {
+        let mut printed = String::new();
+        for message_id in answer.text("messageIds").split_terminator(' ') {
+            let id = self.client.sent_commands;
+            let head = match answer.text("error") {
+                code @ "not_stored" => Object::continued(json::error(
+                    Some("send"),
+                    Some(&id.to_string()),
+                    code,
+                    answer.text("message"),
+                )),
+                _ => Object::event("ok").text("cmd", "send").number("id", id),
+            };
+            let line = head.show("room", &self.room).text("messageId", message_id);
+            printed += &(line.flag_if("private", answer.has("private")).line() + "\n");
+            self.client.sent_commands += 1;
+        }
+        write(printed).map_err(CtlError::Stdio)
+    }
+
+    /// Prints an answer if `--json` asks for that, and passes an error on.
+    fn print_answer(&self, answer: Result<ReceivedLine, CtlError>) -> Result<(), CtlError> {
+        if self.is_json { print_json(answer).map_err(output_failure) } else { answer.map(drop) }
     }
 
     /// Waits until the node's *neighbours*, the members to which it is connected, have all sent messages.
@@ -418,12 +556,13 @@ impl Publisher {
         match self.client.ask(&command.show("room", &self.room)) {
             // An older node cannot confirm.
             Err(CtlError::Refused(refusal)) if refusal.is("bad_command") => Ok(()),
-            Err(e) if self.is_json => print_json(Err(e)),
-            answer => answer.map(drop),
+            Err(e) => self.print_answer(Err(e)),
+            Ok(_) => Ok(()),
         }
     }
 
-    /// Sends one message, and retries for up to `--wait` while there is no receiver.
+    /// Sends one message, and retries for up to `--wait` while there is no receiver. A message that is not
+    /// stored counts as sent.
     fn send(&mut self, bytes: Vec<u8>) -> Result<(), CtlError> {
         let content = match self.subject.clone() {
             Some(subject) => Content::Data(Data::new(subject, bytes, self.is_retained)),
@@ -476,9 +615,26 @@ impl Publisher {
                 });
             }
             self.room_wait_timed_out = is_opening;
-            self.sent += usize::from(answer.is_ok());
-            return if self.is_json { print_json(answer) } else { answer.map(drop) };
+            return self.on_answer(answer);
         }
+    }
+
+    /// Records and prints the final answer to a single message.
+    fn on_answer(&mut self, answer: Result<ReceivedLine, CtlError>) -> Result<(), CtlError> {
+        match answer.as_ref().map_err(|error| (Outcome::of(error, &self.client), error)) {
+            Ok(_) => self.sent += 1,
+            Err((Outcome::Unsent, _)) => {}
+            Err((Outcome::Unknown, _)) => self.unknown_lines = 1,
+            Err((Outcome::Unstored, error)) => {
+                self.sent += 1;
+                self.unstored.add(1, error.to_string());
+                return match self.print_answer(answer) {
+                    Err(CtlError::Refused(_)) => Ok(()),
+                    printed => printed,
+                };
+            }
+        }
+        self.print_answer(answer)
     }
 }
 

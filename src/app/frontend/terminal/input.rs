@@ -6,12 +6,16 @@
 
 use std::{
     io,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use async_channel::Receiver;
 
-use super::parse::{ParsedLine, invitation, parse};
+use super::{
+    parse::{ParsedLine, invitation, parse},
+    pipe::Pipe,
+};
 use crate::{
     app::frontend::{
         limits,
@@ -23,7 +27,7 @@ use crate::{
         text_input::NOT_TEXT,
         timeout::timeout,
     },
-    engine::api::Command,
+    engine::api::{Command, Handle, Refusal},
 };
 
 /// Lines that arrive less than this far apart count as one paste. Each typed line is delayed by this much.
@@ -36,7 +40,8 @@ pub(super) enum Source {
     /// Lines from the editor. A paste of several lines is one string, if the terminal supports bracketed
     /// paste.
     Editor(Receiver<String>),
-    Stdin(Lines),
+    /// Standard input, and the rules that apply if it is no terminal.
+    Stdin(Lines, Arc<Pipe>),
 }
 
 pub(super) struct Input {
@@ -52,15 +57,15 @@ pub(super) struct Input {
     pasted_lines: Vec<String>,
     /// The line that was read after those in `pasted_lines`. `Some(None)` is the end of the input.
     lookahead: Option<Option<Line>>,
-    /// The number of lines received from the editor.
-    editor_line_count: u32,
+    /// The number of lines received from the source.
+    line_count: usize,
 }
 
 impl Input {
     pub(super) fn new(source: Source) -> Self {
         let is_typed = match &source {
             Source::Editor(_) => true,
-            Source::Stdin(lines) => lines.is_terminal(),
+            Source::Stdin(lines, _) => lines.is_terminal(),
         };
         Input {
             source,
@@ -69,14 +74,42 @@ impl Input {
             invitations: Collector::default(),
             pasted_lines: Vec::new(),
             lookahead: None,
-            editor_line_count: 0,
+            line_count: 0,
         }
     }
 
     /// Returns the number of lines received from the editor, or `None` while some of them are still buffered
     /// here.
     pub(super) fn handled_line_count(&self) -> Option<u32> {
-        (self.pasted_lines.is_empty() && self.lookahead.is_none()).then_some(self.editor_line_count)
+        (self.pasted_lines.is_empty() && self.lookahead.is_none()).then_some(self.line_count as u32)
+    }
+
+    /// Returns the number of the latest piped line, counted from 1.
+    pub(super) fn line_number(&self) -> usize {
+        self.line_count
+    }
+
+    /// Records that a line has failed, and returns the text to show.
+    pub(super) fn on_failed(&self, line_number: usize, why: &str) -> String {
+        let Some(pipe) = self.pipe() else { return format!("! {why}") };
+        pipe.on_failed(line_number);
+        format!("! {why} (line {line_number})")
+    }
+
+    /// Like [`Self::on_failed`], for a refusal of the node.
+    pub(super) fn on_refused(&self, line_number: usize, refusal: &Refusal) -> String {
+        match refusal {
+            // The line has had its effect, or may have. The node itself fails if it stops without its disk.
+            Refusal::NotStored(_) | Refusal::Ended => format!("! {refusal}"),
+            _ => self.on_failed(line_number, &refusal.to_string()),
+        }
+    }
+
+    fn pipe(&self) -> Option<&Pipe> {
+        match &self.source {
+            Source::Stdin(_, pipe) if !self.is_typed => Some(pipe),
+            _ => None,
+        }
     }
 
     /// Lets a message from the line editor wait in the outbox, where the node keeps it until another member
@@ -91,12 +124,16 @@ impl Input {
 
     /// Whether a program has written the next line already.
     pub(super) fn is_ready(&self) -> bool {
-        !self.is_typed && matches!(&self.source, Source::Stdin(lines) if lines.has_line())
+        !self.is_typed && matches!(&self.source, Source::Stdin(lines, _) if lines.has_line())
     }
 
     /// Returns the next parsed line and its text, or `None` at the end of the input. The text is empty for an
     /// invitation or an unreadable line. `current` is the room that typed lines go to.
-    pub(super) async fn next(&mut self, current: Option<&Room>) -> io::Result<Option<(ParsedLine, String)>> {
+    pub(super) async fn next(
+        &mut self,
+        current: Option<&Room>,
+        node: &Handle,
+    ) -> io::Result<Option<(ParsedLine, String)>> {
         loop {
             if let Some(line) = self.pasted_lines.pop() {
                 return Ok(Some((parse(&line, current, self.is_typed), line)));
@@ -105,6 +142,11 @@ impl Input {
                 Some(line) => line,
                 None => self.line().await?,
             };
+            if let Some(Line::Text(line)) = &line
+                && let Some(pipe) = self.pipe().filter(|pipe| !pipe.has_commands)
+            {
+                return Ok(Some((pipe.message(line, node.room(None)), String::new())));
+            }
             let parsed = match line {
                 None => return Ok(None),
                 Some(Line::Text(line)) => {
@@ -168,13 +210,12 @@ impl Input {
     }
 
     async fn line(&mut self) -> io::Result<Option<Line>> {
-        match &mut self.source {
-            Source::Editor(lines) => {
-                let Ok(line) = lines.recv().await else { return Ok(None) };
-                self.editor_line_count += 1;
-                Ok(Some(Line::Text(line)))
-            }
-            Source::Stdin(lines) => lines.next().await,
-        }
+        let line = match &mut self.source {
+            Source::Editor(lines) => lines.recv().await.ok().map(Line::Text),
+            Source::Stdin(_, pipe) if pipe.is_abandoned() => None,
+            Source::Stdin(lines, _) => lines.next().await?,
+        };
+        self.line_count = self.line_count.wrapping_add(usize::from(line.is_some()));
+        Ok(line)
     }
 }

@@ -27,7 +27,7 @@ use crate::{
         protobuf::write_varints,
     },
     engine::{
-        api::{Answer, Line, Refusal},
+        api::{Answer, Line, Refusal, reply},
         limits::DELIVERY,
         rooms::{
             Settings,
@@ -134,6 +134,21 @@ pub(super) struct Batch {
     pub(super) answer: Option<Sender<Result<Answer, Refusal>>>,
     pub(super) ids: Vec<MessageId>,
     pub(super) refusal: Option<Box<Refusal>>,
+}
+
+impl Drop for Publisher {
+    /// Tells the client of a waiting batch which of its messages the node has sent before it stopped.
+    fn drop(&mut self) {
+        let Some(batch) = self.batch.take() else { return };
+        let Batch { room, lines, answer, ids, is_brief, .. } = *batch;
+        for answer in lines.iter().filter_map(|(_, answer)| answer.as_ref()) {
+            reply(answer, Err(Refusal::Stopping));
+        }
+        if let Some(answer) = answer {
+            let refusal = Some(Box::new(Refusal::Stopping));
+            reply(&answer, Ok(Answer::SentLines { room, ids, refusal, is_brief }));
+        }
+    }
 }
 
 /// An envelope that waits until a peer has accepted earlier envelopes, or until the only peer is back.

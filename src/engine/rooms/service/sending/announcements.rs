@@ -140,6 +140,8 @@ impl Sending {
             match checked.and_then(|()| self.publish(room, &body, shared, cx)) {
                 Ok((sealed, id)) => {
                     self.on_sent(room, body, &sealed, (id, Origin::Configuration), shared, cx);
+                    self.publisher.on_sent(shared.clocks.now());
+                    shared.membership.event_bus().on_configured_text_sent();
                     // The text has taken the number of any envelope that waits to be sent.
                     self.reseal(room, shared);
                 }

@@ -1,0 +1,202 @@
+//! A message whose command exits with 1 or 3 never arrives, and one that was sent gets 0 or 4.
+
+use std::{
+    fs::File,
+    io::{BufRead, BufReader, Write},
+    os::unix::net::UnixListener,
+    process::Output,
+    sync::Arc,
+    thread,
+};
+
+use libp2p::PeerId;
+use rustix::process::Signal;
+
+use crate::{
+    faults::Machine,
+    net::{Dir, Json, LOOPBACK, Node, PATIENCE, Program, finish, until, warren},
+};
+
+/// Runs a client of the socket `control` in `dir`, and returns its exit code and both outputs.
+fn with_input(dir: &Dir, words: &[&str], input: &str) -> (Option<i32>, String, String) {
+    let mut command = warren(dir);
+    command.args(words).env("WARREN_CONTROL", dir.path("control"));
+    command.stdin(File::open(dir.file("input", input, 0o600)).expect("it opens"));
+    let Output { status, stdout, stderr } = command.output().expect("it runs");
+    (status.code(), String::from_utf8_lossy(&stdout).into(), String::from_utf8_lossy(&stderr).into())
+}
+
+/// A node whose history cannot be written, and its neighbour.
+fn without_disk() -> (Machine, Node) {
+    let dir = Arc::new(Dir::new());
+    let bob = Node::start("bob", &[]);
+    let history = dir.file("history", "in the way", 0o600);
+    let mut ada = Machine::start_in(&dir, &["--history", &history, "--bootstrap", &bob.addr]);
+    ada.node.meets(&bob);
+    (ada, bob)
+}
+
+/// A chat that reads a pipe, once it has met `member` in `room`.
+fn piped_chat(dir: &Dir, member: &Node, room: &str, options: &[&str]) -> Program {
+    let words = ["run", "--listen", LOOPBACK, "--no-discovery", "--bootstrap", &member.addr, "--room", room];
+    let mut chat = Program::start("chat", dir, &[&words, options].concat());
+    chat.line_with(&format!(" is in {room}"));
+    chat
+}
+
+#[test]
+fn a_message_that_is_sent_but_not_stored_gets_exit_code_4() {
+    let (ada, mut bob) = without_disk();
+    let large = ada.dir.file("large", "large".repeat(8000), 0o600);
+    let commands: [(&[&str], &str); 7] = [
+        (&["pub", "--queue", "lobby", "one"], ""),
+        (&["pub", "lobby", "two"], ""),
+        (&["send", "three"], ""),
+        (&["send"], "four\nfive\n"),
+        (&["pub", "--queue", "lobby/large", "--file", &large], ""),
+        (&["attach", &large], ""),
+        (&["pub", "lobby"], "the end\n"),
+    ];
+    for (words, input) in commands {
+        let (code, _, said) = with_input(&ada.dir, words, input);
+        assert!(code == Some(4) && said.contains("do not send"), "{words:?}: {code:?} {said}");
+    }
+    for text in ["one", "two", "three", "four", "five"] {
+        assert_eq!(bob.event("message").text("text"), text);
+    }
+    bob.hear("the end");
+}
+
+#[test]
+fn a_direct_message_that_waits_in_memory_gets_exit_code_4() {
+    let ada = Machine::start(&[]);
+    ada.block("mail");
+    let ended = ada.run("msg", &[&PeerId::random().to_string(), "hello"]);
+    assert!(ended.code == Some(4) && ended.stderr.contains("do not send it again"), "{ended:?}");
+}
+
+#[test]
+fn a_refusal_names_the_first_line_that_never_arrives() {
+    let mut bob = Node::start("bob", &[]);
+    let mut ada = Machine::start(&["--bootstrap", &bob.addr]);
+    ada.node.meets(&bob);
+    // A public room refuses an invitation.
+    let input = format!("one\n\ntwo\n{}\nnever\n", ada.node.invitation("den"));
+    for words in [&["pub", "lobby"][..], &["send", "--room", "lobby"]] {
+        let (code, _, said) = with_input(&ada.dir, words, &input);
+        assert_eq!(code, Some(1), "{said}");
+        assert!(said.contains("line 4 of standard input and all later lines were not sent"), "{said}");
+        ada.node.done("send", &[("room", "lobby"), ("text", "the end")]);
+        for text in ["one", "two", "the end"] {
+            assert_eq!(bob.event("message").text("text"), text);
+        }
+    }
+}
+
+#[test]
+fn a_node_that_dies_before_it_answers_may_have_sent_the_message() {
+    let peer = PeerId::random().to_string();
+    let long_input = "line\n".repeat(600);
+    let cases: [(&[&str], &str, i32, &str); 6] = [
+        (&["pub", "den", "a"], "", 4, "the message may have been sent"),
+        (&["send", "a"], "", 4, "the message may have been sent"),
+        (&["msg", &peer, "a"], "", 4, "the message may have been sent"),
+        (&["pub", "den"], "a\nb\n", 4, "lines 1 to 2 of standard input may have been sent"),
+        (&["pub", "den"], &long_input, 3, "line 513 of standard input and all later lines were not sent"),
+        (&["send"], "a\nb\n", 3, "line 2 of standard input and all later lines were not sent"),
+    ];
+    for (words, input, wanted_code, part) in cases {
+        let dir = Dir::new();
+        let listener = UnixListener::bind(dir.path("control")).expect("a socket");
+        let node = thread::spawn(move || {
+            for stream in listener.incoming() {
+                let stream = stream.expect("a client");
+                for line in BufReader::new(&stream).lines().map_while(Result::ok) {
+                    let command = Json::parse(&line);
+                    if ["send", "send_lines", "direct"].contains(&command.text("cmd")) {
+                        return;
+                    }
+                    writeln!(&stream, r#"{{"event":"ok","id":{}}}"#, command.number("id"))
+                        .expect("it writes");
+                }
+            }
+        });
+        let (code, _, said) = with_input(&dir, words, input);
+        assert!(code == Some(wanted_code) && said.contains(part), "{words:?}: {code:?} {said}");
+        node.join().expect("it has got a message");
+    }
+}
+
+#[test]
+fn a_node_that_stops_says_that_a_waiting_message_is_unsent() {
+    let bob = Node::start("bob", &[]);
+    let mut ada = Machine::start(&["--bootstrap", &bob.addr]);
+    ada.node.until_mesh(1);
+    ada.node.say("first");
+    bob.program.signal(Signal::KILL);
+    ada.node.event("peer_disconnected");
+    // The node waits for the member, which has vanished without a goodbye.
+    ada.node.program.write("{\"cmd\":\"send_lines\",\"id\":\"waits\",\"text\":\"a\\nb\"}\n");
+    assert_eq!(ada.run("status", &[]).code, Some(0));
+    ada.node.program.signal(Signal::TERM);
+    let answer = ada.node.wait("the answer", |event| event.text("id") == "waits");
+    assert!(answer.text("error") == "ended" && answer.has("unsent"), "{answer:?}");
+    assert!(answer.has("messageIds") && answer.text("messageIds").is_empty(), "{answer:?}");
+}
+
+#[test]
+fn run_fails_unless_it_has_sent_the_texts_of_publish() {
+    let alone = finish(&Dir::new(), &["run", "--listen", LOOPBACK, "--room", "den", "--publish", "alarm"]);
+    assert!(alone.code == Some(1) && alone.stderr.contains("1 of 1 texts of --publish"), "{alone:?}");
+
+    let dir = Dir::new();
+    let mut bob = Node::start("bob", &["--room", "den"]);
+    let mut chat = piped_chat(&dir, &bob, "den", &["--publish", "alarm"]);
+    bob.hear("alarm");
+    chat.close_input();
+    assert_eq!(chat.ends_within(PATIENCE), Some(0));
+}
+
+#[test]
+fn run_fails_and_names_the_piped_lines_that_it_could_not_send() {
+    let dir = Dir::new();
+    let words = ["run", "--listen", LOOPBACK, "--no-mdns", "--no-portmap", "--room", "den"];
+    let (code, shown, said) = with_input(&dir, &words, "\none\ntwo");
+    assert!(code == Some(1) && said.contains("2 lines of standard input, first line 2"), "{said}");
+    assert!(shown.contains("not sent (line 2)") && shown.contains("not sent (line 3)"), "{shown}");
+}
+
+#[test]
+fn piped_commands_and_invitations_stay_text() {
+    let dir = Dir::new();
+    let mut bob = Node::start("bob", &["--room", "den", "--room", "square"]);
+    let invitation = bob.done("invite", &[("room", "square")]).text("invitation").to_owned();
+    let mut chat = piped_chat(&dir, &bob, "den", &[]);
+    let lines = ["/join square", "/etc/passwd is missing", "// a comment", &invitation, "/quit", "the end"];
+    chat.write(lines.join("\n") + "\n");
+    chat.close_input();
+    for line in lines {
+        let message = bob.event("message");
+        assert_eq!((message.text("room"), message.text("text")), ("den", line));
+    }
+    assert_eq!(chat.ends_within(PATIENCE), Some(0));
+    assert_eq!(chat.log().matches("--piped-commands").count(), 1);
+}
+
+#[test]
+fn piped_lines_for_other_readers_do_not_reach_strangers() {
+    let mut stranger = Node::start("stranger", &[]);
+    let invitation = stranger.invitation("family");
+    for line in ["/join family", "/private family", &invitation] {
+        let dir = Dir::new();
+        let mut chat = piped_chat(&dir, &stranger, "lobby", &[]);
+        chat.write(format!("/msg bob the PIN\nfor all\n{line}\nthe PIN\n"));
+        assert_eq!(chat.ends_within(PATIENCE), Some(1));
+        assert_eq!(stranger.event("message").text("text"), "for all");
+    }
+    let history = until("all three", || {
+        let messages = stranger.done("history", &[("room", "lobby")]).list("messages");
+        (messages.len() >= 3).then_some(messages)
+    });
+    assert!(history.iter().all(|message| message.text("text") == "for all"), "{history:?}");
+}
