@@ -182,3 +182,9 @@ test("the name of a private room is remembered after the room is left", () => {
   save();
   assert.deepEqual(visit(items).client.leftPrivate, ["family"]);
 });
+
+test("a cut invitation leads into no public room beside a private one", () => {
+  const { client } = visit(storageWithFamily());
+  assert.throws(() => client.join("warren:cell"), /copy the whole line/);
+  assert.deepEqual([...client.rooms.keys()], ["family"]);
+});

@@ -70,6 +70,12 @@ class Errors(unittest.TestCase):
         self.assertRaisesRegex(warren.RefusedError, "private", client.publish, "den/a", queue=True)
         self.assertRaisesRegex(warren.RefusedError, "private", client.subscribe, "den/#")
 
+    def test_a_mistyped_name_is_refused_beside_a_private_room(self):
+        self.node.call(cmd="invite", room="family", role="member")
+        self.assertRaisesRegex(warren.RefusedError, "room 'family'", self.client.publish, "famly/alarm", b"4711")
+        self.assertRaisesRegex(warren.RefusedError, "room 'family'", self.client.subscribe, "Family/#")
+        self.client.publish("den/a", queue=True)
+
     def test_a_client_past_the_limit_is_refused(self):
         client = Node(self, "router", "--room", "den", history=False, memory_limit=24 << 20).connect()
         for number in range(8):

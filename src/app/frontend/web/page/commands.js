@@ -17,11 +17,21 @@ const join = (room) => (!findInvitation(room) && refusal(room)) || want("join", 
   enter(answer.room);
 });
 
-/** @param {string} [room] */
-async function leave(room = app.room?.name) {
+/**
+ * Leaves a room. A node keeps the room's history unless it gets `--delete`, but a browser cannot keep it.
+ * @param {string} [words] Any of a room and `--delete`.
+ */
+async function leave(words = "") {
+  const given = words.split(/\s+/), isNode = can("slash");
+  const room = given.filter((word) => word && word !== "--delete").join(" ") || app.room?.name;
   if (!room) return NO_ROOM;
-  const question = `Leave the private room ${room}? You may need a new invitation to come back.`;
-  if (rooms.get(room)?.kind !== "private" || await isSure(question, "Leave")) return want("leave", { room });
+  if (given.includes("--delete")) return want("leave", { room, delete: true });
+  const { kind, items = [] } = rooms.get(room) ?? {};
+  const question = isNode
+    ? `Leave the private room ${room}? Its history stays, and /join ${room} returns to it.`
+    : `Leave ${room}, and delete its messages from this browser?${kind === "private" ? " You need an invitation to come back." : ""}`;
+  const mustAsk = kind === "private" || (!isNode && items.some((item) => item.messageId || item.outboxId));
+  if (!mustAsk || await isSure(question, "Leave")) return want("leave", { room });
 }
 
 /** @param {string} nick */
