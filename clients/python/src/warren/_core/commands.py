@@ -127,10 +127,13 @@ async def _commit(connection: Connection, command: Json, timeout: float) -> Json
         raise _outcome_unknown(error) from error
     try:
         return await connection.read_answer(deadline)
-    except WarrenError as error:
-        # After `not_stored`, members may have the message all the same.
-        if isinstance(error, RefusedError) and error.code != "not_stored":
+    except protocol.UnsentError:
+        raise
+    except RefusedError as error:
+        if error.code != "not_stored":
             raise
+        raise OutcomeUnknownError(f"{error}; the message was sent, so publishing it again can duplicate it") from error
+    except WarrenError as error:
         raise _outcome_unknown(error) from error
 
 

@@ -65,13 +65,17 @@ def check(answer: Json) -> Json:
     return answer
 
 
+class UnsentError(errors.NodeUnavailableError):
+    """The node has stopped before it could send a message, so it is safe to publish the message again."""
+
+
 def error_from(event: Json) -> errors.WarrenError:
     code: str = event["error"]
     text: str = event["message"]
     if code == "too_many_clients":
         return errors.TooManyClientsError(f"{text} (each client and each subscription counts; close unused ones)")
     if code == "ended":
-        return errors.NodeUnavailableError(f"{text}; start the node again")
+        return (UnsentError if event.get("unsent") else errors.NodeUnavailableError)(f"{text}; start the node again")
     if event.get("opening"):
         return errors.RoomNotOpenError(text, code)
     error_class, advice = _REFUSALS.get(code, (errors.RefusedError, ""))
