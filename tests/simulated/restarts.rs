@@ -148,8 +148,8 @@ fn a_member_that_returns_after_more_than_its_keep_gets_what_another_has_kept() {
 }
 
 #[test]
-fn the_time_between_two_starts_expires_messages_only_if_another_clock_confirms_it() {
-    for (is_confirmed, kept) in [(false, 2), (true, 0)] {
+fn the_time_between_two_starts_deletes_no_message_even_if_another_clock_confirms_it() {
+    for is_confirmed in [false, true] {
         simulate(|world| {
             let mut site = Site::apart(world, DISK);
             reboot_with_clock_ahead(world, &site.sensor, 5 * DAY);
@@ -158,10 +158,8 @@ fn the_time_between_two_starts_expires_messages_only_if_another_clock_confirms_i
             }
             site.reunite(world);
             // A node expires messages soon after its start, and then every ten minutes.
-            if site.sensor_history(world, "messages") > 0 {
-                world.run_for(seconds(600));
-            }
-            assert_eq!(site.sensor_history(world, "messages"), kept);
+            world.run_for(seconds(600));
+            assert_eq!(site.sensor_history(world, "messages"), 2);
         });
     }
 }

@@ -235,6 +235,7 @@ impl Entry {
             id: Default::default(),
             arrived,
             is_attachment: self.is_attachment(),
+            is_command: false,
         }
     }
 
@@ -452,7 +453,14 @@ impl Cache {
             };
             let order = |(_, other): &(usize, &Candidate<'_>)| {
                 let share = std::cmp::Reverse(shares.bytes_of(other.share));
-                (other.rank == Rank::Retained, other.is_protected, other.rank, share, other.entry.recency())
+                (
+                    other.rank == Rank::Retained,
+                    other.entry.is_queued_for_absent,
+                    other.is_protected,
+                    other.rank,
+                    share,
+                    other.entry.recency(),
+                )
             };
             let available_bytes = freeable_bytes.unwrap_or(self.usable_bytes().saturating_sub(used));
             let first =

@@ -242,14 +242,20 @@ impl Blobs {
     /// budget.
     pub(super) fn expire_and_evict(&mut self, view: &View<'_>) {
         let age_origin = *self.age_origin.get_or_insert(view.rooms.clocks().steady());
-        // The rooms in which this node has queued messages for absent members, each with the time since when.
-        let queues = Vec::from_iter(view.rooms.log().expiring_queues());
         let local = Some(view.rooms.membership().local());
         for at in (0..self.cache.entries.len()).rev() {
             let entry = &mut self.cache.entries[at];
-            let is_in_queue =
-                |(room, since): &(&Room, Steady)| entry.room == **room && entry.arrived() >= *since;
-            entry.is_queued_for_absent = entry.source == local && queues.iter().any(is_in_queue);
+            let log = view.rooms.log();
+            let is_undelivered = match entry.expiry {
+                Expiry::Claimed(claim) => log.keeps_payload(&entry.room, &claim, entry.source == local),
+                // Without its message, any body of a room that the node has not joined may be this node's.
+                Expiry::Stored => {
+                    log.logged(&entry.room).is_none()
+                        && log.keeps_payload(&entry.room, &entry.assumed_claim(Steady::MAX), true)
+                }
+                Expiry::Immediate | Expiry::Awaited(_) => false,
+            };
+            entry.is_queued_for_absent = is_undelivered && log.extent(&entry.room).queued > 0;
             let room = &entry.room;
             let rank = entry.rank();
             entry.claims.retain(|claim| view.rooms.is_current(room, claim));
@@ -263,7 +269,7 @@ impl Blobs {
                 entry.read_at.is_some_and(|read_at| view.now < read_at + limits::BODY_CLEANUP_INTERVAL);
             let has_expired = match entry.expiry {
                 Expiry::Immediate => true,
-                _ if was_read_recently => false,
+                _ if was_read_recently || is_undelivered => false,
                 Expiry::Awaited(since) => view.now >= since + BODY_REFERENCE_WAIT,
                 // If a client joins a room after the start, the node learns only then which of its values are
                 // retained.
@@ -279,7 +285,9 @@ impl Blobs {
         while self.cache.is_overfull() {
             let evictable =
                 self.cache.entries.iter().enumerate().filter(|(_, e)| e.uses_space() && !e.is_pinned());
-            let Some((at, entry)) = evictable.min_by_key(|(_, entry)| (entry.rank(), entry.recency())) else {
+            let Some((at, entry)) = evictable
+                .min_by_key(|(_, entry)| (entry.rank(), entry.is_queued_for_absent, entry.recency()))
+            else {
                 break;
             };
             if entry.rank() == Rank::Retained {

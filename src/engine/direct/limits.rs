@@ -60,9 +60,6 @@ pub const MAIL_QUIET_FAILURES: u32 = 4;
 /// the recipient has announced itself. After that, the node waits until it sees the recipient.
 pub const MAIL_SEARCH: Duration = Duration::from_secs(60 * 60);
 
-/// The age from which an undelivered letter may be dropped from a full outbox in favour of a new one.
-pub const MAIL_PATIENCE: Duration = Duration::from_secs(7 * 24 * 60 * 60);
-
 /// Number of letters that are accepted from a peer in a burst: all that its outbox can hold for this node.
 pub const MAIL_BURST: u32 = (MAIL_SHARE_BYTES / MAIL_LEAST_BYTES) as u32;
 

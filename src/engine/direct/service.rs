@@ -413,7 +413,7 @@ impl Mail {
         let letter = Letter::new(self.store.local, to, MailState::Sent, data);
         while !self.store.has_space_for(&letter) {
             let full = || refusal(Refusal::OUTBOX_FULL);
-            let expired = self.store.expire_for(&letter, time).ok_or_else(full)?;
+            let expired = self.store.expire_for(&letter).ok_or_else(full)?;
             self.save_and_show(expired, &directory);
         }
         directory.seen.mark_addressed(to, rooms.membership().nick_of(&to));

@@ -12,12 +12,8 @@ use libp2p::PeerId;
 
 use super::limits;
 use crate::{
-    base::{
-        flat::FlatMap,
-        hash::sha256,
-        model::{MessageId, Timestamp},
-    },
-    engine::{api::MailState, limits::MAILBOX_OWNERS, rooms::envelope},
+    base::{flat::FlatMap, hash::sha256, model::MessageId},
+    engine::{api::MailState, limits::MAILBOX_OWNERS},
     net::{scope::Prefix, shares::Origin},
 };
 
@@ -113,20 +109,17 @@ impl Store {
             && peer_bytes <= limits::MAIL_SHARE_BYTES
     }
 
-    /// Expires a letter in the outbox to make space for `new`, and returns its index. Only a letter that is
-    /// old, or that a mailbox holds, can expire. If the recipient's share of the outbox is what lacks space,
-    /// only a letter to that recipient is chosen.
-    pub(super) fn expire_for(&mut self, new: &Letter, now: Timestamp) -> Option<usize> {
+    /// Expires a letter in the outbox to make space for `new`, and returns its index. Only a letter that a
+    /// mailbox holds can expire, since any other is the only copy. If the recipient's share of the outbox is
+    /// what lacks space, only a letter to that recipient is chosen.
+    pub(super) fn expire_for(&mut self, new: &Letter) -> Option<usize> {
         let is_in_outbox = |letter: &Letter| letter.is_pending() && letter.from == self.local;
         let to_peer = self.letters.iter().filter(|letter| is_in_outbox(letter) && letter.to == new.to);
         let fits_peer_share =
             to_peer.map(Letter::bytes).sum::<usize>() + new.bytes() <= limits::MAIL_SHARE_BYTES;
-        let is_old = |letter: &Letter| {
-            envelope::read(&letter.data).is_ok_and(|read| read.time() < now.back(limits::MAIL_PATIENCE))
-        };
         let at = self.letters.iter().position(|letter| {
             let makes_space = is_in_outbox(letter) && (fits_peer_share || letter.to == new.to);
-            makes_space && (letter.state == MailState::Held || is_old(letter))
+            makes_space && letter.state == MailState::Held
         })?;
         self.letters[at].set_state(MailState::Expired);
         Some(at)

@@ -1,7 +1,10 @@
 use libp2p::identity::Keypair;
 
 use super::*;
-use crate::{base::model::limits::TEXT_BYTES, engine::direct::wire};
+use crate::{
+    base::model::{Timestamp, limits::TEXT_BYTES},
+    engine::direct::wire,
+};
 
 fn store() -> Store {
     Store { local: PeerId::random(), letters: Vec::new() }
@@ -58,7 +61,7 @@ fn a_flood_pushes_out_only_its_own_letters_and_ids() {
 }
 
 #[test]
-fn only_an_old_letter_that_is_in_the_way_expires() {
+fn only_a_letter_that_is_in_the_way_and_that_a_mailbox_holds_expires() {
     let mut store = store();
     let (key, nick) = (Keypair::generate_ed25519(), "ada".parse().expect("a nickname"));
     let (local, bob, then) = (store.local, PeerId::random(), Timestamp::from_ms(1 << 40));
@@ -68,7 +71,9 @@ fn only_an_old_letter_that_is_in_the_way_expires() {
     };
     store.letters.extend([PeerId::random(), bob, bob, bob].map(letter));
     assert!(!store.has_space_for(&letter(bob)));
-    assert_eq!(store.expire_for(&letter(bob), then.ahead(limits::MAIL_PATIENCE / 2)), None);
-    assert_eq!(store.expire_for(&letter(bob), then.ahead(limits::MAIL_PATIENCE * 2)), Some(1));
+    store.letters[0].set_state(MailState::Held);
+    assert_eq!(store.expire_for(&letter(bob)), None);
+    store.letters[2].set_state(MailState::Held);
+    assert_eq!(store.expire_for(&letter(bob)), Some(2));
     assert!(store.has_space_for(&letter(bob)));
 }

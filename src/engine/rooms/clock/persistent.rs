@@ -202,6 +202,12 @@ impl PersistentClock {
         wall.is_plausible() && (self.ntp.confirms(wall, now) || has_agreeing_neighbour())
     }
 
+    /// Whether the system clock has jumped since the start, and has not returned.
+    pub(crate) fn has_been_set(&self) -> bool {
+        let (wall, now) = self.clocks();
+        self.clock.has_been_set(Timestamp::from_wall(wall), now)
+    }
+
     /// Describes what is wrong with the system clock, if anything. The text completes a sentence for the
     /// user.
     pub(crate) fn fault(&self) -> Option<&'static str> {

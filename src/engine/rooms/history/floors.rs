@@ -8,7 +8,9 @@
 //! stands still while the node is off. A floor may cover too much: it also covers older lines that never
 //! arrived.
 
-use super::runs::RunId;
+use std::cmp::Ordering;
+
+use super::runs::{Run, RunId};
 use crate::base::model::{cursor::Author, dating::Steady};
 
 /// Maximum number of authors in a room that have a floor of their own. Each commit writes the room's floors,
@@ -37,6 +39,9 @@ struct Floor {
     /// When the last forgotten line was written.
     #[prost(sint64, tag = "3")]
     written_at: Steady,
+    /// The number after the last line that has arrived of the run `run`, if that is known.
+    #[prost(uint32, optional, tag = "4")]
+    end: Option<u32>,
 }
 
 impl Floors {
@@ -58,7 +63,23 @@ impl Floors {
 
     /// Records a forgotten run, whose last line was written at the time `written_at`.
     pub(crate) fn raise(&mut self, (author, run): RunId, written_at: Steady) {
-        let floor = Floor { author, run, written_at }.raised_to(self.floor_of(author));
+        self.insert(Floor { author, run, written_at, end: None });
+    }
+
+    /// Like [`Self::raise`], but the floor spares the lines with which the run continues.
+    pub(crate) fn raise_to_run(&mut self, forgotten: &Run) {
+        let (author, run) = forgotten.id();
+        let end = forgotten
+            .received_lines
+            .iter()
+            .map(|span| span.numbers().end)
+            .fold(forgotten.next_number, u32::max);
+        self.insert(Floor { author, run, written_at: forgotten.last_written_at, end: Some(end) });
+    }
+
+    fn insert(&mut self, floor: Floor) {
+        let author = floor.author;
+        let floor = floor.raised_to(self.floor_of(author));
         self.authors.retain(|other| other.author != author);
         self.authors.insert(self.authors.partition_point(|other| other.run > floor.run), floor);
         // The lowest floor becomes the shared one, so that a clock that is years ahead does not raise the
@@ -74,6 +95,14 @@ impl Floors {
         self.floor_of(author).filter(|floor| run <= floor.run).map(|floor| floor.written_at)
     }
 
+    /// Like [`Self::until`], for the line of a run with this number.
+    pub(crate) fn until_line(&self, id: RunId, number: u32) -> Option<Steady> {
+        let is_continuation =
+            |floor: Floor| (floor.author, floor.run) == id && floor.end.is_some_and(|end| number >= end);
+        let (author, _) = id;
+        if self.floor_of(author).is_some_and(is_continuation) { None } else { self.until(id) }
+    }
+
     fn floor_of(&self, author: Author) -> Option<Floor> {
         self.authors.iter().find(|floor| floor.author == author).copied().or(self.others)
     }
@@ -82,17 +111,31 @@ impl Floors {
 impl Floor {
     /// Returns this floor, raised so that it also covers `other`.
     fn raised_to(self, other: Option<Floor>) -> Floor {
-        other.map_or(self, |other| Floor {
-            run: self.run.max(other.run),
-            written_at: self.written_at.max(other.written_at),
-            ..self
-        })
+        let Some(other) = other else { return self };
+        let end = match self.run.cmp(&other.run) {
+            Ordering::Greater => self.end,
+            _ if self.author != other.author => None,
+            Ordering::Equal => self.end.zip(other.end).map(|(one, other)| one.max(other)),
+            Ordering::Less => other.end,
+        };
+        Floor { run: self.run.max(other.run), written_at: self.written_at.max(other.written_at), end, ..self }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_floor_spares_the_lines_with_which_the_last_forgotten_run_continues() {
+        let author = libp2p::PeerId::random();
+        let [earlier, last] = [1, 2].map(|run| Run { next_number: 5, ..Run::new(author, run, 100) });
+        let mut floors = Floors::default();
+        floors.raise_to_run(&last);
+        floors.raise_to_run(&earlier);
+        assert_eq!([4, 5].map(|number| floors.until_line(last.id(), number)), [Some(100), None]);
+        assert_eq!(floors.until_line(earlier.id(), 5), Some(100));
+    }
 
     #[test]
     fn authors_share_a_floor_only_when_they_are_too_many_and_then_the_lowest() {

@@ -16,6 +16,7 @@ pub(crate) mod prefixes;
 mod stored;
 #[cfg(test)]
 mod tests;
+pub(crate) mod undelivered;
 
 use libp2p::PeerId;
 
@@ -68,6 +69,11 @@ pub(crate) struct Ledger {
     pub(crate) queued: u64,
     /// When a client queued the first of those lines that can expire.
     pub(crate) queued_since: Option<Steady>,
+    /// The messages that age must not delete.
+    pub(crate) undelivered: undelivered::Undelivered,
+    /// Whether the disk may still have an outdated copy of `undelivered`. A delivery causes no commit of its
+    /// own, to spare the flash.
+    pub(crate) has_unsaved_deliveries: bool,
     /// The offset of the latest line that arrived after later lines of its author.
     pub(crate) late_offset: u64,
     /// The greatest [`Run::end_offset`] of the runs that are no longer in memory.
@@ -146,7 +152,9 @@ impl Ledger {
     /// forgotten the run, or `Steady::MIN` if there is no such time. If a forgotten run has continued, and so
     /// has a new record, the floor applies only to the lines before the first one in that record.
     pub(crate) fn floor(&self, id: RunId, number: u32) -> Steady {
-        let Some(last_written_at) = self.floors.until(id).max(self.disk_floors.until(id)) else {
+        let Some(last_written_at) =
+            self.floors.until_line(id, number).max(self.disk_floors.until_line(id, number))
+        else {
             return Steady::MIN;
         };
         let first_span = self.get(id).and_then(|run| run.received_lines.iter().next());
@@ -306,7 +314,7 @@ impl Ledger {
                 self.forgotten_end = self.forgotten_end.max(run.end_offset);
                 let has_lines = run.received_lines.iter().next().is_some();
                 if !is_stored && has_lines {
-                    self.floors.raise(run.id(), run.last_written_at);
+                    self.floors.raise_to_run(run);
                 }
             }
             stays

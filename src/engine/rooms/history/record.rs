@@ -124,9 +124,8 @@ impl Extent {
 #[derive(Clone, Debug)]
 pub(crate) struct ExpiryContext {
     pub(crate) steady: Steady,
-    /// Milliseconds since 1970, if another clock confirms them. Only then does the time between two starts
-    /// count towards expiry, and only for messages that are
-    /// [dated](crate::base::model::dating::Dating::is_shown_time_trusted).
+    /// Milliseconds since 1970, if another clock confirms them. They delete nothing, since both clocks may be
+    /// wrong.
     pub(crate) confirmed_ms: Option<u64>,
     /// The joined rooms, whose retained values do not expire.
     pub(crate) joined: Vec<Room>,

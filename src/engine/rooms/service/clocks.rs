@@ -25,6 +25,7 @@ use crate::{
         rooms::{
             clock::PersistentClock,
             envelope::{Envelope, Header},
+            history::Entry,
             limits,
         },
     },
@@ -144,6 +145,16 @@ impl Clocks {
             dating.at = dating.at.min(at_by_shown_time);
         }
         dating
+    }
+
+    /// Returns for how many milliseconds this node has been off since a stored message arrived, as far as the
+    /// time of day shows that. A clock that has jumped while the node ran shows nothing.
+    pub(super) fn time_off_since(&self, entry: &Entry) -> Steady {
+        if entry.arrived > self.steady.steady_at_start || self.hybrid.has_been_set() {
+            return 0;
+        }
+        let travel_ms = 0;
+        entry.said.at - self.date_by_age(entry.said, entry.shown_ms(), travel_ms).at
     }
 
     /// Whether a timestamp is too far ahead to be stored. Neighbours that compare by time would send such a

@@ -14,6 +14,7 @@ use crate::{
             cursor::Author,
             dating::Steady,
             large::BodyId,
+            leaf,
             post::{Origin, Post},
         },
     },
@@ -55,6 +56,8 @@ pub(crate) struct Claim {
     pub(crate) arrived: Steady,
     /// Whether the value is an attachment, and so is kept as long as the room's chat.
     pub(crate) is_attachment: bool,
+    /// Whether the value is addressed to leaves, and so is kept until those have it.
+    pub(crate) is_command: bool,
 }
 
 impl References {
@@ -112,6 +115,7 @@ fn reference(room: &Room, post: &Post, arrived: Steady, shared: &Shared) -> Opti
         id: message.id,
         arrived,
         is_attachment: message.content.attachment().is_some(),
+        is_command: leaf::is_downward(data.subject.as_str()),
     };
     let own_line_number = post.is_own().then_some(post.place.number);
     Some(Reference {

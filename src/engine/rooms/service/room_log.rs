@@ -15,6 +15,7 @@ mod queue;
 mod returning;
 mod rooms;
 mod store;
+mod undelivered;
 
 use std::{collections::VecDeque, time::Instant};
 
@@ -455,19 +456,13 @@ impl RoomLog {
         }
     }
 
-    /// Drops the messages that are older than `--keep`, and reports a fault if queued messages were among
-    /// them.
+    /// Drops the messages that are older than `--keep`, except the undelivered ones.
     pub(super) fn expire(&mut self, clocks: &Clocks) {
         let steady = clocks.steady();
         let cutoff = steady - millis(self.keep().age);
         let confirmed = clocks.hybrid().is_confirmed().then(|| clocks.time());
+        self.review_undelivered(cutoff, clocks);
         self.history.expire_arrived(cutoff, confirmed);
-        for (room, _) in self.expiring_queues().filter(|(_, since)| *since < cutoff) {
-            let message =
-                format!("queued messages of '{room}' have expired before a member got them; raise --keep");
-            faults!(self.faults, Kind::OverBudget)
-                .report_intermittent(&format_args!("queue of {room}"), message);
-        }
         if let Some(Some(store)) = self.store.get_mut() {
             let confirmed_ms = confirmed.map(Timestamp::ms);
             store.archive.tidy(ExpiryContext {

@@ -16,7 +16,7 @@ use super::{Context, clocks::Clocks, membership::Membership, room_log::RoomLog};
 use crate::{
     base::{
         logs,
-        model::{Room, post::Post},
+        model::{Room, leaf, post::Post},
     },
     engine::rooms::{
         history::{Class, Entry, Exchanges, Key, service::delay},
@@ -43,8 +43,18 @@ impl Shared {
     /// had the post before.
     pub(super) fn push_post(&mut self, room: &Room, post: Post, is_new: bool, cx: &mut Context<'_>) {
         let author = post.author;
+        if post.is_own() && !self.has_come_from_hub(room, &post) {
+            self.log.keep_until_delivered(room, post.written.at, &self.membership);
+        }
         self.log.push(room, post, is_new, &self.clocks);
         self.acknowledge(room, &author, cx.mesh);
+    }
+
+    /// Whether this node is a leaf, and has only published a post on behalf of its hub.
+    fn has_come_from_hub(&self, room: &Room, post: &Post) -> bool {
+        let data = post.message.as_ref().and_then(|message| message.content.data());
+        self.membership.leaf(room).is_some()
+            && data.is_some_and(|data| leaf::is_downward(data.subject.as_str()))
     }
 
     /// Acknowledges the lines that this node has of an author, if the author is in the room only to send.

@@ -10,6 +10,7 @@
 use std::{path::Path, time::Duration};
 
 use super::{
+    expiring::Skipped,
     failure::{Failure, Result},
     limits,
     rows::{KINDS, RoomId, ShareId, decode_record, encode_record},
@@ -24,6 +25,7 @@ use crate::{
     },
     engine::rooms::history::{
         floors::Floors,
+        ledger::{Ledger, undelivered::Undelivered},
         record::{Extent, Trace},
     },
 };
@@ -62,6 +64,8 @@ pub(super) struct Metadata {
     pub(super) is_age_given: bool,
     /// The size limit of the files if `--keep-disk` was never given.
     default_size_limit: u64,
+    /// Where expiry continues behind the undelivered messages that it has skipped. It is not stored.
+    pub(super) skipped: Skipped,
 }
 
 /// The options and counters that apply to all rooms.
@@ -452,6 +456,11 @@ impl Tally {
     /// Returns the values of the column `kind` that the room's messages have had.
     pub(super) fn kinds(&self) -> impl Iterator<Item = i64> {
         KINDS.filter(|kind| self.kinds & 1 << kind != 0)
+    }
+
+    /// Returns the record of the room's messages that are exempt from expiry.
+    pub(super) fn undelivered(&self) -> Undelivered {
+        Ledger::undelivered_of(&self.ledger_state)
     }
 
     pub(super) fn is_denied(&self, share: ShareId) -> bool {

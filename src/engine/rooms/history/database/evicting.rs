@@ -1,24 +1,39 @@
 //! Evicts messages when the database has reached its size limit. The largest room drops the oldest messages
 //! of its largest *share* (the messages of one class of one author), so that a flooder evicts nobody else's
-//! messages.
+//! messages. A message that waits for its receiver goes only if no other can.
 //!
 //! The database's metadata has a *tally* for each room. `seq` is the primary
 //! key of a message's row. A *run* is the series of messages (*lines*) that an author numbers from 0 after a
 //! start. The *shown time* of a message is the time that readers see. Its timestamp may be ahead of that.
 
+use std::cmp::Reverse;
+
 use super::{
     Writer,
     books::Share,
-    expiring::Removal,
+    expiring::{Removal, stored_line},
     failure::{Failure, Result},
-    rows::{ANY_KIND, RoomId, cost_of},
+    rows::{ANY_KIND, RoomId, ShareId, cost_of},
     sql::{numbers_of, value_of},
     walk::Direction,
 };
-use crate::{base::model::dating::Steady, engine::rooms::history::limits::EVICTION_DIVISOR};
+use crate::{
+    base::{
+        faults::{Kind, faults},
+        model::dating::Steady,
+    },
+    engine::rooms::history::{Class, limits::EVICTION_DIVISOR},
+};
 
 /// Maximum number of messages that are evicted before the largest room and share are chosen again.
 const MAX_EVICTED_ROWS: usize = 32;
+
+/// Number of a room's largest shares in which delivered messages are sought: this node's three, and the
+/// others that may be larger.
+const SEARCHED_SHARES: usize = 6;
+
+/// Maximum number of waiting commands that the search in a share passes, since each eviction repeats it.
+const MAX_PASSED_COMMANDS: usize = 512;
 
 impl Writer<'_> {
     /// Evicts messages until a row with `data_bytes` bytes fits.
@@ -63,8 +78,68 @@ impl Writer<'_> {
             shown_ms_limit = i64::MAX;
         }
         self.space.has_evicted |= !victims.is_empty();
+        if self.has_waiting(room, &victims)? {
+            if let Some((room, delivered)) = self.delivered_victims(max_rows)? {
+                self.remove(room, &delivered, Removal::Eviction { shown_ms_limit: i64::MAX })?;
+                return Ok(true);
+            }
+            let name = &self.metadata.tally(room).name;
+            let message = format!(
+                "queued messages of '{name}' were dropped before they were delivered; raise --keep-disk, or make room on the disk"
+            );
+            faults!(self.file.faults, Kind::OverBudget)
+                .report_intermittent(&format_args!("queue of {name}"), message);
+        }
         self.remove(room, &victims, Removal::Eviction { shown_ms_limit })?;
         Ok(!victims.is_empty())
+    }
+
+    /// Whether any of the messages with these `seq` waits for its receiver.
+    fn has_waiting(&self, room: RoomId, messages: &[[i64; 1]]) -> Result<bool> {
+        let tally = self.metadata.tally(room);
+        let undelivered = tally.undelivered();
+        for [seq] in messages {
+            let text = "SELECT share, said, ifnull(turn, -1), lines FROM messages WHERE seq = ?";
+            let line = self.sql.first(text, &[seq], numbers_of)?.map(stored_line);
+            if line.is_some_and(|line| undelivered.is_waiting(&line, tally.has_queue)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Finds up to `max_rows` old messages that wait for no receiver, in the largest room and share that has
+    /// any. Chat that is kept for ever does not yield to a queue.
+    fn delivered_victims(&self, max_rows: usize) -> Result<Option<(RoomId, Vec<[i64; 1]>)>> {
+        let mut rooms = Vec::from_iter(self.metadata.all_rooms());
+        rooms.sort_unstable_by_key(|(_, tally)| Reverse(tally.total.cost));
+        for (room, tally) in rooms {
+            let undelivered = tally.undelivered();
+            let keeps_chat = tally.keeps_conversation && !self.metadata.is_age_given;
+            for share in self.metadata.largest_shares(&self.sql, room, SEARCHED_SHARES)? {
+                if keeps_chat && share.id & 0b11 == Class::Chat as ShareId {
+                    continue;
+                }
+                let mut victims = Vec::new();
+                let mut passed_count = 0;
+                let text = "SELECT share, said, ifnull(turn, -1), lines, seq FROM messages INDEXED BY by_share \
+                            WHERE room = ? AND share = ? ORDER BY time";
+                self.sql.each(text, &[&room, &share.id], &mut |row| {
+                    let line = stored_line(numbers_of(row)?);
+                    if !undelivered.is_waiting(&line, tally.has_queue) {
+                        victims.push([value_of(row, 4)?]);
+                        return Ok(victims.len() < max_rows);
+                    }
+                    // A queue reaches to the end of its share, whereas commands lie among other messages.
+                    passed_count += 1;
+                    Ok(undelivered.is_command(&line) && passed_count < MAX_PASSED_COMMANDS)
+                })?;
+                if !victims.is_empty() {
+                    return Ok(Some((room, victims)));
+                }
+            }
+        }
+        Ok(None)
     }
 
     /// Finds lines that a wrong clock has dated in the future, for example by days, so that they would

@@ -11,27 +11,35 @@ use super::{
     Writer,
     books::{Denial, Share},
     failure::{Failure, Result},
-    rows::{LANES, NOT_CHAT, RoomId, author_of_share, cost_of, lane_start, signed},
-    sql::{numbers_of, value_of},
+    rows::{LANES, NOT_CHAT, RoomId, author_of_share, cost_of, lane_start},
+    sql::numbers_of,
 };
 use crate::{
-    base::model::dating::{Steady, millis},
-    engine::rooms::history::record::ExpiryContext,
+    base::{
+        flat::FlatMap,
+        model::dating::{Steady, millis},
+    },
+    engine::rooms::history::{ledger::undelivered::StoredLine, record::ExpiryContext},
 };
 
 /// How long the record of a run outlives its messages: three times as long as warren 0.3 can keep them. A
 /// *run* is the series of messages that an author numbers from 0 after a start.
 const EMPTY_RUN_AGE: Duration = Duration::from_secs(90 * 24 * 60 * 60);
 
-/// The limit of expiry, by the steady clock and by the wall clock. A message that arrived before either time
-/// has expired. The wall clock applies only to dated messages, since the others have no `wall` column value.
-#[derive(Clone, Copy)]
-struct ExpiryHorizon {
-    /// By this node's count of the milliseconds for which it has been running.
-    steady: Steady,
-    /// In milliseconds since 1970. `i64::MIN`, so that nothing expires by it, unless another clock confirms
-    /// this node's.
-    wall_ms: i64,
+/// Maximum number of undelivered messages that one step skips, so that other jobs get their turn.
+const MAX_SKIPPED_ROWS: usize = 4096;
+
+/// How long skipped messages are not examined again, unless the age limit is shorter. A long outage leaves
+/// too many of them to read in each round of expiry.
+const SKIPPED_REVIEW: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// The old but undelivered messages at the beginning of each lane.
+#[derive(Default)]
+pub(super) struct Skipped {
+    /// When all of them were last examined.
+    since: Steady,
+    /// The `seq` behind them, by the `seq` with which their lane begins.
+    ends: FlatMap<i64, i64>,
 }
 
 /// Why messages are removed.
@@ -49,8 +57,11 @@ impl Writer<'_> {
     pub(super) fn tidy(&mut self, now: &ExpiryContext) -> Result<bool> {
         self.metadata.advance_steady_time(now.steady);
         let age_limit = millis(self.metadata.age_limit());
-        let wall_ms = now.confirmed_ms.map_or(i64::MIN, |ms| signed(ms) - age_limit);
-        let horizon = ExpiryHorizon { steady: now.steady.saturating_sub(age_limit), wall_ms };
+        // Only the running time counts. A wall clock that has jumped looks the same as a long time off.
+        let horizon = now.steady.saturating_sub(age_limit);
+        if now.steady.saturating_sub(self.metadata.skipped.since) > age_limit.min(millis(SKIPPED_REVIEW)) {
+            self.metadata.skipped = Skipped { since: now.steady, ..Skipped::default() };
+        }
         let empty_run_horizon = now.steady.saturating_sub(millis(EMPTY_RUN_AGE));
         if self.remove_unwanted()? {
             return Ok(true);
@@ -70,11 +81,11 @@ impl Writer<'_> {
             if self.expire_messages(room, horizon)? {
                 return Ok(true);
             }
-            if absent_since < horizon.steady && self.expire_retained(room, horizon)? {
+            if absent_since < horizon && self.expire_retained(room, horizon)? {
                 return Ok(true);
             }
             // A room that is not joined and has nothing left loses its tally, too.
-            if absent_since < horizon.steady.max(empty_run_horizon) && self.is_empty(room)? {
+            if absent_since < horizon.max(empty_run_horizon) && self.is_empty(room)? {
                 self.purge(room)?;
             }
         }
@@ -85,45 +96,55 @@ impl Writer<'_> {
         if exceeds_limit { self.evict(self.space.step_rows()) } else { Ok(false) }
     }
 
-    /// Removes some expired messages of a room. Returns whether there were any.
-    fn expire_messages(&mut self, room: RoomId, horizon: ExpiryHorizon) -> Result<bool> {
+    /// Removes some messages of a room that arrived before `horizon`, unless they are undelivered. Returns
+    /// whether there may be more.
+    fn expire_messages(&mut self, room: RoomId, horizon: Steady) -> Result<bool> {
+        let undelivered = self.metadata.tally(room).undelivered();
         // Some rooms keep their chat beyond the age limit, unless the user has set that limit with `--keep`.
         let keeps_chat = self.metadata.tally(room).keeps_conversation && !self.metadata.is_age_given;
         let tally = self.metadata.tally_mut(room);
         // Forget the evictions once all evicted messages would have expired anyway.
-        if !keeps_chat && tally.evicted_arrival < horizon.steady {
+        if !keeps_chat && tally.evicted_arrival < horizon {
             tally.evicted_ms = None;
             tally.unnumbered_floors = None;
         }
         let mut expired = Vec::new();
+        let mut skipped_count = 0;
         let max_rows = self.space.step_rows();
         // `seq` is the primary key of a message's row. A lane is a range of `seq` whose messages expire by
         // the same rules, and so in the order of `seq`.
         for lane in LANES.filter(|lane| !keeps_chat || lane & NOT_CHAT != 0) {
-            // The second column says whether the message has expired.
-            let text = "SELECT seq, arrived < ? OR ifnull(wall < ?, 0) FROM messages WHERE seq >= ? AND seq < ? ORDER BY seq";
+            let text = "SELECT share, said, ifnull(turn, -1), lines, seq, arrived FROM messages WHERE seq >= ? AND seq < ? ORDER BY seq";
             let start = lane_start(room, lane);
             let end = lane_start(room, lane + 1);
-            self.sql.each(text, &[&horizon.steady, &horizon.wall_ms, &start, &end], &mut |row| {
-                let is_expired_and_fits = expired.len() < max_rows && value_of(row, 1)?;
-                let seq = value_of(row, 0)?;
-                if is_expired_and_fits {
+            let skipped_end = self.metadata.skipped.ends.get_or_insert(start, start);
+            let from = *skipped_end;
+            let earlier_count = expired.len();
+            self.sql.each(text, &[&from, &end], &mut |row| {
+                let [share, said, turn, lines, seq, arrived] = numbers_of(row)?;
+                if arrived >= horizon || expired.len() >= max_rows || skipped_count >= MAX_SKIPPED_ROWS {
+                    return Ok(false);
+                }
+                if undelivered.keeps(&stored_line([share, said, turn, lines])) {
+                    skipped_count += 1;
+                    if expired.len() == earlier_count {
+                        *skipped_end = seq + 1;
+                    }
+                } else {
                     expired.push([seq]);
                 }
-                Ok(is_expired_and_fits)
+                Ok(true)
             })?;
         }
         self.remove(room, &expired, Removal::NoLongerWanted)?;
-        Ok(!expired.is_empty())
+        Ok(!expired.is_empty() || skipped_count >= MAX_SKIPPED_ROWS)
     }
 
     /// Removes some expired retained values of a room. Returns whether there were any. A *retained value* is
     /// the message that members keep as the current one of its *subject*, a label such as `kitchen/temp`.
-    fn expire_retained(&mut self, room: RoomId, horizon: ExpiryHorizon) -> Result<bool> {
-        let text =
-            "SELECT subject, ifnull(size, 0) FROM retained WHERE room = ? AND (arrived < ? OR wall < ?)";
-        let expired =
-            self.sql.numbers(text, &[&room, &horizon.steady, &horizon.wall_ms], self.space.step_rows())?;
+    fn expire_retained(&mut self, room: RoomId, horizon: Steady) -> Result<bool> {
+        let text = "SELECT subject, ifnull(size, 0) FROM retained WHERE room = ? AND arrived < ?";
+        let expired = self.sql.numbers(text, &[&room, &horizon], self.space.step_rows())?;
         let mut bytes_left = self.space.step_bytes();
         for &[subject, size] in &expired {
             self.release(room, subject)?;
@@ -172,7 +193,7 @@ impl Writer<'_> {
             return Ok(());
         }
         // With this horizon, every retained value counts as expired.
-        self.expire_retained(room, ExpiryHorizon { steady: Steady::MAX, wall_ms: i64::MAX })?;
+        self.expire_retained(room, Steady::MAX)?;
         for run in
             self.sql.numbers("SELECT room, author, run FROM runs WHERE room = ?", &[&room], max_rows)?
         {
@@ -260,4 +281,10 @@ impl Writer<'_> {
         *bytes_left = bytes_left.saturating_sub(size as u64);
         *bytes_left > 0
     }
+}
+
+/// Converts the columns `share`, `said`, `turn` and `lines` of a message. A `turn` of -1 stands for null.
+pub(super) fn stored_line([share, said, turn, lines]: [i64; 4]) -> StoredLine {
+    let offsets = u64::try_from(turn).map_or(0..0, |first| first..first.saturating_add_signed(lines));
+    StoredLine { author: author_of_share(share) as u64, written_at: said, offsets }
 }

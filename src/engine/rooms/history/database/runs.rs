@@ -217,8 +217,14 @@ impl Writer<'_> {
         let runs =
             self.sql.numbers(text, &[&before], max_rows.min(self.space.step_rows() as u64) as usize)?;
         for &[room, author, run, last_written_at] in &runs {
+            let id = (author as u64, run as u64);
+            let record = self.view().run(room, id)?;
             if self.remove_run_if_empty([room, author, run])? {
-                self.metadata.tally_mut(room).floors.raise((author as u64, run as u64), last_written_at);
+                let floors = &mut self.metadata.tally_mut(room).floors;
+                match record {
+                    Some(record) => floors.raise_to_run(&record),
+                    None => floors.raise(id, last_written_at),
+                }
             }
         }
         Ok(!runs.is_empty())

@@ -7,7 +7,7 @@
 
 use prost::Message as _;
 
-use super::{Checkpoint, Counts, Ledger};
+use super::{Checkpoint, Counts, Ledger, undelivered::Undelivered};
 use crate::{
     base::model::dating::Steady,
     engine::rooms::history::{
@@ -58,6 +58,15 @@ struct State {
     /// the order of its files, so any of its lines may be late. 0.4 did not record that.
     #[prost(uint64, tag = "13")]
     length: u64,
+    #[prost(message, optional, tag = "14")]
+    undelivered: Option<Undelivered>,
+}
+
+/// The one field of [`State`] that the database reads itself.
+#[derive(Clone, PartialEq, prost::Message)]
+struct UndeliveredOfState {
+    #[prost(message, required, tag = "14")]
+    undelivered: Undelivered,
 }
 
 impl Ledger {
@@ -98,7 +107,7 @@ impl Ledger {
         // Lines that an import has added since the state was written may all be late.
         let late_offset = if state.length < counts.length { counts.length - 1 } else { state.late_offset };
 
-        Ledger {
+        let mut ledger = Ledger {
             run_order: RunOrder::restore(&state.run_order, &ledger.beginnings()),
             edit_search_from_ms: state.edit_search_from_ms,
             counts,
@@ -109,7 +118,17 @@ impl Ledger {
             late_offset,
             is_public: state.is_public,
             ..ledger
-        }
+        };
+        ledger.has_unsaved_deliveries =
+            state.undelivered.is_none() && (ledger.queued > 0 || ledger.leaf_links.has_leaves());
+        ledger.undelivered =
+            state.undelivered.unwrap_or_else(|| Undelivered::derive(&ledger, !ledger.checkpoints.is_empty()));
+        ledger
+    }
+
+    /// Returns the record of undelivered messages in a stored state.
+    pub(crate) fn undelivered_of(state: &[u8]) -> Undelivered {
+        UndeliveredOfState::decode(state).unwrap_or_default().undelivered
     }
 
     /// Whether a stored state is that of a public room.
@@ -121,8 +140,11 @@ impl Ledger {
     /// milliseconds for which a node has been running.
     pub(crate) fn shift_state(bytes: &mut Vec<u8>, by: Steady) {
         if by != 0
-            && let Ok(state) = State::decode(&bytes[..])
+            && let Ok(mut state) = State::decode(&bytes[..])
         {
+            if let Some(undelivered) = &mut state.undelivered {
+                undelivered.shift(by);
+            }
             let [joined, queued_since] = [state.joined, state.queued_since].map(|time| Some(time? + by));
             *bytes = State { joined, queued_since, ..state }.encode_to_vec();
         }
@@ -152,13 +174,21 @@ impl Ledger {
             self.late_offset = length + later.late_offset;
         }
         self.floors.clone_from(&later.floors);
+        if self.queued == 0 {
+            self.undelivered.first_queued_ms = later.undelivered.first_queued_ms;
+        }
         self.queued += later.queued;
+        self.undelivered.append(&later.undelivered, length);
+        self.has_unsaved_deliveries = true;
         // `leaf_links` tracks the links to leaves, the devices that reach the room through this node. No such
         // link runs without the disk, so the later lines were never searched for commands, the messages that
         // go to leaves. Assume a command for all leaves at the first such line.
         let all_leaves = None;
         let is_counted = false;
         self.leaf_links.on_command(length, all_leaves, is_counted);
+        if self.leaf_links.has_leaves() {
+            self.undelivered.add_command(length..self.counts.length, all_leaves, &self.leaf_links);
+        }
         if let Some(late) = &mut self.leaf_links.late {
             late.on_timely();
         }
@@ -199,6 +229,7 @@ impl Ledger {
             queued: self.queued,
             leaf_links: self.leaf_links.clone(),
             queued_since: self.queued_since,
+            undelivered: Some(self.undelivered.clone()),
             late_offset: self.late_offset,
             length: self.counts.length,
             is_public: self.is_public,

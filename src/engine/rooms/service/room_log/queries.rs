@@ -28,7 +28,7 @@ use crate::{
             envelope::Unverified,
             history::{
                 Entry, History,
-                ledger::link_progress::LeafLinkStates,
+                ledger::{link_progress::LeafLinkStates, undelivered::StoredLine},
                 query::{Found, Query},
             },
             service::{Requester, clocks::Clocks},
@@ -149,15 +149,15 @@ impl RoomLog {
         }
     }
 
-    /// Whether a message has been stored for longer than the room's age limit.
+    /// Whether a message has been stored for longer than the room's age limit, and waits for no receiver.
+    /// The time for which the node was off hides a message in this way, but never deletes it.
     pub(crate) fn is_expired(&self, room: &Room, entry: &Entry, clocks: &Clocks) -> bool {
-        // The steady time stands still while the node is off, so a confirmed wall clock may show that the
-        // entry is older. `date_by_age` then moves the entry's date back, and the correction is negative.
-        let travel_ms = 0;
-        let wall_clock_correction =
-            clocks.date_by_age(entry.said, entry.shown_ms(), travel_ms).at - entry.said.at;
         let cutoff = clocks.steady() - millis(self.max_age(room, entry.is_chat()));
-        entry.arrived + wall_clock_correction < cutoff
+        let is_waiting = |state: &LoggedRoom| {
+            let ledger = &state.order.ledger;
+            ledger.undelivered.is_waiting(&StoredLine::of(entry), ledger.queued > 0)
+        };
+        entry.arrived - clocks.time_off_since(entry) < cutoff && !self.logged(room).is_some_and(is_waiting)
     }
 
     /// Whether a message has arrived before. The ledger knows numbered lines, and the history knows the other

@@ -244,11 +244,17 @@ impl RoomLog {
             _ => false,
         };
         let Some(state) = self.rooms.get_mut(room) else { return };
-        state.order.ledger.queued += u64::from(body.lines());
+        let ledger = &mut state.order.ledger;
+        if ledger.queued == 0 {
+            ledger.undelivered.first_queued_ms = clocks.time().ms();
+        }
+        ledger.queued += u64::from(body.lines());
         state.last_queued_at = clocks.now();
         let Some(client) = client else { return };
+        // The client expects a receiver, even if this node has never met one.
+        ledger.undelivered.add_own(clocks.steady());
         if can_expire {
-            state.order.ledger.queued_since.get_or_insert(clocks.steady());
+            ledger.queued_since.get_or_insert(clocks.steady());
         }
         self.note_input(room, client, line, body);
     }
@@ -285,6 +291,7 @@ impl RoomLog {
         clocks: &Clocks,
     ) -> bool {
         let is_readable = self.store().is_none_or(|store| !store.archive.was_unreachable);
+        let has_compared_queue = ended.by_numbers.is_some() || self.has_compared_queue(ended, clocks);
         let Some(state) = self.rooms.get_mut(&ended.room) else { return false };
         let ledger = &mut state.order.ledger;
         // `None` if the two sides have compared their histories by time only, and not by the lines' numbers.
@@ -315,12 +322,16 @@ impl RoomLog {
         // since visitors want none. So does a keeper, which stores the room without reading it.
         let is_peer_staying = ended.wants_retained || ended.window.terms.is_some_and(|terms| terms.is_keeper);
         let has_sent_history = ended.result.is_ok() && has_sent_all_wanted && is_readable;
-        let covers_queue = ended.began >= state.last_queued_at;
+        let covers_queue = has_compared_queue && ended.began >= state.last_queued_at;
         if ledger.queued > 0 && has_sent_history && covers_queue && is_peer_staying {
             ledger.queued = 0;
             state.inputs = Inputs::default();
             ledger.queued_since = None;
             self.mark_ledger_changed(&ended.room, clocks.now());
+        }
+        // A keeper passes messages on only while they are young, so this node still keeps them for a member.
+        if has_sent_history && ended.wants_retained {
+            self.on_delivered(ended, clocks);
         }
         has_sent_all_wanted
     }

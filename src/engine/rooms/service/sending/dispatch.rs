@@ -367,6 +367,7 @@ impl Sending {
             let post = Post { written: said, ..Post::new(envelope, &header, id, Origin::Earlier) };
             accept_replacements(room, &header, shared, cx);
             self.endings.extend(post.place.after(post.lines));
+            shared.log.keep_until_delivered(room, said.at, &shared.membership);
             shared.log.store_post(room, &post, entry, &shared.clocks);
             let is_new = true;
             shared.push_post(room, post, is_new, cx);

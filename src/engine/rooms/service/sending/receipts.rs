@@ -135,6 +135,9 @@ impl Sending {
         let time = shared.clocks.time();
         // The earliest timestamp that both sides keep, and that the exchange has therefore compared.
         let since = history.since(time).max(terms.map_or(time.back(HISTORY_AGE), |terms| terms.since));
+        // A comparison by numbers covers undelivered lines of any age.
+        let covers_any_age = ended.by_numbers.is_some()
+            && shared.log.undelivered(room).is_some_and(|undelivered| undelivered.kept_since().is_some());
         apply_findings(outbox, room, shared.membership.event_bus(), &|sent, envelope| {
             if sent.at > ended.began {
                 return Finding::Nothing;
@@ -142,8 +145,11 @@ impl Sending {
             let is_remembered = shared.log.has_disk() || history.has(room, sent.time, &message_id(envelope));
             // Whether the exchange could vouch for this line. Without a history, the neighbour has it only if
             // it was sent while a member was reachable. Otherwise it has to be in the compared history.
-            let is_covered =
-                if has_no_history { sent.at >= reachable_since } else { is_remembered && sent.time >= since };
+            let is_covered = if has_no_history {
+                sent.at >= reachable_since
+            } else {
+                is_remembered && (covers_any_age || sent.time >= since)
+            };
             sent.misses += 1;
             // A neighbour that compares by numbers confirms lines in `confirm_listed_lines` instead.
             if is_covered && ended.by_numbers.is_none() {

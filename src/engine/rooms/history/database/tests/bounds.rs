@@ -1,7 +1,10 @@
 //! Size and age.
 
 use super::*;
-use crate::base::store::Disk;
+use crate::{
+    base::store::Disk,
+    engine::rooms::history::ledger::{Counts, Ledger},
+};
 
 fn has_text(dir: &TestDir, text: &str) -> bool {
     contents(dir).iter().any(|(_, bytes)| String::from_utf8_lossy(bytes).contains(text))
@@ -163,20 +166,64 @@ fn a_tenth_of_a_disk_stays_free_but_a_large_one_grants_a_little() {
 }
 
 #[test]
-fn age_counts_from_arrival_and_by_the_wall_only_if_that_is_confirmed() {
+fn age_counts_from_arrival_and_never_by_the_wall_clock() {
     let dir = TestDir::new();
     let mut database = open(&dir).0;
     let dated =
         Entry { said: Dating { at: -DAY, is_exact: true, is_shown_time_trusted: true }, ..line(0, 1, 0) };
     database.put(&den(), [line(0, 0, 0), dated, Entry { arrived: DAY, ..line(0, 2, 0) }].map(Write::Add));
     let wall = |days: u64| Some(NOW_MS + days * DAY as u64);
-    for (days, confirmed, left) in
-        [(2, None, &[0, 1, 2][..]), (2, wall(4), &[0, 1, 2]), (2, wall(5), &[0, 2]), (4, None, &[2])]
-    {
+    for (days, confirmed, left) in [(2, None, &[0, 1, 2][..]), (2, wall(30), &[0, 1, 2]), (4, None, &[2])] {
         database.tidy_all(days * DAY, confirmed);
         assert_eq!(database.numbers(), left);
     }
     assert_eq!((database.extents()[0].1.reach.oldest_ms, fault_kinds(&database)), (Some(NOW_MS + 2), vec![]));
+}
+
+/// Returns the writes of a ledger by which the lines of author 0 are queued.
+fn queue_of_first_author() -> Vec<Write> {
+    let mut ledger = Ledger::new();
+    ledger.undelivered.author = line(0, 0, 0).author();
+    ledger.undelivered.add_own(0);
+    ledger.writes(Counts::default()).chain([Write::HasQueue(true)]).collect()
+}
+
+#[test]
+fn expiry_passes_undelivered_messages_once_and_takes_them_after_their_delivery() {
+    let dir = TestDir::new();
+    let mut database = open(&dir).0;
+    database.put(&den(), queue_of_first_author());
+    database
+        .put(&den(), (0..5000).map(|number| Write::Add(line(u32::from(number % 1000 == 999), number, 0))));
+    database.tidy_all(4 * DAY, None);
+    assert_eq!(database.numbers(), Vec::from_iter((0..5000).filter(|number| number % 1000 != 999)));
+    STEPS.take();
+    database.tidy_all(4 * DAY + 1, None);
+    assert!(STEPS.take() < 1000);
+    database.put(&den(), Ledger::new().writes(Counts::default()));
+    database.tidy_all(6 * DAY, None);
+    assert_eq!(database.numbers(), [0; 0]);
+}
+
+#[test]
+fn a_full_history_drops_a_queued_message_only_after_all_others_and_reports_it() {
+    let dir = TestDir::new();
+    let mut database = open_with(&dir, bounded(MB)).0;
+    database.put(&den(), queue_of_first_author());
+    database.put(&den(), (0..20).map(|number| Write::Add(line(1, number, 4000))));
+    database.put(&room("attic"), (0..20).map(|number| Write::Add(line(0, number, 4000))));
+    for number in 20..400 {
+        database.put(&den(), [Write::Add(line(0, number, 4000))]);
+        let numbers = database.numbers();
+        let faults = database.file.faults.active(std::time::Instant::now());
+        let is_reported = faults.iter().any(|fault| fault.message.contains("queued messages of 'den'"));
+        assert_eq!(is_reported, !numbers.contains(&20));
+        if is_reported {
+            assert!(numbers[0] > 20 && database.all(&room("attic")).is_empty());
+            return;
+        }
+    }
+    panic!("the history is not full");
 }
 
 #[test]

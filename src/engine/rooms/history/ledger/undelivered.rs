@@ -1,0 +1,325 @@
+//! Records which stored messages of a room have yet to reach their receivers, so that age does not delete
+//! them. There are three kinds:
+//!
+//! - A member's own messages, until another member has fetched them.
+//! - A leaf's messages, until its hub has stored them.
+//! - At a hub, the commands that a leaf has not acknowledged.
+//!
+//! The record is a part of the room's [`Ledger`], so one commit stores it together with the messages. It
+//! describes ranges, and may cover some messages that need no keeping.
+
+use std::ops::Range;
+
+use super::{
+    Ledger,
+    link_progress::{LeafLinkStates, LinkProgress},
+};
+use crate::{
+    base::model::{
+        cursor::Author,
+        dating::{LONGEST, Steady},
+    },
+    engine::rooms::history::Entry,
+};
+
+/// Maximum number of ranges with commands, at about 16 bytes each in every commit. Beyond this number the
+/// closest ranges are merged, so the hub also keeps the messages between them.
+const MAX_COMMAND_SPANS: usize = 128;
+
+/// Number of new ranges after which the acknowledged ones are dropped. That takes a pass over all leaves.
+const SPANS_PER_REVIEW: usize = 16;
+
+/// The messages of one room that are exempt from expiry.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Undelivered {
+    /// This node.
+    #[prost(fixed64, tag = "1")]
+    pub(crate) author: Author,
+    /// When this node wrote the messages that no other member is known to have.
+    #[prost(message, optional, tag = "2")]
+    waiting: Option<Period>,
+    /// The periods whose messages have waited for more than half of the age limit, so at most three. Their
+    /// age counts from their delivery, since the receiver may crash before it has stored them.
+    #[prost(message, repeated, tag = "3")]
+    delivered_late: Vec<Period>,
+    /// At a leaf: the offset from which on the hub lacks the log.
+    #[prost(uint64, optional, tag = "4")]
+    for_hub_from: Option<u64>,
+    /// At a hub: where the log has commands that a leaf may lack, sorted by their starts.
+    #[prost(message, repeated, tag = "5")]
+    commands: Vec<CommandSpan>,
+    /// Whether another member that stays in the room has ever compared its history with this node's.
+    #[prost(bool, tag = "6")]
+    pub(crate) has_met_member: bool,
+    /// When the first of the [queued](Ledger::queued) messages was written, in milliseconds since 1970.
+    #[prost(uint64, tag = "7")]
+    pub(crate) first_queued_ms: u64,
+}
+
+/// The fields of a stored message that decide whether it is undelivered.
+pub(crate) struct StoredLine {
+    pub(crate) author: Author,
+    pub(crate) written_at: Steady,
+    /// Empty if the message is not in the log yet.
+    pub(crate) offsets: Range<u64>,
+}
+
+/// The times of the first and the last of some messages.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+struct Period {
+    #[prost(sint64, tag = "1")]
+    first: Steady,
+    #[prost(sint64, tag = "2")]
+    last: Steady,
+    /// When a member fetched the messages. Unused while they wait.
+    #[prost(sint64, tag = "3")]
+    delivered_at: Steady,
+}
+
+/// A range of offsets with commands.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+struct CommandSpan {
+    #[prost(uint64, tag = "1")]
+    start: u64,
+    #[prost(uint64, tag = "2")]
+    end: u64,
+    /// The [scope](LinkProgress::scope) of the leaf that the commands are for, or `None` for any leaf.
+    #[prost(fixed32, optional, tag = "3")]
+    scope: Option<u32>,
+}
+
+impl Undelivered {
+    /// Derives the record from a stored ledger that lacks it. `has_met_member` is whether that ledger knows
+    /// a neighbour.
+    pub(super) fn derive(ledger: &Ledger, has_met_member: bool) -> Self {
+        let mut undelivered = Undelivered { has_met_member, ..Undelivered::default() };
+        let links = &ledger.leaf_links;
+        if let Some(hub) = links.get(LinkProgress::HUB) {
+            undelivered.for_hub_from = (ledger.queued > 0).then_some(hub.acknowledged_offset);
+            return undelivered;
+        }
+        if ledger.queued > 0 && (has_met_member || ledger.queued_since.is_some()) {
+            undelivered.add_own(ledger.queued_since.unwrap_or(-LONGEST));
+            undelivered.add_own(ledger.runs().map(|run| run.last_written_at).max().unwrap_or_default());
+        }
+        if let Some(first) = links.links.iter().filter_map(|link| link.first_unacknowledged_command).min() {
+            undelivered.add_command(first..ledger.counts.length, None, links);
+        }
+        undelivered
+    }
+
+    /// Whether a message is exempt from expiry.
+    pub(crate) fn keeps(&self, line: &StoredLine) -> bool {
+        let is_in_periods = line.author == self.author && self.keeps_own(line.written_at);
+        is_in_periods || self.is_for_hub(line) || self.is_command(line)
+    }
+
+    /// Whether a message of this node with this time of writing is exempt from expiry.
+    pub(crate) fn keeps_own(&self, written_at: Steady) -> bool {
+        self.periods().any(|period| period.contains(written_at))
+    }
+
+    /// Whether a message certainly still waits for its receiver. Without a [queue](Ledger::queued), gossip
+    /// has most likely delivered this node's messages, and only the confirmation is missing.
+    pub(crate) fn is_waiting(&self, line: &StoredLine, has_queue: bool) -> bool {
+        let is_queued = has_queue
+            && line.author == self.author
+            && self.waiting.is_some_and(|period| period.contains(line.written_at));
+        is_queued || self.is_for_hub(line) || self.is_command(line)
+    }
+
+    /// Whether a message may be a command that a leaf lacks.
+    pub(crate) fn is_command(&self, line: &StoredLine) -> bool {
+        self.commands.iter().any(|span| span.overlaps(&line.offsets))
+    }
+
+    pub(crate) fn has_commands(&self) -> bool {
+        !self.commands.is_empty()
+    }
+
+    /// Whether the log may have had an unacknowledged command for one of these scopes at these offsets.
+    pub(crate) fn has_command_for(&self, scopes: &[u32], offsets: &Range<u64>) -> bool {
+        let is_addressed = |span: &CommandSpan| span.scope.is_none_or(|scope| scopes.contains(&scope));
+        self.commands.iter().any(|span| span.overlaps(offsets) && is_addressed(span))
+    }
+
+    /// Returns when this node wrote the first message that it keeps for other members.
+    pub(crate) fn kept_since(&self) -> Option<Steady> {
+        self.periods().map(|period| period.first).min()
+    }
+
+    /// Records a message that this node has written for other members.
+    pub(crate) fn add_own(&mut self, written_at: Steady) {
+        let period =
+            self.waiting.get_or_insert(Period { first: written_at, last: written_at, delivered_at: 0 });
+        period.first = period.first.min(written_at);
+        period.last = period.last.max(written_at);
+    }
+
+    /// Records a message that this leaf has written for its hub.
+    pub(crate) fn add_for_hub(&mut self, offset: u64) {
+        self.for_hub_from.get_or_insert(offset);
+    }
+
+    /// Records a command for the leaves with this scope, or else for all leaves.
+    pub(crate) fn add_command(&mut self, offsets: Range<u64>, scope: Option<u32>, links: &LeafLinkStates) {
+        if let Some(last) = self.commands.last_mut()
+            && last.scope == scope
+            && last.end >= offsets.start
+        {
+            last.end = last.end.max(offsets.end);
+            return;
+        }
+        self.commands.push(CommandSpan { start: offsets.start, end: offsets.end, scope });
+        if self.commands.len() > MAX_COMMAND_SPANS || self.commands.len().is_multiple_of(SPANS_PER_REVIEW) {
+            self.drop_acknowledged_commands(links);
+            while self.commands.len() > MAX_COMMAND_SPANS - SPANS_PER_REVIEW {
+                self.merge_closest_commands();
+            }
+        }
+    }
+
+    /// Records that a member has fetched all that this node wrote before the time `before`. Returns whether
+    /// that has changed the record.
+    pub(crate) fn on_delivered(&mut self, before: Steady, now: Steady, age_limit_ms: Steady) -> bool {
+        // Only a node that is no longer a leaf has members.
+        let was_leaf = self.for_hub_from.take().is_some();
+        let Some(waiting) = self.waiting.take_if(|waiting| waiting.first < before) else { return was_leaf };
+        if waiting.last >= before {
+            self.waiting = Some(Period { first: before, ..waiting });
+        }
+        self.drop_periods_delivered_before(now - age_limit_ms);
+        if now - waiting.first > age_limit_ms / 2 {
+            let last = waiting.last.min(before - 1);
+            self.delivered_late.push(Period { first: waiting.first, last, delivered_at: now });
+        }
+        true
+    }
+
+    /// Records that the hub has stored the log up to `offset`. `is_all` is whether no message remains queued.
+    pub(crate) fn on_hub_stored(&mut self, offset: u64, is_all: bool) {
+        // A node has such a period from the time before it knew that it is a leaf.
+        let had_period = self.waiting.take().is_some();
+        let is_keeping = had_period || self.for_hub_from.is_some();
+        self.for_hub_from = (is_keeping && !is_all).then_some(offset);
+    }
+
+    /// Ends the exemption of the messages that were delivered late, and before `time`.
+    pub(crate) fn drop_periods_delivered_before(&mut self, time: Steady) {
+        self.delivered_late.retain(|period| period.delivered_at >= time);
+    }
+
+    /// Ends the exemption of the commands that all their leaves have acknowledged.
+    pub(crate) fn drop_acknowledged_commands(&mut self, links: &LeafLinkStates) {
+        self.commands.retain(|span| {
+            let mut addressed =
+                links.links.iter().filter(|link| span.scope.is_none_or(|scope| scope == link.scope));
+            addressed.any(|link| link.first_unacknowledged_command.is_some_and(|offset| offset < span.end))
+        });
+    }
+
+    /// Adds the record of a ledger whose log is appended to this one's at the offset `length`.
+    pub(super) fn append(&mut self, later: &Undelivered, length: u64) {
+        for period in later.periods() {
+            self.add_own(period.first);
+            self.add_own(period.last);
+        }
+        if let Some(offset) = later.for_hub_from {
+            self.add_for_hub(length + offset);
+        }
+        self.has_met_member |= later.has_met_member;
+    }
+
+    /// Converts the times to a steady clock that is `by` milliseconds ahead.
+    pub(super) fn shift(&mut self, by: Steady) {
+        for period in self.waiting.iter_mut().chain(&mut self.delivered_late) {
+            period.first += by;
+            period.last += by;
+            period.delivered_at += by;
+        }
+    }
+
+    fn periods(&self) -> impl Iterator<Item = &Period> {
+        self.waiting.iter().chain(&self.delivered_late)
+    }
+
+    fn is_for_hub(&self, line: &StoredLine) -> bool {
+        self.for_hub_from.is_some_and(|offset| line.offsets.end > offset)
+    }
+
+    fn merge_closest_commands(&mut self) {
+        let distance = |at: &usize| self.commands[*at].start.saturating_sub(self.commands[*at - 1].end);
+        let Some(at) = (1..self.commands.len()).min_by_key(distance) else { return };
+        let second = self.commands.remove(at);
+        let first = &mut self.commands[at - 1];
+        first.start = first.start.min(second.start);
+        first.end = first.end.max(second.end);
+        if first.scope != second.scope {
+            first.scope = None;
+        }
+    }
+}
+
+impl StoredLine {
+    pub(crate) fn of(entry: &Entry) -> Self {
+        StoredLine { author: entry.author(), written_at: entry.said.at, offsets: entry.offsets() }
+    }
+}
+
+impl Period {
+    fn contains(&self, time: Steady) -> bool {
+        (self.first..=self.last).contains(&time)
+    }
+}
+
+impl CommandSpan {
+    fn overlaps(&self, offsets: &Range<u64>) -> bool {
+        self.start < offsets.end && offsets.start < self.end
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_delivery_ends_the_exemption_of_earlier_messages_and_a_late_one_after_the_age_limit() {
+        let mut undelivered = Undelivered::default();
+        for time in [10, 20, 30] {
+            undelivered.add_own(time);
+        }
+        let kept = |undelivered: &Undelivered| [10, 20, 30].map(|time| undelivered.keeps_own(time));
+        assert!(undelivered.on_delivered(15, 40, 100));
+        assert_eq!(kept(&undelivered), [false, true, true]);
+        assert!(undelivered.on_delivered(500, 500, 100));
+        undelivered.drop_periods_delivered_before(500);
+        assert_eq!(kept(&undelivered), [false, true, true]);
+        undelivered.drop_periods_delivered_before(501);
+        assert_eq!(undelivered, Undelivered::default());
+    }
+
+    #[test]
+    fn the_commands_of_an_absent_leaf_stay_covered_within_the_bound_and_those_of_others_go() {
+        let mut links = LeafLinkStates::default();
+        links.entry(8).scope = 1;
+        links.entry(12).scope = 2;
+        links.on_command(0, Some(1), true);
+        let mut undelivered = Undelivered::default();
+        undelivered.add_command(0..1, Some(1), &links);
+        for offset in (10..10_000).step_by(10) {
+            undelivered.add_command(offset..offset + 1, Some(2), &links);
+        }
+        undelivered.drop_acknowledged_commands(&links);
+        assert!(undelivered.has_command_for(&[1], &(0..1)));
+        assert!(!undelivered.has_command_for(&[1, 2], &(1..10_000)));
+
+        let offsets = (10_000..20_000).step_by(10);
+        for offset in offsets.clone() {
+            undelivered.add_command(offset..offset + 1, Some(1), &links);
+        }
+        assert!(undelivered.commands.len() <= MAX_COMMAND_SPANS);
+        for offset in offsets {
+            assert!(undelivered.has_command_for(&[1], &(offset..offset + 1)), "{offset}");
+        }
+    }
+}

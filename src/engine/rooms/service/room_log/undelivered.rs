@@ -1,0 +1,115 @@
+//! Keeps the record of each room's [`Undelivered`] messages up to date: it decides which of this node's
+//! messages wait for a receiver, and when they count as delivered.
+
+use super::RoomLog;
+use crate::{
+    base::model::{
+        Room, Timestamp,
+        cursor::author_of,
+        dating::{Steady, millis},
+    },
+    engine::rooms::{
+        history::{
+            ledger::{Ledger, undelivered::Undelivered},
+            service::Ended,
+        },
+        service::{clocks::Clocks, large::Claim, membership::Membership},
+    },
+};
+
+impl RoomLog {
+    /// Exempts a message that this node has written from expiry, if anybody else should get it. Call it
+    /// before the message is appended to the log.
+    pub(crate) fn keep_until_delivered(&mut self, room: &Room, written_at: Steady, membership: &Membership) {
+        let has_other_members = self.has_other_members(room, membership);
+        let author = author_of(&self.local);
+        let Some(ledger) = self.ledger_mut(room) else { return };
+        ledger.undelivered.author = author;
+        if membership.leaf(room).is_some() {
+            ledger.undelivered.add_for_hub(ledger.counts.length);
+        } else if has_other_members {
+            ledger.undelivered.add_own(written_at);
+        }
+    }
+
+    /// Whether members may come for this node's messages. A node that is alone by design, such as a single
+    /// MQTT broker or a hub that has only leaves, is the receiver itself.
+    fn has_other_members(&self, room: &Room, membership: &Membership) -> bool {
+        let has_met_member = self.ledger_of(room).is_some_and(|ledger| ledger.undelivered.has_met_member);
+        match membership.private().get(room) {
+            // The listed members may all be browsers, which keep too little to count. A node without a disk
+            // does not remember whom it has met.
+            Some(access) if access.is_owner() => {
+                (has_met_member || !self.has_disk()) && access.listed().iter().any(|peer| *peer != self.local)
+            }
+            _ => has_met_member || membership.knows_private_room(room),
+        }
+    }
+
+    /// Records that an exchange has given a member which stays in the room all the messages that it wants.
+    pub(super) fn on_delivered(&mut self, ended: &Ended, clocks: &Clocks) {
+        let age_limit_ms = millis(self.keep().age);
+        let now = clocks.steady();
+        let began = now - millis(clocks.now().saturating_duration_since(ended.began));
+        let Some(ledger) = self.ledger_mut(&ended.room) else { return };
+        ledger.undelivered.has_met_member = true;
+        if !ended.window.has_disk_failed && ledger.undelivered.on_delivered(began, now, age_limit_ms) {
+            ledger.has_unsaved_deliveries = true;
+        }
+    }
+
+    /// Whether an exchange by time has covered all queued messages of its room. Such an exchange leaves out
+    /// the messages that seem older than the history of either side.
+    pub(super) fn has_compared_queue(&self, ended: &Ended, clocks: &Clocks) -> bool {
+        let peer_since = ended.window.terms.map(|terms| terms.since).unwrap_or_default();
+        let since = self.history.since(clocks.time()).max(peer_since);
+        self.ledger_of(&ended.room)
+            .is_some_and(|ledger| Timestamp::from_ms(ledger.undelivered.first_queued_ms) >= since)
+    }
+
+    /// Ends the exemptions that are over, and passes the changes on to the disk, which expires by its own
+    /// copy of the record. `cutoff` is the time before which messages have expired.
+    pub(super) fn review_undelivered(&mut self, cutoff: Steady, clocks: &Clocks) {
+        let author = author_of(&self.local);
+        let mut changed_rooms = Vec::new();
+        let joined = self.rooms.iter_mut().map(|(room, state)| (room, &mut state.order.ledger));
+        let store = self.store.get_mut().and_then(Option::as_mut);
+        let parked = store.into_iter().flat_map(|store| store.parked_ledgers.iter_mut());
+        for (room, ledger) in joined.chain(parked) {
+            ledger.undelivered.author = author;
+            let before = ledger.undelivered.clone();
+            ledger.undelivered.drop_periods_delivered_before(cutoff);
+            ledger.undelivered.drop_acknowledged_commands(&ledger.leaf_links);
+            if std::mem::take(&mut ledger.has_unsaved_deliveries) || ledger.undelivered != before {
+                changed_rooms.push(room.clone());
+            }
+        }
+        let Some(Some(store)) = self.store.get_mut() else { return };
+        for room in changed_rooms {
+            store.archive.mark_ledger_dirty(&room, clocks.now());
+            store.flush(&room, &self.rooms);
+        }
+    }
+
+    /// Whether the payload of a large message has to stay for a receiver. `is_own` is whether this node may
+    /// have written the message.
+    pub(crate) fn keeps_payload(&self, room: &Room, claim: &Claim, is_own: bool) -> bool {
+        self.undelivered(room).is_some_and(|undelivered| {
+            let is_for_members =
+                is_own && undelivered.kept_since().is_some_and(|since| claim.arrived >= since);
+            is_for_members || (claim.is_command && undelivered.has_commands())
+        })
+    }
+
+    pub(crate) fn undelivered(&self, room: &Room) -> Option<&Undelivered> {
+        Some(&self.ledger_of(room)?.undelivered)
+    }
+
+    /// Returns the ledger of a room, also if this node has left it.
+    fn ledger_of(&self, room: &Room) -> Option<&Ledger> {
+        match self.rooms.get(room) {
+            Some(state) => Some(&state.order.ledger),
+            None => self.parked_ledger(room),
+        }
+    }
+}
