@@ -1,4 +1,4 @@
-//! `warren restart` and `warren logs`, on machines whose service manager is a script that runs a real node.
+//! `warren restart`, `down` and `logs`, on machines whose service manager is a script that runs a real node.
 
 use std::process::Command;
 
@@ -101,6 +101,16 @@ fn restart_neither_starts_a_service_that_is_off_nor_stops_one_for_an_invalid_fil
         echo 0 $(grep -c restart calls) restarts"#;
     check(script, &[(1, "switched off; 'sudo warren up'"), (2, "rooom"), (0, " 0 restarts")]);
     check("procd; touch off; try restart", &[(1, "'warren up' switches the service on")]);
+}
+
+#[test]
+#[ignore = "needs root, for namespaces and overlay mounts"]
+fn down_also_stops_a_node_that_the_service_manager_does_not_end() {
+    // The stand-in for the service manager ignores `stop` and `down`.
+    for manager in ["user", "system", "procd"] {
+        let script = "; try restart; try down; try status --control $SOCKET";
+        check(&[manager, script].concat(), &[(0, "its node answers"), (0, "is stopped"), (3, "not running")]);
+    }
 }
 
 #[test]

@@ -167,14 +167,14 @@ pub(crate) fn down(Down { state_dir, json }: Down, spawn: Spawn) -> Result<(), C
     match service.kind {
         Kind::Procd => service.run(&[INIT_SCRIPT, "down"], io::stderr().as_fd())?,
         Kind::System | Kind::User => service.systemctl("disable").and_then(|()| service.systemctl("stop"))?,
-        Kind::None => {
-            if let Ok(mut client) =
-                ControlClient::connect(setup.socket(&setup.config_with(setup.options())?)?)
-            {
-                client.ask(&Object::command("quit"))?;
-                // The connection closes once the node has saved its state.
-                while client.next_answer().is_ok() {}
-            }
+        Kind::None => {}
+    }
+    // A node that was started by hand outlasts the service.
+    for socket in setup.sockets_of_node()? {
+        if let Ok(mut client) = ControlClient::connect(socket) {
+            client.ask(&Object::command("quit"))?;
+            // The connection closes once the node has saved its state.
+            while client.next_answer().is_ok() {}
         }
     }
 
@@ -337,6 +337,24 @@ impl Setup {
                 "this command needs the node's socket; remove 'control off' from its file".into(),
             )
         })
+    }
+
+    /// Returns the control sockets at which the service's node may listen, if it was started by hand.
+    fn sockets_of_node(&self) -> Result<Vec<PathBuf>, CtlError> {
+        if self.service.kind == Kind::None {
+            return Ok(vec![self.socket(&self.config_with(self.options())?)?]);
+        }
+        let mut sockets = Vec::from_iter(self.service.socket());
+        // The service has to be stopped even if its file is invalid.
+        if self.service.kind != Kind::Procd
+            && let Ok(config) = self.config_with(self.options())
+        {
+            if let ControlSocket::At(path) = &config.control {
+                sockets.push(path.clone());
+            }
+            sockets.extend(config.kept.as_ref().map(|kept| kept.named("control")));
+        }
+        Ok(sockets)
     }
 
     /// Has OpenWrt's init script store the options and start the service. Returns the node's socket.
