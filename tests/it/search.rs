@@ -161,7 +161,7 @@ fn an_export_saves_attachments_under_safe_names_and_reports_missing_ones() {
 
     let ended = shell(&dir, "export", &[&out]);
     assert!(
-        ended.code == Some(0) && ended.stdout.contains("messages 4, attachments 2, missing 1"),
+        ended.code == Some(1) && ended.stdout.contains("messages 4, attachments 2, missing 1"),
         "{ended:?}"
     );
     assert!(ended.stderr.contains("lost.txt' is missing"), "{ended:?}");
@@ -179,4 +179,40 @@ fn an_export_saves_attachments_under_safe_names_and_reports_missing_ones() {
     assert_eq!(fs::read_dir(format!("{out}/attachments")).expect("a folder").count(), 2);
     assert_eq!(shell(&dir, "export", &[&out]).code, Some(2), "an earlier export stays");
     assert_eq!(shell(&dir, "export", &[&format!("{out}/messages.jsonl")]).code, Some(1));
+}
+
+#[test]
+fn a_count_beyond_one_page_lists_each_message_once() {
+    let dir = Arc::new(Dir::new());
+    let mut ada = alone(&dir, &["--history", &dir.path("history")]);
+    let lines: Vec<String> = (0..2600).map(|number| format!("line {number}")).collect();
+    for (number, batch) in lines.chunks(100).enumerate() {
+        ada.done("send_lines", &[("text", &batch.join("\n"))]);
+        if number == 12 {
+            attach(&mut ada, "line.txt", &["between"]);
+        }
+    }
+    let mut expected = lines.clone();
+    expected.insert(1300, "line.txt".into());
+    for (count, listed) in [("1000", 1000), ("2150", 2150), ("100000", 2601)] {
+        for (command, words) in [("history", &[][..]), ("search", &["line"])] {
+            let ended = shell(&dir, command, &[&["--count", count], words].concat());
+            let printed: Vec<&str> = ended.stdout.lines().filter(|line| !line.starts_with('(')).collect();
+            assert_eq!(printed.len(), listed, "{command} {count}: {}", ended.stderr);
+            for (line, text) in printed.iter().zip(&expected[expected.len() - listed..]) {
+                assert!(line.ends_with(text) || line.contains(&format!("'{text}'")), "{text}: {line}");
+            }
+        }
+    }
+    let answer = Json::parse(&shell(&dir, "history", &["--json", "--count", "1501"]).stdout);
+    assert_eq!(texts(&answer.list("messages")), lines[1100..]);
+    assert_eq!(answer.list("large")[0].number("index"), 200.0);
+
+    ada.program.write("{\"slash\":\"/history --count 1500\",\"id\":\"chat\"}\n");
+    let shown = ada.wait("the list", |event| event.text("id") == "chat");
+    assert_eq!(shown.text("shown").lines().skip(1).count(), 1500);
+    ada.program.write("{\"slash\":\"/history --count 5001\",\"id\":\"more\"}\n");
+    assert!(
+        ada.wait("the refusal", |event| event.text("id") == "more").text("message").contains("at most 5000")
+    );
 }

@@ -18,6 +18,7 @@ mod input;
 mod job;
 mod large;
 pub(crate) mod limits;
+mod listing;
 mod mail;
 mod mainline;
 mod orders;

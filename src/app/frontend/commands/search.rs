@@ -26,8 +26,7 @@ const ROOM_OPTION: Spec = option("room", "name", "room (default: the node's firs
 pub(super) const SEARCH: Row = command("search", build)
     .takes(&[
         ROOM_OPTION,
-        option("count", "n", "how many messages, the latest ones (default: 50; at most 1000)")
-            .json_number_field("limit"),
+        option("count", "n", "how many messages, the latest ones (default: 50)").json_number_field("limit"),
         operand("words", "what a message or the name of a file has to contain")
             .json_field("words")
             .times(Times::Many),

@@ -20,6 +20,7 @@ use super::{
     CtlError,
     client::{ControlClient, ReceivedLine},
     job::Job,
+    listing::{self, messages_oldest_first},
     print,
 };
 use crate::{
@@ -66,7 +67,8 @@ struct Export {
 
 pub(super) fn search(job: &Job<'_>) -> Result<(), CtlError> {
     let (user_command, command_json) = job.build_command("search")?;
-    let answer = ask(&mut job.node.connect()?, &command_json);
+    let mut client = job.node.connect()?;
+    let answer = listing::search(&command_json, &mut |command| ask(&mut client, command));
     if !job.is_json && answer.as_ref().is_ok_and(|answer| messages_oldest_first(&answer.value).is_empty()) {
         print_error("nothing was found");
         return Ok(());
@@ -105,7 +107,13 @@ pub(super) fn export(job: &Job<'_>) -> Result<(), CtlError> {
             "exported to '{given}': messages {messages}, attachments {saved}, missing {missing}"
         ))
     };
-    print(&summary)
+    print(&summary)?;
+    if missing > 0 {
+        return Err(CtlError::Failed(
+            "the export lacks attachments; repeat it into another folder while a member that has them is online".into(),
+        ));
+    }
+    Ok(())
 }
 
 impl Export {
@@ -207,17 +215,6 @@ fn ask(client: &mut ControlClient, search: &Object) -> Result<ReceivedLine, CtlE
         )),
         answer => answer,
     }
-}
-
-/// Returns the messages and attachments of an answer, oldest first.
-fn messages_oldest_first(page: &JsonValue) -> Vec<&JsonValue> {
-    let mut all: Vec<&JsonValue> = page.list("messages").iter().collect();
-    // The answer lists attachments apart, under `large`, each with its position among the messages.
-    for large in page.list("large") {
-        let index = large.number("index").unwrap_or_default() as usize;
-        all.insert(index.min(all.len()), large);
-    }
-    all
 }
 
 /// Copies the pages, which have these lengths, in reverse order. The copy is renamed to `path` once complete.

@@ -7,7 +7,7 @@
 //! ask. `Job::build_command` validates the arguments, and returns the command together with its JSON.
 
 use std::{
-    io::{self, IsTerminal},
+    io,
     os::fd::AsFd,
     thread,
     time::{Duration, Instant},
@@ -20,7 +20,7 @@ use super::{
     fleet::{Addressee, Need, StartUserNode},
     is_terminal,
     job::Job,
-    limits, mail, mainline,
+    limits, listing, mail, mainline,
     outcome::Outcome,
     ping, print, recovery, send, transfers,
 };
@@ -31,8 +31,7 @@ use crate::{
             commands::{self, UserCommand},
             display,
             json::{self, Object, Reading},
-            mainline::{TO_JOIN, answer},
-            text,
+            mainline::TO_JOIN,
         },
     },
     base::{
@@ -40,7 +39,7 @@ use crate::{
         faults::Kind,
         features,
         model::{PeerName, Room},
-        standard_streams::{print_error, waiting, write},
+        standard_streams::{print_error, waiting},
     },
     engine::api::{Command, ContactCommand},
 };
@@ -61,8 +60,7 @@ const ADMISSION_WAIT: Duration = Duration::from_secs(5);
 /// - The JSON command for `disconnect` accepts only a peer ID, so a peer's name is resolved first.
 /// - `inbox` refuses `--all`, since listing an inbox marks its messages as read.
 /// - `allow` and `contacts` need only the node's stored state, so a temporary node is enough for them.
-/// - A request for history sets the flag `exact`. The page then ends exactly at its limit, even within a
-///   millisecond, since no further page is requested.
+/// - `history` may need several requests, except with `--all`.
 pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNode) -> Result<(), CtlError> {
     let row = commands::row_by_shell_name(name)
         .ok_or_else(|| CtlError::Usage(format!("'{name}' is not a command")))?;
@@ -89,8 +87,8 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
     }
     let json_name = json_command_name(name, &job)?;
     let (UserCommand { command, answer_context }, mut command_json) = job.build_command(json_name)?;
-    if let Command::History { .. } = command {
-        command_json = command_json.flag("exact", true);
+    if name == "history" && job.node.is_all() {
+        command_json = listing::single_page(command_json)?;
     }
     if job.node.is_all() && name != "inbox" {
         return job.node.ask_all(&command, &command_json, &answer_context, job.is_json);
@@ -98,14 +96,12 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
     let need = if matches!(name, "allow" | "contacts") { Need::Files } else { Need::Running };
     let (mut client, is_temporary) =
         job.node.connect_for(need).inspect_err(|e| report_not_running(&job, e))?;
-    if let Command::Leave(room) = &command
-        && !job.is_json
-    {
-        confirm_leaving(room, &mut client)?;
-    }
     let command_json = prepare(name, &command, command_json, &mut client)?;
     let wait = waiting(&"the node's answer");
-    let answer = client.ask(&command_json);
+    let answer = match name {
+        "history" => listing::history(&command_json, &mut |page| client.ask(page)),
+        _ => client.ask(&command_json),
+    };
     drop(wait);
     if is_temporary && json_name == "allow" && job.has("permission") && answer.is_ok() {
         print_error(
@@ -222,36 +218,6 @@ fn check_expiry(client: &mut ControlClient) -> Result<(), CtlError> {
         )),
         Err(CtlError::Refused(_)) => Ok(()),
         Err(error) => Err(error),
-    }
-}
-
-/// Asks for confirmation at a terminal if leaving would delete messages of which the node has the only copy.
-fn confirm_leaving(room: &Room, client: &mut ControlClient) -> Result<(), CtlError> {
-    if !is_terminal() || !io::stdin().is_terminal() {
-        return Ok(());
-    }
-    let mut count = 0;
-    // Count the queued messages of the history, and then the lines in the outbox. A node without an outbox
-    // refuses the second command. Lines that have an ID are skipped, since the history has counted them
-    // already. `default_count` is the count for an item without the field `queued`.
-    for (command, list, default_count) in [("status", "histories", 0), ("outbox", "lines", 1)] {
-        let Ok(listed) = client.ask(&Object::command(command)) else { continue };
-        for item in listed.value.list(list) {
-            if item.text("room") == room.as_str() && !item.has("messageId") {
-                count += item.number("queued").map_or(default_count, |lines| lines as u64);
-            }
-        }
-    }
-    if count == 0 {
-        return Ok(());
-    }
-    let prompt = format!("Leave '{room}', and delete {}? [y/N] ", text::messages_only_here(count));
-    let mut line = String::new();
-    write(prompt).and_then(|()| io::stdin().read_line(&mut line)).map_err(CtlError::Stdio)?;
-    if answer(&line) == Some(true) {
-        Ok(())
-    } else {
-        Err(CtlError::Failed(format!("the node stays in '{room}'")))
     }
 }
 
