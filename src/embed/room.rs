@@ -252,14 +252,25 @@ impl Room {
             .await
     }
 
-    /// Leaves the room, for all its handles, and ends its subscriptions. The node keeps the key of a private room that
-    /// it has opened, and can [join](Warren::join) it again by its name.
+    /// Leaves the room, for all its handles, and ends its subscriptions. The node keeps the room's history, its
+    /// undelivered messages and its key, and can [join](Warren::join) it again by its name.
     pub async fn leave(self) -> Result<()> {
-        // Leaving a second time would delete the key.
+        self.end(Command::Leave(self.id())).await
+    }
+
+    /// Leaves the room like [`leave`](Self::leave), and deletes its history and its undelivered messages, of which
+    /// this node may have the only copy. It also deletes the key of a private room, unless this node owns the room.
+    pub async fn leave_and_delete(self) -> Result<()> {
+        self.end(Command::Forget(self.id())).await
+    }
+
+    /// Leaves the room by a command, and ends its subscriptions.
+    async fn end(&self, command: Command) -> Result<()> {
         self.check_joined()?;
-        self.ask(Command::Leave(self.id())).await?;
+        let result = self.ask(command).await;
+        // The node has left the room even if it could not store that.
         self.node.handle().end_followers(&self.client.room);
-        Ok(())
+        result
     }
 
     pub(super) fn new(node: Warren, client: RoomClient, is_private: bool) -> Self {
@@ -399,12 +410,13 @@ impl Warren {
     /// A name has 1 to 64 bytes and no white space. **It leads to a public room, which anybody can read**, unless this
     /// node has the key of a private room of that name: because it has joined that by an invitation or created it, now or
     /// earlier with the same [state directory](crate::Builder::state_dir). [`Room::is_private`] reports which it is. Check
-    /// that after an invitation, too: an invitation that is truncated after the room's name leads to a public room.
+    /// that after an invitation, too: an invitation that is truncated after the room's name leads to a public room,
+    /// unless this node has a private room already and so refuses it.
     ///
     /// Only members know that an invitation was revoked, so you learn of that later, from [`Room::publish`].
     ///
     /// # Errors
-    /// [`Invalid`](crate::ErrorKind::Invalid), [`Denied`](crate::ErrorKind::Denied) for an expired invitation,
+    /// [`Invalid`](crate::ErrorKind::Invalid), [`Denied`](crate::ErrorKind::Denied) for an expired or truncated invitation,
     /// [`InUse`](crate::ErrorKind::InUse) if another room here has the invitation's name, and
     /// [`Limit`](crate::ErrorKind::Limit) beyond 64 rooms.
     pub async fn join(&self, room: impl AsRef<str>) -> Result<Room> {

@@ -41,13 +41,15 @@ impl Home {
         finish_command(&self.dir, command)
     }
 
-    /// Commands stay out of the public `den`, and still reach `square`.
+    /// Commands stay out of the public `den`, and reach `square` only on purpose.
     fn guards_den(&mut self, env: &[(&str, &str)]) {
         for words in [&["pub", "den/door", "a secret"][..], &["sub", "--timeout", "1", "den"]] {
             let ended = self.client(words, env);
             assert!(ended.code == Some(1) && ended.stderr.contains("'den' is a private room"), "{ended:?}");
         }
-        self.client(&["pub", "square/door", "for all"], env);
+        let ended = self.client(&["pub", "square/door", "a secret"], env);
+        assert!(ended.code == Some(1) && ended.stderr.contains("new public room"), "{ended:?}");
+        self.client(&["pub", "--public", "square/door", "for all"], env);
         assert_eq!(self.stranger.event("data").text("text"), "for all");
     }
 }
@@ -100,7 +102,7 @@ fn a_packaged_service_guards_its_rooms_from_the_commands_of_all_users() {
     let script = r#"
         ip link set lo up; mount -t tmpfs none /run; cp "$0" /run/program; mount -t tmpfs none /var/lib
         mkdir -m 755 /run/warren; cd /run
-        try() { for room in den square; do "$@" ./program sub --timeout 0 $room; printf '%s ' $?; done; echo; }
+        try() { for room in den square '--public square'; do "$@" ./program sub --timeout 0 $room; printf '%s ' $?; done; echo; }
         user='setpriv --reuid 65534 --regid 65534 --clear-groups'
         RUNTIME_DIRECTORY=/run/warren ./program run --no-stdin --state-dir /var/lib/warren >&2 &
         until ./program invite --private den >&2; do kill -0 $! || exit; sleep 0.1; done
@@ -111,7 +113,7 @@ fn a_packaged_service_guards_its_rooms_from_the_commands_of_all_users() {
     command.args(["-mn", "sh", "-c", script, env!("CARGO_BIN_EXE_warren")]);
     command.env_clear().env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin").env("HOME", "/run/home");
     let ended = finish_command(&Dir::new(), command);
-    assert_eq!(ended.stdout, "0 0 \n1 0 \n1 0 \n1 1 \n", "{ended:?}");
+    assert_eq!(ended.stdout, "0 1 0 \n1 1 0 \n1 1 0 \n1 1 0 \n", "{ended:?}");
 }
 
 #[test]

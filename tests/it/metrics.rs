@@ -298,6 +298,6 @@ fn the_heap_is_told_by_subsystem() {
     assert!(["faces", "transport", "mesh", "rooms"].into_iter().all(|subsystem| heap(subsystem) > 0.0));
     assert_eq!(heap("mqtt"), 0.0);
     assert!((history..10e6).contains(&ada.stat("heapBytes")));
-    ada.done("leave", &[("room", "lobby")]);
+    ada.program.write("{\"cmd\":\"leave\",\"room\":\"lobby\",\"delete\":true}\n");
     until("the history is freed", || (heap("history") < 10_000.0).then_some(()));
 }

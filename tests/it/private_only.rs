@@ -112,7 +112,7 @@ fn a_mistyped_name_leads_into_no_public_room() {
     let mut ada = Node::called("ada", &[]);
     ada.invitation("family");
     commands_suggest_family(&ada.dir);
-    assert!(ada.ask("visit", &[("room", "famly")]).text("message").contains("private room 'family'?"));
+    assert_eq!(ada.ask("visit", &[("room", "famly")]).text("error"), "private");
     for command in ["send", "follow", "invite", "history"] {
         assert_eq!(ada.ask(command, &[("room", "famly"), ("text", "4711")]).text("error"), "not_in_room");
     }
@@ -126,6 +126,26 @@ fn a_mistyped_name_leads_into_no_public_room() {
     let mut ada = Node::at_home(&stop(ada), "ada", &[]);
     ada.done("visit", &[("room", "square")]);
     commands_suggest_family(&ada.dir);
+}
+
+#[test]
+fn an_option_or_an_invitation_leads_into_a_new_public_room() {
+    let mut stranger = Node::called("stranger", &["--room", "square"]);
+    let invitation = stranger.done("invite", &[]).text("invitation").to_owned();
+    let mut ada = Node::called("ada", &[]);
+    ada.invitation("family");
+    let dir = ada.dir.clone();
+    for running in [Some(ada), None] {
+        for words in [&["--public", "square"][..], &[&invitation]] {
+            let ended =
+                finish(&dir, &[&["pub", "--bootstrap", &stranger.addr], words, &["for all"]].concat());
+            assert_eq!(ended.code, Some(0), "{ended:?}");
+            stranger.hear("for all");
+        }
+        if let Some(ada) = running {
+            stop(ada);
+        }
+    }
 }
 
 #[test]

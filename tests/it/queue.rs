@@ -171,15 +171,12 @@ fn pub_fails_if_it_evicts_its_own_input_but_not_for_older_lines() {
 }
 
 #[test]
-fn leave_counts_the_only_copies_and_asks_only_at_a_terminal() {
+fn leave_counts_the_only_copies_that_it_is_told_to_delete() {
     let mut ada = with_disk(&[]);
     ask(&mut ada, r#""cmd":"send_lines","queue":true,"text":"a\nb""#);
     ask(&mut ada, r#""cmd":"send","outbox":true,"text":"c""#);
-    let mut shell = crate::pty::terminal(&ada.dir, &["leave", "lobby"]);
-    shell.shows("delete 3 messages that no other member has? [y/N]");
-    shell.press("\r");
-    shell.shows("stays in 'lobby'");
-    let left = finish(&ada.dir, &["leave", "lobby"]);
+    assert_eq!(finish(&ada.dir, &["leave", "lobby"]).code, Some(0));
+    let left = finish(&ada.dir, &["leave", "--delete", "lobby"]);
     assert_eq!(
         (left.code, &*left.stdout),
         (Some(0), "left lobby, and deleted 3 messages that no other member has\n")

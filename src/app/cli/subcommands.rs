@@ -255,6 +255,9 @@ arguments_with_peers! {
     /// fail unless the room is a private room of the node
     no_public_rooms: bool = switch();
 
+    /// use a public room that the node has not joined, although it has private rooms
+    public: bool = switch();
+
     /// let members keep the message for as long as it is the last one of its subject; an empty one deletes it
     retain: bool = switch().everyday();
 
@@ -302,6 +305,9 @@ arguments_with_peers! {
 
     /// fail unless the room is a private room of the node
     no_public_rooms: bool = switch();
+
+    /// use a public room that the node has not joined, although it has private rooms
+    public: bool = switch();
 
     /// exit after so many messages
     count: Option<String> = value("count").short('n').everyday();

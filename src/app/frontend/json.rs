@@ -550,9 +550,11 @@ fn code(refusal: &Refusal) -> &'static str {
         Refusal::Undelivered(_) => "undelivered",
         Refusal::Reload(_) => "reload",
         Refusal::NameTaken(_) => "name_taken",
-        Refusal::NotPrivate(_) | Refusal::NoPublicRooms(_) | Refusal::PlainOnly | Refusal::Private(_) => {
-            "private"
-        }
+        Refusal::NotPrivate(_)
+        | Refusal::NoPublicRooms(_)
+        | Refusal::NewPublicRoom { .. }
+        | Refusal::PlainOnly
+        | Refusal::Private(_) => "private",
         Refusal::Closed(_) | Refusal::NotAdmitted(_) => "closed",
         Refusal::NotBuilt(_) => "not_built",
         Refusal::NotOwner(_) | Refusal::GrantsRights(_) | Refusal::LocalOnly => "not_owner",

@@ -339,7 +339,7 @@ impl RoomChange {
             Command::Join(room) => RoomChange::Join(room.clone()),
             Command::Accept(invitation) => RoomChange::Accept(invitation.room.clone()),
             Command::Invite { room, role: Some(_), .. } => RoomChange::InvitePrivate(room.clone()),
-            Command::Leave(room) => RoomChange::Leave(room.clone()),
+            Command::Leave(room) | Command::Forget(room) => RoomChange::Leave(room.clone()),
             _ => RoomChange::Stay,
         }
     }

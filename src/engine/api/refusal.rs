@@ -98,7 +98,8 @@ pub(crate) enum Refusal {
     Reload(String),
     /// The node already has a different room of this name.
     #[error(
-        "'{0}' is another room here already; leave that one, or choose another name, which an invitation has behind 'warren:'"
+        "'{0}' is another room here already; delete that one with 'warren leave --delete', or choose another name, \
+         which an invitation has behind 'warren:'"
     )]
     NameTaken(Room),
     #[error("'{0}' is not a private room")]
@@ -109,6 +110,14 @@ pub(crate) enum Refusal {
          'warren invite --private'"
     )]
     NoPublicRooms(Room),
+    /// The node has private rooms, and neither a `join` nor an option has chosen this public one. `meant` is the
+    /// private room of which the name seems to be a misspelling.
+    #[error(
+        "'{room}' would be a new public room, which anybody can read; {} To use the public room, run \
+         'warren join {room}' once, or give --public to pub and sub",
+        suggestion(meant.as_ref())
+    )]
+    NewPublicRoom { room: Room, meant: Option<Room> },
     /// The node cannot read this private room at present.
     #[error(
         "'{0}' is not open yet: no member was reached, or another identity joined it; 'warren run' has yours"
@@ -172,6 +181,14 @@ pub(crate) enum Refusal {
 impl Refusal {
     /// A [`Refusal::Mail`] whose text ends like this is temporary. All others are permanent.
     pub(crate) const OUTBOX_FULL: &str = "the outbox is full; wait until earlier messages are delivered";
+}
+
+/// Returns the sentence that follows the refusal of a name, which may be a misspelling of the room `meant`.
+fn suggestion(meant: Option<&Room>) -> String {
+    match meant {
+        Some(meant) => format!("did you mean the private room '{meant}'?"),
+        None => "check the name.".into(),
+    }
 }
 
 /// Returns advice if the limit `most` comes from this node's budget, and not from the general limit.

@@ -138,15 +138,7 @@ pub(crate) fn refuse_new_public(room: &Room, names: &[(Room, bool)]) -> Result<(
     // A name that was cut off is far from the whole name, by the count of edits.
     let is_likely =
         distance(closest) <= typed.len().div_ceil(2) || closest.as_str().starts_with(room.as_str());
-    let hint = if is_likely {
-        format!("did you mean the private room '{closest}'?")
-    } else {
-        "check the name.".into()
-    };
-    Err(Refusal::NotAdmitted(format!(
-        "'{room}' would be a new public room, which anybody can read; {hint} To use the public room, run \
-         'warren join {room}' once, or give --public to pub and sub"
-    )))
+    Err(Refusal::NewPublicRoom { room: room.clone(), meant: is_likely.then(|| closest.clone()) })
 }
 
 /// Parses the file. Returns each name with whether it is private, and whether the whole text was valid.
@@ -209,9 +201,8 @@ mod tests {
         for (typed, meant) in
             [("famly", Some("family")), ("FAMILY", Some("family")), ("ce", Some("cellar")), ("zoo", None)]
         {
-            let why = refuse_new_public(&room(typed), &names).expect_err("a new name").to_string();
-            let named = ["cellar", "family"].into_iter().find(|name| why.contains(&format!("room '{name}'")));
-            assert_eq!(named, meant, "{why}");
+            let refusal = Refusal::NewPublicRoom { room: room(typed), meant: meant.map(room) };
+            assert_eq!(refuse_new_public(&room(typed), &names), Err(refusal));
         }
         assert_eq!(refuse_new_public(&room("square"), &names), Ok(()));
         assert_eq!(refuse_new_public(&room("zoo"), &names[2..]), Ok(()));

@@ -4,7 +4,7 @@ use std::{fs, sync::Arc};
 
 use crate::{
     home::stop,
-    net::{Dir, Node, finish},
+    net::{Dir, Node, finish, until},
 };
 
 const FAMILY: [(&str, &str); 1] = [("room", "family")];
@@ -118,4 +118,30 @@ fn a_private_room_does_not_replace_the_undelivered_messages_of_a_public_one() {
     assert_eq!(ada.ask("invite", &[FAMILY[0], ("role", "member")]).text("error"), "name_taken");
     run(&ada, &["leave", "--delete", "family"]);
     ada.invitation("family");
+}
+
+#[test]
+fn a_removed_member_reads_searches_and_exports_what_it_has() {
+    let (mut ada, mut bob) = family(&["--remember"]);
+    run(&bob, &["pub", "family", "before"]);
+    ada.hear("before");
+    attach(&bob);
+    ada.done("remove", &[FAMILY[0], ("peerId", &bob.peer)]);
+    until("the removal", || {
+        let faults = bob.done("status", &[]).list("faults");
+        faults.iter().any(|fault| fault.text("kind") == "room_closed").then_some(())
+    });
+    run(&ada, &["pub", "--queue", "family", "after"]);
+    for folder in ["running", "restarted", "returned"] {
+        assert_eq!(texts(&mut bob), ["before"]);
+        assert!(run(&bob, &["search", "--room", "family", "BEF"]).contains("before"));
+        let summary = run(&bob, &["export", "--room", "family", &bob.dir.path(folder)]);
+        assert!(summary.contains("messages 2, attachments 1, missing 0"), "{summary}");
+        if folder == "running" {
+            bob = Node::at_home(&stop(bob), "bob", &["--remember"]);
+        } else {
+            bob.done("leave", &FAMILY);
+            bob.done("join", &FAMILY);
+        }
+    }
 }

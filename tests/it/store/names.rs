@@ -88,7 +88,7 @@ fn the_room_within_which_a_file_of_0_2_is_cut_stays_private() {
 }
 
 #[test]
-fn a_room_whose_key_is_gone_stays_closed_until_it_is_left_or_an_invitation_opens_it() {
+fn a_room_whose_key_is_gone_stays_closed_until_it_is_deleted_or_an_invitation_opens_it() {
     let mut home = Home::new();
     let mut bob = Node::start("bob", &[]);
     let line = bob.invitation("family");
@@ -114,7 +114,10 @@ fn a_room_whose_key_is_gone_stays_closed_until_it_is_left_or_an_invitation_opens
     stop(plain);
     let mut ada = home.start(&["--room", "family"]);
     home.keeps_its_secret(&mut ada);
+    // The history has a message, which the key from a backup would open.
     ada.done("leave", &[("room", "family")]);
+    assert!(!is_public(&mut ada, "family"));
+    ada.program.write("{\"cmd\":\"leave\",\"room\":\"family\",\"delete\":true}\n");
     assert!(is_public(&mut ada, "family"));
 }
 
@@ -142,7 +145,7 @@ fn a_public_room_that_looks_like_a_private_one_is_warned_of() {
         let mut ada = home.start(&["--room", "Family", "--control", &socket]);
         trouble(&mut ada, "'Family' is a public room that anybody can read; your private room is 'family'");
         assert!(ada.program.log().contains("'Family' is a public room"));
-        ada.done("visit", &[("room", "fami1y")]);
+        ada.done("join", &[("room", "fami1y")]);
         trouble(&mut ada, "'fami1y' is a public room");
         ada.done("join", &[("room", "attic")]);
         ada.done("invite", &[("room", "Attic"), ("role", "member")]);
@@ -150,10 +153,10 @@ fn a_public_room_that_looks_like_a_private_one_is_warned_of() {
         for (command, room, rest) in
             [("ctl", "join", "FAMILY"), ("sub", "FamilY", "--timeout"), ("pub", "FAMily", "--wait")]
         {
-            let seconds: &[&str] = if command == "ctl" { &[] } else { &["1"] };
+            let options: &[&str] = if command == "ctl" { &[] } else { &["1", "--public"] };
             let text: &[&str] = if command == "pub" { &["hello"] } else { &[] };
             let ended =
-                finish(&home.dir, &[&[command, "--control", &socket, room, rest], seconds, text].concat());
+                finish(&home.dir, &[&[command, "--control", &socket, room, rest], options, text].concat());
             assert_eq!(ended.stderr.matches("your private room is 'family'").count(), 1, "{ended:?}");
         }
     });

@@ -72,8 +72,8 @@ const JSON_ESCAPE_BYTES: usize = 6;
 /// fails, with exit code 4, if all messages were sent, but some may not arrive.
 pub(crate) fn send_to_room(args: Publish, start: Start<'_>) -> Result<(), CtlError> {
     let Target { room, path, words, mut addrs } = target(args.room, args.words)?;
-    let room_kind = room_guard::RoomKind::new(args.no_public_rooms, &addrs);
-    let visit = visit(&room, &mut addrs);
+    let room_kind = room_guard::RoomKind::new(args.no_public_rooms, args.public, &addrs)?;
+    let visit = visit(&room, room_kind, &mut addrs);
     let subject: Option<Subject> = path.map(|path| path.parse()).transpose()?;
     if args.retain && subject.is_none() {
         return Err(CtlError::NoSubject("retain"));
@@ -677,9 +677,10 @@ pub(super) fn target(room_option: Option<String>, words: Vec<String>) -> Result<
 
 /// Returns the command that enters a room. An invitation's addresses may include a *mark*, an address that is
 /// only the inviter's peer ID. The mark is moved from `addrs` into the command.
-pub(super) fn visit(room: &Room, addrs: &mut Vec<Multiaddr>) -> Object {
+pub(super) fn visit(room: &Room, room_kind: room_guard::RoomKind, addrs: &mut Vec<Multiaddr>) -> Object {
     Object::command("visit")
         .show("room", room)
+        .flag_if("public", room_kind == room_guard::RoomKind::Public)
         .maybe("inviter", Invitation::take_mainline_inviter(addrs).as_ref())
 }
 

@@ -61,11 +61,12 @@ pub(super) enum RoomKind {
 
 impl RoomKind {
     /// `addrs` are the addresses of the invitation that names the room, if there is one.
-    pub(super) fn new(no_public_rooms: bool, addrs: &[Multiaddr]) -> Self {
-        match (no_public_rooms, addrs) {
-            (true, _) => RoomKind::Private,
-            (false, []) => RoomKind::Either,
-            (false, _) => RoomKind::Public,
+    pub(super) fn new(no_public_rooms: bool, public: bool, addrs: &[Multiaddr]) -> Result<Self, CtlError> {
+        match (no_public_rooms, public) {
+            (true, true) => Err(CtlError::Usage("give one of --public and --no-public-rooms".into())),
+            (true, false) => Ok(RoomKind::Private),
+            (false, false) if addrs.is_empty() => Ok(RoomKind::Either),
+            (false, _) => Ok(RoomKind::Public),
         }
     }
 }

@@ -59,8 +59,8 @@ const OUTPUT_GRACE: Duration = Duration::from_secs(3);
 /// Fails if fewer messages than requested arrive in time, the cursor file is unusable, or the node stops.
 pub(crate) fn print_room(args: Subscribe, start_node: own_node::Start<'_>) -> Result<(), CtlError> {
     let Target { room, path, words, mut addrs } = pubsub::target(args.room, args.words)?;
-    let room_kind = super::room_guard::RoomKind::new(args.no_public_rooms, &addrs);
-    let visit = pubsub::visit(&room, &mut addrs);
+    let room_kind = super::room_guard::RoomKind::new(args.no_public_rooms, args.public, &addrs)?;
+    let visit = pubsub::visit(&room, room_kind, &mut addrs);
     if let Some(word) = words.first() {
         return Err(CtlError::Word(word.clone()));
     }

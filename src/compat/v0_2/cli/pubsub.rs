@@ -160,7 +160,7 @@ pub struct Page {
 twins! {
     struct Publish, live::Publish {
         room, retain, file, wait, keep_going, json, bootstrap, identity, control, words;
-        escape: false, queue: false, no_public_rooms: false, mainline: false, mainline_node: Vec::new(), state_dir: None
+        escape: false, queue: false, no_public_rooms: false, public: false, mainline: false, mainline_node: Vec::new(), state_dir: None
     }
 }
 
@@ -175,6 +175,6 @@ twins! {
 twins! {
     struct Subscribe, live::Subscribe {
         room, count, timeout, since, last, names, raw, json, bootstrap, identity, control, words;
-        cursor: None, late: false, no_public_rooms: false, escape: false, mainline: false, mainline_node: Vec::new(), state_dir: None
+        cursor: None, late: false, no_public_rooms: false, public: false, escape: false, mainline: false, mainline_node: Vec::new(), state_dir: None
     }
 }
