@@ -248,8 +248,12 @@ impl Room {
     /// is revoked. The removal of an owner fails if members are known to run warren 0.2 or 0.3: see
     /// [`remove_named`](Self::remove_named).
     pub async fn remove(&self, member: PeerId) -> Result<()> {
-        self.ask(Command::Remove { room: Some(self.id()), peer: PeerName::Id(member), is_forced: false })
-            .await
+        self.ask(Command::Remove {
+            room: Some(self.id()),
+            peer: PeerName::Id(member),
+            options: Default::default(),
+        })
+        .await
     }
 
     /// Leaves the room, for all its handles, and ends its subscriptions. The node keeps the room's history, its

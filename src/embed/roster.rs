@@ -16,7 +16,7 @@ use crate::{
     },
     engine::api::{
         Command, Refusal,
-        roster::{self, RosterAnswer, RosterChange, RosterCommand},
+        roster::{self, RemoveOptions, RosterAnswer, RosterChange, RosterCommand},
     },
 };
 
@@ -89,7 +89,8 @@ impl Room {
     /// this node knows of such members, the call fails and names them, unless `is_forced` is set.
     pub async fn remove_named(&self, name: impl AsRef<str>, is_forced: bool) -> Result<()> {
         let peer = name.as_ref().parse().map_err(Error::invalid)?;
-        self.ask(Command::Remove { room: Some(self.id()), peer, is_forced }).await
+        let options = RemoveOptions { is_forced, ..RemoveOptions::default() };
+        self.ask(Command::Remove { room: Some(self.id()), peer, options }).await
     }
 
     /// As an owner, creates the code with which `warren recover` regains the room. Whoever has the code can read the room

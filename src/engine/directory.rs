@@ -18,13 +18,19 @@
 //! | a direct message, a file, a port, a service | members, and peers that were addressed | all that were seen, then all that rosters list |
 //! | `mute` | members | the latest authors, then as for a direct message |
 //! | `unmute` | muted peers | |
-//! | `remove`, `rename`, `recover` | the room's roster | its members |
+//! | `remove --room`, `rename`, `recover` | the room's roster | its members |
+//! | `remove` | all rosters | their removed devices, then their members, then former contacts |
+//!
+//! Names that look alike count as one name in these searches. A command that changes a device must also
+//! spell the device's name: see [`Directory::check_spelling`].
 
 pub(crate) mod leaves;
 pub(crate) mod limits;
 mod paired;
 mod people;
+mod removal;
 mod seen;
+mod spelling;
 
 use libp2p::PeerId;
 
@@ -134,6 +140,30 @@ impl<'a> Directory<'a> {
             refuse_namesakes(word, leaf, &members)?;
         }
         Ok(found)
+    }
+
+    /// Like [`Self::leaf`], for a command that changes the leaf.
+    pub(crate) fn leaf_to_change(
+        &self,
+        name: &PeerName,
+        room: Option<&Room>,
+        states: &[LeafState],
+    ) -> Result<Option<FoundLeaf>, Refusal> {
+        let Some(leaf) = self.leaf(name, room, states)? else { return Ok(None) };
+        self.check_spelling(name, &[leaf.peer])?;
+        Ok(Some(leaf))
+    }
+
+    /// Resolves a name to a device that waits for approval at this hub.
+    pub(crate) fn waiting_device(&self, name: &PeerName, room: Option<&Room>) -> Result<FoundLeaf, Refusal> {
+        let Some(device) = leaves::find(self.leaves.all(self.rooms), name, room, &[LeafState::Waiting])?
+        else {
+            return Err(Refusal::Private(format!(
+                "no device '{name}' waits; 'warren members' lists those that do"
+            )));
+        };
+        self.check_spelling(name, &[device.peer])?;
+        Ok(device)
     }
 
     /// Returns all members of one private room, or of any, that a word can mean.
@@ -278,7 +308,8 @@ impl<'a> Directory<'a> {
             // `true` searches the removed devices instead of the present ones.
             people::resolve_in_roster(roster, word, true).ok().filter(|found| found.len() == 1)?.pop()
         };
-        self.rooms.rosters().iter().find_map(single_match)
+        let peer = self.rooms.rosters().iter().find_map(single_match)?;
+        self.check_spelling(&PeerName::Word(word.clone()), &[peer]).is_ok().then_some(peer)
     }
 
     /// Drops this node from a list of several devices: users who name themselves mean their other devices.
@@ -307,6 +338,12 @@ impl<'a> Directory<'a> {
 
     /// Resolves the peer for the command `mute`.
     pub(crate) fn peer_to_mute(&self, name: &PeerName) -> Result<PeerId, Refusal> {
+        let peer = self.find_peer_to_mute(name)?;
+        self.check_spelling(name, &[peer])?;
+        Ok(peer)
+    }
+
+    fn find_peer_to_mute(&self, name: &PeerName) -> Result<PeerId, Refusal> {
         if let Some(leaf) = self.leaf_to_reach(name)? {
             return Ok(leaf);
         }
@@ -330,6 +367,12 @@ impl<'a> Directory<'a> {
 
     /// Resolves the peer for the command `unmute`.
     pub(crate) fn peer_to_unmute(&self, name: &PeerName) -> Result<PeerId, Refusal> {
+        let peer = self.find_peer_to_unmute(name)?;
+        self.check_spelling(name, &[peer])?;
+        Ok(peer)
+    }
+
+    fn find_peer_to_unmute(&self, name: &PeerName) -> Result<PeerId, Refusal> {
         if let Some(leaf) = self.muted_leaf(name)? {
             return Ok(leaf);
         }
@@ -386,6 +429,17 @@ impl<'a> Directory<'a> {
     /// `search_order` gives the order of the search: `false` stands for the present devices, and `true` for
     /// the removed ones.
     pub(crate) fn in_roster(
+        &self,
+        roster: &Roster,
+        name: &PeerName,
+        search_order: &[bool],
+    ) -> Result<Vec<PeerId>, Refusal> {
+        let devices = self.find_in_roster(roster, name, search_order)?;
+        self.check_spelling(name, &devices)?;
+        Ok(devices)
+    }
+
+    fn find_in_roster(
         &self,
         roster: &Roster,
         name: &PeerName,

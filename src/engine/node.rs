@@ -44,6 +44,7 @@ mod relaying;
 mod reload;
 pub(crate) mod remembered;
 mod remote;
+mod removal;
 mod review;
 mod roster;
 mod seclusion;
@@ -663,14 +664,6 @@ impl Node {
         self.tunnels.get().is_some_and(|tunnels| tunnels.has_grants_to(grantee))
             || self.reloads.config().file_rules.iter().any(|rule| rule.from == *grantee)
             || self.contacts.stored().has_grants(grantee)
-    }
-
-    /// Returns why the web page or an operator (a peer that controls this node) must not give a command, or
-    /// `None` if they may.
-    fn remote_refusal(&self, command: &Command) -> Option<Refusal> {
-        remote::refusal(command, self.rooms.membership().room_names().first(), &|grantee| {
-            self.has_rights(grantee)
-        })
     }
 
     fn who_am_i(&self) -> WhoAmI {

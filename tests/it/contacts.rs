@@ -159,6 +159,19 @@ fn a_removed_contact_loses_its_connections_and_its_name_in_the_configuration() {
 }
 
 #[test]
+fn a_time_limit_never_replaces_a_permanent_permission() {
+    let (_laptop, pi, mut node) = contacts("");
+    pi.ok("allow laptop 22");
+    pi.fails("allow --for 1s laptop 80 22", 1, "'22' is permanent");
+    let holder = node.done("allow", &[]).list("peers").remove(0);
+    assert!(holder.texts("rights") == ["22"] && !holder.has("expiring"), "{holder:?}");
+    pi.ok("allow --for 1h laptop 80");
+    pi.ok("allow --for 3d laptop 80");
+    let expiring = node.done("allow", &[]).list("peers")[0].list("expiring");
+    assert!(expiring.len() == 1 && expiring[0].number("secondsLeft") > 3600.0, "{expiring:?}");
+}
+
+#[test]
 fn no_nickname_takes_the_name_of_a_contact_or_gets_a_right() {
     in_virtual_time(|| {
         let (laptop, pi, mut node) = contacts("");

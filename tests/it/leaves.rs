@@ -268,7 +268,9 @@ fn lines_that_a_crash_or_a_leave_has_cost_are_a_gap_and_the_leaf_goes_on() {
     cellar.node.program.ends_within(PATIENCE);
     cellar = start(&cellar.dir, "cellar", &[]);
     assert_eq!(hub.machine.node.event("gap").text("nick"), "cellar");
-    for line in ["ctl leave plant", &format!("ctl join {}", hub.invitation), "pub plant/cellar/t back"] {
+    for line in
+        ["ctl leave --delete plant", &format!("ctl join {}", hub.invitation), "pub plant/cellar/t back"]
+    {
         ok(&cellar, line);
     }
     assert_eq!(hub.machine.node.event("gap").text("nick"), "cellar");
@@ -345,12 +347,38 @@ fn a_removed_or_replaced_leaf_loses_its_stored_permissions_and_the_others_are_na
     let approved = Json::parse(&ok(&hub.machine, &format!("approve --force --json {}", short_id(&spare))));
     assert_eq!(approved.texts("endedRights"), ["7022", "operator", "files"]);
     assert!(!approved.has("hasRights"));
-    let notes = run(&hub.machine, &format!("remove {}", short_id(&attic))).stderr;
+    let Ended { code, stderr: notes, .. } = run(&hub.machine, &format!("remove {}", short_id(&attic)));
+    assert_eq!(code, Some(1), "a configured rule remains");
     assert!(notes.contains("7022, operator, files") && notes.contains("configuration file: 7023"), "{notes}");
     hub.machine.node.program.signal(Signal::KILL);
     hub.machine.node.program.ends_within(PATIENCE);
     hub.restart();
     assert!(!ok(&hub.machine, "allow").contains("7022"));
+}
+
+#[test]
+fn a_hub_has_its_permissions_only_while_its_leaf_is_in_the_room() {
+    let hub = Hub::start(&[]);
+    let cellar = hub.leaf("cellar", &["--operator", "hub"]);
+    let operates = || run(&hub.machine, "status --timeout 5 --peer cellar").code == Some(0);
+    assert!(operates());
+    assert!(run(&hub.machine, "leave --peer cellar plant").stderr.contains("on the node's machine"));
+    ok(&cellar, "leave plant");
+    assert!(!operates());
+    ok(&cellar, "join plant");
+    until("the permission", || operates().then_some(()));
+}
+
+#[test]
+fn a_leaf_moves_to_a_room_of_another_name_by_one_command() {
+    let [old, new] = [(); 2].map(|()| Hub::start(&[]));
+    let mut cellar = old.leaf("cellar", &["--operator", "hub"]);
+    ok(&cellar, &format!("join {}", ok(&new.machine, "invite --leaf barn").trim()));
+    assert_eq!(cellar.node.done("whoami", &[]).texts("rooms"), ["barn"]);
+    until("the new hub's permission", || {
+        (run(&new.machine, "status --peer cellar").code == Some(0)).then_some(())
+    });
+    assert_ne!(run(&old.machine, "status --timeout 5 --peer cellar").code, Some(0));
 }
 
 #[test]

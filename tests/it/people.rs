@@ -2,6 +2,8 @@
 
 mod invitations;
 mod lost;
+mod operators;
+mod removal;
 mod rights;
 
 use std::{fs::File, sync::Arc};
@@ -174,7 +176,7 @@ fn a_pairing_names_its_guest_and_the_contact_does_not_hide_the_person() {
 
     admit(&mut pi, "pc", "--as ada");
     output(&pi, "contacts rename ada-phone ada");
-    output(&pi, "remove ada/phone");
+    output(&pi, "remove --room family ada/phone");
     assert!(run(&pi, "msg ada secret").stderr.contains("may be lost"));
 }
 

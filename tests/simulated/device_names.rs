@@ -265,6 +265,92 @@ fn each_kind_of_device_goes_through_each_frontend() {
     });
 }
 
+/// The commands that change a device.
+const CHANGES: [Forms; 7] = [
+    forms(r#"{"cmd":"rename","nick":"NAME","name":"porch"}"#, "rename NAME porch", "/rename NAME porch"),
+    forms(r#"{"cmd":"approve","nick":"NAME","force":true}"#, "approve --force NAME", ""),
+    forms(r#"{"cmd":"allow","peer":"NAME","rights":"80"}"#, "allow NAME 80", "/allow NAME 80"),
+    forms(r#"{"cmd":"disallow","peer":"NAME"}"#, "allow --undo NAME", "/disallow NAME"),
+    forms(r#"{"cmd":"unmute","nick":"NAME"}"#, "mute --undo NAME", "/unmute NAME"),
+    forms("", "contacts rename NAME porch", "/contacts rename NAME porch"),
+    forms("", "contacts remove NAME", "/contacts remove NAME"),
+];
+
+const MUTE: Forms = forms(r#"{"cmd":"mute","nick":"NAME"}"#, "mute NAME", "/mute NAME");
+
+const REMOVALS: [Forms; 2] = [
+    forms(r#"{"cmd":"remove","nick":"NAME"}"#, "remove NAME", "/remove NAME"),
+    forms("", "remove --room den NAME", ""),
+];
+
+/// Asserts that every frontend refuses each of the commands for a name.
+#[track_caller]
+fn assert_refused(world: &mut World, site: &Site, commands: &[Forms], name: &str) {
+    for frontend in Frontend::ALL {
+        for forms in commands {
+            let result = frontend.run(world, site.hub, forms, name);
+            assert!(!matches!(result, Some(Ok(_))), "'{}' for '{name}' in {frontend:?}", forms.command_line);
+        }
+    }
+}
+
+#[test]
+fn no_command_changes_a_device_whose_name_only_looks_like_the_given_one() {
+    simulate(|world| {
+        let site = Site::new(world);
+        site.contact(world, "nas");
+        let cellar = site.leaf(world, "cellar");
+        let code = world.ok(site.hub, json!({"cmd": "recovery_code"})).text("code").to_owned();
+        let look_alikes = ["na5", "ce11ar", "sensor/ce11ar", "sens0r/cellar", "b0b", "b0b/pc", "p.c"];
+        for name in look_alikes {
+            assert_refused(world, &site, &[MUTE], name);
+        }
+        for name in ["nas", "cellar", "bob/pc"] {
+            site.succeed(world, &["allow", name, "22"]);
+            site.succeed(world, &["mute", name]);
+        }
+        for name in look_alikes {
+            assert_refused(world, &site, &CHANGES, name);
+            assert_refused(world, &site, &REMOVALS, name);
+        }
+        let recover = json!({"cmd": "recover", "room": ROOM, "code": code, "remove": "b0b"});
+        assert!(world.ask(site.hub, recover).text("message").contains("only looks like bob/pc"));
+
+        // Upper and lower case matter once another device has that spelling.
+        for name in ["ce11ar", "Cellar"] {
+            let twin = site.board(world, name, "waiting");
+            assert_refused(world, &site, &CHANGES, name);
+            // A removal may be repeated.
+            for _ in 0..2 {
+                let removal = site.succeed(world, &["remove", "--keep-invitation", name]);
+                assert!(removal.contains(&short_id(world, twin)), "{removal}");
+            }
+        }
+        let holders = world.ok(site.hub, json!({"cmd": "allow"}));
+        let rights = Vec::from_iter(holders.list("peers").iter().map(|holder| holder["rights"].clone()));
+        assert_eq!(rights, vec![json!(["22"]); 3]);
+        assert_eq!(world.ok(site.hub, json!({"cmd": "muted"})).list("muted").len(), 3);
+        assert!(site.succeed(world, &["whois", "sensor/cellar"]).contains(world.peer_id(cellar)));
+    });
+}
+
+#[test]
+fn a_person_is_not_removed_together_with_one_whose_name_looks_alike() {
+    simulate(|world| {
+        let site = Site::new(world);
+        site.name_member(world, "eli/pc");
+        let invitation = site.succeed(world, &["invite", "--as", "ell/phone", ROOM]);
+        let phone = world.add_machine("phone");
+        world.start(phone, &["--tcp-only", "--dht", "off", "--room", &invitation]);
+        world.poll_until("the phone is listed", |world| {
+            world.ask(site.hub, json!({"cmd": "whois", "nick": "ell/phone"})).is("ok")
+        });
+        assert_refused(world, &site, &REMOVALS, "eli");
+        let removal = site.succeed(world, &["remove", "eli/pc"]);
+        assert!(removal.contains("eli/pc") && !removal.contains("phone"), "{removal}");
+    });
+}
+
 #[test]
 fn a_leaf_gets_no_permission_by_a_name_that_the_user_has_given_to_another() {
     simulate(|world| {

@@ -29,6 +29,7 @@ mod pairing;
 mod ping;
 mod pubsub;
 mod recovery;
+mod removal;
 mod requests;
 mod room_guard;
 mod send;

@@ -241,6 +241,10 @@ fn answer_object(name: &str, id: Option<&str>, answer: &Answer) -> Object {
         Answer::Joined { room, is_private } => ok.show("room", room).flag_if("private", *is_private),
         Answer::Removed { peer, companions } => roster::peers(ok.show("peerId", peer), "others", companions),
         Answer::Roster(answer) => roster::answer(ok, answer),
+        Answer::Removal(removal) => match removal.get() {
+            Some(removal) => roster::removal(removal.failure.as_ref().map_or(ok, refused), removal),
+            None => ok,
+        },
         Answer::Pairing { number, code, wait, founded, options } => {
             let ok = words(ok.number("pairing", number).maybe("code", code.as_ref()), "options", options);
             ok.number("wait", wait.as_secs()).flag_if("founded", founded.is_some())

@@ -7,9 +7,10 @@
 use super::text;
 use crate::{
     base::model::{Nick, Role, invitation::terms::InvitationId},
+    engine::api::Holder,
     engine::api::roster::{
-        Device, DroppedCommands, IssuedInvitation, LeafAccess, OpenInvitation, OtherRoom, RemovalEffects,
-        Roster,
+        Device, DroppedCommands, IssuedInvitation, LeafAccess, OpenInvitation, OtherRoom, Removal,
+        RemovalEffects, Roster, RosterAnswer, RosterChange,
     },
 };
 
@@ -91,12 +92,7 @@ fn leaf_access_notes(change: &str, access: &LeafAccess) -> Vec<String> {
     if !access.revoked.is_empty() {
         notes.push(format!("revoked these permissions of the {change} leaf: {}", access.revoked.join(", ")));
     }
-    if !access.services.is_empty() {
-        notes.push(format!(
-            "revoked its permission for these services: {}; take it out of their --from before you start them again",
-            access.services.join(", ")
-        ));
-    }
+    notes.extend(services_note(&access.services));
     for holder in &access.holders {
         notes.extend(holder.name.as_ref().map(contact_note));
         if !holder.configured.is_empty() {
@@ -130,15 +126,78 @@ pub(super) fn for_member_removal(roster: &Roster, effects: &RemovalEffects) -> V
             notes.push(format!("{words}: {list}"));
         }
     }
-    for holder in &effects.holders {
+    notes.append(&mut holder_notes(&effects.holders));
+    notes.extend(effects.other_rooms.iter().map(other_room_note));
+    notes
+}
+
+/// Lists all that a removal without a room has ended, and what remains.
+pub(super) fn for_removal(removal: &Removal) -> Vec<String> {
+    let mut notes = Vec::new();
+    for (index, RosterAnswer { roster, change, .. }) in removal.rooms.iter().enumerate() {
+        let room = &roster.room;
+        // The text of a successful answer describes the first room.
+        let is_described = index == 0 && removal.failure.is_none();
+        if !is_described {
+            notes.push(format!("removed from {room}"));
+        }
+        match change {
+            RosterChange::Removed { companions, effects, .. } => {
+                let mut others = roster.devices.clone();
+                others.retain(|device| companions.contains(&device.peer));
+                if !is_described && !others.is_empty() {
+                    notes.push(format!("still in {room} by the same invitation: {}", labels(&others)));
+                }
+                notes.append(&mut for_member_removal(roster, effects));
+            }
+            RosterChange::Leaves { closed, access, .. } => {
+                notes.append(&mut for_leaf_removal(*closed, access))
+            }
+            _ => {}
+        }
+    }
+    notes.extend(removal.contacts.iter().map(|name| format!("removed the contact {name}")));
+    if !removal.ended_rights.is_empty() {
+        notes.push(format!("these permissions have ended: {}", removal.ended_rights.join(", ")));
+    }
+    notes.extend(services_note(&removal.services));
+    for (count, verb, noun) in [
+        (removal.connections, "closed", "open connection"),
+        (removal.transfers, "cancelled", "file transfer"),
+    ] {
+        if count > 0 {
+            notes.push(format!("{verb} {count} {noun}{}", if count == 1 { "" } else { "s" }));
+        }
+    }
+    // The message of a failure names what remains.
+    if removal.failure.is_none() {
+        notes.append(&mut holder_notes(&removal.holders));
+        notes.extend(removal.other_rooms.iter().map(other_room_note));
+    }
+    notes
+}
+
+/// Describes the removed devices that are still contacts, or still have permissions.
+fn holder_notes(holders: &[Holder]) -> Vec<String> {
+    let mut notes = Vec::new();
+    for holder in holders {
         notes.extend(holder.name.as_ref().map(contact_note));
         let rights = [&holder.rights[..], &holder.configured].concat().join(", ");
         if !rights.is_empty() {
             notes.push(format!("{} keeps these permissions at this node: {rights}", holder.grantee));
         }
     }
-    notes.extend(effects.other_rooms.iter().map(other_room_note));
     notes
+}
+
+/// Returns the note for the services of running clients that a device may no longer use.
+fn services_note(services: &[String]) -> Option<String> {
+    (!services.is_empty()).then(|| {
+        format!(
+            "revoked its permission for these services: {}; take it out of their --from before you start them again",
+            services.join(", ")
+        )
+    })
 }
 
 /// Returns the note for a *contact*, a peer that the user has paired with.

@@ -309,7 +309,7 @@ pub(super) const LATER_COMMAND: &str = "the program that embeds warren is too ol
 twins! {
     enum Command, live::Command {
         Send { room, content }, Join(a), Accept(a), Invite { room, role; name: None, terms: Default::default() }, Revoke { room, keepers },
-        Remove { room, peer; is_forced: false }, Leave(a), Listen { own; live: None, is_own_receiver: false }, Connect(a), Disconnect(a),
+        Remove { room, peer; options: Default::default() }, Leave(a), Listen { own; live: None, is_own_receiver: false }, Connect(a), Disconnect(a),
         Mute(a), Unmute(a), Muted, Mail(a), File(a; Default::default()), Tunnel(a), Nick(a), Peers, Rooms,
         History { room, before, limit, wanted; page: Default::default() }, WhoAmI, Stats, Status, Nat, Reload, Quit,
     }
@@ -340,8 +340,12 @@ twins! {
 /// Converts an answer about a private room's roster (its list of members) that reports a removal to the
 /// `Removed` answer of 0.2, which names only the first removed device.
 fn removal(answer: &live::Answer) -> Option<Answer> {
-    let live::Answer::Roster(answer) = answer else { return None };
-    let live::roster::RosterChange::Removed { devices, companions, .. } = &answer.get()?.change else {
+    let answer = match answer {
+        live::Answer::Roster(answer) => &**answer.get()?,
+        live::Answer::Removal(removal) => removal.get()?.rooms.first()?,
+        _ => return None,
+    };
+    let live::roster::RosterChange::Removed { devices, companions, .. } = &answer.change else {
         return None;
     };
     Some(Answer::Removed(devices.first()?.peer, companions.clone()))

@@ -106,6 +106,11 @@ pub(super) fn convert<A, R>(result: Result<impl Into<A>, impl Into<R>>) -> Resul
 fn convert_answer(mut result: Result<live::Answer, live::Refusal>) -> Result<Answer, Refusal> {
     match &mut result {
         Ok(live::Answer::History(_, messages)) => messages.retain(|message| !is_large(message)),
+        Ok(live::Answer::Removal(removal)) => {
+            if let Some(failure) = removal.get().and_then(|removal| removal.failure.clone()) {
+                return Err(failure.into());
+            }
+        }
         Err(live::Refusal::TooLarge { size, .. }) => return Err(Refusal::TooLong(*size)),
         _ => {}
     }

@@ -25,7 +25,7 @@ use super::{
     pairing::PairRequest,
     part::Part,
     revising::{FoundLine, ReviseRequest},
-    roster::{IfPrivate, IssuedInvitation, RosterAnswer, RosterCommand},
+    roster::{IfPrivate, IssuedInvitation, Removal, RemoveOptions, RosterAnswer, RosterCommand},
     route::Pong,
     search::Search,
     transfers::{FileCommand, Pace, Transfer, UploadDetails},
@@ -108,9 +108,9 @@ pub(crate) enum Command {
     /// Revoke all open invitations to a private room. With `keepers`, dismiss the room's keepers instead: the
     /// nodes that store its messages without being able to read them.
     Revoke { room: Option<Room>, keepers: bool },
-    /// Remove a device or a person from a private room. If `is_forced`, remove an owner even though nodes of
-    /// old versions cannot follow that change.
-    Remove { room: Option<Room>, peer: PeerName, is_forced: bool },
+    /// Remove a device or a person from a private room. Without a room, remove it from all rooms that this node
+    /// owns, and for a local client also end all its other access.
+    Remove { room: Option<Room>, peer: PeerName, options: RemoveOptions },
     /// List or change who may read a private room, or the first one joined.
     Roster(Option<Room>, IfPrivate<RosterCommand>),
     /// Leave a room, and keep its history, its undelivered messages and its keys.
@@ -406,8 +406,10 @@ pub(crate) enum Answer {
     Joined { room: Room, is_private: bool },
     /// To `Command::Forget`: how many of the deleted messages no other member had.
     Left(u64),
-    /// To `Command::Roster` and `Command::Remove`.
+    /// To `Command::Roster`, and to `Command::Remove` with a room.
     Roster(IfPrivate<RosterAnswer>),
+    /// To `Command::Remove` without a room. The removal may have failed in part.
+    Removal(IfPrivate<Removal>),
     /// The answer to a removal as version 0.2 gave it: the removed peer, and the other members that joined by
     /// the same invitation.
     Removed { peer: PeerId, companions: Vec<PeerId> },

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use libp2p::PeerId;
 
-use super::{Holder, devices::DeviceFault};
+use super::{Holder, Refusal, devices::DeviceFault};
 use crate::base::{
     features::{Optional, PRIVATE},
     model::{
@@ -213,10 +213,97 @@ pub(crate) enum RosterCommand {
         device: PeerName,
         is_forced: bool,
     },
-    /// Remove a leaf, and leave its invitation open.
-    RemoveLeaf(PeerName),
     /// List which leaves have the retained message of a subject.
     Rollout(Subject),
+}
+
+/// The options of `Command::Remove`.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct RemoveOptions {
+    /// Whether to remove an owner even if some remaining devices are too old to follow that change.
+    pub(crate) is_forced: bool,
+    /// Whether the device is a leaf whose invitation stays open.
+    pub(crate) keeps_invitation: bool,
+    /// The client's own session. A removal without a room is refused if it would end that session.
+    pub(crate) session: Session,
+}
+
+/// How the user of a local client has reached this machine.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Session {
+    pub(crate) login: Option<Login>,
+    /// The peer whose job or request has started the client.
+    pub(crate) caller: Option<PeerId>,
+}
+
+/// The TCP connection of a login, such as one by ssh.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Login {
+    /// `None` stands for any port.
+    pub(crate) client_port: Option<u16>,
+    pub(crate) server_port: u16,
+}
+
+/// What a removal without a room has ended, and what remains.
+#[derive(Clone, Debug)]
+pub(crate) struct Removal {
+    /// The device, or the first of a person's devices.
+    pub(crate) peer: PeerId,
+    /// The name that `peer` had before.
+    pub(crate) name: Option<Nick>,
+    /// The removal from each room, as a member or as a leaf.
+    pub(crate) rooms: Vec<RosterAnswer>,
+    /// The names of the removed contacts.
+    pub(crate) contacts: Vec<Nick>,
+    pub(crate) ended_rights: Vec<String>,
+    /// The services of running clients that had named one of the devices.
+    pub(crate) services: Vec<String>,
+    /// The number of closed connections that the devices had opened to ports and services.
+    pub(crate) connections: usize,
+    /// The number of cancelled file transfers.
+    pub(crate) transfers: usize,
+    /// The devices that are still contacts, or still have permissions.
+    pub(crate) holders: Vec<Holder>,
+    /// The private rooms that still have one of the devices.
+    pub(crate) other_rooms: Vec<OtherRoom>,
+    /// Why the removal is incomplete.
+    pub(crate) failure: Option<Refusal>,
+}
+
+impl Removal {
+    pub(crate) fn new(peer: PeerId, name: Option<Nick>) -> Self {
+        Removal {
+            peer,
+            name,
+            rooms: Vec::new(),
+            contacts: Vec::new(),
+            ended_rights: Vec::new(),
+            services: Vec::new(),
+            connections: 0,
+            transfers: 0,
+            holders: Vec::new(),
+            other_rooms: Vec::new(),
+            failure: None,
+        }
+    }
+
+    /// Adds the permissions that are not listed yet.
+    pub(crate) fn add_ended_rights(&mut self, rights: Vec<String>) {
+        for right in rights {
+            if !self.ended_rights.contains(&right) {
+                self.ended_rights.push(right);
+            }
+        }
+    }
+
+    pub(crate) fn has_ended_anything(&self) -> bool {
+        self.rooms.len()
+            + self.contacts.len()
+            + self.ended_rights.len()
+            + self.services.len()
+            + self.transfers
+            > 0
+    }
 }
 
 /// The parameters for regaining a private room by its recovery code.

@@ -90,9 +90,11 @@ pub(crate) fn matching<'a>(entries: &[LeafEntry<'a>], name: &PeerName) -> Vec<Le
     let is_spelled_exactly = |entry: &LeafEntry<'a>| {
         entry.name.as_str() == own_name && group.is_none_or(|group| group == entry.group.as_str())
     };
-    let mut found = select(&|entry| entry.state == LeafState::Enrolled && is_spelled_exactly(entry));
-    if found.is_empty() {
-        found = select(&|entry| entry.state == LeafState::Waiting && is_spelled_exactly(entry));
+    let mut found = Vec::new();
+    for state in [LeafState::Enrolled, LeafState::Waiting, LeafState::Removed] {
+        if found.is_empty() {
+            found = select(&|entry| entry.state == state && is_spelled_exactly(entry));
+        }
     }
     // A device can name itself like the ID of another one, so neither kind of match takes precedence.
     if word.len() >= PEER_ID_END && word.chars().all(|c| c.is_ascii_alphanumeric()) {

@@ -192,7 +192,8 @@ impl Paired {
 
     /// Like [`Self::grant_all`], but the permissions last only while the grantee keeps the names `namings` in
     /// the rosters (member lists) of private rooms, and until their `expiry`. If the grantee already has one
-    /// of the permissions, these conditions replace its earlier ones.
+    /// of the permissions, these conditions replace its earlier ones. An `expiry` for a permanent permission is
+    /// refused, since the user may rely on that permission to reach this machine.
     pub(crate) fn grant_while_named(
         &mut self,
         to: &Grantee,
@@ -200,6 +201,14 @@ impl Paired {
         namings: &[Naming],
         expiry: Option<Expiry>,
     ) -> Result<(), Refusal> {
+        let is_made_temporary =
+            |grant: &&Grant| expiry.is_some() && grant.expiry.is_none() && rights.contains(&grant.right);
+        if let Some(Grant { right, .. }) = self.list.grants_to(to).find(is_made_temporary) {
+            return Err(Refusal::Contact(format!(
+                "the permission '{right}' is permanent already, so nothing was changed; leave it out, or revoke it first with \
+                 'warren allow --undo'"
+            )));
+        }
         let before = self.list.rights.clone();
         for &right in rights {
             let new = Grant { expiry: expiry.clone(), ..Grant::new(to.clone(), right, namings.into()) };

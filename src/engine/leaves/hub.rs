@@ -22,7 +22,7 @@ use crate::{
         faults::{ActiveFault, FaultList, Kind, faults},
         logs,
         model::{
-            Nick, PeerName, Role, Room, Secret, Subject,
+            Nick, Role, Room, Secret, Subject,
             cursor::author_of,
             invitation::{
                 secret::Seed,
@@ -40,7 +40,7 @@ use crate::{
             devices::DeviceFault,
             roster::{DroppedCommands, Fleet, LeafDevice, LeafState, OpenInvitation},
         },
-        directory::leaves::{self, FoundLeaf, LeafList},
+        directory::leaves::{FoundLeaf, LeafList},
         rooms::{FarEnd, Rooms, private::invitation_id},
     },
 };
@@ -409,23 +409,16 @@ impl Hub {
         Err(Refusal::Private(format!("'{name}' {obstacle}; choose another name")))
     }
 
-    /// Enrols a device that waits for approval, and removes the leaf that has its name. If that leaf is
+    /// Enrols a device that waits for approval, and removes the leaf that has exactly its name. If that leaf is
     /// online, the approval fails unless `is_forced`.
     pub(crate) fn approve(
         &mut self,
-        name: &PeerName,
-        room: Option<&Room>,
+        FoundLeaf { peer, room, .. }: FoundLeaf,
         is_forced: bool,
         rooms: &mut Rooms,
         links: &mut Links,
     ) -> Result<Approval, Refusal> {
-        let found = leaves::find(self.registry.all(rooms), name, room, &[LeafState::Waiting])?;
-        let applicant = found.as_ref().and_then(|found| self.registry.applicant(&found.peer));
-        let Some((FoundLeaf { peer, room, .. }, applicant)) = found.zip(applicant) else {
-            return Err(Refusal::Private(format!(
-                "no device '{name}' waits; 'warren members' lists those that do"
-            )));
-        };
+        let applicant = self.registry.applicant(&peer).ok_or(Refusal::NotAMember(peer))?;
         let new = applicant.enrolment.clone();
         if rooms.roster(&room)?.has_name(new.name.as_str()) {
             return Err(Refusal::Private(format!(
@@ -434,18 +427,19 @@ impl Hub {
             )));
         }
         let replaced = self.registry.leaves_replaced_by(&new);
-        if let [one, other, ..] = &replaced[..] {
+        if replaced.is_empty()
+            && let Some(twin) = self.look_alike_label(new.name.as_str(), &new.fleet)
+        {
             return Err(Refusal::Private(format!(
-                "several leaves look like '{}', such as {one} and {other}; remove them first, or give the device another --nick",
+                "'{}' looks like the leaf {twin}; rename or remove that leaf first, or give the device another --nick",
                 new.name
             )));
         }
         if let Some(old) = replaced.iter().find(|old| !is_forced && links.has(old)) {
-            let name = &self.registry.enrolled_leaf(old).unwrap_or(&new).name;
             return Err(Refusal::Private(format!(
                 "the leaf {} is online, and the device would replace it for good; to keep both, rename that leaf or start the \
                  device with another --nick; to replace it, give --force",
-                label::device(old, name.as_str(), "")
+                label::device(old, new.name.as_str(), "")
             )));
         }
         let far_end = FarEnd::leaf(room.clone(), author_of(&peer), new.name.as_str());

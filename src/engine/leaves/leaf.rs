@@ -202,7 +202,7 @@ impl Leaf {
         }
     }
 
-    /// Notes that the user has left the room, which also discards its history.
+    /// Notes that the user has left the room, and deleted its history.
     pub(crate) fn on_left(&mut self) {
         self.uplink.has_history = false;
         self.uplink.save();

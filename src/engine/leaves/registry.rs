@@ -421,14 +421,10 @@ impl Registry {
         all.chain(former).filter(move |(_, old)| old.key == new.key && old.fleet == new.fleet)
     }
 
-    /// Returns the leaves that an approved device would replace. There can be several, since version 0.5
-    /// enrolled names that look alike. If a leaf has exactly the device's name, only that leaf is returned.
+    /// Returns the leaves that an approved device would replace, because they have exactly its name.
     pub(super) fn leaves_replaced_by(&self, new: &Enrolment) -> Vec<PeerId> {
-        let mut present: Vec<_> = self.namesakes(new).filter(|(_, old)| !old.is_removed).collect();
-        if present.iter().any(|(_, old)| old.name == new.name) {
-            present.retain(|(_, old)| old.name == new.name);
-        }
-        present.into_iter().map(|(peer, _)| *peer).collect()
+        let replaced = self.namesakes(new).filter(|(_, old)| !old.is_removed && old.name == new.name);
+        replaced.map(|(peer, _)| *peer).collect()
     }
 
     /// Enrols a device as a leaf, and closes its invitation if that is for a single use.

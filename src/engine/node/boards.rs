@@ -63,10 +63,11 @@ impl Node {
         remote::exec_refusal(command, self.rooms.membership().room_names().first(), &holders)
     }
 
-    /// Returns the rooms whose members may run jobs here, and the private rooms that have a board. This node
-    /// cannot see the permissions of a board, so it assumes that the whole room has `exec` there.
+    /// Returns the rooms whose members may run jobs here, and the private rooms that have or had a board. This
+    /// node cannot see the permissions of a board, so it assumes that the whole room has `exec` there.
     fn rooms_with_exec(&self) -> Vec<Room> {
         let mut rooms = self.contacts.rooms_with_exec(self.reloads.config());
+        rooms.append(&mut self.rooms.membership().private().rooms_with_boards());
         let mut private_rooms = self.rooms.membership().room_names().to_vec();
         private_rooms.retain(|room| self.rooms.membership().is_private(room));
         for device in self.devices().list(&private_rooms) {

@@ -11,7 +11,7 @@ use std::time::{Instant, SystemTime};
 
 use libp2p::{Multiaddr, PeerId};
 
-use super::{Node, bodies::Publication, meeting};
+use super::{Node, bodies::Publication, meeting, removal::Remover};
 use crate::{
     base::{accounts::Account, features, model::PeerName},
     engine::{
@@ -32,16 +32,13 @@ impl Node {
     pub(super) fn on_request(&mut self, request: Request) {
         // The WebTransport address changes with the wall clock and has no timer, so each request updates it.
         self.browsers.renew_webtransport(self.swarm.behaviour_mut(), SystemTime::now());
-        if request.is_remote
-            && let Some(refusal) = self.remote_refusal(&request.command)
-        {
+        if let Some(refusal) = self.client_refusal(&request) {
             return reply(&request.answer, Err(refusal));
         }
-        if features::EXEC.is_built
-            && (request.is_remote || request.is_granting_page)
-            && let Some(refusal) = self.exec_refusal(&request.command)
+        if features::PRIVATE.is_built
+            && let Command::Remove { room: None, peer, options } = &request.command
         {
-            return reply(&request.answer, Err(refusal));
+            return self.remove_everywhere(peer, *options, Remover::of(&request), request.answer.clone());
         }
         // `intercept_leaf_request` handles the commands about hubs and leaves, and returns all others.
         let Some(request) = self.intercept_leaf_request(request) else { return };
@@ -192,8 +189,8 @@ impl Node {
             Command::Remove { room, .. } | Command::Roster(room, _) if !features::PRIVATE.is_built => {
                 self.rooms.membership().resolve_room(room).and_then(|room| Err(Refusal::NotPrivate(room)))
             }
-            Command::Remove { room, peer, is_forced } => {
-                return self.remove(room, &peer, is_forced, is_remote, answer);
+            Command::Remove { room, peer, options } => {
+                return self.remove(room, &peer, options, is_remote, answer);
             }
             Command::Roster(room, mut command) => {
                 return command.with(|command| self.on_roster_command(room, command, answer));

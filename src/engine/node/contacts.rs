@@ -20,10 +20,13 @@ use crate::{
         faults::FaultList,
         features::{self, Optional},
         logs,
-        model::{Nick, Room},
+        model::{Nick, Room, leaf},
     },
     engine::{
-        api::{Answer, ContactCommand, Holder, Refusal, reply, reply_when_stored, roster::LeafAccess},
+        api::{
+            Answer, ContactCommand, Holder, Refusal, reply, reply_when_stored,
+            roster::{LeafAccess, Removal},
+        },
         directory::{Directory, Paired, Seen, leaves::LeafList},
         limits,
         peering::Connections,
@@ -43,6 +46,8 @@ use crate::{
 /// The contacts and the stored permissions. Every change to them goes through this type.
 pub(super) struct Contacts {
     paired: Paired,
+    /// The hub of a room that this node, a leaf, is not in at present. Its permissions are suspended.
+    absent_hub: Option<PeerId>,
 }
 
 /// The subsystems that resolve names for [`Contacts`], and those that enforce its permissions.
@@ -101,7 +106,7 @@ impl Context<'_> {
 
 impl Contacts {
     pub(super) fn open(kept: Option<&Kept>, faults: &FaultList) -> Self {
-        Contacts { paired: Paired::open(kept, faults) }
+        Contacts { paired: Paired::open(kept, faults), absent_hub: None }
     }
 
     /// Returns the list and its file, for reading.
@@ -218,7 +223,25 @@ impl Contacts {
         cx.cut_off(peer);
     }
 
-    /// Describes a leaf that is still a contact, or that has permissions in the configuration.
+    /// Ends all that a peer has here apart from rooms and configured rules, and adds it to `removal`.
+    pub(super) fn end_access(&mut self, peer: PeerId, removal: &mut Removal, cx: &mut Context<'_>) {
+        let Holder { name, mut configured, .. } = self.holder(Grantee::Peer(peer), cx);
+        removal.connections += cx.tunnels.get().map_or(0, |tunnels| tunnels.connection_count(&peer));
+        removal.transfers += cx.transfers.get().map_or(0, |transfers| transfers.unfinished_count(&peer));
+        let mut access = LeafAccess::default();
+        self.revoke_leaf(peer, &mut access, cx);
+        if let Some(name) = name {
+            self.remove(peer, cx);
+            removal.contacts.push(name);
+        }
+        // A configured rule that names the contact has ended with that contact.
+        let remaining = configured_permissions(cx.config, &Grantee::Peer(peer));
+        configured.retain(|right| !remaining.contains(right));
+        removal.add_ended_rights([access.revoked, configured].concat());
+        removal.services.append(&mut access.services);
+    }
+
+    /// Describes a device that is still a contact, or still has permissions.
     pub(super) fn remaining_access(&self, peer: PeerId, cx: &Context<'_>) -> Option<Holder> {
         let mut holder = self.holder(Grantee::Peer(peer), cx);
         for (list, permission) in [(&cx.config.allow, "connections"), (&cx.config.mail.owners, "mailbox")] {
@@ -226,7 +249,8 @@ impl Contacts {
                 holder.configured.push(permission.into());
             }
         }
-        (holder.name.is_some() || !holder.configured.is_empty()).then_some(holder)
+        (holder.name.is_some() || !holder.rights.is_empty() || !holder.configured.is_empty())
+            .then_some(holder)
     }
 
     /// Revokes and returns the permissions that were granted to a name in a roster, if the device has lost
@@ -263,8 +287,12 @@ impl Contacts {
             config_names_contacts = cx.config.set_contacts(list);
             cx.rooms.membership_mut().set_contacts(&list.contacts);
         }
-        let (ports, file_rules) = combine_permissions(cx.config, list);
+        let (ports, mut file_rules) = combine_permissions(cx.config, list);
+        if let Some(hub) = self.absent_hub {
+            file_rules.retain(|rule| rule.from != Grantee::Peer(hub));
+        }
         if let Some(tunnels) = cx.tunnels.get_mut() {
+            tunnels.set_suspended(self.absent_hub);
             tunnels.set_config(&ports, cx.config.source.ipv4_grants.clone(), cx.rooms);
             tunnels.set_forwards(&cx.config.forwards);
         }
@@ -272,6 +300,18 @@ impl Contacts {
         if config_names_contacts {
             apply_access_lists(cx.config, cx.rooms, cx.connections, cx.swarm);
         }
+    }
+
+    /// Names the hub of a room that this node has left, or none. Returns whether [`Self::apply`] is due.
+    ///
+    /// A hub that the user had paired with keeps its permissions, since it does not have them as a hub.
+    pub(super) fn set_absent_hub(&mut self, mut hub: Option<PeerId>) -> bool {
+        let list = self.paired.list();
+        hub.take_if(|hub| {
+            let Ok(name) = leaf::HUB.parse() else { return true };
+            list.called(&name).map(|contact| contact.peer).or(list.peer_by_former_name(&name)) != Some(*hub)
+        });
+        std::mem::replace(&mut self.absent_hub, hub) != hub
     }
 
     /// Returns the rooms whose members may run jobs here.
@@ -409,14 +449,18 @@ impl Contacts {
         let contact = || {
             let name = contacts::name(word).ok()?;
             let contact = list.called(&name)?;
-            Some(Grantee::Peer(contact.peer))
+            Some(contact.peer)
         };
         // Parsing succeeds for a peer ID or a room.
-        if let Some(grantee) = word.parse().ok().or_else(contact) {
+        if let Ok(grantee) = word.parse() {
             return Ok((grantee, Vec::new()));
         }
         let name = word.parse().map_err(|_| no_contact(word))?;
-        let (peer, namings) = cx.directory().grantee(&name, list)?.ok_or_else(|| no_contact(word))?;
+        let (peer, namings) = match contact() {
+            Some(peer) => (peer, Vec::new()),
+            None => cx.directory().grantee(&name, list)?.ok_or_else(|| no_contact(word))?,
+        };
+        cx.directory().check_spelling(&name, &[peer])?;
         Ok((Grantee::Peer(peer), namings))
     }
 
@@ -582,6 +626,7 @@ mod tests {
         let is_served = |cx: &Context<'_>| cx.tunnels.get().expect("built").has_grants_to(&Grantee::Peer(pi));
         node(&config()).with_contacts(|contacts, cx| {
             contacts.add(nick("pi"), pi, [1; 32]).expect("a free name");
+            contacts.apply(cx);
             assert_eq!(contacts.allow("pi", &[Right::Operator], None, cx), Ok(Grantee::Peer(pi)));
             assert!(is_served(cx));
             assert!(contacts.remove(pi, cx).is_empty());

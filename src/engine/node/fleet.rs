@@ -30,8 +30,8 @@ use crate::{
         api::{
             Answer, Command, Refusal, Request, TunnelCommand, reply,
             roster::{
-                IssuedInvitation, LeafAccess, LeafState, OtherRoom, Roster, RosterChange, RosterCommand,
-                if_private,
+                IssuedInvitation, LeafAccess, LeafState, OtherRoom, Roster, RosterAnswer, RosterChange,
+                RosterCommand, if_private,
             },
         },
         directory::{Directory, leaves::FoundLeaf},
@@ -53,6 +53,12 @@ impl Node {
             && let Some(leaf) = leaves.hub.take_moved(&mut self.rooms)
         {
             self.with_contacts(|contacts, cx| contacts.revoke_leaf(leaf, &mut LeafAccess::default(), cx));
+        }
+        let Some(leaves) = self.leaves.get() else { return };
+        let rooms = self.rooms.membership().room_names();
+        let absent_hub = leaves.leaf.hub().filter(|(_, invitation)| !rooms.contains(&invitation.room));
+        if self.contacts.set_absent_hub(absent_hub.map(|(hub, _)| *hub)) {
+            self.with_contacts(|contacts, cx| contacts.apply(cx));
         }
         let Some(leaves) = self.leaves.get_mut() else { return };
         let table = &self.connections.table;
@@ -145,6 +151,11 @@ impl Node {
         if leaf.has_moved_from(&invitation) || leaf.file().obstacle().is_some() {
             return self.in_rooms(|rooms, cx| rooms.join_or_create_private(room, cx));
         }
+        if let Some(other) = self.other_leaf_room(room) {
+            return Err(Refusal::NotAdmitted(format!(
+                "this node is a leaf in '{other}' already; leave that room first"
+            )));
+        }
         match self.become_leaf(invitation) {
             // The leaf has lost the file that recorded its move: its history records a link to a hub. It must
             // not return to the old hub.
@@ -161,7 +172,16 @@ impl Node {
         }
     }
 
+    /// Returns the room in which this node is a leaf at present, unless that is `room`.
+    fn other_leaf_room(&self, room: &Room) -> Option<Room> {
+        let (_, Invitation { room: own, .. }) = self.leaves.get()?.leaf.hub()?;
+        (own != room && self.rooms.membership().room_names().contains(own)).then(|| own.clone())
+    }
+
     /// Makes this node a leaf: creates its own private room, and makes the hub a contact.
+    ///
+    /// A leaf also leaves its former room in this step. The user may be logged in through the former hub, and
+    /// could then give no further command.
     pub(super) fn become_leaf(&mut self, mut invitation: Invitation) -> Result<(), Refusal> {
         let leaves = self.leaves.get().ok_or(NOT_BUILT)?;
         let room = &invitation.room.clone();
@@ -171,13 +191,13 @@ impl Node {
         invitation.addrs.retain(|addr| peer_of(addr) == Some(hub));
         let former_hub = leaves.leaf.hub().cloned();
         let membership = self.rooms.membership();
-        if let Some((_, former_invitation)) = &former_hub
-            && former_invitation.room != *room
-            && membership.room_names().contains(&former_invitation.room)
+        let former_room = self.other_leaf_room(room);
+        // The new hub would not get the messages that wait for the former one.
+        if let Some(former_room) = &former_room
+            && self.rooms.unshared_message_count(former_room) > 0
         {
             return Err(Refusal::NotAdmitted(format!(
-                "this node is a leaf in '{}' already; leave that room first",
-                former_invitation.room
+                "messages still wait for the hub of '{former_room}'; let them arrive, or leave that room first"
             )));
         }
         // After a crash or the loss of a file, the room may exist without the record that it belongs to a
@@ -210,6 +230,12 @@ impl Node {
             return Err(Refusal::NameTaken(room.clone()));
         }
         self.add_hub_contact(hub, former_hub.map(|(hub, _)| hub))?;
+        if let Some(former_room) = former_room {
+            // The answer to the command waits for the same files.
+            let (unheard, _) = async_channel::bounded(1);
+            let deletes = false;
+            self.leave_permanently(&former_room, deletes, unheard);
+        }
         self.choices.add_paired_room(room, self.rooms.membership().room_names());
         if let Some(leaves) = self.leaves.get_mut() {
             leaves.leaf.set_hub(hub, invitation, &mut leaves.links, Instant::now());
@@ -255,7 +281,11 @@ impl Node {
                 ))
             }
             Command::Nick(nick) => leaves.leaf.check_nick(nick, &self.rooms).map(|()| None),
-            Command::Leave(room) if leaves.leaf.is_in(room) => {
+            // That would suspend the permissions through which the hub could undo it.
+            Command::Leave(room) | Command::Forget(room) if request.is_remote && leaves.leaf.is_in(room) => {
+                Err(Refusal::LocalOnly)
+            }
+            Command::Forget(room) if leaves.leaf.is_in(room) => {
                 leaves.leaf.on_left();
                 Ok(None)
             }
@@ -359,9 +389,8 @@ impl Node {
             Command::Invite { room, name, terms, .. } if terms.is_leaf => {
                 return self.invite_leaves(room.clone(), name.as_ref(), *terms, client).map(Some);
             }
-            Command::Remove { room, peer, .. } => {
-                let keeps_invitation = false;
-                return self.remove_leaf(peer, room.as_ref(), keeps_invitation);
+            Command::Remove { room, peer, options } => {
+                return self.remove_leaf(peer, room.as_ref(), options.keeps_invitation);
             }
             // An invitation of a member is not for this module, but must not use the name of a leaf.
             Command::Invite { room, name: Some(name), .. } => {
@@ -378,13 +407,11 @@ impl Node {
                 let Some(room) = leaves.hub.revoke(*id, rooms) else { return Ok(None) };
                 self.fleet_answer(&room, RosterChange::Revoked(*id)).map(Some)
             }
-            RosterCommand::RemoveLeaf(name) => {
-                let keeps_invitation = true;
-                self.remove_leaf(name, room, keeps_invitation)
-            }
             RosterCommand::Approve { device, is_forced } => {
+                let device = self.directory().waiting_device(device, room)?;
+                let (leaves, rooms) = self.leaves_and_rooms()?;
                 let Approval { room, peer, replaced: removed, dropped_commands } =
-                    leaves.hub.approve(device, room, *is_forced, rooms, &mut leaves.links)?;
+                    leaves.hub.approve(device, *is_forced, rooms, &mut leaves.links)?;
                 let mut access = self.revoke_access(&removed);
                 access.dropped_commands = dropped_commands;
                 let change = RosterChange::Leaves { approved: Some(peer), removed, closed: None, access };
@@ -403,7 +430,7 @@ impl Node {
         name: &RosterName,
         room: Option<&Room>,
     ) -> Result<Option<Answer>, Refusal> {
-        let found = self.directory().leaf(device, room, &[LeafState::Enrolled])?;
+        let found = self.directory().leaf_to_change(device, room, &[LeafState::Enrolled])?;
         let (leaves, rooms) = self.leaves_and_rooms()?;
         let Some(leaf) = found else {
             let membership = rooms.membership();
@@ -497,14 +524,20 @@ impl Node {
         keeps_invitation: bool,
     ) -> Result<Option<Answer>, Refusal> {
         let states = [LeafState::Enrolled, LeafState::Waiting, LeafState::Removed];
-        let Some(FoundLeaf { peer, room, .. }) = self.directory().leaf(name, room, &states)? else {
-            return Ok(None);
-        };
+        let Some(leaf) = self.directory().leaf_to_change(name, room, &states)? else { return Ok(None) };
+        Ok(Some(Answer::Roster(if_private(self.remove_found_leaf(leaf, keeps_invitation)?))))
+    }
+
+    pub(super) fn remove_found_leaf(
+        &mut self,
+        FoundLeaf { peer, room, .. }: FoundLeaf,
+        keeps_invitation: bool,
+    ) -> Result<RosterAnswer, Refusal> {
         let (leaves, rooms) = self.leaves_and_rooms()?;
         let closed = leaves.hub.remove(peer, keeps_invitation, rooms, &mut leaves.links);
         let access = self.revoke_access(&[peer]);
-        self.fleet_answer(&room, RosterChange::Leaves { approved: None, removed: vec![peer], closed, access })
-            .map(Some)
+        self.devices()
+            .roster_after(&room, RosterChange::Leaves { approved: None, removed: vec![peer], closed, access })
     }
 
     /// Revokes the permissions of removed leaves, closes all that is open with them, and reports what access

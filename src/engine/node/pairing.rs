@@ -286,14 +286,17 @@ impl Node {
         }
         if let Some(invitation) = greeting.invitation() {
             outcome.message += "\n";
-            // The other end has chosen the room's name. Its members must not get the permissions that this
-            // node has configured for that name. `remote_refusal` makes that check for commands from the web
-            // page and from operators, and is reused here.
-            if let Some(Refusal::GrantsRights(room)) =
-                self.remote_refusal(&Command::Accept(invitation.clone()))
-                && !self.rooms.membership().is_private(&room)
+            // The other end has chosen the room. Its members must not get the permissions that this node has
+            // given to that name, unless this node is in that very room already. `remote_refusal` makes that
+            // check for commands from the web page and from operators, and is reused here.
+            let membership = self.rooms.membership();
+            let known =
+                invitation.secret.as_ref().and_then(|secret| membership.private().name_by_id(&secret.room));
+            let is_joined = known.is_some_and(|room| membership.room_names().contains(&room));
+            if let Some(refusal) = self.remote_refusal(&Command::Accept(invitation.clone()))
+                && !is_joined
             {
-                return Err(Refusal::GrantsRights(room));
+                return Err(refusal);
             }
             if let Some(secret) = &invitation.secret {
                 self.rooms.on_paired(secret.room, *self.swarm.local_peer_id());

@@ -3,39 +3,78 @@
 //! An *operator* is a peer that may control this node from another machine, and the web page controls it from
 //! a browser. Neither has the permissions that the node's user has on its machine.
 
+use super::Node;
 use crate::{
-    base::{features, model::Room},
+    base::{
+        features,
+        model::{Role, Room},
+    },
     engine::{
-        api::{Command, ContactCommand, FileCommand, Refusal, roster::RosterCommand},
+        api::{Command, ContactCommand, FileCommand, Refusal, Request, roster::RosterCommand},
         settings::{Grantee, contacts::Right},
     },
 };
 
-/// Returns why the page or an operator must not give a command, or `None` if they may.
-///
-/// They must not invite to a room whose members have permissions here, because the guest would get those. Nor
-/// may they accept an invitation under the name of such a room. `default_room` is the room of a command that
-/// names none.
-pub(super) fn refusal(
-    command: &Command,
-    default_room: Option<&Room>,
-    has_rights: &dyn Fn(&Grantee) -> bool,
-) -> Option<Refusal> {
-    let room = match command {
-        Command::File(FileCommand::Send { .. }, _) if features::HAS_LEASES => {
-            return Some(Refusal::File(
-                "the page and operators cannot name a path on the node's machine; use send_copy".into(),
-            ));
+impl Node {
+    /// Returns why a request's client must not give its command, or `None` if it may.
+    pub(super) fn client_refusal(&self, request: &Request) -> Option<Refusal> {
+        let command = &request.command;
+        if !request.is_remote && !request.is_granting_page {
+            return None;
         }
-        // Most commands are either always allowed remotely, or never. Only those below depend on the room.
-        _ if !command.is_allowed_remotely() => return Some(Refusal::LocalOnly),
-        // Such a build has no feature, such as tunnels or file transfers, that connects to single peers.
-        _ if !features::HAS_LEASES => return None,
-        Command::Invite { room, .. } => room.as_ref().or(default_room)?,
-        Command::Accept(invitation) => &invitation.room,
-        _ => return None,
-    };
-    has_rights(&Grantee::Room(room.clone())).then(|| Refusal::GrantsRights(room.clone()))
+        // The guest could remove all other owners.
+        if let Command::Invite { role: Some(Role::Owner), .. } = command {
+            return Some(Refusal::LocalOnly);
+        }
+        if request.is_remote
+            && let Some(refusal) = self.remote_refusal(command)
+        {
+            return Some(refusal);
+        }
+        if features::EXEC.is_built { self.exec_refusal(command) } else { None }
+    }
+
+    /// Returns why the page or an operator must not give a command, or `None` if they may.
+    ///
+    /// They must not invite to a room whose members have permissions here, because the guest would get those.
+    /// Nor may they enter such a room: its permissions are suspended while this node is outside.
+    pub(super) fn remote_refusal(&self, command: &Command) -> Option<Refusal> {
+        let membership = self.rooms.membership();
+        let is_left =
+            |room: &Room| membership.knows_private_room(room) && !membership.room_names().contains(room);
+        let room = match command {
+            Command::File(FileCommand::Send { .. }, _) if features::HAS_LEASES => {
+                return Some(Refusal::File(
+                    "the page and operators cannot name a path on the node's machine; use send_copy".into(),
+                ));
+            }
+            // Most commands are either always allowed remotely, or never. Only those below depend on the room.
+            _ if !command.is_allowed_remotely() => return Some(Refusal::LocalOnly),
+            // Such a build has no feature, such as tunnels or file transfers, that connects to single peers.
+            _ if !features::HAS_LEASES => return None,
+            Command::Invite { room, .. } => room.as_ref().or(membership.room_names().first())?.clone(),
+            // The name in an invitation does not count if this node knows the room under another.
+            Command::Accept(invitation) => {
+                let secret = invitation.secret.as_ref();
+                let known = secret.and_then(|secret| membership.private().name_by_id(&secret.room));
+                known.unwrap_or_else(|| invitation.room.clone())
+            }
+            Command::Join(room) | Command::Visit { room, .. } if is_left(room) => room.clone(),
+            _ => return None,
+        };
+        let enters = is_left(&room) || matches!(command, Command::Accept(_));
+        let resumes_permissions = enters && self.has_paused_permissions(&room);
+        (resumes_permissions || self.has_rights(&Grantee::Room(room.clone())))
+            .then_some(Refusal::GrantsRights(room))
+    }
+
+    /// Whether a permission that was given to a name in a room's roster is suspended at present.
+    fn has_paused_permissions(&self, room: &Room) -> bool {
+        let paused = self.contacts.stored().list().rights.iter().filter(|grant| grant.is_paused);
+        let mut namings = paused.flat_map(|grant| &grant.namings);
+        namings
+            .any(|naming| self.rooms.membership().private().name_by_id(&naming.room).as_ref() == Some(room))
+    }
 }
 
 /// The grantees of the permission `exec` through which a further peer could get it.
@@ -69,8 +108,8 @@ pub(super) fn exec_refusal(
         Command::Accept(invitation) => has_exec(Some(&invitation.room)) || holders.has_contact_names,
         // Whoever has a room's recovery code can become its owner.
         Command::Roster(room, command) => match command.get().map(|command| &**command) {
-            Some(RosterCommand::MakeCode) => has_exec(room.as_ref().or(default_room)),
-            Some(RosterCommand::Recover(_)) => !(holders.rooms)().is_empty(),
+            Some(RosterCommand::MakeCode) if room.is_some() => has_exec(room.as_ref()),
+            Some(RosterCommand::MakeCode | RosterCommand::Recover(_)) => !(holders.rooms)().is_empty(),
             _ => false,
         },
         _ => false,

@@ -22,8 +22,8 @@ use crate::{
         api::{
             Answer, Refusal, reply,
             roster::{
-                Device, OtherRoom, Recovery, RemovalEffects, Roster, RosterAnswer, RosterChange,
-                RosterCommand, if_private,
+                Device, OtherRoom, Recovery, RemovalEffects, RemoveOptions, Roster, RosterAnswer,
+                RosterChange, RosterCommand, if_private,
             },
         },
         directory::{Directory, single_device},
@@ -64,42 +64,56 @@ impl Node {
         self.answer_with_roster(result, is_change, client);
     }
 
-    /// Removes a device, or all devices of a person, from a private room.
-    ///
-    /// A command that `is_remote`, from the web page or from a peer that controls this node, must not remove
-    /// another owner. With `is_forced`, an owner is removed even if devices with warren 0.3 or earlier would
-    /// stay behind with that owner.
+    /// Removes a device, or all devices of a person, from one private room.
     pub(super) fn remove(
         &mut self,
         room: Option<Room>,
         name: &PeerName,
-        is_forced: bool,
+        options: RemoveOptions,
         is_remote: bool,
         client: Reply,
     ) {
         let result = private_room(&self.rooms, room).and_then(|room| {
-            let peers = self.directory().devices_to_remove(&room, name)?;
-            let before = self.rooms.roster(&room)?;
-            let mut devices = Vec::new();
-            for peer in &peers {
-                let device = find_device(&before, peer)?;
-                if is_remote && device.role == Role::Owner && !device.is_local {
-                    return Err(Refusal::OwnerFromAfar(*peer));
-                }
-                devices.push(device.clone());
+            // `fleet.rs` has handled the command if the name means a leaf.
+            if options.keeps_invitation {
+                return Err(no_leaf(name));
             }
-            // The companions are the other members that have joined by the same invitation.
-            let companions = match self.rooms.edit_rosters().remove_devices(&room, &peers, is_forced)? {
-                Answer::Removed { companions, .. } => companions,
-                _ => Vec::new(),
-            };
-            let effects = Box::new(self.complete_removal(before, &devices)?);
-            let has_rights = peers.iter().any(|peer| self.has_rights(&Grantee::Peer(*peer)));
-            self.devices()
-                .roster_after(&room, RosterChange::Removed { devices, companions, has_rights, effects })
+            let peers = self.directory().devices_to_remove(&room, name)?;
+            self.remove_members(&room, &peers, options.is_forced, is_remote)
         });
         let is_change = true;
         self.answer_with_roster(result, is_change, client);
+    }
+
+    /// Removes members from a room.
+    ///
+    /// A command that `is_remote`, from the web page or from a peer that controls this node, must not remove
+    /// another owner. With `is_forced`, an owner is removed even if devices with warren 0.3 or earlier would
+    /// stay behind with that owner.
+    pub(super) fn remove_members(
+        &mut self,
+        room: &Room,
+        peers: &[PeerId],
+        is_forced: bool,
+        is_remote: bool,
+    ) -> Result<RosterAnswer, Refusal> {
+        let before = self.rooms.roster(room)?;
+        let mut devices = Vec::new();
+        for peer in peers {
+            let device = find_device(&before, peer)?;
+            if is_remote && device.role == Role::Owner && !device.is_local {
+                return Err(Refusal::OwnerFromAfar(*peer));
+            }
+            devices.push(device.clone());
+        }
+        // The companions are the other members that have joined by the same invitation.
+        let companions = match self.rooms.edit_rosters().remove_devices(room, peers, is_forced)? {
+            Answer::Removed { companions, .. } => companions,
+            _ => Vec::new(),
+        };
+        let effects = Box::new(self.complete_removal(before, &devices)?);
+        let has_rights = peers.iter().any(|peer| self.has_rights(&Grantee::Peer(*peer)));
+        self.devices().roster_after(room, RosterChange::Removed { devices, companions, has_rights, effects })
     }
 
     /// Revokes the permissions that were granted to the removed names, and reports what access the devices
@@ -166,12 +180,8 @@ impl Node {
         let change = match command {
             RosterCommand::List => RosterChange::None,
             RosterCommand::Rollout(subject) => return self.devices().rollout(&room, subject),
-            // `fleet.rs` handles these commands if the name means a leaf.
-            RosterCommand::Approve { device: name, .. } | RosterCommand::RemoveLeaf(name) => {
-                return Err(Refusal::Private(format!(
-                    "'{name}' is no leaf of this node; 'warren members' lists those"
-                )));
-            }
+            // `fleet.rs` handles this command in a build that has leaves.
+            RosterCommand::Approve { device, .. } => return Err(no_leaf(device)),
             RosterCommand::Rename(peer, name) => {
                 let roster = self.rooms.roster(&room)?;
                 let is_own_nick =
@@ -288,6 +298,10 @@ fn resolve_names(
         }
     }
     Ok(peers)
+}
+
+pub(super) fn no_leaf(name: &PeerName) -> Refusal {
+    Refusal::Private(format!("'{name}' is no leaf of this node; 'warren members' lists those"))
 }
 
 fn find_device<'a>(roster: &'a Roster, peer: &PeerId) -> Result<&'a Device, Refusal> {

@@ -221,6 +221,14 @@ impl Transfers {
         self.advance(rooms);
     }
 
+    /// Returns the number of transfers from and to a peer that have not ended.
+    pub(crate) fn unfinished_count(&self, peer: &PeerId) -> usize {
+        self.slots
+            .iter()
+            .filter(|slot| slot.record.transfer.peer == *peer && !slot.state().has_ended())
+            .count()
+    }
+
     pub(crate) async fn next(&mut self) -> Event {
         let Self { protocols: [one, two, three], slots, pending, callers, reports, .. } = self;
         let step = future::poll_fn(|cx| {

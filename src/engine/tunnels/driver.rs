@@ -12,7 +12,7 @@
 use std::{
     pin::Pin,
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     task::{Context, Poll},
@@ -21,6 +21,7 @@ use std::{
 
 use futures::{StreamExt, channel::mpsc};
 use libp2p::{PeerId, Stream};
+use socket2::Socket;
 
 use super::{
     endpoint::{PollResources, TunnelEnd},
@@ -29,10 +30,10 @@ use super::{
     link::{Link, LinkError, Opener},
     lookups::Lookups,
     permissions::{Permission, Permissions},
-    session::{Channel, Session},
+    session::{Channel, SendLog, Session},
 };
 use crate::{
-    base::{delay::Delay, features, logs, memory},
+    base::{delay::Delay, features, logs, memory, mutex::Mutex},
     engine::{
         api::Reason,
         limits::{TUNNEL_CALLS, TUNNEL_PLACES, TUNNEL_READ_BYTES},
@@ -57,6 +58,36 @@ pub(super) enum TunnelInput {
     Express(Box<Stream>),
     /// At the responder: everything that the initiator may use from now on.
     Permissions(Vec<Permission>),
+}
+
+/// The local sockets of the channels that a responder has accepted. The tunnel shares the list with the node.
+#[derive(Clone, Default)]
+pub(super) struct AcceptedSockets(Arc<Mutex<Vec<Weak<Socket>>>>);
+
+impl AcceptedSockets {
+    /// Moves a channel's data, and adds its socket to the list if the channel is accepted in that step.
+    fn poll_channel(
+        &self,
+        endpoint: &mut TunnelEnd,
+        (channel, log): (&mut Channel, &mut SendLog),
+        resources: &mut PollResources<'_>,
+        now: Instant,
+        cx: &mut Context<'_>,
+    ) {
+        let was_accepted = channel.is_accepted;
+        if let Err(reason) = endpoint.poll((channel, log), resources, now, cx) {
+            channel.abort(reason, log);
+        } else if channel.is_accepted && !was_accepted {
+            let mut sockets = self.0.lock();
+            sockets.retain(|socket| socket.strong_count() > 0);
+            sockets.push(Arc::downgrade(endpoint.socket()));
+        }
+    }
+
+    /// Returns the sockets that are still open.
+    pub(super) fn open(&self) -> Vec<Arc<Socket>> {
+        self.0.lock().iter().filter_map(Weak::upgrade).collect()
+    }
 }
 
 /// One end of a tunnel, as a future that completes when the tunnel has ended.
@@ -84,6 +115,7 @@ pub(super) struct Tunnel {
     last_active: Instant,
     /// Tells the node whether this is an initiator without channels.
     pub(super) is_unused: Arc<AtomicBool>,
+    pub(super) accepted: AcceptedSockets,
     /// Since when the tunnel has had no working link.
     down_since: Option<Instant>,
     /// Set once the tunnel has ended: the deadline for the peer to receive the last frame.
@@ -125,6 +157,7 @@ impl Tunnel {
             buffer: Vec::new(),
             last_active: now,
             is_unused: Arc::default(),
+            accepted: AcceptedSockets::default(),
             down_since: Some(now),
             end_deadline: None,
             timer: Delay::never(),
@@ -331,9 +364,7 @@ impl Tunnel {
                 }
             }
             let Some(endpoint) = endpoint else { return false };
-            if let Err(reason) = endpoint.poll((channel, log), &mut resources, now, cx) {
-                channel.abort(reason, log);
-            }
+            self.accepted.poll_channel(endpoint, (channel, log), &mut resources, now, cx);
             let is_queued = is_up && channel.is_waiting();
             let deadline = endpoint.deadline(channel, is_queued, has_waiting_channels, now);
             if deadline.is_some_and(|deadline| deadline <= now) {

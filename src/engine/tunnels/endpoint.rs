@@ -172,6 +172,10 @@ impl TunnelEnd {
         })
     }
 
+    pub(super) fn socket(&self) -> &Arc<Socket> {
+        self.socket.get_ref()
+    }
+
     /// Returns when the channel times out unless something happens.
     ///
     /// A tunnel has a limited number of *places* for open channels. `is_queued` is whether the channel waits

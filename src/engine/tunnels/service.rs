@@ -21,9 +21,10 @@ use std::{
 use futures::{AsyncReadExt, AsyncWriteExt, channel::mpsc};
 use libp2p::{PeerId, Stream};
 use smol::future::or;
+use socket2::{SockAddr, Socket};
 
 use super::{
-    driver::{Tunnel, TunnelInput},
+    driver::{AcceptedSockets, Tunnel, TunnelInput},
     endpoint::{Initiator, Reply, TunnelEnd},
     forwards::Forward,
     limits,
@@ -35,7 +36,7 @@ use super::{
 use crate::{
     base::{faults::FaultList, features, logs, model::Nick, timeout::io_timeout},
     engine::{
-        api::{Answer, Calls, Failure, OpenChannel, Reason, Refusal, TunnelCommand},
+        api::{Answer, Calls, Failure, OpenChannel, Reason, Refusal, TunnelCommand, roster::Login},
         directory::Directory,
         limits::TUNNEL_PLACES,
         rooms::Rooms,
@@ -58,6 +59,8 @@ pub(crate) struct Tunnels {
     config: TunnelConfig,
     /// The grants in `config` that are for 127.0.0.1 only, and do not include ::1.
     ipv4_grants: Vec<(Service, Grantee)>,
+    /// A peer whose permissions do not apply at present.
+    suspended: Option<PeerId>,
     /// Whether `config` lets any peer run jobs.
     has_exec_grant: bool,
     streams: Streams,
@@ -85,6 +88,7 @@ struct TunnelHandle {
     /// Whether this node initiated the tunnel and has no channel in it. Such a tunnel may be closed in favour
     /// of one to another peer.
     is_unused: Arc<AtomicBool>,
+    accepted: AcceptedSockets,
 }
 
 /// A service that a frontend provides.
@@ -120,6 +124,7 @@ impl Tunnels {
             initiator: Initiator { local, patience: limits::TUNNEL_OPEN },
             config: config.clone(),
             ipv4_grants: Vec::new(),
+            suspended: None,
             has_exec_grant: false,
             streams: streams.clone(),
             protocol: Protocol::new(streams, PROTOCOL, limits::TUNNEL_REFUSALS, true),
@@ -148,6 +153,11 @@ impl Tunnels {
         self.review(rooms);
     }
 
+    /// Suspends all permissions of one peer, or of none, from the next review on.
+    pub(crate) fn set_suspended(&mut self, peer: Option<PeerId>) {
+        self.suspended = peer;
+    }
+
     pub(crate) fn set_forwards(&mut self, rules: &[ForwardRule]) {
         if features::FORWARD.is_built {
             Forward::configure(&mut self.forwards, rules, &self.faults);
@@ -171,6 +181,26 @@ impl Tunnels {
         let served =
             self.served.iter().filter(|served| served.calls.is_used() && served.from.contains(grantee));
         served.map(|served| &served.service)
+    }
+
+    /// Returns the number of open connections from a peer to ports and services.
+    pub(crate) fn connection_count(&self, peer: &PeerId) -> usize {
+        self.sockets_of(peer).len()
+    }
+
+    /// Whether a login at this machine is one of a peer's connections.
+    pub(crate) fn carries_login(&self, peer: &PeerId, login: Login) -> bool {
+        let port = |addr: std::io::Result<SockAddr>| Some(addr.ok()?.as_socket()?.port());
+        // This node is the client of the login's server.
+        self.sockets_of(peer).iter().any(|socket| {
+            port(socket.peer_addr()) == Some(login.server_port)
+                && login.client_port.is_none_or(|client_port| port(socket.local_addr()) == Some(client_port))
+        })
+    }
+
+    fn sockets_of(&self, peer: &PeerId) -> Vec<Arc<Socket>> {
+        let tunnel = self.tunnels.iter().find(|tunnel| tunnel.peer == *peer && !tunnel.is_initiator);
+        tunnel.map(|tunnel| tunnel.accepted.open()).unwrap_or_default()
     }
 
     pub(crate) fn on_command(
@@ -383,6 +413,9 @@ impl Tunnels {
     /// Returns everything that a peer may use.
     fn permissions(&self, peer: &PeerId, rooms: &Rooms) -> Vec<Permission> {
         let mut permissions = Vec::new();
+        if features::LEAVES.is_built && self.suspended == Some(*peer) {
+            return permissions;
+        }
         let mut grant = |service: &Service, grantee: &Grantee, frontend: Option<&Arc<dyn Calls>>| {
             if rooms.membership().includes(grantee, peer) {
                 let count = |grants: &[(Service, Grantee)]| {
@@ -468,7 +501,13 @@ impl Tunnels {
         let lease = if is_initiator { self.streams.lease(peer) } else { self.streams.keep(peer) };
         let tunnel =
             Tunnel::new(peer, is_initiator, lease, receiver, self.memory.clone(), self.carriers.as_ref());
-        self.tunnels.push(TunnelHandle { peer, is_initiator, inputs, is_unused: tunnel.is_unused.clone() });
+        self.tunnels.push(TunnelHandle {
+            peer,
+            is_initiator,
+            inputs,
+            is_unused: tunnel.is_unused.clone(),
+            accepted: tunnel.accepted.clone(),
+        });
         self.streams.spawn(tunnel);
         Some(())
     }

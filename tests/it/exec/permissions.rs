@@ -5,7 +5,7 @@ use std::{env, fs};
 use super::{Machine, assert_fails, assert_prints};
 use crate::{
     control::Client,
-    net::{Dir, Program, finish_command, until},
+    net::{Dir, Node, Program, finish_command, until},
 };
 
 #[test]
@@ -74,6 +74,25 @@ fn an_operator_of_the_owner_cannot_invite_to_a_room_that_has_a_board() {
     assert_eq!(invite().text("event"), "ok");
     let _pi = dev.board("pi", &[]);
     assert!(invite().text("message").contains("run programs on a board"));
+}
+
+#[test]
+fn a_restart_does_not_let_an_operator_invite_to_a_room_whose_board_is_off() {
+    let mut dev = Machine::developer(&[]);
+    let mut operator = dev.member("operator", &[]);
+    assert_eq!(dev.run(&["allow", &operator.node.peer, "operator"]).code, Some(0));
+    drop(dev.board("pi", &[]));
+    let dev = Node::lasting(&crate::home::stop(dev.node), "dev", &[]);
+    operator.node.done("connect", &[("addr", &dev.addr)]);
+    until("the operator's permission", || {
+        (operator.run(&["status", "--peer", &dev.peer]).code == Some(0)).then_some(())
+    });
+    let mut remote = Client::new(&operator.control());
+    remote.write(format!("{{\"upgrade\":\"open\",\"peer\":\"{}\",\"service\":\"/control\"}}\n", dev.peer));
+    remote.until(|answer| answer.text("cmd") == "upgrade" && answer.text("event") == "ok");
+    remote.write("{\"cmd\":\"invite\",\"room\":\"lab\",\"role\":\"member\"}\n");
+    let answer = remote.until(|answer| answer.text("cmd") == "invite");
+    assert!(answer.text("message").contains("run programs on a board"), "{answer:?}");
 }
 
 #[test]

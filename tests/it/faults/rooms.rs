@@ -113,7 +113,8 @@ fn a_newcomer_takes_the_place_of_a_removed_member() {
     assert_eq!(last.run("pub", &["den", "hello"]).code, Some(0));
     owner.node.hear("hello");
     owner.node.meets(&last.node);
-    assert_eq!(owner.node.ask("remove", &[("peerId", &absent.to_string())]).text("event"), "error");
+    let again = owner.node.ask("remove", &[("room", "den"), ("peerId", &absent.to_string())]);
+    assert_eq!(again.text("event"), "error");
 }
 
 #[test]

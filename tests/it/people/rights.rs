@@ -69,7 +69,7 @@ fn a_removal_says_what_it_has_ended_and_what_remains() {
     until("bob in both rooms", || output(&ada, "members office").contains("bob/pc").then_some(()));
     output(&ada, "allow bob operator");
     output(&ada, &format!("allow {} 22", bob.peer));
-    let said = run(&ada, "remove bob").stderr;
+    let said = run(&ada, "remove --room family bob").stderr;
     for part in [
         "still in office: bob/pc",
         &format!("closed these invitations to family: {} for bob\n", used.text("invitationId")),

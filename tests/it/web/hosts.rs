@@ -58,6 +58,14 @@ fn nothing_that_a_proxy_can_send_counts_as_loopback() {
 }
 
 #[test]
+fn a_proxy_that_the_node_does_not_know_of_gives_no_grants_if_it_reveals_itself() {
+    let (_node, page) = served("ada", &[]);
+    let program = format!("Authorization: Bearer {}", page.token);
+    assert_eq!(may_grant(&page, &program), Ok(true));
+    assert_eq!(may_grant(&page, &format!("{program}\r\nX-Forwarded-For: 192.0.2.7")), Ok(false));
+}
+
+#[test]
 fn the_port_takes_peers_only_from_a_page_under_an_allowed_name() {
     for (options, origin, status) in [
         (&PROXY[..], "chat", "101"),

@@ -47,6 +47,21 @@ fn only_a_token_of_0_4_changes_lines() {
 }
 
 #[test]
+fn a_page_that_may_grant_permissions_cannot_invite_an_owner() {
+    let (mut node, page) = served("ada", &["--web-grants"]);
+    node.invitation("family");
+    let mut client = Client::of_page(&page);
+    for (fields, event) in [
+        (r#""role":"owner""#, "error"),
+        (r#""role":"owner","as":"eve""#, "error"),
+        (r#""role":"member","as":"eve""#, "ok"),
+    ] {
+        client.say(&format!(r#"{{"cmd":"invite","room":"family",{fields}}}"#));
+        assert_eq!(client.until(|event| event.text("cmd") == "invite").text("event"), event, "{fields}");
+    }
+}
+
+#[test]
 #[cfg(feature = "exec")]
 fn a_page_that_may_grant_permissions_cannot_let_a_peer_run_jobs() {
     let (mut node, page) = served("ada", &["--allow-exec", "room lab"]);
@@ -65,6 +80,8 @@ fn a_page_that_may_grant_permissions_cannot_let_a_peer_run_jobs() {
         r#""cmd":"invite","room":"lab","role":"member""#,
         r#""cmd":"invite","room":"lab","role":"member","as":"eve""#,
         r#""cmd":"recovery_code","room":"lab""#,
+        // The first room is the lobby, but this command means the first private one.
+        r#""cmd":"recovery_code""#,
     ] {
         let answer = ask(fields);
         assert!(answer.text("message").contains("on the node's machine"), "{fields}: {answer:?}");

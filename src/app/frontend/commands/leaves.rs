@@ -53,11 +53,6 @@ pub(super) const ROLLOUT: Row = command("rollout", rollout)
     .answer_lines(rollout_lines)
     .shell(Group::Scripts, "rollout", "List which leaves have a retained message. Ask their hub.");
 
-/// Builds `remove` with `--keep-invitation`, which removes a leaf but leaves its invitation open.
-pub(super) fn remove(fields: &Fields) -> Result<Command, BadLine> {
-    in_room(fields, RosterCommand::RemoveLeaf(fields.peer()?))
-}
-
 /// Builds `approve`, which admits a waiting device as a leaf.
 fn approve(fields: &Fields) -> Result<Command, BadLine> {
     in_room(fields, RosterCommand::Approve { device: fields.peer()?, is_forced: fields.flag("force")? })

@@ -28,7 +28,7 @@ use crate::{
     },
     engine::api::{
         Command,
-        roster::{Recovery, RosterCommand, if_private},
+        roster::{Login, Recovery, RemoveOptions, RosterCommand, Session, if_private},
     },
 };
 
@@ -40,7 +40,9 @@ pub(super) const MEMBER: Spec =
     operand("peer", "name in the room, contact, nickname or peer ID").json_field("nick");
 
 const ROOM_HELP: &str = "name of the room (default: the node's first private one)";
-pub(super) const PRIVATE_ROOM: Spec = option("room", "name", ROOM_HELP).json_field("room");
+const PRIVATE_ROOM: Spec = option("room", "name", ROOM_HELP).json_field("room");
+pub(super) const ONLY_ROOM: Spec = option("room", "name", "only remove it from this room").json_field("room");
+pub(super) const YES: Spec = switch("yes", "do not ask if that ends this session");
 const OPTIONAL_ROOM: Spec = operand("room", ROOM_HELP).json_field("room").times(Times::Optional);
 
 pub(super) const MEMBERS: Row = command("members", |f| in_room(f, RosterCommand::List))
@@ -124,10 +126,43 @@ pub(super) fn change_of_leaves(view: &View<'_>) -> Vec<String> {
     lines
 }
 
+/// Builds `remove`.
+pub(super) fn remove(fields: &Fields) -> Result<Command, BadLine> {
+    let mut options = RemoveOptions::default();
+    if features::PRIVATE.is_built {
+        options.is_forced = fields.flag("force")?;
+        options.keeps_invitation = fields.flag("keepInvitation")?;
+        options.session = session(fields)?;
+    }
+    Ok(Command::Remove { room: fields.room()?, peer: fields.peer()?, options })
+}
+
+/// Reads the fields in which a client describes its own session.
+fn session(fields: &Fields) -> Result<Session, BadLine> {
+    let port = |name: &str| {
+        let no_port = |_| BadLine::new("bad_value", format!("'{name}' is no port"));
+        fields.number(name)?.map(u16::try_from).transpose().map_err(no_port)
+    };
+    let client_port = port("loginFrom")?;
+    Ok(Session {
+        login: port("loginTo")?.map(|server_port| Login { client_port, server_port }),
+        caller: fields.optional("caller")?.map(|peer| json::value("caller", peer)).transpose()?,
+    })
+}
+
 /// Formats the answer to `remove`. The result is empty if the row's template is to be used instead: scripts
 /// rely on that text for the removal of a member without a name.
 pub(super) fn removal(view: &View<'_>) -> Vec<String> {
     let answer = view.answer;
+    // The device was in none of this node's rooms.
+    if answer.has("label") {
+        let failure = answer.text("message");
+        return vec![if failure.is_empty() {
+            format!("removed {}", answer.text("label"))
+        } else {
+            failure.into()
+        }];
+    }
     let removed = view.answer.list("removed");
     if removed.iter().any(|device| device.text("role") == "leaf") {
         return change_of_leaves(view);

@@ -264,16 +264,10 @@ pub(super) static TABLE: &[Row] = &[
     leaves::ROLLOUT.only_with(LEAVES),
     roster::RECOVERY_CODE.only_with(PRIVATE),
     roster::RECOVER.only_with(PRIVATE),
-    command("remove", |f| {
-        let is_forced = PRIVATE.is_built && f.flag("force")?;
-        if LEAVES.is_built && f.flag("keepInvitation")? {
-            return leaves::remove(f);
-        }
-        Ok(Command::Remove { room: f.room()?, peer: f.peer()?, is_forced })
-    })
-        .takes(const { if PRIVATE.is_built { &[roster::PRIVATE_ROOM, roster::FORCE, leaves::KEEP_INVITATION, roster::MEMBER] } else { &[ROOM_OPTION, PEER] } })
+    command("remove", roster::remove)
+        .takes(const { if PRIVATE.is_built { &[roster::ONLY_ROOM, roster::FORCE, leaves::KEEP_INVITATION, roster::YES, roster::MEMBER] } else { &[ROOM_OPTION, PEER] } })
         .answer_lines(|view| if PRIVATE.is_built { roster::removal(view) } else { Vec::new() })
-        .shell(Group::Rooms, "remove", "Remove a device or a person from a private room. This node has to be an owner. The room gets a new key. A hub also removes its leaves.")
+        .shell(Group::Rooms, "remove", "Shut a device or a person out of this node. It leaves the rooms that this node owns, which get new keys, and loses its contact, permissions and connections.")
         .answer_template(
             "{@lines}|removed {peerId}; the room has a new key; still members by the same invitation: {others}|\
             removed {peerId}; the room has a new key",

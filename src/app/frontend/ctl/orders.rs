@@ -81,6 +81,9 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
         "export" if features::HISTORY.is_built => return export::export(&job),
         "msg" if features::MAIL.is_built => return mail::send(&job),
         "send-file" if features::TRANSFERS.is_built => return transfers::send(&job),
+        "remove" if features::PRIVATE.is_built && job.node.is_local() && !job.node.is_all() => {
+            return super::removal::run(&job);
+        }
         "recover" if features::PRIVATE.is_built => return recovery::recover(&job),
         "recovery-code" if features::PRIVATE.is_built => return recovery::make_code(&job),
         _ => {}
@@ -147,7 +150,7 @@ fn json_command_name(name: &str, job: &Job<'_>) -> Result<&'static str, CtlError
         "mute" if is_undo => Err(CtlError::NobodyToUnmute),
         "mute" if !has_peer => Ok("muted"),
         "allow" if is_undo && job.has("for") => Err(CtlError::Usage(
-            "--undo revokes at once; to revoke later, allow again with --for alone".into(),
+            "--undo revokes at once; to revoke later, run it alone and then allow again with --for".into(),
         )),
         "allow" if is_undo && has_peer => Ok("disallow"),
         "allow" if is_undo => {

@@ -13,10 +13,10 @@ use super::{Object, hex, value::string};
 use crate::{
     app::frontend::notes,
     base::features,
-    base::model::{Role, roster_name::RosterName},
+    base::model::{Role, label, roster_name::RosterName},
     engine::api::roster::{
-        Device, IfPrivate, IssuedInvitation, LeafAccess, LeafDevice, LeafState, OpenInvitation,
-        OwnersChanged, RosterAnswer, RosterChange,
+        Device, IfPrivate, IssuedInvitation, LeafAccess, LeafDevice, LeafState, OpenInvitation, OtherRoom,
+        OwnersChanged, Removal, RosterAnswer, RosterChange,
     },
 };
 
@@ -24,7 +24,8 @@ use crate::{
 /// other command returns the whole roster.
 pub(super) fn answer(ok: Object, answer: &IfPrivate<RosterAnswer>) -> Object {
     // `fleet` has the room's leaves and the invitations for leaves. `change` is the effect of the command.
-    let Some(RosterAnswer { roster, fleet, change }) = answer.get().map(AsRef::as_ref) else { return ok };
+    let Some(answer) = answer.get() else { return ok };
+    let RosterAnswer { roster, fleet, change } = &**answer;
     let leaves = |is_selected: &dyn Fn(&LeafDevice) -> bool| -> Vec<String> {
         fleet.leaves.iter().filter(|one| features::LEAVES.is_built && is_selected(one)).map(leaf).collect()
     };
@@ -32,16 +33,9 @@ pub(super) fn answer(ok: Object, answer: &IfPrivate<RosterAnswer>) -> Object {
         RosterChange::Leaves { .. } | RosterChange::LeafRenamed { .. } if !features::LEAVES.is_built => {
             return ok;
         }
-        RosterChange::Leaves { approved, removed, closed, access } => {
-            let ok = ok
-                .show("room", &roster.room)
-                .maybe("peerId", approved.as_ref().or(removed.first()))
-                .maybe("invitationId", closed.as_ref());
-            return leaf_access(with_notes(ok, &notes::for_leaf_removal(*closed, access)), access)
-                .maybe_number("droppedCommands", access.dropped_commands.count().map(f64::from))
-                .array("otherRooms", access.rooms.iter().map(|other| string(other.room.as_str())))
-                .array("approved", leaves(&|one| Some(one.peer) == *approved).into_iter())
-                .array("removed", leaves(&|one| removed.contains(&one.peer)).into_iter());
+        RosterChange::Leaves { closed, access, .. } => {
+            let ok = with_notes(removed_devices(ok, answer), &notes::for_leaf_removal(*closed, access));
+            return other_rooms(leaf_access(ok, access), &access.rooms);
         }
         RosterChange::LeafRenamed { peer, former, access } => {
             let ok = ok.show("room", &roster.room).show("peerId", peer);
@@ -55,21 +49,11 @@ pub(super) fn answer(ok: Object, answer: &IfPrivate<RosterAnswer>) -> Object {
             peers(peers(ok, "remove", remove), "keep", keep).flag_if("oldCode", *is_old_code)
         }
         RosterChange::Code { code, failure } => ok.show("code", code).maybe("notStored", failure.as_ref()),
-        // `companions` are the members that joined by the same invitations as the removed devices.
-        RosterChange::Removed { devices: removed, companions, has_rights, effects } => {
-            let ok = with_notes(ok.show("room", &roster.room), &notes::for_member_removal(roster, effects))
-                .array("closedInvitations", effects.closed_invitations.iter().map(invitation))
+        RosterChange::Removed { has_rights, effects, .. } => {
+            let ok = with_notes(removed_devices(ok, answer), &notes::for_member_removal(roster, effects))
                 .array("endedRights", effects.ended_rights.iter().map(|right| string(right)))
-                .array("otherRooms", effects.other_rooms.iter().map(|other| string(other.room.as_str())));
-            let has_removed_owner = removed.iter().any(|device| device.role == Role::Owner);
-            let ok =
-                peers(ok.maybe("peerId", removed.first().map(|first| &first.peer)), "others", companions);
-            let ok = devices(ok, "removed", removed, &|_| true).flag_if("hasRights", *has_rights);
-            let ok = devices(ok, "companions", &roster.devices, &|one| companions.contains(&one.peer));
-            // The remaining owners are listed only if an owner was among the removed devices.
-            return devices(ok, "owners", &roster.devices, &|one| {
-                has_removed_owner && one.role == Role::Owner && !one.is_removed
-            });
+                .flag_if("hasRights", *has_rights);
+            return other_rooms(ok, &effects.other_rooms);
         }
     };
     let devices_and_leaves = |is_removed, state| {
@@ -90,6 +74,60 @@ pub(super) fn answer(ok: Object, answer: &IfPrivate<RosterAnswer>) -> Object {
         .maybe("recoveryKey", roster.recovery_key.as_ref().map(|reader| hex(&reader.key)).as_ref())
         .flag_if("recoveryKeyUnverified", roster.recovery_key.as_ref().is_some_and(|key| !key.is_verified))
         .maybe("trouble", roster.trouble.as_ref())
+}
+
+/// Adds the answer to a removal without a room. The fields about one room describe the first of `rooms`.
+pub(super) fn removal(head: Object, removal: &Removal) -> Object {
+    let object = match removal.rooms.first() {
+        Some(first) => removed_devices(head, first),
+        None => {
+            let label = match &removal.name {
+                Some(name) => label::device(&removal.peer, name.as_str(), ""),
+                None => removal.peer.to_string(),
+            };
+            head.show("peerId", &removal.peer).text("label", &label)
+        }
+    };
+    let has_rights =
+        removal.holders.iter().any(|holder| !holder.rights.is_empty() || !holder.configured.is_empty());
+    other_rooms(with_notes(object, &notes::for_removal(removal)), &removal.other_rooms)
+        .array("rooms", removal.rooms.iter().map(|answer| string(answer.roster.room.as_str())))
+        .array("contacts", removal.contacts.iter().map(|name| string(name.as_str())))
+        .array("endedRights", removal.ended_rights.iter().map(|right| string(right)))
+        .number("closedConnections", removal.connections)
+        .number("cancelledTransfers", removal.transfers)
+        .flag_if("hasRights", has_rights)
+}
+
+/// Adds the members or leaves that a command has removed from a room, and the other changes to that room.
+fn removed_devices(ok: Object, RosterAnswer { roster, fleet, change }: &RosterAnswer) -> Object {
+    let ok = ok.show("room", &roster.room);
+    match change {
+        RosterChange::Leaves { approved, removed, closed, access } if features::LEAVES.is_built => ok
+            .maybe("peerId", approved.as_ref().or(removed.first()))
+            .maybe("invitationId", closed.as_ref())
+            .maybe_number("droppedCommands", access.dropped_commands.count().map(f64::from))
+            .array("approved", fleet.leaves.iter().filter(|one| Some(one.peer) == *approved).map(leaf))
+            .array("removed", fleet.leaves.iter().filter(|one| removed.contains(&one.peer)).map(leaf)),
+        // `companions` are the members that joined by the same invitations as the removed devices.
+        RosterChange::Removed { devices: removed, companions, effects, .. } => {
+            let ok = ok
+                .array("closedInvitations", effects.closed_invitations.iter().map(invitation))
+                .maybe("peerId", removed.first().map(|first| &first.peer));
+            let ok = devices(peers(ok, "others", companions), "removed", removed, &|_| true);
+            let ok = devices(ok, "companions", &roster.devices, &|one| companions.contains(&one.peer));
+            // The remaining owners are listed only if an owner was among the removed devices.
+            let has_removed_owner = removed.iter().any(|device| device.role == Role::Owner);
+            devices(ok, "owners", &roster.devices, &|one| {
+                has_removed_owner && one.role == Role::Owner && !one.is_removed
+            })
+        }
+        _ => ok,
+    }
+}
+
+fn other_rooms(ok: Object, rooms: &[OtherRoom]) -> Object {
+    ok.array("otherRooms", rooms.iter().map(|other| string(other.room.as_str())))
 }
 
 pub(super) fn owners_changed(changed: &IfPrivate<OwnersChanged>) -> String {

@@ -81,17 +81,19 @@ impl Sites {
     ///
     /// A proxy may rewrite `Host` and add no header field, and its client chooses all other fields. Such a
     /// request looks exactly like one from this machine, so with `has_proxy` this is true for every request.
-    /// Without `--web-host` it is never true, so a request through a local tunnel or proxy counts as one from
-    /// loopback.
+    /// Without `--web-host` it is never true.
     pub(super) fn may_be_proxied(&self, request: &Request) -> bool {
-        let has_proxy_header = PROXY_HEADERS.iter().any(|name| request.header(name).is_some());
-        self.has_proxy || (!self.named.is_empty() && has_proxy_header)
+        self.has_proxy || (!self.named.is_empty() && has_proxy_header(request))
     }
 
     /// Whether a request that comes from loopback gets the permissions of a local user.
     pub(super) fn trusts_loopback(&self, request: &Request) -> bool {
-        !self.may_be_proxied(request) && !self.has_host(request) && !self.has_origin(request)
+        !self.has_proxy && !has_proxy_header(request) && !self.has_host(request) && !self.has_origin(request)
     }
+}
+
+fn has_proxy_header(request: &Request) -> bool {
+    PROXY_HEADERS.iter().any(|name| request.header(name).is_some())
 }
 
 #[cfg(test)]
@@ -102,7 +104,8 @@ mod tests {
     #[test]
     fn localhost_keeps_its_rights_beside_a_name_that_needs_no_proxy() {
         for (name, server, fields, is_trusted) in [
-            (None, "127.0.0.1:80", "Host: localhost\r\nVia: 1.1 nginx", true),
+            (None, "127.0.0.1:80", "Host: localhost", true),
+            (None, "127.0.0.1:80", "Host: localhost\r\nVia: 1.1 nginx", false),
             (Some("pi"), "0.0.0.0:80", "Host: localhost\r\nOrigin: http://localhost", true),
             (Some("pi"), "0.0.0.0:80", "Host: pi", false),
             (Some("pi"), "0.0.0.0:80", "Host: localhost\r\nOrigin: http://pi", false),

@@ -64,7 +64,10 @@ impl<'a> Greeting<'a> {
 
     /// Returns the invitation, if there is a valid one to a private room.
     pub(super) fn invitation(&self) -> Option<Invitation> {
-        self.invitation.parse().ok().filter(|invitation: &Invitation| invitation.secret.is_some())
+        let invitation: Invitation = self.invitation.parse().ok()?;
+        // A leaf's invitation would make the other end this node's hub, which may have permissions.
+        let is_for_member = invitation.secret.as_ref().is_some_and(|secret| !secret.is_leaf);
+        is_for_member.then_some(invitation)
     }
 }
 
@@ -90,6 +93,20 @@ mod tests {
         assert_eq!(greeting.nick(&peer(1), None), nick_of(&peer(1)));
         assert!(greeting.rights().eq([Right::Files]));
         assert!(greeting.invitation().is_none());
+    }
+
+    #[test]
+    #[cfg(feature = "private")]
+    fn a_pairing_makes_a_member_but_never_a_leaf() {
+        use crate::base::model::{Role, Secret};
+
+        for is_leaf in [false, true] {
+            let mut secret = Secret::new(Role::Member, 1_800_000_000, [1; 16], [2; 16], b"a key");
+            secret.is_leaf = is_leaf;
+            let invitation = Invitation { room: room("den"), addrs: Vec::new(), secret: Some(secret) };
+            let greeting = Greeting::compose("pi", &[], Some(&invitation));
+            assert_eq!(Greeting::parse(&greeting).invitation().is_none(), is_leaf);
+        }
     }
 
     #[test]

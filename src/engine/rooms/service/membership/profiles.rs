@@ -56,6 +56,14 @@ impl Membership {
         }
     }
 
+    /// Stores that a room has a test board, if a member has just announced that it is one. An operator could
+    /// otherwise restart this node, and invite a guest before the board announces itself again.
+    pub(super) fn note_board(&mut self, room: &Room, member: &PeerId) {
+        if matches!(self.announced_by(member), Announced::Profile(profile) if profile.is_board) {
+            self.privacy.private_rooms.note_board(room);
+        }
+    }
+
     /// Encodes this node's profile for a private room. The peer whose job is running is named only to its own
     /// rooms.
     pub(crate) fn encode_profile(&self, room: &Room) -> Option<Vec<u8>> {

@@ -1,0 +1,206 @@
+//! `warren remove NAME` ends all that a device has at a node.
+
+use std::{
+    io::{Read, Write},
+    net::{TcpListener, TcpStream},
+    process::Command,
+};
+
+use super::{operators::Remote, *};
+use crate::{home::is_echoed, pty::Pty};
+
+/// Makes `other` a contact of `node`.
+fn pair(node: &mut Node, other: &mut Node, name: &str) {
+    other.done("connect", &[("addr", &node.addr)]);
+    let opened = node.done("pair", &[("name", name)]);
+    other.done("pair", &[("code", opened.text("code"))]);
+    node.event("paired");
+    other.event("paired");
+}
+
+/// Connects to a port through `warren forward`.
+fn connect(from: &Node, to: &Node, port: u16) -> (Program, TcpStream) {
+    let mut program = Program::start("forward", &from.dir, &["forward", "0", &format!("{}:{port}", to.peer)]);
+    let line = program.line_with("forwarding");
+    let stream = TcpStream::connect(line.split(' ').nth(1).expect("an address")).expect("connects");
+    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    (program, stream)
+}
+
+#[test]
+fn a_member_that_is_also_a_contact_loses_everything() {
+    let ports = [(); 4].map(|()| echo());
+    let mut pi = Node::called("pi", &[]);
+    let mut laptop = admit(&mut pi, "laptop", "--private --as ada");
+    for room in ["office", "club"] {
+        laptop.done("join", &[("room", &output(&pi, &format!("invite --private {room}")))]);
+        until("the other room", || {
+            output(&pi, &format!("members --json {room}")).contains(&laptop.peer).then_some(())
+        });
+    }
+    pi.done("leave", &[("room", "club")]);
+    pair(&mut pi, &mut laptop, "thinkpad");
+    for (grantee, port) in ["ada/laptop", "thinkpad", &laptop.peer, "room office"].into_iter().zip(ports) {
+        pi.done("allow", &[("peer", grantee), ("rights", &port.to_string())]);
+    }
+    let (_forward, stream) = connect(&laptop, &pi, ports[1]);
+    assert!(is_echoed(&stream));
+    output(&laptop, &format!("send-file --no-wait {} {}", pi.peer, laptop.dir.file("map.txt", "oak", 0o600)));
+    until("the offer", || output(&pi, "files").contains("map.txt").then_some(()));
+
+    let ended = run(&pi, "remove ada/laptop");
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+    let listed_parts = ["office", "club", "the contact thinkpad", "1 open connection", "1 file transfer"];
+    for part in ports.map(|port| port.to_string()).iter().map(String::as_str).chain(listed_parts) {
+        assert!(ended.stderr.contains(part), "{part}: {ended:?}");
+    }
+    assert!(!is_echoed(&stream));
+    assert_eq!(pi.done("files", &[]).list("files")[0].text("state"), "cancelled");
+
+    let mut pi = restart(&stop(pi), "pi", Some(&laptop));
+    for room in ["family", "office", "club"] {
+        pi.done("join", &[("room", room)]);
+        assert_eq!(
+            pi.done("members", &[("room", room)]).list("removed")[0].text("peerId"),
+            laptop.peer,
+            "{room}"
+        );
+    }
+    assert!(pi.done("contacts", &[]).list("peers").is_empty());
+    assert!(ports.iter().all(|port| !reaches(&laptop, &pi.peer, *port)));
+}
+
+#[test]
+fn a_contact_in_no_room_is_removed_but_a_configured_rule_is_a_failure() {
+    let [stored, by_name, by_id] = [(); 3].map(|()| echo());
+    let dir = Arc::new(Dir::new());
+    let config = dir.file("config", "", 0o600);
+    let mut pi = Node::at_home(&dir, "pi", &["--config", &config]);
+    let mut laptop = Node::called("laptop", &[]);
+    pair(&mut pi, &mut laptop, "laptop");
+    output(&pi, &format!("allow laptop {stored}"));
+    let rule = format!("allow-forward {by_name} from laptop\n");
+    dir.file("config", format!("{rule}allow-forward {by_id} from {}\n", laptop.peer), 0o600);
+    output(&pi, "reload");
+
+    let ended = run(&pi, "remove laptop");
+    assert_eq!(ended.code, Some(1), "{ended:?}");
+    for part in
+        ["the contact laptop", &format!("{stored}, {by_name}\n"), &format!("configuration file: {by_id}")]
+    {
+        assert!(ended.stderr.contains(part), "{part}: {ended:?}");
+    }
+    let again = pi.ask("remove", &[("nick", "laptop")]);
+    assert!(again.text("event") == "error" && again.has("hasRights"), "{again:?}");
+
+    dir.file("config", rule, 0o600);
+    output(&pi, "reload");
+    assert!(output(&pi, "remove laptop").starts_with("removed "));
+    assert!([stored, by_name, by_id].iter().all(|port| !reaches(&laptop, &pi.peer, *port)));
+}
+
+#[test]
+fn a_member_that_is_no_owner_fails_while_the_room_gives_the_device_a_permission() {
+    let [of_room, own] = [(); 2].map(|()| echo());
+    let mut owner = Node::called("owner", &[]);
+    let laptop = admit(&mut owner, "laptop", "--private --as ada");
+    let mut pi = admit(&mut owner, "pi", "--as home");
+    assert_eq!(pi.ask("remove", &[("nick", "ada")]).text("error"), "not_owner");
+    pi.done("allow", &[("peer", "room family"), ("rights", &of_room.to_string())]);
+    output(&pi, &format!("allow {} {own}", laptop.peer));
+    let ended = run(&pi, "remove ada");
+    assert!(ended.code == Some(1) && ended.stderr.contains("permissions of 'room family'"), "{ended:?}");
+    assert!(!output(&pi, "allow").contains(&own.to_string()));
+
+    output(&owner, "remove ada");
+    listed(&mut pi, "removed", &laptop.peer);
+    output(&pi, &format!("allow {} {own}", laptop.peer));
+    output(&pi, "remove ada");
+    assert!(!output(&pi, "allow").contains(&own.to_string()));
+}
+
+#[test]
+fn with_a_room_or_from_an_operator_it_acts_only_on_rooms() {
+    let mut pi = Node::called("pi", &[]);
+    let desk = admit(&mut pi, "desk", "--private");
+    let mut laptop = admit(&mut pi, "laptop", "--as ada");
+    for room in ["office", "club"] {
+        laptop.done("join", &[("room", &output(&pi, &format!("invite --private --as ada {room}")))]);
+        until("the other room", || {
+            output(&pi, &format!("members {room}")).contains("ada/laptop").then_some(())
+        });
+    }
+    pair(&mut pi, &mut laptop, "thinkpad");
+    output(&pi, "allow thinkpad 22");
+    output(&pi, &format!("allow {} operator", desk.peer));
+
+    output(&pi, "remove --room club ada");
+    let mut remote = Remote::open(&desk, &pi);
+    let answer = remote.ask(&[("cmd", "remove"), ("nick", "thinkpad")]);
+    assert_eq!(answer.texts("rooms"), ["family", "office"]);
+    assert!(answer.text("event") == "ok" && answer.has("hasRights"), "{answer:?}");
+    assert_eq!(remote.ask(&[("cmd", "remove"), ("nick", "thinkpad")]).text("error"), "no_member");
+    assert!(output(&pi, "contacts").ends_with("may use 22"));
+}
+
+#[test]
+fn a_name_that_means_other_devices_in_another_room_is_refused() {
+    let mut pi = Node::called("pi", &[]);
+    let _brother = admit(&mut pi, "pc", "--private --as bob");
+    let _colleague = Node::called("tv", &["--room", &output(&pi, "invite --private --as bob office")]);
+    until("the colleague", || output(&pi, "members office").contains("bob/tv").then_some(()));
+    assert!(run(&pi, "remove bob").stderr.contains("several peers"));
+    assert!(output(&pi, "remove bob/tv").starts_with("removed bob/tv"));
+    assert!(pi.done("members", &[FAMILY]).list("removed").is_empty());
+}
+
+#[test]
+fn it_asks_before_it_ends_its_own_session() {
+    let server = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let port = server.local_addr().expect("an address").port();
+    let mut pi = Node::called("pi", &[]);
+    let [thief, laptop, desk] = ["thief", "laptop", "desk"].map(|nick| admit(&mut pi, nick, "--private"));
+    pi.done("allow", &[("peer", "room family"), ("rights", &port.to_string())]);
+    // Returns what keeps a login open, and the variable that an ssh server would set.
+    let log_in = |from: &Node| {
+        let (forward, mut client) = connect(from, &pi, port);
+        let (mut served, address) = server.accept().expect("a login");
+        served.write_all(b"$").expect("a prompt");
+        client.read_exact(&mut [0]).expect("a prompt");
+        ((forward, client, served), format!("127.0.0.1 {} 127.0.0.1 {port}", address.port()))
+    };
+    let [(_thief, _), (_laptop, from_laptop), (_desk, from_desk)] = [&thief, &laptop, &desk].map(log_in);
+    let in_login = |connection: &str, line: &str| {
+        let mut command = warren(&pi.dir);
+        command.args(line.split(' ')).env("SSH_CONNECTION", connection);
+        command
+    };
+    let code = |command: Command| finish_command(&pi.dir, command).code;
+    assert_eq!(code(in_login(&from_laptop, "remove thief")), Some(0));
+
+    // sudo drops the variable, in tmux it is outdated, and a job has another one.
+    let plain = in_login(&from_laptop, "remove laptop");
+    let mut below_sudo = Command::new("sh");
+    below_sudo.args(["-c", "env -u SSH_CONNECTION \"$0\" remove laptop; exit $?"]).arg(plain.get_program());
+    for (name, value) in plain.get_envs() {
+        match value {
+            Some(value) => below_sudo.env(name, value),
+            None => below_sudo.env_remove(name),
+        };
+    }
+    below_sudo.stdin(std::process::Stdio::null());
+    let in_tmux = in_login(&format!("127.0.0.1 1 127.0.0.1 {port}"), "remove laptop");
+    let mut in_job = in_login("", "remove laptop");
+    in_job.env("WARREN_PEER", &laptop.peer);
+    for command in [plain, below_sudo, in_tmux, in_job] {
+        let ended = finish_command(&pi.dir, command);
+        assert!(ended.code == Some(1) && ended.stderr.contains("--yes"), "{ended:?}");
+    }
+    for (answer, shown) in [("n\n", "nothing was removed"), ("y\n", "has a new key")] {
+        let mut screen = Pty::start(in_login(&from_laptop, "remove laptop"));
+        screen.shows("[y/N]");
+        screen.press(answer);
+        screen.shows(shown);
+    }
+    assert_eq!(code(in_login(&from_desk, "remove --yes desk")), Some(0));
+}
