@@ -170,3 +170,17 @@ fn neither_a_cut_invitation_nor_a_missing_option_leads_into_a_new_public_room() 
     assert_eq!(rooms(&mut ada), ["cell", "attic"]);
     assert!(rooms(&mut Node::at_home(&stop(ada), "ada", &[])).is_empty());
 }
+
+#[test]
+fn a_room_that_a_restore_has_taken_back_stays_private() {
+    let dir = stop(Node::called("ada", &[]));
+    let backup = dir.path("backup");
+    assert_eq!(finish(&dir, &["backup", &backup]).code, Some(0));
+    let mut ada = Node::at_home(&dir, "ada", &[]);
+    ada.invitation("family");
+    assert_eq!(finish(&stop(ada), &["restore", "--replace", &backup]).code, Some(0));
+    let ended = finish(&dir, &["pub", "family", "4711"]);
+    assert!(ended.code == Some(1) && ended.stderr.contains("is a private room"), "{ended:?}");
+    let mut ada = Node::at_home(&dir, "ada", &["--room", "family"]);
+    assert_eq!(ada.ask("send", &[("text", "4711")]).text("error"), "closed");
+}

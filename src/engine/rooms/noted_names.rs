@@ -43,7 +43,7 @@ impl NotedNames {
     /// `is_known` returns whether that directory knows a name.
     pub(super) fn open(notes: &NameNotes, owns_state: bool, is_known: impl Fn(&Room) -> bool) -> Self {
         let mut lost = Vec::new();
-        let paths = notes.in_home.iter().chain(&notes.inherited);
+        let paths = notes.in_home.iter().chain(&notes.inherited).chain(&notes.replaced);
         // A note that cannot be read is skipped.
         let entries = paths.flat_map(|path| read(path)).flat_map(|(names, _is_intact)| names);
         for (name, is_private) in entries {

@@ -36,6 +36,8 @@ pub(crate) struct NameNotes {
     /// The file of names in the default state directory, if the user's configuration file has moved the state
     /// elsewhere.
     pub(crate) inherited: Option<PathBuf>,
+    /// See [`Self::replaced_by_restores`].
+    pub(crate) replaced: Vec<PathBuf>,
 }
 
 impl NameNotes {
@@ -71,7 +73,17 @@ impl NameNotes {
             link_target: would_outlast_state.then(|| Self::beside(&keys_file)),
             beside_socket,
             inherited: former_state_dir.map(|dir| Self::beside(&dir.join("private-rooms"))),
+            replaced: Self::replaced_by_restores(&keys_file),
         }
+    }
+
+    /// Returns the files of names that restores have moved out of the state directory of `keys_file`. They list
+    /// the private rooms that the node entered after its backup was made.
+    pub(crate) fn replaced_by_restores(keys_file: &Path) -> Vec<PathBuf> {
+        let folders =
+            (1..u32::MAX).map(|number| keys_file.with_file_name(format!("before-restore-{number}")));
+        let folders = folders.take_while(|folder| store::exists(folder));
+        folders.map(|folder| Self::beside(&folder.join("private-rooms"))).collect()
     }
 
     /// Returns the directory of this user's notes. It ignores `XDG_STATE_HOME`, which cron does not pass on.

@@ -329,7 +329,16 @@ impl Findings<'_> {
         // The list may be incomplete if it is missing beside existing keys, or if the keys were damaged.
         let lacks_list = store::exists(keys) && !store::exists(&names);
         let may_be_incomplete = lacks_list || store::damaged_copy(keys).is_some();
-        if !self.read_names(&names) && may_be_incomplete {
+        if self.read_names(&names) {
+            return;
+        }
+        // A replaced file may be damaged, as the reason for its restore, so its errors are ignored.
+        let read_failure = self.read_failure.take();
+        for replaced in NameNotes::replaced_by_restores(keys) {
+            self.read_names(&replaced);
+        }
+        self.read_failure = read_failure;
+        if may_be_incomplete {
             self.on_error(keys, &io::Error::other("not all of its rooms are listed"));
         }
     }
