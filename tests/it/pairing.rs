@@ -285,9 +285,9 @@ fn a_service_returns_neither_to_a_room_of_its_former_options_nor_to_a_public_one
     let dir = home(&format!("bootstrap {}", ada.addr));
     let mut pi = service(&dir, &["--room", invitation.text("invitation")]);
     assert_eq!(order(&dir, "pair", &[&code_of(&mut ada, &[("room", "family")])]).code, Some(0));
-    assert_eq!(restart(&mut pi, &dir, &[]), ["lobby"]);
+    assert!(restart(&mut pi, &dir, &[]).is_empty());
     dir.file("service/paired-rooms", "warren paired rooms 1\nkeyless\nno name\nfamily\n", 0o600);
-    assert_eq!(restart(&mut pi, &dir, &[]), ["lobby", "family"]);
+    assert_eq!(restart(&mut pi, &dir, &[]), ["family"]);
     pi.until_logged("paired-rooms' is damaged");
 }
 

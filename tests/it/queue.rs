@@ -171,11 +171,12 @@ fn pub_fails_if_it_evicts_its_own_input_but_not_for_older_lines() {
 }
 
 #[test]
-fn leave_counts_the_only_copies_that_it_is_told_to_delete() {
+fn leave_counts_the_only_copies_that_it_keeps_or_deletes() {
     let mut ada = with_disk(&[]);
     ask(&mut ada, r#""cmd":"send_lines","queue":true,"text":"a\nb""#);
     ask(&mut ada, r#""cmd":"send","outbox":true,"text":"c""#);
-    assert_eq!(finish(&ada.dir, &["leave", "lobby"]).code, Some(0));
+    let left = finish(&ada.dir, &["leave", "lobby"]);
+    assert_eq!(left.stdout, "left lobby, and kept 3 messages that no other member has\n");
     let left = finish(&ada.dir, &["leave", "--delete", "lobby"]);
     assert_eq!(
         (left.code, &*left.stdout),

@@ -51,12 +51,14 @@ fn an_invitation_as_a_url_leads_to_its_room() {
             assert_eq!(url.parse::<Invitation>().expect(&url).to_string(), line, "{url}");
         }
     }
+    // A node with a private room would refuse these invitations, which have only a name.
+    let mut cy = Node::start("cy", &[]);
     for url in urls("warren:den") {
-        assert_eq!(ada.done("join", &[("room", &url)]).text("room"), "den", "{url}");
+        assert_eq!(cy.done("join", &[("room", &url)]).text("room"), "den", "{url}");
     }
     for (line, room) in [("warren:%2F%2Fden%2F", "//den/"), ("warren:why%3F", "why?"), ("warren:a/b", "a/b")]
     {
-        assert_eq!(ada.done("join", &[("room", line)]).text("room"), room);
+        assert_eq!(cy.done("join", &[("room", line)]).text("room"), room);
     }
 }
 

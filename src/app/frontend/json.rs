@@ -200,7 +200,9 @@ fn answer_object(name: &str, id: Option<&str>, answer: &Answer) -> Object {
             devices::no_leaf(self::queue(ok, *queue), no_leaf.as_ref()).maybe("warning", hub_refusal.as_ref())
         }
         Answer::Devices(all) => devices::list(ok, all),
-        Answer::Left(dropped) => ok.number("dropped", dropped),
+        Answer::Left(0) | Answer::Forgotten(0) => ok,
+        Answer::Left(kept) => ok.number("kept", kept),
+        Answer::Forgotten(dropped) => ok.number("dropped", dropped),
         Answer::Line(_) | Answer::Outbox(_) => outbox::answer(ok, answer),
         Answer::Saved(path) => ok.text("path", path),
         Answer::Bytes(bytes) => ok.text("bytes", &base64::encode(bytes)),

@@ -404,8 +404,10 @@ pub(crate) enum Answer {
     Mainline { choice: Option<bool>, is_wanted: bool, is_local: bool },
     /// To `Command::Join`, `Command::Accept` and `InternalRequest::CreatePrivate`: the room's name at this node.
     Joined { room: Room, is_private: bool },
-    /// To `Command::Forget`: how many of the deleted messages no other member had.
+    /// To `Command::Leave`: how many of the kept messages no other member has.
     Left(u64),
+    /// To `Command::Forget`: how many of the deleted messages no other member had.
+    Forgotten(u64),
     /// To `Command::Roster`, and to `Command::Remove` with a room.
     Roster(IfPrivate<RosterAnswer>),
     /// To `Command::Remove` without a room. The removal may have failed in part.

@@ -449,10 +449,9 @@ impl Node {
             );
         let keys_written = if is_private { self.rooms.membership_mut().keys_written() } else { None };
         let answer = self.choices.once_stored(answer, keys_written);
-        let deleted = if unshared > 0 { Answer::Left(unshared) } else { Answer::Done };
         match result {
-            Ok(()) if deletes => self.rooms.answer_when_committed(deleted, answer),
-            result => reply(&answer, result.map(|()| Answer::Done)),
+            Ok(()) if deletes => self.rooms.answer_when_committed(Answer::Forgotten(unshared), answer),
+            result => reply(&answer, result.map(|()| Answer::Left(unshared))),
         }
     }
 

@@ -142,10 +142,10 @@ pub(super) static TABLE: &[Row] = &[
         ])
         .or_current_room()
         .shell(Group::Rooms, "leave", "Leave a room. The node keeps its history and its key, so that it can return.")
-        .answer_lines(|view| view.answer.number("dropped").map(|count| messages_only_here(count as u64)).into_iter().collect())
-        .answer_template("left {room}, and deleted {@lines}|left {room}")
+        .answer_lines(unshared_messages)
+        .answer_template("left {room}, and {@lines}|left {room}")
         .chat("leave", "leave a room; --delete deletes its history")
-        .chat_answer_template("you left {room}, and deleted {@lines}|you left {room}"),
+        .chat_answer_template("you left {room}, and {@lines}|you left {room}"),
     // `visit` enters a room only for as long as the client is connected.
     command("visit", |f| {
         let inviter = if MAINLINE.is_built { f.parsed_if_any("inviter")? } else { None };
@@ -423,6 +423,15 @@ pub(super) static TABLE: &[Row] = &[
         .chat("quit q exit", "end the chat, as Ctrl-D does")
         .chat_answer_template(""),
 ];
+
+/// Says what `leave` has done with the messages that no other member has, if there are any.
+fn unshared_messages(view: &View<'_>) -> Vec<String> {
+    let phrase = |field: &str, verb: &str| {
+        let count = view.answer.number(field)?;
+        Some(format!("{verb} {}", messages_only_here(count as u64)))
+    };
+    Vec::from_iter(phrase("kept", "kept").or(phrase("dropped", "deleted")))
+}
 
 /// Builds `history`, for a page of at most `max_messages`.
 fn history(fields: &Fields, max_messages: usize) -> Result<Command, BadLine> {

@@ -103,7 +103,7 @@ impl RoomLog {
             self.forget(room, now);
         }
         let ledger = self.take_parked_ledger(room, is_private, now);
-        let has_stayed = ledger.is_some() && !self.has_disk();
+        let has_stayed = ledger.is_some();
         if let Some(ledger) = ledger {
             order.ledger = ledger;
         }
@@ -111,7 +111,7 @@ impl RoomLog {
             self.suspect_stray_edits(room, time_ms);
         }
         let state = LoggedRoom {
-            has_stayed: has_stayed || order.ledger.joined.is_some(),
+            has_stayed,
             order,
             joined_at: now,
             wants_history: true,
