@@ -74,7 +74,13 @@ impl<'a> Greeting<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tests::{nick, peer, room};
+    use crate::{
+        base::{
+            features,
+            model::{Role, Secret},
+        },
+        tests::{nick, peer, room},
+    };
 
     #[test]
     fn a_greeting_carries_the_name_and_the_permissions() {
@@ -96,16 +102,16 @@ mod tests {
     }
 
     #[test]
-    #[cfg(feature = "private")]
     fn a_pairing_makes_a_member_but_never_a_leaf() {
-        use crate::base::model::{Role, Secret};
-
         for is_leaf in [false, true] {
             let mut secret = Secret::new(Role::Member, 1_800_000_000, [1; 16], [2; 16], b"a key");
             secret.is_leaf = is_leaf;
             let invitation = Invitation { room: room("den"), addrs: Vec::new(), secret: Some(secret) };
             let greeting = Greeting::compose("pi", &[], Some(&invitation));
-            assert_eq!(Greeting::parse(&greeting).invitation().is_none(), is_leaf);
+            assert_eq!(
+                Greeting::parse(&greeting).invitation().is_some(),
+                features::PRIVATE.is_built && !is_leaf
+            );
         }
     }
 
