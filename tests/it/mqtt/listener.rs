@@ -168,8 +168,7 @@ fn a_password_file_is_read_as_mosquitto_reads_it() {
     let dir = Dir::new();
     let crowd: String = (0..3000).map(|n| ADA.replacen("ada", &format!("user{n}"), 1)).collect();
     let ada = ADA.trim().replace(':', " : ");
-    let file =
-        dir.file("users", format!("\u{feff}{BOB} \r\n\r\n \t\n # note: x\nstray\n{crowd}  {ada}\t"), 0o600);
+    let file = dir.file("users", format!("\u{feff}{BOB} \r\n\r\n \t\n # note: x\n{crowd}  {ada}\t"), 0o600);
     let site = Site::start("ada", &["--mqtt-public", "--mqtt-users", &file]);
     for user in ["bob", "user2999", "ada"] {
         assert_eq!(site.login(Some([user, "secret"])).err(), None, "{user}");
@@ -214,6 +213,62 @@ fn a_bad_line_is_refused_with_its_place_and_a_remedy() {
     }
     for line in ["topic rw a", "topic read a/#/b", "topic", "user", "topics read a"] {
         assert!(check("--mqtt-acl", &format!("topic a\n{line}\n")).contains(&format!("'{line}'")));
+    }
+    for (line, cause) in [
+        (r#"topic deny "home/safe""#, "quotes"),
+        ("topic deny 'home/safe/#'", "quotes"),
+        ("pattern deny home/“safe”", "quotes"),
+        (r#"user "ada""#, "quotes"),
+        ("topic deny", "missing"),
+        ("topic deny home/*", "no wildcard"),
+        ("topic deny home/safe/", "'/#'"),
+        ("topic deny home/safe/ #", "'/#'"),
+        ("topic deny home/%u/key", "'pattern' line"),
+        ("pattern deny home/%U/key", "%u for the user"),
+        ("topic deny write home/safe", "one of read"),
+        ("topic read home/safe deny", "one of read"),
+        ("topic deny home/safe home/door", "a line for each"),
+        ("topic deny home/safe, shed/door", "a line for each"),
+        ("topic deny home/safe;", "punctuation"),
+        ("topic deny home/safe // the code", "comment"),
+        ("topic deny home/sa\u{200b}fe", "invisible"),
+        ("pattern deny a", "'topic' lines win"),
+    ] {
+        let error = check("--mqtt-acl", &format!("topic a\n{line}\n"));
+        assert!(error.contains(cause), "{error}");
+    }
+    for (line, cause) in [
+        ("eve hunter2".to_owned(), "no colon"),
+        (ADA.replacen("ada", r#""eve""#, 1), "quotes"),
+        (ADA.replacen("ada", "e\u{200b}ve", 1), "invisible"),
+        (ADA.to_owned(), "earlier line"),
+    ] {
+        let error = check("--mqtt-users", &format!("{ADA}{line}"));
+        assert!(error.contains(cause) && !error.contains("hunter2"), "{error}");
+    }
+}
+
+#[test]
+fn a_denial_has_to_apply_to_a_user_but_a_removed_user_may_keep_its_lines() {
+    let dir = Dir::new();
+    let users = dir.file("users", ADA, 0o600);
+    for (rules, cause) in [
+        (
+            "topic deny home/safe\nuser ada\ntopic #\n",
+            Some("line 1, 'topic deny home/safe': before the first"),
+        ),
+        ("user Ada\ntopic deny home/safe\n", Some("line 1, 'user Ada': --mqtt-users has no such user")),
+        ("user ada, bob\ntopic deny home/safe\n", Some("it has 'ada'")),
+        ("user ada\ntopic #\nuser aad\ntopic deny home/safe\n", Some("line 4")),
+        ("pattern home/#\nuser guest\ntopic deny home/safe\n", Some("no user 'guest'")),
+        ("user ada\ntopic #\nuser guest\ntopic home/#\ntopic deny home/safe\n", None),
+        ("topic read $SYS/#\nuser ada\ntopic #\ntopic deny zigbee2mqtt/Ada's room/set\n", None),
+    ] {
+        let acl = dir.file("acl", rules, 0o600);
+        let broker = ["run", "--check", "--mqtt", "127.0.0.1:1883", "--mqtt-room", "den"];
+        let ended = finish(&dir, &[&broker[..], &["--mqtt-users", &users, "--mqtt-acl", &acl]].concat());
+        assert_eq!(ended.code, Some(if cause.is_some() { 2 } else { 0 }), "{rules}: {ended:?}");
+        assert!(ended.stderr.contains(cause.unwrap_or_default()), "{ended:?}");
     }
 }
 

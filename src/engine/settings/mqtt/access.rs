@@ -3,7 +3,9 @@
 //!
 //! [`MqttFiles`] passes their content to the running server, at the start and after each reload.
 
-use std::{num::NonZeroU32, sync::Arc, task::Context};
+mod acl;
+
+use std::{collections::BTreeSet, num::NonZeroU32, sync::Arc, task::Context};
 
 use futures::task::AtomicWaker;
 
@@ -12,9 +14,8 @@ use crate::{
     base::{
         base64,
         hash::sha256_of_secret,
-        model::{Pattern, spelling::is_quote},
+        model::{Pattern, is_invisible, spelling::is_quote},
         mutex::Mutex,
-        standard_streams::print_error,
         text_input::{self, entries, without_comment},
     },
     engine::settings::limits,
@@ -98,7 +99,8 @@ impl MqttFiles {
             })?;
         }
         if let Some(path) = paths.acl {
-            read_file("mqtt-acl", path, &mut mqtt_files.hashes, |text| parse_acl(&mut access, text))?;
+            let parse = |text: &str| acl::parse(text, &access.users);
+            access.acl = Some(read_file("mqtt-acl", path, &mut mqtt_files.hashes, parse)?);
         }
         if let Some((cert, key)) = paths.cert.zip(paths.key) {
             let files = access.certificate.insert(CertificateFiles { cert: cert.into(), key: key.into() });
@@ -172,19 +174,29 @@ fn read_file<T>(
 
 /// Parses the password file.
 fn parse_users(access: &mut MqttAccess, path: &str, text: &str) -> Result<(), String> {
+    let mut names = BTreeSet::new();
     for (number, line) in entries(text) {
-        let (name, hash) = match line.split_once(':') {
-            Some((name, hash)) => (name, without_comment(hash)),
-            None if line.contains('$') => {
-                return Err(format!("line {number} has no colon between the name and the hash"));
-            }
-            // mosquitto skips such a line, too.
-            None => continue,
+        // The error must not quote the line, which may have a password.
+        let Some((name, hash)) = line.split_once(':') else {
+            return Err(format!("line {number} has no colon between the name and the hash"));
         };
         let name = name.trim();
         if name.starts_with(is_quote) {
-            print_error(&format!("'{path}', line {number}: the quotes are a part of the user name {name}"));
+            return Err(format!(
+                "line {number}: the quotes would be a part of the user name {name}; remove them"
+            ));
         }
+        if name.contains(is_invisible) {
+            return Err(format!(
+                "line {number}: the user name {name:?} has an invisible character; type it again"
+            ));
+        }
+        if !names.insert(name) {
+            return Err(format!(
+                "line {number}: '{name}' has a password in an earlier line; remove one of them"
+            ));
+        }
+        let hash = without_comment(hash);
         // Further fields after another colon are ignored.
         let hash = hash.split(':').next().unwrap_or(hash).trim();
         // The error must not quote the hash, which may be a password.
@@ -221,60 +233,10 @@ fn parse_user(name: &str, hash: &str) -> Option<MqttUser> {
     Some(MqttUser { name: name.into(), iterations, salt: base64::decode(salt)?, hash })
 }
 
-/// Parses the ACL file. A `user` line applies to the `topic` lines after it.
-fn parse_acl(access: &mut MqttAccess, text: &str) -> Result<(), String> {
-    let lines = access.acl.insert(Vec::new());
-    let mut user = "";
-    for (number, line) in entries(text) {
-        let (word, rest) = first_word(line);
-        match word.to_ascii_lowercase().as_str() {
-            // A known user's name is taken whole, even if a part of it looks like a comment.
-            "user" if access.users.iter().any(|user| user.name == rest) => user = rest,
-            "user" if !rest.is_empty() => user = without_comment(rest),
-            word => lines.push(parse_acl_line(word, rest, user).ok_or_else(|| {
-                format!(
-                    "line {number}, '{line}', is not 'user NAME', nor 'topic' or 'pattern' with \
-                     [read|write|readwrite|deny] and a topic filter"
-                )
-            })?),
-        }
-    }
-    Ok(())
-}
-
-/// Parses an ACL line that consists of the keyword `word` and the `rest`.
-fn parse_acl_line(word: &str, rest: &str, user: &str) -> Option<AclLine> {
-    let (first, filter) = first_word(rest);
-    let (rights, filter) = match first.to_ascii_lowercase().as_str() {
-        // A single word is the filter. Without a permission, it may be read and written.
-        _ if filter.is_empty() => (AclLine::READ | AclLine::WRITE, first),
-        "readwrite" => (AclLine::READ | AclLine::WRITE, filter),
-        "read" => (AclLine::READ, filter),
-        "write" => (AclLine::WRITE, filter),
-        "deny" => (0, filter),
-        // A topic followed by a comment. The slash distinguishes it from a mistyped permission before the
-        // filter `#`.
-        _ if first.contains('/') && filter.starts_with('#') => (AclLine::READ | AclLine::WRITE, first),
-        _ => return None,
-    };
-    let user = match word {
-        "topic" => Some(user.into()),
-        "pattern" => None,
-        _ => return None,
-    };
-    Some(AclLine { user, rights, filter: without_comment(filter).parse().ok()? })
-}
-
 fn parse_certificates(text: &str) -> Result<Chain, String> {
     Ok(Chain::read(text).ok_or(
         "it has no certificate in PEM whose key is on P-256; get one with certbot --key-type ecdsa, or make one: \
          openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 3650 -subj /CN=HOST \
          -addext subjectAltName=DNS:HOST -keyout mqtt.key -out mqtt.crt",
     )?)
-}
-
-/// Splits a text into its first word and the rest.
-fn first_word(text: &str) -> (&str, &str) {
-    let (word, rest) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
-    (word, rest.trim())
 }
