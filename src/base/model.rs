@@ -20,6 +20,7 @@ pub(crate) mod recovery_code;
 pub(crate) mod relation;
 mod role;
 pub(crate) mod roster_name;
+pub(crate) mod space;
 pub(crate) mod spelling;
 pub(crate) mod timestamp;
 pub(crate) mod words;

@@ -11,6 +11,7 @@ use crate::{
         Content, Room,
         cursor::Cursor,
         leaf::{LeafRoom, LinkState},
+        space::BrokerStorage,
     },
     engine::api::{
         Answer, Command, EventReader, Handle, Refusal, Start, internal::Retained, typed::Joined, walk::Walk,
@@ -90,6 +91,11 @@ impl RoomClient {
     /// previous call. See [`Handle::take_links`].
     pub(crate) fn take_links(&self) -> Option<Vec<LinkState>> {
         self.node.take_links()
+    }
+
+    /// Returns the latest state of the history for the MQTT server, if the node has a history.
+    pub(crate) fn broker_storage(&self) -> Option<BrokerStorage> {
+        self.node.broker_storage()
     }
 
     pub(crate) fn stop_node(&self) {

@@ -96,7 +96,7 @@ use crate::{
     base::{
         faults::FaultList,
         features,
-        model::{Nick, Room, leaf::LeafRoom},
+        model::{Nick, Room, leaf::LeafRoom, space::BrokerStorage},
         store::StateFile,
     },
     engine::limits::CONTROL_EVENT_BYTES,
@@ -199,6 +199,11 @@ impl Handle {
     /// Whether the node is in a private room of this name.
     pub(crate) fn is_private(&self, room: &Room) -> bool {
         matches!(self.room(Some(room)), Some((_, true)))
+    }
+
+    /// Returns the latest state of the history for the MQTT server. This does not wait for the node.
+    pub(crate) fn broker_storage(&self) -> Option<BrokerStorage> {
+        self.event_bus.broker_storage()
     }
 
     /// Returns the node's state as a *leaf* of `room`, if it is one: a device that takes part through one

@@ -311,6 +311,13 @@ impl Blobs {
             entry.claims.retain(|other| other.subject != claim.subject);
             entry.claims.truncate(MAX_CLAIMS - 1);
             entry.claims.push(claim);
+            let claims = &entry.claims;
+            entry
+                .own_subjects
+                .retain(|own| *own != claim.subject && claims.iter().any(|other| other.subject == *own));
+            if author == view.rooms.membership().local() {
+                entry.own_subjects.push(claim.subject);
+            }
         }
         // The message has a number here only if this node has published it.
         if own_line_number.is_some() {

@@ -30,6 +30,17 @@ pub(crate) const GROUP: &str = "leaf";
 /// room's members use the same limit. It is long enough to replace a broken connection.
 pub(crate) const COMMAND_LIFETIME: Duration = Duration::from_secs(15);
 
+/// Total size of the retained messages that a hub guarantees to each leaf. A leaf refuses further ones.
+pub(crate) const RETAINED_BYTES: usize = 64 * 1024;
+
+/// Minimum size that a retained message counts for, which is the smallest frame of a private room.
+const MIN_RETAINED_COST: usize = 512;
+
+/// Returns how much of [`RETAINED_BYTES`] a message takes whose payload and properties have `bytes` bytes.
+pub(crate) fn retained_cost(bytes: usize) -> usize {
+    bytes.max(MIN_RETAINED_COST)
+}
+
 /// Returns the leading levels of a subject that determine which leaves it concerns: `all`, `to/NAME` or
 /// `NAME`.
 pub(crate) fn scope(subject: &str) -> &str {

@@ -26,6 +26,7 @@ use crate::{
         model::{
             Nick, Room,
             leaf::{LeafRoom, LinkState},
+            space::BrokerStorage,
         },
         mutex::Mutex,
     },
@@ -56,6 +57,8 @@ struct Readers {
     default_room_refusal: Option<Refusal>,
     /// The user's nickname, and the user's name in the member list of a private room.
     own_names: [Option<Nick>; 2],
+    /// The state of the history, for the MQTT server.
+    broker_storage: Option<BrokerStorage>,
     /// This node's state as a leaf, if it is one. A *leaf* is a device that takes part in a room over a
     /// *link* to one member, its *hub*.
     leaf: Option<LeafRoom>,
@@ -305,6 +308,14 @@ impl EventBus {
 
     pub(super) fn configured_texts_sent(&self) -> usize {
         self.0.lock().configured_texts_sent
+    }
+
+    pub(crate) fn set_broker_storage(&self, storage: BrokerStorage) {
+        self.0.lock().broker_storage = Some(storage);
+    }
+
+    pub(super) fn broker_storage(&self) -> Option<BrokerStorage> {
+        self.0.lock().broker_storage
     }
 
     pub(crate) fn set_leaf(&self, leaf: Option<LeafRoom>) {

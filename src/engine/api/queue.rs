@@ -191,7 +191,7 @@ impl Queue {
     ///
     /// The event is never dropped, since the cursor moves past it. Callers check for space beforehand, with
     /// [`Self::has_space_for`] or [`Self::is_filled`], so the queue exceeds its limit by one post at most.
-    pub(super) fn push_at(&mut self, event: Arc<Event>, position: Option<Step>) {
+    pub(crate) fn push_at(&mut self, event: Arc<Event>, position: Option<Step>) {
         if position.is_some() {
             self.report_progress_before(position.as_ref());
         }

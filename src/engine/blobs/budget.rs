@@ -123,7 +123,7 @@ impl Blobs {
         let is_evictable = |entry: &Entry| {
             let is_only_in_memory = entry.uses_space() && !entry.has_file;
             let is_outranked = is_retained || entry.rank() < Rank::Retained;
-            is_only_in_memory && is_outranked && !entry.is_pinned()
+            is_only_in_memory && is_outranked && !entry.is_pinned() && !entry.is_promised(need)
         };
         let mut victims = Vec::new();
         let mut used = self.cache.memory_bytes();

@@ -4,7 +4,7 @@
 //! A *body* is the payload of a large message, which carries only a *reference* to it. Peers fetch the body
 //! separately, in pieces. A *retained* value is the current one of its subject.
 //!
-//! Bodies of replaced values are evicted first, and those of current retained values last. Among bodies of
+//! Bodies of replaced values are evicted first, and those of other members' retained values last. Among bodies of
 //! equal [`Rank`], the room that uses the most bytes loses one; within that room, the author who uses the
 //! most; and of that author's bodies, the oldest.
 
@@ -92,6 +92,8 @@ pub(super) struct Entry {
     /// The retained values that have this body, for as long as they are current. A `Claim` is the message for
     /// whose sake a body is kept.
     pub(super) claims: Vec<Claim>,
+    /// The subjects among `claims` whose values this node has published itself.
+    pub(super) own_subjects: Vec<u64>,
     /// The rank that applies while `claims` is empty. A *keeper*, which stores a private room's history but
     /// cannot read it, takes the rank from the members' *offers*: lists of the bodies that it should fetch.
     pub(super) base_rank: Rank,
@@ -214,6 +216,13 @@ impl Rank {
 impl Entry {
     pub(super) fn rank(&self) -> Rank {
         if self.claims.is_empty() { self.base_rank } else { Rank::Retained }
+    }
+
+    /// Whether the body must stay, because this node has acknowledged it as a retained value that is still
+    /// current, and that the newcomer for which space is needed does not replace.
+    pub(super) fn is_promised(&self, need: Need) -> bool {
+        let is_promise = |claim: &Claim| self.own_subjects.contains(&claim.subject);
+        self.claims.iter().any(|claim| is_promise(claim) && need != Need::Publishing(claim.subject))
     }
 
     /// Returns a key that sorts older bodies first. Arrival decides, and the authors' timestamps only break
@@ -366,6 +375,7 @@ impl Cache {
             is_write_awaited: false,
             is_queued_for_absent: false,
             claims: Vec::new(),
+            own_subjects: Vec::new(),
             referrers: Vec::new(),
             base_rank: Rank::Spare,
             state: State::Absent,
@@ -385,7 +395,7 @@ impl Cache {
 
     /// Returns the indices of the bodies to evict so that the one at `new` fits.
     ///
-    /// A body may be evicted for that newcomer if its rank, compared with the newcomer's, is:
+    /// Unless it is [promised](Entry::is_promised), a body may be evicted for that newcomer if its rank, compared with the newcomer's, is:
     ///
     /// - lower: always;
     /// - higher: only for a client, and only from another room that uses more than half of the space;
@@ -413,14 +423,14 @@ impl Cache {
                     && entry.claims.iter().all(|claim| need == Need::Publishing(claim.subject));
                 let rank = if is_replaced { entry.base_rank } else { entry.rank() };
                 let share = shares.add(entry, self.cost(entry));
-                candidates.push(Candidate {
-                    at,
-                    entry,
-                    rank,
-                    share,
-                    is_protected: entry.is_protected(is_serving, now),
-                });
                 used += self.cost(entry);
+                // A client's value is refused rather than evicting a retained one of its own room.
+                let is_rival = matches!(need, Need::Publishing(_)) && entry.room == newcomer.room;
+                let must_stay = entry.is_promised(Need::Keeping) || is_rival && rank == Rank::Retained;
+                if is_replaced || !must_stay {
+                    let is_protected = entry.is_protected(is_serving, now);
+                    candidates.push(Candidate { at, entry, rank, share, is_protected });
+                }
             }
         }
         // The rank with which the newcomer competes. A subject's hash other than 0 means a retained value.

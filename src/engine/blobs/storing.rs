@@ -283,8 +283,9 @@ impl Blobs {
             }
         }
         while self.cache.is_overfull() {
-            let evictable =
-                self.cache.entries.iter().enumerate().filter(|(_, e)| e.uses_space() && !e.is_pinned());
+            let is_evictable =
+                |entry: &Entry| entry.uses_space() && !entry.is_pinned() && !entry.is_promised(Need::Keeping);
+            let evictable = self.cache.entries.iter().enumerate().filter(|(_, entry)| is_evictable(entry));
             let Some((at, entry)) = evictable
                 .min_by_key(|(_, entry)| (entry.rank(), entry.is_queued_for_absent, entry.recency()))
             else {

@@ -170,6 +170,22 @@ fn a_publisher_replaces_its_value_and_is_refused_a_further_one() {
 }
 
 #[test]
+fn nothing_evicts_a_value_that_this_node_has_retained_and_a_publisher_evicts_none_of_its_room() {
+    let mut story = Story::new();
+    for _ in 0..2 {
+        story.keep(1, 500, Rank::Retained).expect("there is room");
+    }
+    let at = story.hear("den", 2, 100, Rank::Spare);
+    assert!(story.take(at, Need::Publishing(9)).is_err());
+    for entry in &mut story.cache.entries[..2] {
+        entry.own_subjects = vec![entry.claims[0].subject];
+    }
+    let at = story.hear("den", 2, 100, Rank::Retained);
+    assert!(story.take(at, Need::Keeping).is_err() && story.take(at, Need::Reading).is_err());
+    assert_eq!(story.take(at, Need::Publishing(2)), Ok(vec![1]));
+}
+
+#[test]
 fn a_body_that_a_client_still_has_stays_and_counts() {
     let mut story = Story::new();
     story.keep(1, 500, Rank::Retained).and(story.keep(1, 500, Rank::Transient)).expect("there is room");

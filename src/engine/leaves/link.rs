@@ -537,8 +537,10 @@ impl Link {
             sending.read_at = bridge.steady();
             if let Some(offsets) = sending.rename_search_range.as_mut().filter(|offsets| !offsets.is_empty())
             {
-                let next = bridge.read_values_for_leaf_alone(far_end, offsets.clone(), &mut sending.unsent);
-                offsets.start = next.unwrap_or(offsets.end);
+                match bridge.read_values_for_leaf_alone(far_end, offsets.clone(), &mut sending.unsent) {
+                    Read::ContinueAt(next) => offsets.start = next,
+                    other => return other,
+                }
                 // The leaf's mark must not move back, or it would get the retained messages under `all/`
                 // again.
                 for line in &mut sending.unsent {

@@ -33,7 +33,9 @@ use crate::{
         model::{
             Room, Subject,
             cursor::{Mark, author_of},
+            leaf,
             profile::Profile,
+            space::Cost,
         },
         rate_limit::{self, Bucket, Rate},
     },
@@ -57,12 +59,6 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 /// Rate limit for the bytes that a hub accepts from one leaf: 4 KiB/s, with a burst that covers two weeks of
 /// one reading every 10 s. All leaves share the hub's part of each history.
 const LEAF_RATE: Rate = Rate { burst: 8 * 1024 * 1024, interval: Duration::from_micros(244) };
-
-/// Maximum total size of the retained messages of one leaf.
-const RETAINED_BYTES: usize = 64 * 1024;
-
-/// Minimum size that a retained message counts for, which is the smallest frame of a private room.
-const MIN_RETAINED_COST: usize = 512;
 
 pub(crate) struct Links {
     links: FlatMap<PeerId, Box<Link>>,
@@ -459,6 +455,7 @@ impl Links {
         let mut lines = Vec::new();
         let mut marks = Vec::new();
         let mut cost = 0;
+        let mut retained_cost = Cost::default();
         let mut pause = limits::ROUND_INTERVAL;
         for peer in std::mem::take(&mut self.round_queue) {
             let Some(link) = self.links.get_mut(&peer) else { continue };
@@ -486,7 +483,7 @@ impl Links {
             }
             rate_limit::store(&mut self.rate_buckets, limits::LEAVES, peer, bucket);
             if !link.far_end.is_hub() {
-                limit_retained(&mut sender_lines, &link.far_end, bridge, &self.faults);
+                limit_retained(&mut sender_lines, &link.far_end, &mut retained_cost, bridge, &self.faults);
             }
             lines.append(&mut sender_lines);
             marks.push(mark);
@@ -526,8 +523,18 @@ pub(super) fn fault_subject(name: &str) -> String {
     format!("leaf {name}")
 }
 
-/// Clears the retain flag of the messages that would exceed a leaf's quota, and reports a fault for them.
-fn limit_retained(lines: &mut [Arrival], far_end: &FarEnd, bridge: &mut Bridge<'_>, faults: &FaultList) {
+/// Clears the retain flag of the messages for which the hub has no space, and reports a fault for them.
+/// `pending` is the cost of the retained messages of this round so far.
+///
+/// A leaf keeps to its quota, but one without a disk forgets at a restart how much it has used. So the quota
+/// is enforced only when space gets short.
+fn limit_retained(
+    lines: &mut [Arrival],
+    far_end: &FarEnd,
+    pending: &mut Cost,
+    bridge: &mut Bridge<'_>,
+    faults: &FaultList,
+) {
     let mut retained = None;
     // Once loaded, `retained` has the subject's hash and the size of each retained message of this leaf.
     for (line, _) in lines.iter_mut().filter(|(line, _)| line.is_retained) {
@@ -535,16 +542,22 @@ fn limit_retained(lines: &mut [Arrival], far_end: &FarEnd, bridge: &mut Bridge<'
         let subject = line.subject.parse().map_or(0, |subject: Subject| subject.hash());
         let size = if line.bytes.is_empty() { 0 } else { line.bytes.len() + line.properties.len() };
         let others = retained.iter().filter(|(other, bytes)| *other != subject && *bytes > 0);
-        let used: usize = others.map(|(_, bytes)| MIN_RETAINED_COST.max(*bytes)).sum();
+        let used: usize = others.map(|(_, bytes)| leaf::retained_cost(*bytes)).sum();
+        let is_within_quota = used + leaf::retained_cost(size) <= leaf::RETAINED_BYTES;
+        let needs_space = retained.iter().all(|(other, bytes)| *other != subject || *bytes < size);
+        let cost = Cost::of_private_value(line.subject.len() + size, false);
         // An empty payload deletes the retained message, which is always allowed.
-        line.is_retained = line.bytes.is_empty() || used + MIN_RETAINED_COST.max(size) <= RETAINED_BYTES;
+        line.is_retained = line.bytes.is_empty()
+            || !needs_space
+            || bridge.may_retain(&far_end.room, (subject, cost), *pending, is_within_quota);
         if line.is_retained {
+            *pending = *pending + cost;
             retained.retain(|(other, _)| *other != subject);
             retained.push((subject, size));
         } else {
             let why = format!(
-                "the leaf '{}' has {} bytes of retained values, so further ones are not retained; delete some",
-                far_end.name, RETAINED_BYTES
+                "there is no space for further retained values of the leaf '{}'; delete some, or raise --keep-bytes",
+                far_end.name
             );
             faults!(faults, Kind::OverBudget).report_intermittent(&fault_subject(&far_end.name), why);
         }

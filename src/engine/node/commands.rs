@@ -334,10 +334,10 @@ impl Node {
                 responder.send(Ok(self.mail.get_mut().and_then(|mail| mail.take_unread(&directory))));
             }
             InternalRequest::Retained(room, walk, responder) => {
-                responder.send(self.rooms.list_retained(room, walk.map(|walk| *walk)))
+                self.rooms.list_retained(room, walk.map(|walk| *walk), responder)
             }
             InternalRequest::Payloads(room, subjects, responder) => {
-                responder.send(Ok(self.rooms.payloads(&room, &subjects)))
+                self.rooms.payloads(&room, subjects, responder)
             }
             InternalRequest::Monitoring(responder) => responder.send(self.monitoring()),
             InternalRequest::Ready(responder) => responder.send(self.check_ready()),

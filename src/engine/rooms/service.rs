@@ -34,6 +34,7 @@ mod publisher;
 mod readers;
 mod recovered;
 mod recovery;
+mod retaining;
 mod room_log;
 mod search;
 mod sending;
@@ -44,6 +45,7 @@ mod writers;
 use std::{
     io,
     net::IpAddr,
+    sync::Weak,
     time::{Instant, SystemTime},
 };
 
@@ -61,8 +63,8 @@ use self::{
     listing::Listing,
     lookup::Lookup,
     membership::{MemberEvent, Membership},
-    readers::{Page, Readers},
-    recovery::Recovery,
+    readers::{Page, Readers, ValueRequest},
+    recovery::{PendingResponse, Recovery},
     room_log::{LogEvent, Restored, RoomLog},
     sending::Sending,
     shared::Shared,
@@ -325,6 +327,10 @@ impl Rooms {
                 Requester::Listing(listing, answer) => {
                     listing::on_listing_page(room, listing, &found, answer, &mut self.shared)
                 }
+                Requester::ExchangeValues(response) => response.send(&found),
+                Requester::ReaderValues(reader) => self.readers.on_values(room, reader, found, &self.shared),
+                Requester::BrokerValues(request) => request.answer(room, &found.entries, &mut self.shared),
+                Requester::BridgeValues => self.outbound.with(|outbound| outbound.on_values(found)),
                 Requester::Search(mut search, answer) => {
                     search.next = search::scan_page(room, &mut search, &found, &self.shared);
                     reply(&answer, Ok(Answer::Search(search)));
@@ -531,6 +537,9 @@ impl Rooms {
             self.on_restored(&room, restored, cx);
         }
         self.shared.log.poll_store(&self.shared.clocks, cx);
+        if let Some(room) = self.shared.membership.broker_room() {
+            self.shared.membership.event_bus().set_broker_storage(self.shared.log.broker_storage(room));
+        }
         self.route(cx);
         self.shared.log.report_evictions(self.shared.clocks.now());
         self.recovery.poll_regular(cx.stats, &mut self.shared);
@@ -606,6 +615,14 @@ impl Rooms {
 pub(crate) enum Requester {
     /// An exchange, with the ledger's checkpoint at the time of the query.
     Exchange(Box<DataRequest>, Checkpoint),
+    /// An exchange that compares [shed](super::history::Entry::shed_bytes) retained values.
+    ExchangeValues(Box<PendingResponse>),
+    /// A reader that needs shed values, identified by the token of its feed.
+    ReaderValues(Weak<()>),
+    /// The MQTT server, which needs shed values.
+    BrokerValues(Box<ValueRequest>),
+    /// The link between a hub and a leaf, which needs shed values.
+    BridgeValues,
     /// A reader that is behind.
     Reader(Page),
     /// The MQTT server, for a session that is behind.

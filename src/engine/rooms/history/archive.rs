@@ -124,6 +124,8 @@ pub(crate) struct Archive<A, W> {
     events: VecDeque<ArchiveEvent<A, W>>,
     /// How much of each room's history is on the disk, as of the thread's latest answer.
     extents: Vec<(Room, Extent)>,
+    /// The bytes that retained values may take on the disk, or `None` while no database is open.
+    pub(crate) max_retained_bytes: Option<u64>,
     faults: FaultList,
 }
 
@@ -178,6 +180,7 @@ impl<A, W> Archive<A, W> {
     pub(crate) fn new(opener: Opener, database: io::Result<Database>, opened: &Opened, now: Instant) -> Self {
         let failure = database.as_ref().err().map(io::Error::to_string);
         let transaction_bytes = database.as_ref().map_or(usize::MAX, Database::transaction_bytes);
+        let max_retained_bytes = database.as_ref().ok().map(Database::max_retained_bytes);
         let dir = opener.dir.clone();
         let keep = opener.keep;
         let faults = opener.faults.clone();
@@ -208,6 +211,7 @@ impl<A, W> Archive<A, W> {
             askers: VecDeque::new(),
             events: VecDeque::new(),
             extents: opened.rooms.iter().map(|stored| (stored.room.clone(), stored.extent.clone())).collect(),
+            max_retained_bytes,
             faults,
         };
         archive.init_counts(opened);
@@ -514,13 +518,21 @@ impl<A, W> Archive<A, W> {
     /// Handles an answer of the thread. `None` means that the disk does not answer. The thread may still do
     /// its jobs later, which is harmless: a repeated write changes nothing.
     fn on_answer(&mut self, answer: Option<Answer>, now: Instant) {
-        let Some(Answer { outcome, failure, wants_commit, may_recover_by_reopening, extents }) = answer
+        let Some(Answer {
+            outcome,
+            failure,
+            wants_commit,
+            may_recover_by_reopening,
+            extents,
+            max_retained_bytes,
+        }) = answer
         else {
             self.was_unreachable = true;
             self.events.extend(self.askers.drain(..).map(|asker| ArchiveEvent::Found(asker, None)));
             return self.fail(opener::no_answer_error(&self.dir).to_string(), now);
         };
         self.extents = extents;
+        self.max_retained_bytes = max_retained_bytes;
         self.was_unreachable |= may_recover_by_reopening;
         self.can_resume |= matches!(outcome, Outcome::Resumed(_)) && !self.thread.has_timed_out();
         // The thread repeats its failure in every answer. It counts only while writing, or during an attempt.

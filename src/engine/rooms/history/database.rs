@@ -27,6 +27,7 @@ mod runs;
 mod shortening;
 mod space;
 mod sql;
+mod values;
 mod wal;
 mod walk;
 mod windows;
@@ -109,7 +110,7 @@ impl Database {
         rebuilding::report(dir, faults);
         let mut database = Self::load(&path, keep, faults).map_err(|failure| failure.explain(&path))?;
         // Reading comes first, so that nothing is written to a damaged file.
-        let mut opened = database.read(|view, _| view.load_rooms())?;
+        let mut opened = database.read(|view, _| view.load_rooms(keep.memory_bytes))?;
         database.file.is_sound = true;
         database.metadata.warn_of_options(&path);
         if let Some(warning) =
@@ -122,7 +123,7 @@ impl Database {
         if database.import(dir, keep, now, describe)? {
             // The import has changed the rooms. The outdated ones are freed before they are read again.
             opened.rooms.clear();
-            opened = database.read(|view, _| view.load_rooms())?;
+            opened = database.read(|view, _| view.load_rooms(keep.memory_bytes))?;
         }
         // On a full disk the history can still be read, and a later commit stores the options.
         let _ = database.commit(opened.steady);
@@ -157,6 +158,11 @@ impl Database {
     /// Returns how many bytes of messages make a transaction [due](Self::is_commit_due).
     pub(crate) fn transaction_bytes(&self) -> usize {
         self.space.step_bytes() as usize
+    }
+
+    /// Returns the bytes that retained values may take, by `--keep-disk` and by the free space.
+    pub(crate) fn max_retained_bytes(&self) -> u64 {
+        self.space.max_retained_bytes()
     }
 
     /// Commits the open transaction, together with `steady`: this node's count of the milliseconds for which

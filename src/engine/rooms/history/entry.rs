@@ -41,6 +41,9 @@ pub struct Entry {
     pub(crate) version: Version,
     /// The envelope. `None` if only the ID is kept, as for a denied author or an outdated version of a line.
     pub data: Option<Arc<[u8]>>,
+    /// The length of the envelope of a *shed* retained value, and otherwise 0. Only the disk has such an
+    /// envelope, so `data` is `None`.
+    pub(crate) shed_bytes: u32,
     /// The run and number of the first line. The run is 0 if the author does not number its lines, or if this
     /// node cannot read the message.
     pub(crate) place: SequenceNumber,
@@ -99,6 +102,7 @@ impl Entry {
             subject,
             version: Version::of(time, Version::default()),
             data,
+            shed_bytes: 0,
             place: SequenceNumber::default(),
             lines: 1,
             lead: 0,
@@ -184,9 +188,25 @@ impl Entry {
         LineInfo { end, shown_ms: self.shown_ms(), written: self.said, offset: self.offset }
     }
 
-    /// Returns the length of the envelope in bytes, or 0 without one.
+    /// Returns the length of the envelope in bytes, even if it is shed, or 0 without one.
     pub(crate) fn size(&self) -> usize {
-        self.data.as_ref().map_or(0, |data| data.len())
+        self.data.as_ref().map_or(self.shed_bytes as usize, |data| data.len())
+    }
+
+    /// Whether only the disk has the envelope of this retained value.
+    pub(crate) fn is_shed(&self) -> bool {
+        self.shed_bytes > 0
+    }
+
+    /// Returns a copy of the entry that has its envelope. A shed envelope is taken from `loaded`, the answer
+    /// to a [`Query::Values`](super::query::Query::Values), and the result is `None` if that does not list
+    /// the entry. The copy is still shed if the disk could not be read.
+    pub(crate) fn with_envelope(&self, loaded: &[Entry]) -> Option<Entry> {
+        if !self.is_shed() {
+            return Some(self.clone());
+        }
+        let loaded = loaded.iter().find(|loaded| loaded.id == self.id)?;
+        Some(Entry { data: loaded.data.clone(), shed_bytes: loaded.shed_bytes, ..self.clone() })
     }
 }
 

@@ -26,6 +26,19 @@ pub(crate) const HISTORY_WINDOW: usize = HISTORY_ENTRIES - RETAINED_SUBJECTS;
 /// entry, spare capacity, and the allocator's overhead.
 pub(crate) const HISTORY_ENTRY_BYTES: usize = 128;
 
+/// Bytes of memory that a retained value takes beside its envelope, with its place in the index of subjects.
+pub(crate) const INDEX_ENTRY_BYTES: usize = 256;
+
+/// With a disk, the index of retained values may take this many bytes even if `--keep-bytes` allows less. It
+/// is what a router has for retained values, and suffices for 12,288 subjects.
+pub(crate) const MIN_INDEX_BYTES: usize = 3 * 1024 * 1024;
+
+/// Maximum overhead of an envelope, with its author's admission to a private room.
+pub(crate) const ENVELOPE_OVERHEAD_BYTES: usize = 400;
+
+/// Maximum overhead that a private room adds after it has padded an envelope.
+pub(crate) const FRAME_OVERHEAD_BYTES: usize = 128;
+
 /// A full room evicts 1/32 of its size at once, since each eviction scans all its messages.
 pub(crate) const EVICTION_DIVISOR: usize = 32;
 

@@ -9,10 +9,12 @@
 //! is kept in a separate log until another value replaces it.
 
 mod answering;
+mod capacity;
 mod comparing;
 mod last;
 mod replacing;
 mod shares;
+mod shedding;
 
 use std::{
     collections::{BTreeMap, VecDeque, vec_deque::Iter},
@@ -22,6 +24,7 @@ use std::{
 
 use libp2p::PeerId;
 
+pub(crate) use self::capacity::{NewValue, Storage};
 pub use self::comparing::Remembered;
 use self::shares::Measure;
 use super::limits;
@@ -65,6 +68,15 @@ pub struct History {
     pub(crate) serial: u32,
     /// The number of retained values that were evicted since the latest warning about that.
     pub(crate) evicted: usize,
+    /// Whether retained values were evicted since they last took less than half of their limit.
+    has_evicted_values: bool,
+    /// This node as an author. Its retained values are not evicted for those of others.
+    local: Option<Author>,
+    storage: Storage,
+    /// The most that the disk has offered for retained values, or has had of them, since the start.
+    most_stored_bytes: usize,
+    /// The time of the commit up to which [`Self::shed`] has found nothing more to shed.
+    all_shed_until: Option<Steady>,
     /// How often `serial` has wrapped around.
     serial_wraps: u32,
     /// The subjects whose retained value was dropped without a successor, and has yet to be removed from the
@@ -88,6 +100,10 @@ pub struct Log {
     lead: u32,
     /// The total size of the envelopes.
     bytes: usize,
+    /// In a log of retained values: the part of `bytes` that only the disk has.
+    shed_bytes: usize,
+    /// In a log of retained values: the part of `bytes` that refers to large payloads.
+    large_bytes: usize,
     authors: BTreeMap<Author, Share>,
     /// In a log of retained values: the timestamp of each subject's value.
     subjects: BTreeMap<u64, Timestamp>,
@@ -115,6 +131,11 @@ impl History {
             retained: FlatMap::default(),
             serial: 0,
             evicted: 0,
+            has_evicted_values: false,
+            local: None,
+            storage: Storage::Memory,
+            most_stored_bytes: 0,
+            all_shed_until: None,
             serial_wraps: 0,
             released: Vec::new(),
             now: Timestamp::default(),
@@ -209,7 +230,7 @@ impl History {
     /// exceed the budget by a quarter at most.
     fn message_budget(&self) -> usize {
         let entries: usize = self.logs.values().map(|log| log.entries.len()).sum();
-        let retained_excess = self.retained_cost().saturating_sub(self.keep.bytes / 4);
+        let retained_excess = self.resident_cost().saturating_sub(self.keep.bytes / 4);
         let unavailable = retained_excess.max(self.reserved) + entries * UNCOUNTED_BYTES;
         self.keep.bytes.saturating_sub(unavailable).min(self.max_message_cost)
     }
@@ -259,6 +280,9 @@ impl History {
                     log.drop_data(at);
                 }
             }
+        }
+        for log in self.retained.values_mut() {
+            log.recount_values();
         }
     }
 
@@ -384,7 +408,7 @@ impl Log {
     /// Returns the bytes that the log has allocated. An `Arc` has two counters.
     fn allocated(&self) -> usize {
         let arcs = self.entries.iter().filter(|entry| entry.data.is_some()).count();
-        self.bytes
+        self.bytes - self.shed_bytes
             + arcs * size_of::<[usize; 2]>()
             + self.entries.capacity() * size_of::<Entry>()
             + self.offsets.capacity() * size_of::<(u64, Timestamp)>()
@@ -446,6 +470,7 @@ impl Log {
         let entry = &mut self.entries[at];
         let size = entry.size();
         entry.data = None;
+        entry.shed_bytes = 0;
         self.bytes -= size;
         if let Some(share) = self.authors.get_mut(&entry.author) {
             share.bytes -= size;

@@ -46,6 +46,26 @@ pub(crate) enum Query {
     /// `only_unnumbered` selects only the entries that belong to no run, regardless of the budget in the
     /// terms. They are what remains to be compared after the runs were compared by their line numbers.
     Window { window: Window, max_bytes: usize, only_unnumbered: bool },
+    /// The envelopes of [shed](Entry::shed_bytes) retained values, each given by its subject's hash and its
+    /// ID. Values that were replaced meanwhile are left out.
+    Values(Vec<(u64, MessageId)>),
+}
+
+impl Query {
+    /// Returns the query for the first shed values among `entries`: at least one, and otherwise up to a page
+    /// of `max_bytes` bytes. Returns `None` if no entry is shed.
+    pub(crate) fn for_shed(entries: &mut dyn Iterator<Item = &Entry>, max_bytes: usize) -> Option<Query> {
+        let mut values = Vec::new();
+        let mut bytes = 0;
+        for entry in entries.filter(|entry| entry.is_shed()) {
+            values.push((entry.subject, entry.id));
+            bytes += entry.size();
+            if bytes >= max_bytes {
+                break;
+            }
+        }
+        if values.is_empty() { None } else { Some(Query::Values(values)) }
+    }
 }
 
 /// A range of lines of one run that a node asks for. A list of wants is sorted by run and number, without

@@ -28,17 +28,21 @@ use super::{
 use crate::{
     base::model::{
         Room,
-        cursor::{Author, Mark},
+        cursor::{Author, Mark, author_of},
         dating::Steady,
         large::Large,
         leaf,
+        space::Cost,
     },
     engine::{
         api::{Answer, Refusal},
         rooms::{
-            history::ledger::{
-                Ledger,
-                link_progress::{LinkProgress, scope_hash},
+            history::{
+                ledger::{
+                    Ledger,
+                    link_progress::{LinkProgress, scope_hash},
+                },
+                log::NewValue,
             },
             limits,
         },
@@ -319,14 +323,13 @@ impl Bridge<'_> {
         offset
     }
 
-    /// Adds to `lines` the first retained values within `offsets` that are for this leaf alone. Returns the
-    /// offset at which to continue.
+    /// Adds to `lines` the first retained values within `offsets` that are for this leaf alone.
     pub(crate) fn read_values_for_leaf_alone(
-        &self,
+        &mut self,
         far: &FarEnd,
         offsets: Range<u64>,
         lines: &mut VecDeque<BridgedLine>,
-    ) -> Option<u64> {
+    ) -> Read {
         let own = FarEnd { scopes: far.scopes[..1].to_vec(), ..far.clone() };
         self.outbound.read_retained(&own, offsets, lines, self.shared)
     }
@@ -379,6 +382,21 @@ impl Bridge<'_> {
             .index(&far.room, length, self.shared)
             .map(|index| index.values(scope_hash(&far.name)).collect())
             .unwrap_or_default()
+    }
+
+    /// Whether this hub has space for a leaf's retained value, given by its subject's hash and its cost, beside
+    /// the `pending` ones. A value beyond the leaf's quota may use only the first half of the space.
+    pub(crate) fn may_retain(
+        &self,
+        room: &Room,
+        (subject, cost): (u64, Cost),
+        pending: Cost,
+        is_within_quota: bool,
+    ) -> bool {
+        let log = &self.shared.log;
+        let value = NewValue { author: author_of(&self.shared.membership.local()), subject, cost };
+        (is_within_quota || log.history().is_half_empty(pending + cost))
+            && log.history().admits(room, value, log.retained_space(room), pending)
     }
 
     /// Whether [`Self::stage`] can be called now.

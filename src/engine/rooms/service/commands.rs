@@ -14,7 +14,7 @@ use super::{
     large::{Claim, Reference, Referrer},
     listing,
     membership::{Membership, RosterEditor},
-    readers::{self, FollowRequest},
+    readers::{FollowRequest, ValueRequest},
     room_log::RoomLog,
     search,
 };
@@ -27,8 +27,14 @@ use crate::{
     },
     engine::{
         api::{
-            Answer, Earlier, Line, Paging, Refusal, SendMode, Start, filter::SubjectFilter,
-            internal::Retained, reply, revising::ReviseRequest, roster::Roster, search::Search, walk::Walk,
+            Answer, Earlier, Line, Paging, Refusal, SendMode, Start,
+            filter::SubjectFilter,
+            internal::{Responder, Retained},
+            reply,
+            revising::ReviseRequest,
+            roster::Roster,
+            search::Search,
+            walk::Walk,
         },
         rooms::Settings,
     },
@@ -236,10 +242,13 @@ impl Rooms {
         self.route_answers();
     }
 
-    /// Returns the next retained values and deletions of a *walk*, which records how far the client has read
-    /// them. Without a walk, returns the subjects of all retained values.
-    pub(crate) fn list_retained(&mut self, room: Room, walk: Option<Walk>) -> Result<Retained, Refusal> {
-        readers::list_retained(room, walk, &mut self.shared)
+    /// Answers with the next retained values and deletions of a *walk*, which records how far the client has
+    /// read them. Without a walk, answers with the subjects of all retained values.
+    pub(crate) fn list_retained(&mut self, room: Room, walk: Option<Walk>, responder: Responder<Retained>) {
+        match self.membership().resolve_room(Some(room)) {
+            Ok(room) => ValueRequest::List(walk, responder).answer(&room, &[], &mut self.shared),
+            Err(refusal) => responder.send(Err(refusal)),
+        }
     }
 
     /// Answers with the latest messages of a room from before a time, the oldest first.
@@ -252,8 +261,7 @@ impl Rooms {
         answer: Sender<Result<Answer, Refusal>>,
     ) {
         match self.membership().resolve_room(room.clone()) {
-            // `Earlier::Last` asks for the retained values, all of which are in memory.
-            Ok(room) if self.log().has_disk() && !matches!(wanted.0, Earlier::Last(_)) => {
+            Ok(room) if self.log().has_disk() => {
                 listing::list_stored(&room, before, limit, wanted, answer, &mut self.shared);
             }
             _ => reply(&answer, self.list_in_memory(room, before, limit, wanted)),
@@ -280,9 +288,9 @@ impl Rooms {
         self.route_answers();
     }
 
-    /// Returns the payloads of the retained values of some subjects, which are given as hashes.
-    pub(crate) fn payloads(&self, room: &Room, subjects: &[u64]) -> Vec<Vec<u8>> {
-        listing::payloads(room, subjects, &self.shared)
+    /// Answers with the payloads of the retained values of some subjects, which are given as hashes.
+    pub(crate) fn payloads(&mut self, room: &Room, subjects: Vec<u64>, responder: Responder<Vec<Vec<u8>>>) {
+        ValueRequest::Payloads(subjects, responder).answer(room, &[], &mut self.shared);
     }
 
     /// Visits the authors of the latest messages, with the nicknames that they had then.

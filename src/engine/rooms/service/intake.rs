@@ -15,7 +15,7 @@ use std::net::IpAddr;
 use libp2p::PeerId;
 
 pub(super) use self::fetched::Fetched;
-use super::{Context, recovered::accept_replacements, shared::Shared};
+use super::{Context, recovered::accept_replacements, retaining, shared::Shared};
 use crate::{
     base::{
         logs,
@@ -305,7 +305,8 @@ fn judge_unverified_plain(error: &OpenError, raw: &RawMessage<'_>) -> Validation
     if may_be_valid || *error == OpenError::WeakKey { Validation::Unknown } else { Validation::Invalid }
 }
 
-/// Gives a new envelope to [`accept_live`], unless its author sends more than `--author-rate` allows.
+/// Gives a new envelope to [`accept_live`], unless its author sends more than `--author-rate` allows, or it
+/// is a retained value that has to be refused.
 fn accept_within_rate(
     envelope: Envelope,
     header: &Header,
@@ -315,6 +316,9 @@ fn accept_within_rate(
     cx: &mut Context<'_>,
 ) -> Result<(), Validation> {
     let room = &envelope.room.clone();
+    if retaining::is_refused_to_sender(&envelope, data.len(), shared) {
+        return Err(Validation::Ignored);
+    }
     // Even above its rate, an author can edit or delete a line.
     accept_replacements(room, header, shared, cx);
     let moderation = shared.membership.moderation_mut();

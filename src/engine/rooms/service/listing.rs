@@ -11,22 +11,26 @@ use libp2p::PeerId;
 use super::{
     Requester,
     presentation::{fill_quotes_from_page, lines_of},
-    privacy::decode_post,
+    readers::unreadable_values,
     shared::Shared,
 };
 use crate::{
     base::{
-        features,
-        model::{Data, Message, MessageId, Nick, Room, Timestamp, dating::Steady, post::Origin},
+        features, memory,
+        model::{Data, Message, MessageId, Nick, Room, Timestamp, dating::Steady},
     },
     engine::{
         api::{Answer, Earlier, Paging, Refusal, limits::HISTORY_SHOWN, reply},
         rooms::history::{
-            limits,
+            Entry, limits,
             query::{Found, Query},
         },
     },
 };
+
+/// The retained values in one answer may take a quarter of the memory budget, since a frontend copies them
+/// when it writes the answer.
+const ANSWER_BUDGET_DIVISOR: usize = 4;
 
 /// A page that is being collected.
 pub(crate) struct Listing {
@@ -60,6 +64,9 @@ pub(super) fn list_stored(
 ) {
     shared.want_history(room);
     let listing = Box::new(new_listing(before, limit, wanted, shared));
+    if matches!(listing.wanted, Earlier::Last(_)) {
+        return list_retained(room, listing, &[], answer, shared);
+    }
     shared.log.query(room, listing.query(), Requester::Listing(listing, answer));
 }
 
@@ -71,6 +78,9 @@ pub(super) fn on_listing_page(
     answer: Sender<Result<Answer, Refusal>>,
     shared: &mut Shared,
 ) {
+    if matches!(listing.wanted, Earlier::Last(_)) {
+        return list_retained(room, listing, &found.entries, answer, shared);
+    }
     match add_entries(room, &mut listing, found, shared) {
         Some(messages) => reply(&answer, Ok(Answer::History(room.clone(), messages))),
         None if answer.is_closed() => {}
@@ -78,15 +88,37 @@ pub(super) fn on_listing_page(
     }
 }
 
-/// Returns the payloads of the retained values of some subjects, which are given as hashes. A subject without
-/// a value has an empty payload.
-pub(super) fn payloads(room: &Room, subjects: &[u64], shared: &Shared) -> Vec<Vec<u8>> {
-    let payload = |subject: &u64| {
-        let entry = shared.log.history().retained_value(room, *subject)?;
-        let post = decode_post(&shared.membership.privacy().private_rooms, room, entry, Origin::Earlier)?;
-        Some(post.message?.content.data()?.bytes.clone())
-    };
-    subjects.iter().map(|subject| payload(subject).unwrap_or_default()).collect()
+/// Continues a listing of retained values, and answers when it is complete. `loaded` has the shed values that
+/// the disk has last returned for it.
+fn list_retained(
+    room: &Room,
+    mut listing: Box<Listing>,
+    loaded: &[Entry],
+    answer: Sender<Result<Answer, Refusal>>,
+    shared: &mut Shared,
+) {
+    let max_bytes = shared.log.keep().bytes.max(memory::budget() / ANSWER_BUDGET_DIVISOR);
+    while !answer.is_closed() {
+        let mut found = shared.log.history().retained_page(room, listing.before);
+        let entries = found.entries.iter().map(|entry| entry.with_envelope(loaded)).collect();
+        let Some(entries) = entries else {
+            if let Some(query) = Query::for_shed(&mut found.entries.iter(), usize::MAX) {
+                shared.log.query(room, query, Requester::Listing(listing, answer));
+            }
+            return;
+        };
+        found.entries = entries;
+        if found.entries.iter().any(Entry::is_shed) {
+            return reply(&answer, Err(unreadable_values()));
+        }
+        if let Some(messages) = add_entries(room, &mut listing, &found, shared) {
+            return reply(&answer, Ok(Answer::History(room.clone(), messages)));
+        }
+        if listing.lines.iter().map(|line| line.content.size()).sum::<usize>() > max_bytes {
+            let why = "these retained messages are too large for one answer; ask for fewer, or use 'warren sub --last'";
+            return reply(&answer, Err(Refusal::File(why.into())));
+        }
+    }
 }
 
 /// Visits the authors of the latest messages, with the nicknames that they had then.

@@ -12,8 +12,12 @@ mod retained;
 
 use std::time::Instant;
 
-use self::backlog::Backlog;
-pub(super) use self::{log_pages::answer_log_request, pages::Page, retained::list_retained};
+use self::{backlog::Backlog, retained::ShedValues};
+pub(super) use self::{
+    log_pages::answer_log_request,
+    pages::Page,
+    retained::{ValueRequest, unreadable_values},
+};
 use super::{Context, presentation::present, privacy::decode_post, shared::Shared};
 use crate::{
     base::{
@@ -48,6 +52,7 @@ use crate::{
 pub(super) struct Readers {
     /// The next page for each reader that is behind.
     pages: Vec<Page>,
+    shed_values: ShedValues,
     /// Earlier messages that wait to be shown together. Only rooms with such messages have an entry.
     backlogs: FlatMap<Room, Backlog>,
     /// Until when some followers of a room wait for the first comparison of histories with a neighbour (a
@@ -208,6 +213,7 @@ impl Readers {
             now < *until && (!is_settled || schedule.has_work(room))
         });
         self.feed_readers(shared);
+        self.shed_values.ask_disk(shared);
         if features::MQTT.is_built {
             log_pages::start_query(shared);
         }

@@ -16,6 +16,7 @@ mod returning;
 mod rooms;
 mod store;
 mod undelivered;
+mod values;
 
 use std::{collections::VecDeque, time::Instant};
 
@@ -39,7 +40,7 @@ use crate::{
         metrics::Recall,
         model::{
             Content, Keep, Message, MessageId, Room, Timestamp,
-            cursor::SequenceNumber,
+            cursor::{SequenceNumber, author_of},
             dating::{Dating, Steady, millis},
             post::{Appended, Origin, Post},
         },
@@ -60,8 +61,8 @@ use crate::{
 /// The messages of all rooms, in memory and on disk, and their order.
 pub(crate) struct RoomLog {
     local: PeerId,
-    /// The messages in memory. With a disk, these are only the latest messages and all *retained* values, the
-    /// current value of each subject.
+    /// The messages in memory. With a disk, these are only the latest messages and the *retained* values, the
+    /// current value of each subject, some of them without their envelopes.
     history: History,
     /// The history on disk, or `None` if the log is in memory only.
     store: Optional<Option<Box<Store>>, { features::HISTORY.is_built as usize }>,
@@ -103,6 +104,7 @@ impl RoomLog {
         // envelopes, and only an envelope proves its author when it is passed on later.
         let keep = if settings.plain { Keep { bytes: 0, ..settings.keep } } else { settings.keep };
         let mut history = History::new(keep);
+        history.set_local(author_of(&membership.local()));
         let mut steady = 0;
         let store = Optional::new(|| {
             if !history.is_on() {
@@ -449,9 +451,13 @@ impl RoomLog {
         let count = std::mem::take(&mut self.history.evicted);
         if count > 0 {
             self.next_eviction_report = now + RETAINED_REPORT;
-            let message = format!(
-                "{count} retained values were evicted to make room for later ones; raise --keep-bytes"
-            );
+            let remedy = if self.has_disk() {
+                "--keep-bytes or --keep-disk"
+            } else {
+                "--keep-bytes, or give --history"
+            };
+            let message =
+                format!("{count} retained values were evicted to make room for later ones; raise {remedy}");
             faults!(self.faults, Kind::OverBudget).report_intermittent(&"retained values", message);
         }
     }

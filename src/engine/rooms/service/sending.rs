@@ -32,6 +32,7 @@ use super::{
     Context,
     publisher::{Batch, Outgoing, OwnRun, Publisher, SealedMessage, SendError, Target},
     recovered::accept_replacements,
+    retaining,
     shared::Shared,
     writers::VersionLookups,
 };
@@ -313,6 +314,9 @@ impl Sending {
         if let Some(exclusion) = exclusion {
             return Err(Refusal::NotAdmitted(exclusion.why(room)));
         }
+        if let Err(refusal) = retaining::check_own(room, &outgoing.body, outgoing.sealed.data.len(), shared) {
+            return refuse_envelope(batch, outgoing.line_count, refusal);
+        }
         if self.awaits_outbox(&outgoing, shared) {
             *waiting_envelope = Some(outgoing);
             return Ok(());
@@ -338,11 +342,9 @@ impl Sending {
             Err(SendError::NoPeers | SendError::Away) if is_wanted_here(*client, room, body, shared) => {
                 accept_as_queued(room, None, &outgoing, shared)
             }
-            Err(error) if batch.answer.is_some() => return Err(refusal_of(error, room)),
             Err(error) => {
-                // Only this envelope is refused: the next one may need no peer, or may not be a duplicate.
-                refuse_lines(lines, outgoing.line_count, &refusal_of(error, room));
-                return Ok(());
+                let refusal = refusal_of(error, room);
+                return refuse_envelope(batch, outgoing.line_count, refusal);
             }
         };
         self.on_handed_over(room, &outgoing.sealed, draft.as_ref(), shared, cx);
@@ -556,11 +558,17 @@ fn answer_sent_lines(batch: &mut Batch, count: usize, envelope: MessageId, share
     }
 }
 
-/// Removes the first `count` lines, and sends the refusal to each that has an answer channel of its own.
-fn refuse_lines(lines: &mut VecDeque<Line>, count: usize, refusal: &Refusal) {
-    for (_, answer) in lines.drain(..count) {
+/// Refuses the envelope with the first `count` lines of a batch. If the lines share an answer, the refusal is
+/// returned, and ends the batch. Otherwise the later lines are still tried, since they may need no peer or
+/// less space.
+fn refuse_envelope(batch: &mut Batch, count: usize, refusal: Refusal) -> Result<(), Refusal> {
+    if batch.answer.is_some() {
+        return Err(refusal);
+    }
+    for (_, answer) in batch.lines.drain(..count) {
         reply_if_asked(answer, Err(refusal.clone()));
     }
+    Ok(())
 }
 
 /// Resolves the room for a client's messages, and checks that they can be queued if `mode` asks for that.
@@ -599,11 +607,14 @@ fn accept_as_queued(
 }
 
 /// Whether a message needs no peer: another client or a leaf of this node reads the message, or it is a
-/// retained value and this node stays in the room. A node *stays* in a room that the user has joined, and
+/// retained value and this node stays in the room. A retained value always needs a peer at a node without a history. A node *stays* in a room that the user has joined, and
 /// only *visits* one while a client is connected.
 fn is_wanted_here(client: u32, room: &Room, body: &Body, shared: &Shared) -> bool {
     let is_visited = shared.membership.is_visited(room);
     let is_retained = body.retained() != 0;
+    if is_retained && !shared.log.history().is_on() {
+        return false;
+    }
     shared.membership.event_bus().has_other_listener(client, room, is_visited)
         || (is_retained && !is_visited)
         || is_for_leaves(room, body, shared)

@@ -54,7 +54,11 @@ impl Skew {
                     want.since = self.convert_time(want.since);
                 }
             }
-            Query::FromOffset(_) | Query::Page { .. } | Query::Runs(_) | Query::Window { .. } => {}
+            Query::FromOffset(_)
+            | Query::Page { .. }
+            | Query::Runs(_)
+            | Query::Window { .. }
+            | Query::Values(_) => {}
         }
     }
 

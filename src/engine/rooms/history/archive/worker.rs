@@ -49,6 +49,8 @@ pub(super) struct Answer {
     pub(super) may_recover_by_reopening: bool,
     /// How much of each room's history is on the disk.
     pub(super) extents: Vec<(Room, Extent)>,
+    /// See [`Database::max_retained_bytes`]. `None` while no database is open.
+    pub(super) max_retained_bytes: Option<u64>,
 }
 
 /// The result of the corresponding [`Job`].
@@ -107,6 +109,7 @@ impl Worker {
             wants_commit: self.database.as_ref().is_some_and(Database::is_commit_due),
             may_recover_by_reopening: mem::take(&mut self.was_reopened) || self.must_reopen(),
             extents: self.database.as_ref().map(Database::extents).unwrap_or_default(),
+            max_retained_bytes: self.database.as_ref().map(Database::max_retained_bytes),
         }
     }
 

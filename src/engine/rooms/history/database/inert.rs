@@ -33,6 +33,10 @@ impl Database {
         match *self {}
     }
 
+    pub(crate) fn max_retained_bytes(&self) -> u64 {
+        match *self {}
+    }
+
     pub(crate) fn can_rebuild(_: &Path) -> bool {
         false
     }

@@ -1,5 +1,6 @@
 //! Reads the database: the contents that a node loads at its start, and the results of queries. The queries
-//! for pages of messages are answered here, and the others in `runs.rs`, `lines.rs` and `windows.rs`.
+//! for pages of messages are answered here, and the others in `runs.rs`, `lines.rs`, `values.rs` and
+//! `windows.rs`.
 //!
 //! An *entry* is a message as the history stores it. An *offset* is a position in a room's *log*, which has
 //! the room's messages in the order of their delivery. The column `turn` is the offset.
@@ -38,21 +39,21 @@ struct Page {
 }
 
 impl View<'_, '_> {
-    /// Reads the part of each room that the node loads into memory.
-    pub(super) fn load_rooms(&self) -> Result<Opened> {
+    /// Reads the part of each room that the node loads into memory. `memory_bytes` is `--keep-bytes`.
+    pub(super) fn load_rooms(&self, memory_bytes: u64) -> Result<Opened> {
         const WAITING: &str = "SELECT * FROM messages INDEXED BY waiting \
                                WHERE room = ? AND turn IS NULL AND size IS NOT NULL ORDER BY time, id";
         const LARGE: &str = "SELECT * FROM messages INDEXED BY large \
                              WHERE room = ? AND large AND size IS NOT NULL AND turn >= 0 ORDER BY turn DESC";
         let mut rooms = Vec::new();
+        let mut allowance = self.value_allowance(memory_bytes)?;
         for (id, room, tally) in self.metadata.unforgotten_rooms() {
             let read = |text, max_entries, max_bytes| -> Result<Vec<Entry>> {
                 let mut page = Page::new(max_entries, max_bytes);
                 self.sql.each(text, &[&id], &mut |row| Ok(page.push(self.entry(id, row))))?;
                 Ok(page.found.entries)
             };
-            let mut retained = read("SELECT * FROM retained WHERE room = ?", usize::MAX, usize::MAX)?;
-            Entry::sort(&mut retained);
+            let retained = self.load_values(id, &mut allowance)?;
             let mut large = read(LARGE, MAX_ENTRIES_AT_START, limits::ANSWER_BYTES)?;
             large.reverse();
             rooms.push(StoredRoom {
@@ -94,6 +95,7 @@ impl View<'_, '_> {
             Query::Window { window, max_bytes, only_unnumbered } => {
                 self.window(room, window, *max_bytes, *only_unnumbered, cutoffs)
             }
+            Query::Values(values) => self.values(room, values),
         }
     }
 

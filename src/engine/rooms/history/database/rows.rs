@@ -240,6 +240,7 @@ fn decode(row: &Row<'_>, current_start: i64) -> Option<Entry> {
         subject,
         version: Version(version as u64),
         data,
+        shed_bytes: 0,
         place: SequenceNumber { run: integer(Column::Run)? as u64, number: small_integer(Column::Number)? },
         lines: small_integer(Column::Lines)?,
         lead: small_integer(Column::Lead)?,

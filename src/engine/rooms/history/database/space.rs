@@ -106,7 +106,15 @@ impl Space {
         let wal_limit =
             (size_limit.min(allowed_by_disk) / WAL_DIVISOR).min(max_wal_bytes).max(min_file_bytes);
         file.limit_wal(wal_limit, page_bytes)?;
-        Ok(Space { page_bytes, min_file_bytes, wal_limit, is_on_fat: file.is_on_fat, ..Space::default() })
+        let is_on_fat = file.is_on_fat;
+        let retained_ceiling = size_limit.min(allowed_by_disk).saturating_sub(wal_limit);
+        Ok(Space { page_bytes, min_file_bytes, wal_limit, is_on_fat, retained_ceiling, ..Space::default() })
+    }
+
+    /// Returns the bytes that retained values may take. That is half of what the main file may grow to, since
+    /// a row of just over half a page fills that page alone.
+    pub(super) fn max_retained_bytes(&self) -> u64 {
+        self.retained_ceiling / 2
     }
 
     /// Computes the limits for a transaction that has just begun. `size_limit` applies to both files

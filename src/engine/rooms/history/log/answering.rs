@@ -62,7 +62,7 @@ impl History {
                 let mut entries = log.since(from).filter(|entry| entry.place.run == 0 || !only_unnumbered);
                 collect_page(&mut entries, since, (limits::HISTORY_WINDOW, *max_bytes))
             }
-            Query::Changed { .. } | Query::Runs(_) => Found::default(),
+            Query::Changed { .. } | Query::Runs(_) | Query::Values(_) => Found::default(),
         }
     }
 }

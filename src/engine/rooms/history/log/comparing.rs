@@ -12,7 +12,14 @@ use super::{
 };
 use crate::{
     base::model::{MessageId, Room, Timestamp, dating::Steady},
-    engine::rooms::history::{limits, query::Found, window::Window},
+    engine::rooms::{
+        history::{
+            limits,
+            query::{Found, Query},
+            window::Window,
+        },
+        limits::HISTORY_SYNC_BYTES,
+    },
 };
 
 /// Bytes of one record in [`Remembered::evicted`]: an author and a timestamp.
@@ -155,6 +162,8 @@ impl History {
         let mut messages = Vec::<Entry>::with_capacity(expected);
         let mut retained = Vec::new();
         let mut count = 0;
+        // The exchange has to read these bytes from the disk.
+        let mut shed_bytes = 0;
         window.bytes = 0;
         loop {
             let next_message = messages_left.clone().next().map(Entry::sort_key);
@@ -177,7 +186,9 @@ impl History {
             }
             // A retained value that was just added as a message counts only once.
             if messages.last().is_none_or(|message| message.id != entry.id) {
-                let is_full = count >= limits::HISTORY_WINDOW || window.bytes + entry.size() > max_bytes;
+                shed_bytes += entry.shed_bytes as usize;
+                let is_too_large = window.bytes + entry.size() > max_bytes || shed_bytes > HISTORY_SYNC_BYTES;
+                let is_full = count >= limits::HISTORY_WINDOW || is_too_large;
                 if is_full && window.terms.is_some() {
                     // The window ends before this timestamp, so that messages with equal timestamps stay
                     // together. It covers at least one timestamp, though.
@@ -255,6 +266,23 @@ impl Remembered {
             Entry::sort(&mut messages);
         }
         messages
+    }
+
+    /// Returns the query for the envelopes that only the disk has, if there are any. A value that is among
+    /// the messages is compared as one of those.
+    pub(crate) fn query_for_shed(&self) -> Option<Query> {
+        let is_only_retained =
+            |value: &&Entry| self.messages.binary_search_by_key(&value.sort_key(), Entry::sort_key).is_err();
+        Query::for_shed(&mut self.retained.iter().filter(is_only_retained), HISTORY_SYNC_BYTES)
+    }
+
+    /// Adds the envelopes from the answer to [`Self::query_for_shed`].
+    pub(crate) fn add_envelopes(&mut self, loaded: &[Entry]) {
+        for value in &mut self.retained {
+            if let Some(whole) = value.with_envelope(loaded) {
+                *value = whole;
+            }
+        }
     }
 
     /// Leaves out the retained values that the other side has evicted. `evicted` is the other side's

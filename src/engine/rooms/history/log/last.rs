@@ -1,9 +1,7 @@
-//! The retained values in memory. Each subject has at most one, its *last value*. Only a budget in bytes
-//! limits them.
+//! The retained values in memory. Each subject has at most one, its *last value*. `capacity.rs` limits them.
 //!
-//! When that budget is used up, the largest room evicts its deletions, and then the oldest values of the
-//! authors that use the most bytes. When two neighbours compare their histories, each reports up to which
-//! timestamp it has evicted each author's values, so that the other does not send them again.
+//! When two neighbours compare their histories, each reports up to which timestamp it has evicted each
+//! author's values, so that the other does not send them again.
 //!
 //! A *retained value* is the message that members keep as the current one of its *subject*, a label such as
 //! `kitchen/temp`. Subjects are identified by their hashes. A *deletion* is an empty retained value. Of two
@@ -11,13 +9,13 @@
 
 use std::collections::vec_deque::Iter;
 
-use super::{Entry, History, Log, shares::Measure};
+use super::{Entry, History, Log};
 use crate::{
-    base::model::{MessageId, Room, Timestamp, post::Standing},
+    base::model::{MessageId, Room, Timestamp, post::Standing, space::Cost},
     engine::{
         api::walk::Bookmark,
         rooms::{
-            history::{limits, rivals, version::Version},
+            history::{rivals, version::Version},
             limits::CLOCK_FOLLOWED,
         },
     },
@@ -38,11 +36,6 @@ impl History {
     /// Returns the subjects of a room that have a retained value or a deletion, in ascending order.
     pub(crate) fn subjects(&self, room: &Room) -> Vec<u64> {
         self.retained.get(room).map(|log| log.subjects.keys().copied().collect()).unwrap_or_default()
-    }
-
-    /// Returns the bytes of their budget that the retained values of all rooms take.
-    pub(super) fn retained_cost(&self) -> usize {
-        self.retained.values().map(Log::cost).sum()
     }
 
     /// Returns the retained value of a subject, or its deletion.
@@ -69,7 +62,7 @@ impl History {
         };
         let serial = next_serial - u64::from(self.serial.wrapping_sub(current.serial));
         // Readers never get an entry without data, so no value counts as having lost against such an entry.
-        let has_lost = current.id != *id && current.data.is_some();
+        let has_lost = current.id != *id && (current.data.is_some() || current.is_shed());
         let winner_offset = if has_lost { current.offset.map(|(offset, _)| offset) } else { None };
         Standing { rank: 2 * serial + u64::from(!has_lost), winner_offset }
     }
@@ -101,6 +94,8 @@ impl History {
         let has_gone_back = is_far_before_evicted && is_time_credible;
         // Messages of warren 0.2 and 0.3 state no version, so for them only the timestamp decides.
         let is_new = entry.version.is_stated() && (current_index.is_some() || has_gone_back);
+        let shed_bytes = entry.shed_bytes as usize;
+        let large_bytes = entry.large_bytes();
         let is_kept = if is_new || time > evicted_until { log.insert(entry) } else { false };
         if !is_kept {
             if log.subjects.remove(&subject).is_some() {
@@ -109,27 +104,30 @@ impl History {
             return false;
         }
         log.subjects.insert(subject, time);
+        log.shed_bytes += shed_bytes;
+        log.large_bytes += large_bytes;
         self.serial = self.serial.wrapping_add(1);
         if self.serial == 0 {
             self.serial_wraps += 1;
         }
-        while self.retained_cost() > self.keep.retained_bytes()
-            && let Some((room, largest)) = self.retained.iter_mut().max_by_key(|(_, log)| log.cost())
-        {
-            // Evict a fraction (1/32) of the room at once, since each eviction scans all its values.
-            let max_bytes = largest.cost() - largest.cost().div_ceil(limits::EVICTION_DIVISOR);
-            largest.evict(Measure::Deletions, max_bytes);
-            let before = largest.entries.len();
-            largest.evict(Measure::Bytes, max_bytes);
-            self.evicted += before - largest.entries.len();
-            largest.prune_subjects(room, &mut self.released);
-        }
+        self.evict_values();
         true
+    }
+
+    /// Removes the value of a subject from memory.
+    pub(super) fn forget_value(&mut self, room: &Room, subject: u64) {
+        if let Some(log) = self.retained.get_mut(room)
+            && let Some(time) = log.subjects.remove(&subject)
+            && let Some(at) = log.find_subject(subject, time)
+        {
+            log.remove(at);
+        }
     }
 
     /// Expires the retained values of the rooms that this node has not joined.
     pub(super) fn expire_retained(&mut self, since: Timestamp, is_joined: &dyn Fn(&Room) -> bool) {
-        let has_space = self.retained_cost() < self.keep.retained_bytes() / 2;
+        let has_space = self.is_half_empty(Cost::default());
+        self.has_evicted_values &= !has_space;
         self.retained.retain(|room, log| {
             if has_space {
                 // There is space again, so evicted values may come back.
@@ -156,7 +154,7 @@ impl Log {
 
     /// Forgets the subjects whose value has been removed, and adds them to `released`, the list of subjects
     /// that have yet to be removed from the disk.
-    fn prune_subjects(&mut self, room: &Room, released: &mut Vec<(Room, u64)>) {
+    pub(super) fn prune_subjects(&mut self, room: &Room, released: &mut Vec<(Room, u64)>) {
         let mut subjects = std::mem::take(&mut self.subjects);
         subjects.retain(|subject, time| {
             let stays = self.find_subject(*subject, *time).is_some();
@@ -166,9 +164,12 @@ impl Log {
             stays
         });
         self.subjects = subjects;
+        self.recount_values();
     }
 
     fn remove(&mut self, at: usize) {
+        self.shed_bytes -= self.entries[at].shed_bytes as usize;
+        self.large_bytes -= self.entries[at].large_bytes();
         self.drop_data(at);
         if let Some(share) = self.entries.remove(at).and_then(|entry| self.authors.get_mut(&entry.author)) {
             share.entries -= 1;

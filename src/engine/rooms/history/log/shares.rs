@@ -21,6 +21,8 @@ use crate::{
 pub(super) enum Measure {
     /// Bytes of memory, with a share for each author.
     Bytes,
+    /// Like `Bytes`, but the messages of one author are not selected for eviction, except its deletions.
+    BytesExcept(Author),
     /// Bytes of memory without shares. A keeper stores a private room that it cannot read, so it does not
     /// know the authors.
     AllBytes,
@@ -53,6 +55,11 @@ impl Measure {
         if self == Measure::Count { entries } else { entries * limits::HISTORY_ENTRY_BYTES + bytes }
     }
 
+    /// Whether the share with this key is exempt from eviction.
+    fn spares(self, share: Author) -> bool {
+        self == Measure::BytesExcept(share & !0b11) && share & 0b11 != Class::Deletion as Author
+    }
+
     /// Returns the key of the share to which an author's messages count.
     fn share_of(self, author: Author) -> Author {
         if self == Measure::AllBytes { 0 } else { author }
@@ -79,9 +86,14 @@ impl Log {
         if total <= budget {
             return Cutoffs { authors, measure };
         }
+        let mut shared_budget = budget;
         for (author, share) in &self.authors {
-            authors.get_or_insert(measure.share_of(*author), Cutoff::default()).kept_cost +=
-                measure.cost_of(share.entries, share.bytes);
+            let cost = measure.cost_of(share.entries, share.bytes);
+            if measure.spares(*author) {
+                shared_budget = shared_budget.saturating_sub(cost);
+            } else {
+                authors.get_or_insert(measure.share_of(*author), Cutoff::default()).kept_cost += cost;
+            }
         }
         // A binary search for the largest size to which the shares can be capped so that all fit. It decides
         // one bit in each round. With shares of 10, 50 and 90 and a budget of 90, the cap is 40.
@@ -89,7 +101,9 @@ impl Log {
         if measure != Measure::Deletions {
             for bit in (0..=budget.max(1).ilog2()).rev() {
                 let candidate = share_cap | 1 << bit;
-                if authors.values().map(|cutoff| candidate.min(cutoff.kept_cost)).sum::<usize>() <= budget {
+                if authors.values().map(|cutoff| candidate.min(cutoff.kept_cost)).sum::<usize>()
+                    <= shared_budget
+                {
                     share_cap = candidate;
                 }
             }

@@ -291,11 +291,49 @@ fn retained_values_have_a_budget_of_their_own() {
         history.insert(&room(), Key { subject: 1 + n as u64, ..key(&ada, n) }, &[0; 100], at(100_000));
     }
     assert_eq!(history.retained(&room()).next().expect("an entry").id, id(0));
-    let (bytes, most) = (history.retained_cost(), KEEP.retained_bytes());
+    let (bytes, most) = (history.resident_cost(), KEEP.retained_bytes());
     assert!(bytes <= most && bytes > most * 9 / 10, "{bytes}");
     assert!(bytes + history.reach(&room()).bytes <= KEEP.bytes / 4 * 5);
     let kept = history.retained(&room()).len();
     assert_eq!((history.evicted + kept, history.subjects(&room()).len()), (1011, kept));
+}
+
+#[test]
+fn the_values_of_others_do_not_push_out_those_of_this_node() {
+    let mut history = History::new(KEEP);
+    let local = PeerId::random();
+    history.set_local(author_of(&local));
+    for n in 1..=1000 {
+        let author = if n <= 100 { local } else { PeerId::random() };
+        let key = Key { subject: n as u64, class: Class::Data, ..key(&author, n) };
+        history.insert(&room(), key, &[0; 100], at(100_000));
+    }
+    assert!(history.subjects(&room()).into_iter().take(100).eq(1..=100));
+    assert!(history.evicted > 0 && history.resident_cost() <= KEEP.retained_bytes());
+}
+
+#[test]
+fn only_committed_values_are_shed_and_one_that_the_disk_lacks_is_forgotten() {
+    let mut history = History::new(KEEP);
+    history.set_storage(Storage::Disk(1 << 30));
+    let ada = PeerId::random();
+    let value = |n: usize| Entry {
+        arrived: n as Steady,
+        ..Entry::new(Key { subject: n as u64, ..key(&ada, n) }, Some([0; 1000].into()))
+    };
+    for n in 1..=100 {
+        assert!(history.retain(&room(), value(n)));
+    }
+    history.shed(51, KEEP.retained_bytes());
+    assert!(history.retained(&room()).map(Entry::is_shed).eq((1..=100).map(|n| n <= 50)));
+    history.shed(101, KEEP.retained_bytes());
+    assert!(history.evicted == 0 && history.resident_cost() <= KEEP.retained_bytes());
+
+    let wanted = [(1, id(1)), (2, id(2))];
+    assert!(history.on_loaded(&room(), &wanted, None).iter().map(Entry::is_shed).eq([true, true]));
+    let loaded = history.on_loaded(&room(), &wanted, Some(&[value(2)]));
+    assert!(matches!(&loaded[..], [second] if second.data == value(2).data));
+    assert!(history.subjects(&room()).into_iter().eq(2..=100));
 }
 
 /// A history with values of 100 bytes: that of the subject `n` has the time `n`.

@@ -47,6 +47,8 @@ pub(super) struct Index {
     /// The scope, offset and subject of each retained value that this node sends. A later value may have
     /// replaced it.
     outgoing: BTreeSet<(Scope, Offset, SubjectHash)>,
+    /// The retained values that have yet to be indexed, because they were shed when the index was built.
+    pub(super) unindexed: Vec<SubjectHash>,
     /// The number of entries in `value_sizes` and `outgoing` after they were last pruned.
     size_after_pruning: usize,
     /// The recent commands that took long to reach the hub.

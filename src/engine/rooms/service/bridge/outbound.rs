@@ -27,6 +27,7 @@ use crate::{
         history::{
             Entry,
             ledger::link_progress::{LeafLinkStates, LinkProgress, scope_hash},
+            limits::{QUERY_BYTES, QUERY_ENTRIES},
             query::{Found, Query},
         },
         service::{Requester, privacy::decode_post, shared::Shared},
@@ -42,6 +43,10 @@ pub(crate) struct Outbound {
     page: Option<BridgePage>,
     /// Whether the log has yet to answer the query for a page.
     awaits_page: bool,
+    /// The latest [shed](Entry::shed_bytes) retained values that were read from the disk.
+    loaded: Vec<Entry>,
+    /// The query for the shed values that a step has needed. It is made instead of the next one for a page.
+    wanted_values: Option<(Room, Query)>,
     /// Tracks which first levels of subjects the members use.
     pub(crate) prefixes: PrefixTracker,
 }
@@ -77,8 +82,12 @@ impl Outbound {
         let index = self.indexes.get_or_insert(room.clone(), Index::default());
         if index.log_id != ledger.id {
             *index = Index::new(ledger.id, offset);
-            for post in shared.log.history().retained(room).filter_map(|entry| decode(room, entry, shared)) {
-                add_value(index, room, &post, shared);
+            for entry in shared.log.history().retained(room) {
+                if entry.is_shed() {
+                    index.unindexed.push(entry.subject);
+                } else if let Some(post) = decode(room, entry, shared) {
+                    add_value(index, room, &post, shared);
+                }
             }
         }
         Some(index)
@@ -162,13 +171,14 @@ impl Outbound {
         lines: &mut VecDeque<BridgedLine>,
         shared: &Shared,
     ) -> Read {
+        if let Some(wait) = self.index_shed_values(&far.room, shared) {
+            return wait;
+        }
         let offset = offsets.start;
         let wanted =
             self.next_wanted(far, offset, shared).map_or(offsets.end, |wanted| wanted.min(offsets.end));
         if wanted > offset {
-            return Read::ContinueAt(
-                self.read_retained(far, offset..wanted, lines, shared).unwrap_or(wanted),
-            );
+            return self.read_retained(far, offset..wanted, lines, shared);
         }
         let log_id = self.indexes.get(&far.room).map(|index| index.log_id);
         let Some(page) =
@@ -197,7 +207,7 @@ impl Outbound {
             .first()
             .map_or(hole.end, |entry| entry.offsets().start);
         if gap_end == offset {
-            return self.read_retained(far, hole, lines, shared).map_or(Read::End, Read::ContinueAt);
+            return self.read_retained(far, hole, lines, shared);
         }
         // At a hub, most of the missing lines were for other leaves. So the hub reports 0, which means an
         // unknown number.
@@ -258,17 +268,33 @@ impl Outbound {
         lines_of(far, entries.last()?, shared).pop()
     }
 
-    /// Adds the far end's retained values at the first of these offsets that has any. Returns the offset
-    /// after them.
+    /// Adds the far end's retained values at the first of these offsets that has any. The next step begins
+    /// after them, or after `offsets` if there are none.
     pub(super) fn read_retained(
-        &self,
+        &mut self,
         far: &FarEnd,
         offsets: Range<u64>,
         lines: &mut VecDeque<BridgedLine>,
         shared: &Shared,
-    ) -> Option<u64> {
-        let values = self.first_retained(far, offsets, shared);
-        let (last, others) = values.split_last()?;
+    ) -> Read {
+        if let Some(wait) = self.index_shed_values(&far.room, shared) {
+            return wait;
+        }
+        let entries = self.first_retained(far, offsets.clone(), shared);
+        let values: Option<Vec<Entry>> =
+            entries.iter().map(|entry| entry.with_envelope(&self.loaded)).collect();
+        let Some(values) = values else {
+            // All values of one offset are sent in one step.
+            let query = Query::for_shed(&mut entries.into_iter(), usize::MAX);
+            self.wanted_values = query.map(|query| (far.room.clone(), query));
+            return Read::NeedsPage;
+        };
+        if values.iter().any(Entry::is_shed) {
+            // The disk could not be read. A later step asks it again.
+            self.loaded = Vec::new();
+            return Read::End;
+        }
+        let Some((last, others)) = values.split_last() else { return Read::ContinueAt(offsets.end) };
         let Range { start, end } = last.offsets();
         // The values share one offset. Only the last may move the far end's position past it, or a link that
         // breaks in between would lose the rest.
@@ -278,7 +304,35 @@ impl Outbound {
             );
         }
         lines.extend(lines_of(far, last, shared));
-        Some(end)
+        Read::ContinueAt(end)
+    }
+
+    /// Indexes the shed values that the disk has returned. If others remain, returns how the step has to end,
+    /// since it could skip them.
+    fn index_shed_values(&mut self, room: &Room, shared: &Shared) -> Option<Read> {
+        let index = self.indexes.get_mut(room)?;
+        let history = shared.log.history();
+        while let Some(subject) = index.unindexed.last() {
+            if let Some(entry) = history.retained_value(room, *subject) {
+                let Some(entry) = entry.with_envelope(&self.loaded) else {
+                    let next = index.unindexed.iter().rev().take(QUERY_ENTRIES);
+                    let mut next = next.filter_map(|subject| history.retained_value(room, *subject));
+                    self.wanted_values =
+                        Query::for_shed(&mut next, QUERY_BYTES).map(|query| (room.clone(), query));
+                    return Some(Read::NeedsPage);
+                };
+                if entry.is_shed() {
+                    // The disk could not be read. A later step asks it again.
+                    self.loaded = Vec::new();
+                    return Some(Read::End);
+                }
+                if let Some(post) = decode(room, &entry, shared) {
+                    add_value(index, room, &post, shared);
+                }
+            }
+            index.unindexed.pop();
+        }
+        None
     }
 
     /// Returns the far end's retained values at the first of these offsets that has any. Several values share
@@ -307,6 +361,11 @@ impl Outbound {
         if self.awaits_page {
             return false;
         }
+        if let Some((room, query)) = self.wanted_values.take() {
+            shared.log.query(&room, query, Requester::BridgeValues);
+            self.awaits_page = true;
+            return true;
+        }
         let Some(state) = shared.log.logged(room) else { return false };
         let ledger = &state.order.ledger;
         let page =
@@ -318,6 +377,12 @@ impl Outbound {
 
     pub(super) fn awaits_page(&self) -> bool {
         self.awaits_page
+    }
+
+    /// Handles the log's answer to [`Self::request_page`], if that has asked for shed values.
+    pub(crate) fn on_values(&mut self, found: Found) {
+        self.loaded = found.entries;
+        self.awaits_page = false;
     }
 
     /// Handles the log's answer to [`Self::request_page`].

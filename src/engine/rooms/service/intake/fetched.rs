@@ -32,6 +32,7 @@ use crate::{
             service::{
                 Context,
                 recovered::{Fetch, accept_recovered, accept_replacements, accept_version},
+                retaining,
                 room_log::RoomLog,
                 shared::Shared,
             },
@@ -213,6 +214,9 @@ impl Intake {
                     return Err(error);
                 }
             };
+        if retaining::is_refused_to_sender(&envelope, data.len(), shared) {
+            return Ok(false);
+        }
         accept_replacements(room, &header, shared, cx);
         let author = &envelope.author;
         let time = envelope.time;

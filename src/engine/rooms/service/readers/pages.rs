@@ -147,7 +147,7 @@ impl Readers {
             feed.is_paused = is_still_paused || is_leaving;
             // Retained values come first. `is_waiting_for_page` is set while the disk has yet to answer the query for
             // a page.
-            let has_all_retained = give_retained(feed, queue, shared);
+            let has_all_retained = give_retained(feed, queue, &mut self.shed_values, shared);
             if !has_all_retained || feed.is_paused || feed.is_waiting_for_page {
                 return;
             }

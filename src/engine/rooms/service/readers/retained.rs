@@ -3,26 +3,97 @@
 //! records how far the recipient has come. It goes in *passes*: the first covers all values, and each later
 //! one those that have arrived since. A *reader* follows the room, and its `Feed` is its state there.
 
+use std::sync::{Arc, Weak};
+
+use super::Readers;
 use crate::{
     base::model::{
         Content, Room,
         post::{Origin, Post},
     },
     engine::{
-        api::{Refusal, feed::Feed, internal::Retained, queue::Queue, walk::Walk},
+        api::{
+            Event, Refusal,
+            feed::Feed,
+            internal::{Responder, Retained},
+            queue::Queue,
+            walk::Walk,
+        },
         limits::FEED_BYTES,
         rooms::{
-            history::Entry,
+            history::{
+                Entry,
+                limits::{QUERY_BYTES, QUERY_ENTRIES},
+                query::{Found, Query},
+            },
             limits,
-            service::{presentation::present, privacy::decode_post, shared::Shared},
+            service::{Requester, presentation::present, privacy::decode_post, shared::Shared},
         },
     },
 };
 
+/// The [shed](Entry::shed_bytes) values that the readers have asked the disk for.
+#[derive(Default)]
+pub(super) struct ShedValues {
+    /// The disk's latest answer for each reader that has yet to get all of it, with the token of its feed.
+    loaded: Vec<(Weak<()>, Vec<Entry>)>,
+    /// The queries that [`Self::ask_disk`] has yet to make.
+    queries: Vec<(Room, Query, Weak<()>)>,
+}
+
+/// A request of the MQTT server, which may have to wait for the disk.
+pub(crate) enum ValueRequest {
+    /// The next values and deletions of a walk, or without a walk the subjects of all of them.
+    List(Option<Walk>, Responder<Retained>),
+    /// The payloads of some subjects, which are given as hashes. A subject without a value has an empty
+    /// payload.
+    Payloads(Vec<u64>, Responder<Vec<Vec<u8>>>),
+}
+
+/// The result of [`continue_walk`].
+struct Step {
+    walk: Walk,
+    /// The query for the shed values at which the walk has stopped.
+    query: Option<Query>,
+    /// The number of values that were skipped because the disk could not be read.
+    unreadable_count: u32,
+}
+
+impl Readers {
+    /// Handles the disk's answer to a reader's query for shed values.
+    pub(crate) fn on_values(&mut self, room: &Room, reader: Weak<()>, found: Found, shared: &Shared) {
+        shared.membership.event_bus().each_feed(room, &mut |feed| {
+            if reader.as_ptr() == Arc::as_ptr(&feed.page_token) {
+                feed.is_waiting_for_page = false;
+            }
+        });
+        self.shed_values.loaded.push((reader, found.entries));
+    }
+}
+
+impl ShedValues {
+    /// Makes the queries that [`give_retained`] has collected, and forgets the readers that are gone.
+    pub(super) fn ask_disk(&mut self, shared: &mut Shared) {
+        self.loaded.retain(|(reader, _)| reader.strong_count() > 0);
+        for (room, query, reader) in self.queries.drain(..) {
+            shared.log.query(&room, query, Requester::ReaderValues(reader));
+        }
+    }
+}
+
 /// Gives a reader some retained values, if it wants any. Returns whether the reader now has all of them.
-pub(super) fn give_retained(feed: &mut Feed, queue: &mut Queue, shared: &Shared) -> bool {
+pub(super) fn give_retained(
+    feed: &mut Feed,
+    queue: &mut Queue,
+    shed: &mut ShedValues,
+    shared: &Shared,
+) -> bool {
     let Some(previous_walk) = feed.walk() else { return true };
     let room = &feed.room.clone();
+    let reader = Arc::downgrade(&feed.page_token);
+    let loaded = shed.loaded.extract_if(.., |(other, _)| other.ptr_eq(&reader)).next();
+    let loaded = loaded.map(|(_, entries)| entries).unwrap_or_default();
+    let max_bytes = queue.max_read_ahead_bytes().min(QUERY_BYTES);
     let state = shared.log.logged(room);
     let history = shared.log.history();
     let mut give = |post: Post, entry: &Entry| {
@@ -40,65 +111,150 @@ pub(super) fn give_retained(feed: &mut Feed, queue: &mut Queue, shared: &Shared)
         }
         !queue.is_filled()
     };
-    let walk = continue_walk(room, previous_walk, &mut give, shared);
+    let Step { walk, query, unreadable_count } =
+        continue_walk(room, previous_walk, (&loaded, max_bytes), &mut give, shared);
+    if unreadable_count > 0 {
+        let gap = Event::Gap {
+            room: room.clone(),
+            peer: None,
+            nick: None,
+            count: unreadable_count,
+            is_of_leaf: false,
+        };
+        queue.push_at(Arc::new(gap), None);
+    }
+    match query {
+        Some(query) if !feed.is_waiting_for_page => {
+            feed.is_waiting_for_page = true;
+            shed.queries.push((room.clone(), query, reader));
+        }
+        None if walk.bookmark.is_some() && !loaded.is_empty() => shed.loaded.push((reader, loaded)),
+        _ => {}
+    }
     feed.on_walked(walk, queue);
     walk.bookmark.is_none()
 }
 
-/// Returns the next retained values and deletions of a walk. Without a walk, returns the subjects of all
-/// retained values.
-pub(crate) fn list_retained(
-    room: Room,
-    walk: Option<Walk>,
+impl ValueRequest {
+    /// Answers the request, or asks the disk for what it needs. `loaded` is the disk's previous answer.
+    pub(crate) fn answer(self, room: &Room, loaded: &[Entry], shared: &mut Shared) {
+        let waiting = match self {
+            ValueRequest::List(None, responder) => {
+                return responder.send(Ok(Retained::Subjects(shared.log.history().subjects(room))));
+            }
+            ValueRequest::List(Some(walk), responder) => list(room, walk, loaded, responder, shared),
+            ValueRequest::Payloads(subjects, responder) => {
+                payloads(room, subjects, loaded, responder, shared)
+            }
+        };
+        if let Some((query, request)) = waiting {
+            shared.log.query(room, query, Requester::BrokerValues(Box::new(request)));
+        }
+    }
+}
+
+/// Returns the refusal of a request for shed values while the disk cannot be read.
+pub(crate) fn unreadable_values() -> Refusal {
+    Refusal::File("the retained messages on disk cannot be read; 'warren status' says what to do".into())
+}
+
+/// Answers [`ValueRequest::List`], or returns the query that has to come first.
+fn list(
+    room: &Room,
+    walk: Walk,
+    loaded: &[Entry],
+    responder: Responder<Retained>,
     shared: &mut Shared,
-) -> Result<Retained, Refusal> {
-    let room = shared.membership.resolve_room(Some(room))?;
+) -> Option<(Query, ValueRequest)> {
+    shared.want_history(room);
     let mut messages = Vec::new();
-    let Some(walk) = walk else { return Ok(Retained::Subjects(shared.log.history().subjects(&room))) };
-    shared.want_history(&room);
     let mut collect = |post: Post, _: &Entry| {
-        let age = shared.log.age_of(&room, &post, &shared.clocks);
+        let age = shared.log.age_of(room, &post, &shared.clocks);
         if let Some(message) = post.message {
             messages.push((*message, post.standing.rank, age));
         }
         true
     };
-    let walk = continue_walk(&room, walk, &mut collect, shared);
-    Ok(Retained::Values(messages, Box::new(walk)))
+    // The next request reads again what this one does not use, so ask for no more than one turn uses.
+    let step = continue_walk(room, walk, (loaded, FEED_BYTES), &mut collect, shared);
+    match step.query {
+        _ if step.unreadable_count > 0 => responder.send(Err(unreadable_values())),
+        Some(query) if messages.is_empty() => {
+            return Some((query, ValueRequest::List(Some(step.walk), responder)));
+        }
+        _ => responder.send(Ok(Retained::Values(messages, Box::new(step.walk)))),
+    }
+    None
 }
 
-/// Passes the next retained values and deletions to `recipient`, until it returns `false` or this turn's work
-/// is done. Returns how far the walk has come.
+/// Answers [`ValueRequest::Payloads`], or returns the query that has to come first.
+fn payloads(
+    room: &Room,
+    subjects: Vec<u64>,
+    loaded: &[Entry],
+    responder: Responder<Vec<Vec<u8>>>,
+    shared: &Shared,
+) -> Option<(Query, ValueRequest)> {
+    let value = |subject: &u64| shared.log.history().retained_value(room, *subject);
+    if subjects.iter().filter_map(value).any(|entry| entry.with_envelope(loaded).is_none()) {
+        let query = Query::for_shed(&mut subjects.iter().filter_map(value), usize::MAX)?;
+        return Some((query, ValueRequest::Payloads(subjects, responder)));
+    }
+    let payload = |subject: &u64| {
+        let entry = value(subject)?.with_envelope(loaded)?;
+        let post = decode_post(&shared.membership.privacy().private_rooms, room, &entry, Origin::Earlier)?;
+        Some(post.message?.content.data()?.bytes.clone())
+    };
+    if loaded.iter().any(Entry::is_shed) {
+        responder.send(Err(unreadable_values()));
+    } else {
+        responder.send(Ok(subjects.iter().map(|subject| payload(subject).unwrap_or_default()).collect()));
+    }
+    None
+}
+
+/// Passes the next retained values and deletions to `recipient`, until it returns `false`, this turn's work
+/// is done, or a shed value is not among the `loaded` ones. The query for more asks for about `max_bytes`.
 fn continue_walk(
     room: &Room,
     mut walk: Walk,
+    (loaded, max_bytes): (&[Entry], usize),
     recipient: &mut dyn FnMut(Post, &Entry) -> bool,
     shared: &Shared,
-) -> Walk {
+) -> Step {
     let history = shared.log.history();
     // Counted in scanned entries. Decoding costs extra, and `FEED_BYTES` of payload use up a whole turn.
     let mut work = 0;
+    let mut unreadable_count = 0;
     for entry in history.retained_after(room, &walk.begin(history.serial)) {
-        walk.bookmark = Some((entry.time, entry.id));
-        work += 1;
-        if walk.has(entry.serial, history.serial)
-            && let Some(mut post) =
-                decode_post(&shared.membership.privacy().private_rooms, room, entry, Origin::Earlier)
-        {
-            present(room, &mut post, shared);
-            if let Some(Content::Data(data)) = post.message.as_mut().map(|message| &mut message.content) {
-                data.is_retained = true;
-                let bytes_per_scan = FEED_BYTES / limits::FEED_SCANS_PER_TURN;
-                work += limits::FEED_DECODE_COST + data.bytes.len() / bytes_per_scan;
-            }
-            if !recipient(post, entry) {
-                return walk;
+        let mut wants_more = true;
+        if walk.has(entry.serial, history.serial) {
+            let Some(entry) = entry.with_envelope(loaded) else {
+                let rest = history.retained_after(room, &walk.begin(history.serial)).take(QUERY_ENTRIES);
+                let query = Query::for_shed(
+                    &mut rest.filter(|next| walk.has(next.serial, history.serial)),
+                    max_bytes,
+                );
+                return Step { walk, query, unreadable_count };
+            };
+            unreadable_count += u32::from(entry.is_shed());
+            let private_rooms = &shared.membership.privacy().private_rooms;
+            if let Some(mut post) = decode_post(private_rooms, room, &entry, Origin::Earlier) {
+                present(room, &mut post, shared);
+                if let Some(Content::Data(data)) = post.message.as_mut().map(|message| &mut message.content) {
+                    data.is_retained = true;
+                    let bytes_per_scan = FEED_BYTES / limits::FEED_SCANS_PER_TURN;
+                    work += limits::FEED_DECODE_COST + data.bytes.len() / bytes_per_scan;
+                }
+                wants_more = recipient(post, &entry);
             }
         }
-        if work > limits::FEED_SCANS_PER_TURN {
-            return walk;
+        walk.bookmark = Some((entry.time, entry.id));
+        work += 1;
+        if !wants_more || work > limits::FEED_SCANS_PER_TURN {
+            return Step { walk, query: None, unreadable_count };
         }
     }
     // The pass is complete. The next one begins with the values that have arrived during this one.
-    Walk { bookmark: None, from: Some(walk.until), ..walk }
+    Step { walk: Walk { bookmark: None, from: Some(walk.until), ..walk }, query: None, unreadable_count }
 }

@@ -16,6 +16,7 @@
 
 use std::time::Duration;
 
+use futures::channel::oneshot;
 use libp2p::PeerId;
 
 use super::Recovery;
@@ -151,8 +152,27 @@ pub(crate) fn supply(
             }
         }
     }
-    // The exchange may have ended.
-    let _ = answer.send(response);
+    let query = response.selection.query_for_shed();
+    let pending = PendingResponse { response, answer };
+    match query {
+        Some(query) => shared.log.query(&room, query, Requester::ExchangeValues(Box::new(pending))),
+        None => pending.send(&Found::default()),
+    }
+}
+
+/// The answer to an errand, while the disk reads the envelopes of its shed retained values.
+pub(crate) struct PendingResponse {
+    response: DataResponse,
+    answer: oneshot::Sender<DataResponse>,
+}
+
+impl PendingResponse {
+    /// Adds the envelopes that were `found`, and sends the answer.
+    pub(crate) fn send(mut self, found: &Found) {
+        self.response.selection.add_envelopes(&found.entries);
+        // The exchange may have ended.
+        let _ = self.answer.send(self.response);
+    }
 }
 
 /// Encodes which lines this node wants of the `runs` that a neighbour has listed.

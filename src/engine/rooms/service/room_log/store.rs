@@ -35,9 +35,11 @@ use crate::{
             history::{
                 Entry, History, Key,
                 archive::{Archive, ArchiveEvent, Opener},
+                database::Database,
                 disk,
                 ledger::{Counts, Ledger},
                 limits::{FIRST_EXPIRY, HISTORY_SAVE, UNSTORED_REPLACEMENT_BYTES},
+                log::Storage,
                 query::Query,
                 record::{Import, Opened, StoredRoom, Write},
             },
@@ -142,6 +144,8 @@ impl Store {
                 Err(e) => (Err(e), Opened { age: settings.keep.age, ..Opened::default() }),
             };
         history.set_age(opened.age);
+        let max_retained_bytes = database.as_ref().map(Database::max_retained_bytes);
+        history.set_storage(max_retained_bytes.map_or(Storage::FailedDisk, Storage::Disk));
         let failure = database.as_ref().err().map(io::Error::kind);
         // Without a database, the older history files are still read, unless the disk hangs.
         if failure.is_some_and(|kind| kind != io::ErrorKind::TimedOut) {
@@ -207,22 +211,31 @@ impl Store {
 
     /// Fills the history with stored retained values.
     fn load_retained(&mut self, room: &Room, values: Vec<Entry>, privacy: &Privacy, history: &mut History) {
+        // A disk that has just appeared has not had a commit yet, but it does have these values.
+        if let Some(bytes) = self.archive.max_retained_bytes {
+            history.set_storage(Storage::Disk(bytes));
+        }
         for stored in values {
             match stored.data.as_ref().map(|data| decode_for_import(privacy, room, data, &mut |_| {})) {
                 Some(Import::Message(mut entry, author, _)) if !self.denied.contains(&author) => {
                     entry.said = stored.said;
                     entry.arrived = stored.arrived;
                     entry.offset = stored.offset;
-                    history.retain(room, entry);
+                    history.retain_stored(room, entry);
                 }
                 Some(Import::Later) => {
                     self.keyless_values.get_or_insert(room.clone(), Vec::new()).push(stored)
                 }
+                None if stored.is_shed()
+                    && !self.denied.iter().any(|peer| author_of(peer) == stored.author()) =>
+                {
+                    history.retain_stored(room, stored);
+                }
                 _ => {}
             }
         }
-        // Values that do not fit into a smaller `--keep-bytes` stay on the disk, so their evictions from
-        // memory are not passed on to it.
+        // Values whose index does not fit into a smaller `--keep-bytes` stay on the disk, so their evictions
+        // from memory are not passed on to it.
         history.released.clear();
     }
 
@@ -395,6 +408,7 @@ impl RoomLog {
             self.expire(clocks);
         }
         self.handle_archive_events(Some(cx.mesh));
+        self.shed_values();
         let is_shutdown = false;
         self.commit(is_shutdown, clocks);
         cx.mesh.set_busy(self.is_disk_behind());
@@ -536,6 +550,9 @@ impl RoomLog {
     fn handle_archive_events(&mut self, mut mesh: Option<&mut Router>) {
         while let Some(news) = self.store_mut().and_then(|store| store.archive.next_event()) {
             match (news, &mut mesh) {
+                (ArchiveEvent::Found((room, Query::Values(wanted), requester), found), _) => {
+                    self.on_values_loaded(room, &wanted, requester, found)
+                }
                 (ArchiveEvent::Found((room, query, requester), found), _) => {
                     self.on_disk_answer(&room, &query, requester, found)
                 }
@@ -574,7 +591,8 @@ impl RoomLog {
                 };
                 let messages =
                     history.entries(&room, Timestamp::default()).filter(is_new).cloned().map(Write::Add);
-                let values = history.retained(&room).filter(is_new).cloned().map(Write::Retain);
+                let values = history.retained(&room).filter(|entry| !entry.is_shed());
+                let values = values.filter(is_new).cloned().map(Write::Retain);
                 let rule = store.rooms_keeping_chat.contains(&room).then_some(Write::KeepConversation);
                 let denials = store.denied.iter().map(|author| Write::Deny(author_of(author)));
                 for write in messages.chain(values).chain(rule).chain(denials) {

@@ -1,0 +1,56 @@
+//! The part of `RoomLog` that limits the retained values, and moves their envelopes between memory and disk.
+
+use super::RoomLog;
+use crate::{
+    base::model::{
+        MessageId, Room,
+        space::{BrokerStorage, Space},
+    },
+    engine::rooms::{
+        history::{log::Storage, query::Found},
+        service::Requester,
+    },
+};
+
+/// While the memory of the process is full, retained values that the disk has get a quarter of their usual
+/// memory.
+const LOW_MEMORY_DIVISOR: usize = 4;
+
+impl RoomLog {
+    /// Returns the space that a room has for retained values.
+    pub(crate) fn retained_space(&self, room: &Room) -> Space {
+        let is_public = |room: &Room| self.logged(room).is_some_and(|state| state.order.ledger.is_public);
+        self.history.space(room, &is_public)
+    }
+
+    /// Returns what the MQTT server of a room has to know before it accepts a message.
+    pub(crate) fn broker_storage(&self, room: &Room) -> BrokerStorage {
+        let has_failed = self.stores_before_acknowledging() && self.has_failed();
+        BrokerStorage { space: self.retained_space(room), has_failed }
+    }
+
+    /// Tells the history what the disk offers now, and lets it shed envelopes that the disk has.
+    pub(super) fn shed_values(&mut self) {
+        let Some(Some(store)) = self.store.get() else { return };
+        match store.archive.max_retained_bytes {
+            Some(bytes) if !store.archive.has_failed() => {
+                self.history.set_storage(Storage::Disk(bytes));
+                let divisor = if self.is_low_on_memory { LOW_MEMORY_DIVISOR } else { 1 };
+                self.history.shed(store.archive.committed_until, self.keep().retained_bytes() / divisor);
+            }
+            _ => self.history.set_storage(Storage::FailedDisk),
+        }
+    }
+
+    /// Queues the disk's answer to a query for shed values. `found` is `None` if the disk cannot be read.
+    pub(super) fn on_values_loaded(
+        &mut self,
+        room: Room,
+        wanted: &[(u64, MessageId)],
+        requester: Requester,
+        found: Option<Found>,
+    ) {
+        let entries = self.history.on_loaded(&room, wanted, found.as_ref().map(|found| &found.entries[..]));
+        self.answers.push_back((room, requester, Found { entries, ..Found::default() }));
+    }
+}

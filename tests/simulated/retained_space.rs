@@ -1,0 +1,169 @@
+//! Retained messages that exceed a node's memory: each one that was acknowledged stays, or it is refused.
+
+use warren_sim::{Event, World, serde_json::json};
+
+use crate::{
+    courier::restart,
+    room::{DISK, Member, ROOM, private_room, public_room},
+    simulate,
+};
+
+const SMALL_DISK: &[&str] = &["--history", "history", "--keep-bytes", "96K"];
+const SMALL_MEMORY: &[&str] = &["--no-remember", "--keep-bytes", "96K"];
+const NO_SPACE: &str = "no space for the retained message";
+
+/// Returns a payload of `bytes` bytes that begins with its subject.
+fn payload(subject: &str, bytes: usize) -> String {
+    format!("{subject:.<bytes$}")
+}
+
+fn write(world: &mut World, member: &Member, subject: &str, text: &str) -> Event {
+    let command =
+        json!({"cmd": "send", "room": ROOM, "subject": subject, "text": text, "retain": true, "queue": true});
+    world.ask(member.machine, command)
+}
+
+/// Writes up to `count` messages under a prefix, and returns the payloads of those before the first refusal.
+fn fill(world: &mut World, member: &Member, prefix: &str, count: usize, bytes: usize) -> Vec<String> {
+    let mut accepted = Vec::new();
+    for number in 0..count {
+        let subject = format!("{prefix}/{number:03}");
+        let text = payload(&subject, bytes);
+        let answer = write(world, member, &subject, &text);
+        if !answer.is("ok") {
+            assert!(answer.text("message").contains(NO_SPACE), "{answer:?}");
+            break;
+        }
+        accepted.push(text);
+    }
+    accepted
+}
+
+/// Returns the sorted payloads that `history` lists.
+fn listed(world: &mut World, member: &Member, pattern: &str) -> Vec<String> {
+    let command = json!({"cmd": "history", "room": ROOM, "subject": pattern, "retained": true});
+    let answer = world.ok(member.machine, command);
+    let mut texts: Vec<String> =
+        answer.list("messages").iter().filter_map(|message| Some(message["text"].as_str()?.into())).collect();
+    texts.sort();
+    texts
+}
+
+/// Asserts that both `history` and `sub --last` show exactly these payloads.
+#[track_caller]
+fn assert_has(world: &mut World, member: &Member, pattern: &str, expected: &[String]) {
+    let texts = listed(world, member, pattern);
+    assert!(texts == expected, "{} of {} are listed", texts.len(), expected.len());
+    let subject = format!("{ROOM}/{pattern}");
+    let mut lines = world.command(member.machine, &["sub", &subject, "--last", "--timeout", "5"]).stdout;
+    lines.sort();
+    assert!(lines == expected, "{} of {} are printed", lines.len(), expected.len());
+}
+
+fn add_member(world: &mut World, name: &str, neighbour: &Member, options: &[&str]) -> Member {
+    let address = world.address(neighbour.machine);
+    let options = [&["--tcp-only", "--dht", "off", "--bootstrap", &address], options].concat();
+    let member =
+        Member { machine: world.add_machine(name), options: options.into_iter().map(String::from).collect() };
+    member.start(world);
+    member
+}
+
+#[test]
+fn without_a_disk_a_full_room_refuses_further_values_at_each_member() {
+    simulate(|world| {
+        let [ada, bob] = private_room(world, [SMALL_MEMORY; 2]);
+        let mut values = fill(world, &ada, "a", 100, 3000);
+        assert!((12..20).contains(&values.len()), "{}", values.len());
+        world.poll_until("bob has the values", |world| listed(world, &bob, "#") == values);
+        assert!(fill(world, &bob, "b", 1, 3000).is_empty());
+        for member in [&ada, &bob] {
+            assert_has(world, member, "#", &values);
+        }
+
+        values[0] = payload("a/000 again", 3000);
+        assert!(write(world, &ada, "a/000", &values[0]).is("ok"));
+        assert!(write(world, &ada, "a/001", "").is("ok"));
+        values.remove(1);
+        values.extend(fill(world, &ada, "c", 1, 3000));
+        assert!(values.last().is_some_and(|value| value.starts_with("c/")), "a deletion makes space");
+        assert_has(world, &ada, "#", &values);
+    });
+}
+
+#[test]
+fn a_member_with_more_memory_does_not_push_out_the_values_of_a_small_one() {
+    simulate(|world| {
+        let [ada, bob] = private_room(world, [DISK, SMALL_MEMORY]);
+        let own = fill(world, &bob, "b", 12, 3000);
+        assert_eq!((own.len(), fill(world, &ada, "a", 40, 3000).len()), (12, 40));
+        world.wait_until("a warning", |world| world.has_logged(bob.machine, "retained values were evicted"));
+        assert_has(world, &bob, "b/#", &own);
+    });
+}
+
+#[test]
+fn a_disk_serves_what_exceeds_the_memory_to_readers_and_members_also_after_a_restart() {
+    simulate(|world| {
+        let [mut ada, bob] = public_room(world, [DISK, SMALL_DISK]);
+        // This is more than a start reads into memory.
+        let values = fill(world, &ada, "a", 220, 15_000);
+        assert_eq!(values.len(), 220);
+        world.poll_until("bob has the values", |world| listed(world, &bob, "#").len() == values.len());
+        assert_has(world, &bob, "#", &values);
+        world.stop(bob.machine);
+
+        ada.options.extend(["--keep-bytes".into(), "96K".into()]);
+        restart(world, &ada);
+        assert_has(world, &ada, "#", &values);
+        // With `--keep off`, a member fetches no earlier messages, but only the retained ones.
+        let cy = add_member(world, "cy", &ada, &["--room", ROOM, "--keep", "off"]);
+        world.run_for(crate::room::seconds(120));
+        assert_has(world, &cy, "#", &values);
+    });
+}
+
+#[test]
+fn values_are_refused_before_they_fill_the_disk() {
+    simulate(|world| {
+        let [ada] = private_room(world, [&[SMALL_DISK, &["--keep-disk", "1M"]].concat()]);
+        let values = fill(world, &ada, "a", 300, 3000);
+        assert!((60..120).contains(&values.len()), "{}", values.len());
+        ada.publish(world, "other messages are still stored");
+        restart(world, &ada);
+        assert_has(world, &ada, "#", &values);
+    });
+}
+
+#[test]
+fn a_full_member_confirms_no_value_to_a_node_that_only_sends() {
+    simulate(|world| {
+        let [ada] = public_room(world, [SMALL_MEMORY]);
+        let mut values = fill(world, &ada, "a", 100, 15_000);
+        let cron = add_member(world, "cron", &ada, &["--room", "other"]);
+        let large = world.command(cron.machine, &["pub", "den/b", "--retain", &payload("b", 15_000)]);
+        assert!(large.code().is_some_and(|code| code != 0), "{:?}", large.stderr);
+        assert_has(world, &ada, "#", &values);
+        assert_eq!(world.command(cron.machine, &["pub", "den/c", "--retain", "c"]).code(), Some(0));
+        values.push("c".into());
+        assert_has(world, &ada, "#", &values);
+    });
+}
+
+#[test]
+fn a_new_leaf_gets_the_values_on_the_disk_of_its_hub_and_keeps_to_its_quota() {
+    simulate(|world| {
+        let [hub] = private_room(world, [SMALL_DISK]);
+        let settings = fill(world, &hub, "all", 40, 3000);
+        assert_eq!(settings.len(), 40);
+        let invite = json!({"cmd": "invite", "room": ROOM, "role": "leaf", "as": "sensor"});
+        let invitation = world.ok(hub.machine, invite).text("invitation").to_owned();
+        restart(world, &hub);
+        let leaf = add_member(world, "attic", &hub, &[DISK, &["--room", &invitation]].concat());
+        world.poll_until("the leaf has the settings", |world| listed(world, &leaf, "all/#") == settings);
+
+        let states = fill(world, &leaf, "attic", 40, 3000);
+        assert_eq!(states.len(), 64 * 1024 / 3000);
+        world.poll_until("the hub has the states", |world| listed(world, &hub, "attic/#") == states);
+    });
+}
