@@ -275,8 +275,19 @@ impl Config {
     pub(crate) fn decide_what_to_remember(&mut self) {
         let is_for_chat = self.is_interactive && !self.is_relay && !self.plain && self.publish.is_empty();
         self.remembers |= is_for_chat && !self.source.forbids_remembering;
-        if self.remembers && self.history.is_none() {
-            self.history = self.kept.as_ref().map(|kept| kept.named("conversation"));
+        if self.history.is_none() {
+            self.history = self.default_history();
+        }
+    }
+
+    /// Returns the directory of the history without `--history`. A node that remembers has one, and so has an
+    /// MQTT broker, because its acknowledgements promise that a crash loses nothing.
+    pub(crate) fn default_history(&self) -> Option<PathBuf> {
+        let is_broker = self.mqtt.is_some() && self.keep.bytes > 0 && !self.source.forbids_remembering;
+        if self.remembers || is_broker {
+            self.kept.as_ref().map(|kept| kept.named("conversation"))
+        } else {
+            None
         }
     }
 }

@@ -120,10 +120,14 @@ fn sites(world: &World, args: &Args) -> Result<()> {
     Ok(())
 }
 
-/// A node that prints no data, as a service does.
+/// A node that prints no data, as a service does. Like mosquitto, it acknowledges from memory.
 fn service(world: &World, host: &Host, options: &[&str]) -> Result<Running> {
     let mut command = host.command(&world.warren.path);
-    command.args(BROKER).args(["--no-mdns", "--no-portmap"]).args(options).env_remove("XDG_RUNTIME_DIR");
+    command
+        .args(BROKER)
+        .args(["--no-mdns", "--no-portmap", "--no-remember"])
+        .args(options)
+        .env_remove("XDG_RUNTIME_DIR");
     Running::start(command.arg("--state-dir").arg(world.scratch.state_dir("warren")?))
 }
 

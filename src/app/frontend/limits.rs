@@ -13,7 +13,10 @@ use crate::{
     engine::{
         api::limits::PART_BYTES,
         limits::GRANTS,
-        rooms::limits::{ENVELOPE_BYTES, HISTORY_SYNC_BYTES},
+        rooms::{
+            history::limits::{ENVELOPE_OVERHEAD_BYTES, FRAME_OVERHEAD_BYTES},
+            limits::{ENVELOPE_BYTES, HISTORY_SYNC_BYTES},
+        },
         tunnels::limits::{TUNNEL_CHANNELS, UDP_FLOWS},
     },
 };
@@ -191,8 +194,8 @@ pub(crate) const MQTT_STORED_FILE_BYTES: u64 = 48 * 1024 * 1024;
 /// flight when they crash.
 pub(crate) const MQTT_KNOWN_ENVELOPES: usize = 4 * MQTT_ENVELOPES;
 
-/// Longest pause between attempts to write to a full disk. A client before MQTT 5 whose message was not
-/// stored is disconnected after this time, since only that makes it send the message again.
+/// Longest pause between attempts to write to a full disk. A client whose message can neither be
+/// acknowledged nor refused is disconnected after this time, since only that makes it send the message again.
 pub(crate) const MQTT_STORE_FAILURE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Age at which a message from another node is dropped if it has QoS 0 and is not retained. It is long enough
@@ -293,7 +296,7 @@ pub const MQTT_SUSPECTS: usize = 16;
 /// Overhead of a retained message in a private room, which pads its messages to fixed sizes. The first number
 /// is added before padding, for the envelope and the author's admission to the room. The second is added
 /// after padding, for the frame.
-pub const MQTT_RETAINED_EXTRA_BYTES: [usize; 2] = [400, 128];
+pub const MQTT_RETAINED_EXTRA_BYTES: [usize; 2] = [ENVELOPE_OVERHEAD_BYTES, FRAME_OVERHEAD_BYTES];
 
 /// The end of the budget for retained messages is a reserve, of which a *modest* connection may use more than
 /// others. A connection is modest if the retained bytes that it has added are at most

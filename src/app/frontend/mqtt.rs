@@ -463,7 +463,7 @@ impl Server {
             );
             due = Uptime::earliest(
                 due,
-                Uptime::earliest(connection.gathering.due(), connection.unstored_disconnect_at),
+                Uptime::earliest(connection.gathering.due(), connection.unanswered_disconnect_at),
             );
             if connection.output.is_empty() {
                 connection.output = Vec::new();

@@ -123,9 +123,7 @@ impl Findings {
     /// Checks the history's directory, and warns if a start would delete messages because of `--keep`.
     fn history(&mut self, config: &Config) {
         let kept = config.kept.as_ref();
-        // A node that remembers its rooms across restarts stores their history here, unless `--history` is
-        // given.
-        let conversation = if config.remembers { kept.map(|kept| kept.named("conversation")) } else { None };
+        let conversation = config.default_history();
         let Some(dir) = config.history.as_ref().or(conversation.as_ref()) else { return };
         let may_be_input_history = kept.is_some_and(|kept| kept.history == *dir);
         let has_journal = config.mqtt.is_some();

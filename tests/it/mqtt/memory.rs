@@ -44,7 +44,7 @@ fn lasting(addr: &str, name: &str) -> Client {
 #[test]
 fn full_queues_make_way_for_retained_values_and_the_node_says_so() {
     let (dir, addr) = (Dir::new(), format!("127.0.0.1:{}", free_port()));
-    let mut router = router(&dir, &addr, &[]);
+    let mut router = router(&dir, &addr, &["--no-remember"]);
     assert_eq!(status(&mut router).number("memoryBudgetBytes"), f64::from(12 << 20));
     let (idle, payload) = (anonymous_kb(&router), "x".repeat(10_000));
     let mut sensor = lasting(&addr, "sensor");

@@ -40,8 +40,8 @@ impl Home {
             "--mqtt-room",
             "den",
         ];
-        let disk = ["--history", &history];
-        let words = [&usual[..], options, &disk[..2 * usize::from(has_history)]].concat();
+        let storage: &[&str] = if has_history { &["--history", &history] } else { &["--no-remember"] };
+        let words = [&usual[..], options, storage].concat();
         let node = Node::start_in(dir.clone(), nick, &words);
         Home { node, dir, words: words.iter().map(|word| word.to_string()).collect(), mqtt }
     }
@@ -183,7 +183,7 @@ fn a_session_outlasts_a_restart_with_history() {
 }
 
 #[test]
-fn a_session_outlasts_a_restart_with_default_options() {
+fn a_session_outlasts_a_restart_without_history() {
     a_session_gets_all_once_and_in_order(false);
 }
 

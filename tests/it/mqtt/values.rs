@@ -80,8 +80,8 @@ fn more_than_a_thousand_values_reach_a_later_node_and_outlast_a_restart() {
 }
 
 #[test]
-fn a_node_with_a_smaller_budget_evicts_warns_and_still_passes_deletions_on() {
-    let [ada, bob] = homes([&[], &["--keep-bytes", "128K"]]);
+fn a_node_with_a_smaller_budget_and_no_disk_evicts_warns_and_still_passes_deletions_on() {
+    let [ada, bob] = homes([&[], &["--keep-bytes", "128K", "--no-remember"]]);
     let mut subscriber = bob.subscriber("ha/0000");
     retain(&ada, 200, 10);
     assert_eq!(subscriber.message(0).expect("a message"), "ha/0000 abcdefghij");
@@ -136,7 +136,7 @@ fn a_body_that_does_not_come_holds_back_only_its_topic() {
         let ada = Site::start("ada", &options);
         ada.client().publish(RETAIN, "camera", payload(1_500_000).as_bytes()).expect("a receipt");
         // It passes the reference on, and has no room for the body.
-        let small = ["--mqtt-public", "--keep-bytes", "1M", "--bootstrap", &ada.node.addr];
+        let small = ["--mqtt-public", "--no-remember", "--keep-bytes", "1M", "--bootstrap", &ada.node.addr];
         let mut bob = Site::start("bob", &small);
         bob.node.wait("the reference", |event| event.text("subject") == "camera");
         drop(ada);
@@ -157,7 +157,7 @@ fn a_body_that_does_not_come_holds_back_only_its_topic() {
 }
 
 #[test]
-fn a_message_beyond_the_budget_is_refused_without_a_disconnect_and_leaves_no_old_value() {
+fn a_message_beyond_the_budget_is_not_acknowledged_and_leaves_the_old_value() {
     let [ada, bob] = homes([&["--keep-bytes", "256K"], &[]]);
     let (mut old, mut new) = (ada.client(), client_v5(&ada, &[]));
     let mut subscriber = bob.subscriber("z/#");
@@ -167,12 +167,50 @@ fn a_message_beyond_the_budget_is_refused_without_a_disconnect_and_leaves_no_old
     new.send(&publish(QOS_1 | RETAIN, 0, "z/devices", &vec![0; 20 << 20])).expect("a connection");
     assert_eq!(new.take(0x40).expect("a receipt"), [0, 1, 0x97]);
     ada.node.program.until_logged("1 messages, the first for \"z/devices\", were dropped as too large");
-    old.publish(RETAIN, "z/devices", &vec![0; 300_000]).expect("a receipt");
+    old.send(&publish(QOS_1 | RETAIN, 0, "z/devices", &vec![0; 300_000])).expect("a connection");
+    old.send(&publish(QOS_1, 1, "other", b"x")).expect("a connection");
+    assert_eq!(old.take(0x40).expect("a receipt"), [0, 2], "the first message gets none");
     new.publish(RETAIN, "z/state", b"\0online").expect("a receipt");
     assert_eq!(subscriber.message(0).expect("a message"), "z/state online");
     for site in [&ada, &bob] {
-        assert_eq!(site.subscriber("z/#").message(RETAIN).expect("a message"), "z/state online");
+        assert_eq!(site.subscriber("z/#").message(RETAIN).expect("a message"), "z/devices few");
     }
+}
+
+#[test]
+fn a_broker_without_a_disk_refuses_the_values_that_it_cannot_keep() {
+    let ada = Site::start("ada", &["--mqtt-public", "--keep-bytes", "128K", "--no-remember"]);
+    ada.client();
+    let mut sensor = client_v5(&ada, &[]);
+    let mut write = |number: usize, bytes: usize| {
+        let message = publish(QOS_1 | RETAIN, 0, &topic(number), format!("\0{}", payload(bytes)).as_bytes());
+        sensor.send(&message).expect("a connection");
+        sensor.take(0x40).expect("a receipt")
+    };
+    let accepted = (0..200).take_while(|number| write(*number, 1000) == [0, 1]).count();
+    assert!((40..100).contains(&accepted), "{accepted}");
+    let mut subscriber = ada.subscriber(&topic(0));
+    assert_eq!(subscriber.message(RETAIN).expect("a value").len(), 1008);
+    assert_eq!(write(0, 15_000), [0, 1, 0x97]);
+    assert_eq!(count(&ada), accepted);
+    assert_eq!(write(0, 10), [0, 1]);
+    assert_eq!(subscriber.message(0).expect("a message").len(), 18, "the refused message has not arrived");
+}
+
+#[test]
+fn by_default_a_broker_keeps_more_than_its_memory_holds_and_a_crash_loses_nothing() {
+    const VALUES: usize = 300;
+    let dir = Dir::new();
+    let options = ["--mqtt-public", "--keep-bytes", "128K", "--state-dir", &dir.path("state")];
+    let ada = Site::start("ada", &options);
+    retain(&ada, VALUES, 12_000);
+    assert_eq!(count(&ada), VALUES);
+    // That kills the node.
+    drop(ada);
+    let ada = Site::start("ada", &options);
+    assert_eq!(count(&ada), VALUES);
+    let first = ada.subscriber(&topic(0)).message(RETAIN).expect("a value");
+    assert!(first == format!("{} {}", topic(0), payload(12_000)));
 }
 
 #[test]

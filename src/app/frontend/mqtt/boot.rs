@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use super::Uptime;
-use crate::base::files;
+use crate::base::{files, model::Timestamp};
 
 /// A point in time, as seconds since a particular boot of the machine.
 #[derive(Clone, Copy, Default)]
@@ -32,6 +32,23 @@ impl BootTime {
     /// Returns the point in time `now` milliseconds after `self`, which is when the MQTT server started.
     pub(super) fn at(self, now: Uptime) -> Self {
         BootTime { seconds: self.seconds.saturating_add((now.0 / 1000) as u32), ..self }
+    }
+
+    /// Returns how much time has passed since `earlier` beyond what [`Self::since`] can measure. After a
+    /// reboot, that is the time since the boot, or what the wall clock shows if it shows more. `earlier_wall`
+    /// and `wall` are that clock's times at both points.
+    pub(super) fn unmeasured_since(
+        self,
+        earlier: Self,
+        earlier_wall: Timestamp,
+        wall: Timestamp,
+    ) -> Duration {
+        if self.boot == 0 || earlier.boot == 0 || self.boot == earlier.boot {
+            return Duration::ZERO;
+        }
+        let is_set = earlier_wall.is_plausible() && wall.is_plausible();
+        let wall_ms = if is_set { wall.ms().saturating_sub(earlier_wall.ms()) } else { 0 };
+        Duration::from_millis(wall_ms).max(Duration::from_secs(self.seconds.into()))
     }
 
     /// Returns the time that has certainly passed since `earlier`. That is zero if the machine has rebooted

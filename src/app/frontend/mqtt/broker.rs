@@ -90,6 +90,8 @@ pub(super) struct Broker {
     pub(super) commits: Commits,
     /// Where the node keeps the room's messages.
     pub(super) history: HistoryKind,
+    /// Whether the disk on which acknowledged messages have to be stored cannot be written.
+    pub(super) has_disk_failed: bool,
     /// How far the broker has read the log.
     log: LogReading,
     /// Author and position of the latest envelopes with QoS 2 from other brokers, to detect duplicates. A
@@ -190,6 +192,7 @@ impl Broker {
             outbox: Outbox::new(series),
             commits: Commits::default(),
             history: HistoryKind::default(),
+            has_disk_failed: false,
             log: LogReading::default(),
             recent_qos2_envelopes: VecDeque::new(),
             losses: Losses::default(),
@@ -254,6 +257,7 @@ impl Broker {
         self.turn_work = 0;
         self.users.poll(now);
         self.outbox.begin_turn(now);
+        self.retained.begin_turn(now);
         self.losses.report(now);
         for slot in 0..self.sessions.len() {
             self.report_dropped(slot);
@@ -372,7 +376,7 @@ impl Broker {
         }
         if connection.deadline().is_some_and(|deadline| deadline <= self.now) {
             Err(Reason::Silent)
-        } else if connection.unstored_disconnect_at.is_some_and(|until| until <= self.now) {
+        } else if connection.unanswered_disconnect_at.is_some_and(|until| until <= self.now) {
             Err(Reason::NotStored)
         } else {
             Ok(())
@@ -568,7 +572,9 @@ impl Broker {
         version: Version,
         is_from_this_node: bool,
     ) -> Option<RetainedEntry> {
-        let newer_retained = self.retained.insert(message, version, is_from_this_node);
+        // A leaf publishes the messages that it gets from its hub under its own peer ID.
+        let is_from_hub = self.leaf.is_some() && leaf::is_downward(data.subject.as_str());
+        let newer_retained = self.retained.insert(message, version, is_from_this_node && !is_from_hub);
         if newer_retained.is_none() {
             self.retained.set_subject(&message.topic, &data.subject);
         }
@@ -773,45 +779,64 @@ impl Broker {
         }
     }
 
-    /// Sends a client's message to the local subscribers and to the room. For `added_retained_bytes`, see
+    /// Publishes a message that cannot be refused, because it gets no acknowledgement: a will, or a message
+    /// with QoS 0. If there is no space to retain it, it is only delivered. For `added_retained_bytes`, see
     /// [`Retained::admits`].
-    ///
-    /// Returns `false` if the message is too large, or if it should have been retained and there was no
-    /// space.
-    fn publish(
+    fn publish_unacknowledged(
         &mut self,
         mut message: Arc<Publication>,
         slot: usize,
         added_retained_bytes: &mut usize,
-    ) -> bool {
-        let is_retained = message.is_retained;
+    ) {
+        if !self.is_small_enough(&message) {
+            return;
+        }
+        if !self.has_space_for(&message, added_retained_bytes) {
+            self.retained.may_lack_delivered_messages = true;
+            message = Publication::new(&message.value(), false, Duration::ZERO, self.now);
+        }
+        self.publish(&message, slot);
+    }
+
+    /// Whether a client's message fits into an envelope. Counts a loss otherwise.
+    fn is_small_enough(&mut self, message: &Publication) -> bool {
+        let fits = message.topic.starts_with(SYSTEM) || self.fits_envelope(&message.value());
+        if !fits {
+            self.losses.add(Loss::TooLarge, 1, &message.topic);
+        }
+        fits
+    }
+
+    /// Whether a client's message needs no space among the retained messages, or gets it, if need be by the
+    /// deletion of expired ones. Counts a loss otherwise.
+    fn has_space_for(&mut self, message: &Publication, added_retained_bytes: &mut usize) -> bool {
+        if !message.is_retained || message.topic.starts_with(SYSTEM) {
+            return true;
+        }
+        loop {
+            let is_within_quota = self.leaf.is_none() || self.retained.is_within_leaf_quota(message);
+            if is_within_quota && self.retained.admits(message, added_retained_bytes) {
+                return true;
+            }
+            let Some(expired) = self.retained.expired(self.now) else {
+                self.losses.add(Loss::NotRetained, 1, &message.topic);
+                return false;
+            };
+            self.delete_retained(&expired.topic);
+        }
+    }
+
+    /// Sends a client's message, which has passed the checks above, to the local subscribers and to the room.
+    fn publish(&mut self, message: &Arc<Publication>, slot: usize) {
         self.counts.add(Count::MessagesIn, 1);
         self.counts.add(Count::PayloadIn, message.payload_bytes());
         if message.topic.starts_with(SYSTEM) {
             // Only a bridge (another broker that connects as a client) may publish under `$SYS`, and only its
             // own state, which is one digit. The last argument is the QoS.
-            self.set_system(&message.topic, message.payload.get(..1).unwrap_or_default(), 1);
-            return true;
+            return self.set_system(&message.topic, message.payload.get(..1).unwrap_or_default(), 1);
         }
-        if !self.fits_envelope(&message.value()) {
-            self.refuse_too_large(&message);
-            return false;
-        }
-        // Make space by deleting expired messages. If that is not enough, the message loses its retain flag,
-        // and the topic's outdated retained message is deleted.
-        while message.is_retained && !self.retained.admits(&message, added_retained_bytes) {
-            if let Some(expired) = self.retained.expired(self.now) {
-                self.delete_retained(&expired.topic);
-                continue;
-            }
-            self.delete_retained(&message.topic);
-            self.retained.may_lack_delivered_messages = true;
-            self.losses.add(Loss::NotRetained, 1, &message.topic);
-            message = Publication::new(&message.value(), false, Duration::ZERO, self.now);
-        }
-        self.queue_for_room(&message);
-        self.distribute(&message, Some(slot), Source::Client(self.outbox.latest_position()));
-        message.is_retained == is_retained
+        self.queue_for_room(message);
+        self.distribute(message, Some(slot), Source::Client(self.outbox.latest_position()));
     }
 
     /// Adds a message to the outbox, and to the retained messages if it has the retain flag.

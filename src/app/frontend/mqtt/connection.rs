@@ -37,9 +37,8 @@ pub(super) struct Connection {
     pub(super) output: Vec<u8>,
     /// The journal commit that has to finish before any output is written.
     pub(super) awaited_commit: Option<u64>,
-    /// When to disconnect a client whose message could not be stored. Before MQTT 5, the protocol cannot
-    /// report that failure.
-    pub(super) unstored_disconnect_at: Option<Uptime>,
+    /// When to disconnect a client with a message that gets no receipt, because none would be true.
+    pub(super) unanswered_disconnect_at: Option<Uptime>,
     /// Decides whether the output waits a moment, so that more messages can share one write.
     pub(super) gathering: Gathering,
     /// A large payload that is being sent. It is written before `output`.
@@ -70,10 +69,12 @@ pub(super) struct Incoming {
     pub(super) message: Arc<Publication>,
     /// The packet identifier.
     pub(super) id: u16,
+    /// Whether the client may have sent the message before.
+    pub(super) is_duplicate: bool,
     /// Bytes of the payload that have yet to arrive.
     pub(super) missing: usize,
-    /// The payload so far, or `None` if it is being read and discarded. Disconnecting the client instead
-    /// would make it send the packet again for ever.
+    /// The payload so far, or `None` if it is being read and discarded. Disconnecting the client at once
+    /// would keep its later messages from ever getting through.
     pub(super) payload: Option<Vec<u8>>,
     /// Bytes reserved for the payload, out of the budget for all large packets.
     pub(super) reserved: usize,
@@ -90,8 +91,8 @@ pub(super) struct Receipt {
     pub(super) kind: u8,
     /// The packet identifier.
     pub(super) id: u16,
-    /// The reason code of MQTT 5, which is 0 for success.
-    pub(super) code: u8,
+    /// The reason code of MQTT 5, which is 0 for success. `None` if the client is to get no receipt.
+    pub(super) code: Option<u8>,
 }
 
 impl Connection {

@@ -13,7 +13,7 @@ use crate::{
 /// Why a message was lost. The variants are in the order of [`KINDS`], which describes them.
 #[derive(Clone, Copy)]
 pub(super) enum Loss {
-    /// The message was delivered, but the budget for retained messages had no space for it.
+    /// There was no space to retain the message. It was refused, or with QoS 0 only delivered.
     NotRetained,
     /// The room has dropped a retained message to make space for later ones.
     Evicted,
@@ -31,7 +31,10 @@ pub(super) enum Loss {
 
 /// For each kind of loss, its label in the metrics and the text of its warning.
 const KINDS: &[(&str, &str)] = &[
-    ("not_retained", "sent, but not retained; raise --keep-bytes"),
+    (
+        "not_retained",
+        "refused, or with QoS 0 not retained, for lack of space; delete some, or raise --keep-bytes or --keep-disk",
+    ),
     ("evicted", "no longer retained, to make room for later ones; raise --keep-bytes"),
     ("queue_full", "dropped, because a client is away or too slow, and its queue or the memory is full"),
     ("too_large", "dropped as too large for this node, or for a client's Maximum Packet Size"),

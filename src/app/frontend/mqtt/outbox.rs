@@ -61,8 +61,6 @@ struct Batch {
     /// A large payload, which the node stores separately from its message. It is held so that the node does
     /// not drop it before the node has the message with the reference.
     body: Option<Body>,
-    /// The slot (the broker's index) of the session and the packet identifier of each message with QoS 2.
-    qos2_exchanges: Vec<(usize, u16)>,
     /// The journal commit that has to store this batch before the room may get it.
     commit: Option<u64>,
     /// The batch's position before a crash. Other brokers recognise a duplicate by it.
@@ -131,9 +129,8 @@ impl Outbox {
 
     /// Notes that the latest message has QoS 2. `commit` is the journal commit that stores its packet
     /// identifier, if its session is journaled.
-    pub(super) fn note_qos2_exchange(&mut self, slot: usize, id: u16, commit: Option<u64>) {
+    pub(super) fn note_qos2_exchange(&mut self, commit: Option<u64>) {
         if let Some(batch) = self.batches.last_mut() {
-            batch.qos2_exchanges.push((slot, id));
             batch.commit = batch.commit.or(commit);
         }
     }
@@ -184,11 +181,10 @@ impl Outbox {
         self.remove(0);
     }
 
-    /// Removes the first envelope, which the room has accepted but could not store on disk. Returns the
-    /// session slot and packet identifier of each of its QoS 2 messages.
-    pub(super) fn on_unstored(&mut self) -> Vec<(usize, u16)> {
+    /// Removes the first envelope, which the room has accepted but could not store on disk.
+    pub(super) fn on_unstored(&mut self) {
         self.unstored_envelopes.push(self.position.number);
-        self.remove(0).qos2_exchanges
+        self.remove(0);
     }
 
     /// Starts over after the room has refused the first envelope. The envelopes behind it are given to the
@@ -260,7 +256,7 @@ impl Outbox {
         Data::of_records(self.position_of(at), &self.batches[at].records, self.batches[at].is_retained)
     }
 
-    fn remove(&mut self, at: usize) -> Batch {
+    fn remove(&mut self, at: usize) {
         let position = self.position_of(at);
         let batch = self.batches.remove(at);
         if batch.commit.is_some() {
@@ -271,7 +267,6 @@ impl Outbox {
         }
         self.bytes -= batch.cost();
         self.position.number = self.position.number.wrapping_add(1);
-        batch
     }
 }
 

@@ -65,7 +65,7 @@ pub(super) const DISCONNECT_PROPERTIES: &[u8] = &[SESSION_EXPIRY, REASON_STRING]
 pub(super) enum Reason {
     /// The client has closed the connection.
     Closed = 0,
-    /// The client's message could not be stored, and the client is to send it again.
+    /// The client's message was refused or could not be stored, and no receipt can say so.
     NotStored = 0x80,
     Malformed = 0x81,
     Protocol = 0x82,
@@ -98,7 +98,9 @@ impl Reason {
             Reason::Malformed | Reason::Protocol | Reason::Alias => {
                 "is disconnected: it violates the protocol, or speaks TLS without --mqtt-cert"
             }
-            Reason::NotStored => "is disconnected, so that it repeats a message that could not be stored",
+            Reason::NotStored => {
+                "is disconnected, because one of its messages was refused or could not be stored"
+            }
             Reason::Version => "is refused: use MQTT 3.1, 3.1.1 or 5",
             Reason::ClientId => "is refused: its identifier is empty or too long",
             Reason::Password | Reason::Method => "is refused: wrong user or password",

@@ -15,33 +15,37 @@ use self::shedding::Shed;
 use super::{Uptime, publication::Publication, rights::Permissions, subscriptions::Subscription};
 use crate::{
     app::frontend::limits,
-    base::model::Subject,
-    engine::rooms::{
-        history::limits::{EVICTION_DIVISOR, HISTORY_ENTRY_BYTES},
-        limits::FRAME_SIZES,
+    base::model::{
+        Subject,
+        large::reference_in,
+        leaf,
+        space::{Cost, Space},
     },
+    engine::rooms::{history::limits::EVICTION_DIVISOR, series::HEADER_BYTES},
 };
 
 /// Maximum number of retained messages that are compared with a client's filters in one turn without a match.
 const MAX_REPLAY_COMPARISONS: usize = 256;
-
-/// This node's clients may always retain `budget / OWN_BUDGET_DIVISOR` bytes, a quarter of the room's budget,
-/// even if other members have filled it. The members that use most then lose messages.
-const OWN_BUDGET_DIVISOR: usize = 4;
 
 #[derive(Default)]
 pub(super) struct Retained {
     /// Sorted by topic. An entry without a payload is a deletion. It stays, so that a message of a lower rank
     /// that arrives later is rejected.
     entries: Vec<RetainedEntry>,
-    /// The room's budget for retained messages, in bytes.
+    /// The node's memory for retained messages, in bytes.
     pub(super) budget: usize,
+    /// The room's space for retained messages, which may be on a disk.
+    pub(super) space: Space,
     /// Whether the room is public, and so does not pad its messages.
     pub(super) is_unpadded: bool,
     /// Sum of [`Self::cost`] for each [`Kind`].
-    bytes: [usize; 3],
+    costs: [Cost; 3],
+    /// Bytes of the payloads that were inserted or restored since payloads were last shed.
+    unshed_bytes: usize,
+    /// When the payloads that the room has failed to return count as available again.
+    pub(super) refetch_at: Option<Uptime>,
     /// The total cost of the entries that the latest [`Self::remove_evicted`] has checked.
-    checked_bytes: usize,
+    checked_cost: Cost,
     /// The number of insertions so far. Each entry records it, which shows whether the entry is older than a
     /// request or a subscription.
     pub(super) serial: u64,
@@ -70,7 +74,7 @@ pub(super) struct RetainedEntry {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
-    /// A message that this node has published.
+    /// A message that this node has published, and at a leaf has not got from the hub.
     Own,
     /// A message that another member has published.
     Foreign,
@@ -124,7 +128,7 @@ impl RetainedEntry {
 
 impl Retained {
     pub(super) fn new(budget: usize) -> Self {
-        Retained { budget, ..Retained::default() }
+        Retained { budget, space: Space::of_only_room(Cost::in_memory(budget)), ..Retained::default() }
     }
 
     /// Returns the number of topics that have a retained message.
@@ -142,44 +146,59 @@ impl Retained {
         self.get(topic).map_or(self.has_evicted, |entry| !entry.message.payload.is_empty())
     }
 
-    /// Whether the room can retain a message without evicting another one, except from a member that has far
-    /// more than this node.
+    /// Whether the room can retain a message without evicting another one, or may evict those of other
+    /// members for it. A deletion always fits.
     ///
     /// `added_retained_bytes` is what the publisher's connection has added so far. It is updated if the
     /// message fits.
     pub(super) fn admits(&self, message: &Publication, added_retained_bytes: &mut usize) -> bool {
-        let cost = |message: &Publication, shed| {
-            if message.payload.is_empty() { 0 } else { self.cost(message, shed) }
-        };
-        let known = self.get(&message.topic);
-        let old_cost = known.map_or(0, |entry| cost(&entry.message, entry.shed));
-        let new_cost = cost(message, None);
-        let added_by_connection = (*added_retained_bytes + new_cost).saturating_sub(old_cost);
-        // A full room evicts this many bytes at once. At least as many are kept free of messages, so that a
-        // room that has filled up with deletions can evict those, and loses no message.
-        let eviction_bytes = self.budget / EVICTION_DIVISOR;
-        // `reserve_bytes` is the end of the budget that this message may not use. A connection that has added
-        // little may use more of it than the others.
-        let reserve_bytes = if added_by_connection <= limits::MQTT_RETAINED_MODEST_BYTES.max(eviction_bytes) {
-            eviction_bytes
-        } else if old_cost > 0 {
+        let known = self.get(&message.topic).filter(|entry| entry.kind != Kind::Deletion);
+        let old_cost = known.map(|entry| self.cost(&entry.message, entry.shed)).unwrap_or_default();
+        let new_cost = if message.payload.is_empty() { Cost::default() } else { self.cost(message, None) };
+        let added_by_connection = (*added_retained_bytes + new_cost.whole).saturating_sub(old_cost.whole);
+        // A full room evicts this much at once. At least as much is kept free of messages, so that a room that
+        // has filled up with deletions can evict those, and loses no message.
+        let step = self.space.available.divided_by(EVICTION_DIVISOR);
+        // `reserve` is the end of the space that this message may not use. A connection that has added little
+        // may use more of it than the others.
+        let modest_bytes = limits::MQTT_RETAINED_MODEST_BYTES.max(self.budget / EVICTION_DIVISOR);
+        let reserve = if added_by_connection <= modest_bytes {
+            step
+        } else if known.is_some() {
             // Existing topics can still grow when new topics are refused.
-            2 * eviction_bytes
+            step + step
         } else {
-            3 * eviction_bytes
+            step + step + step
         };
-        let [own_bytes, foreign_bytes, _] = self.bytes;
-        let replaced_own_bytes =
-            if known.is_some_and(|entry| entry.kind == Kind::Own) { old_cost } else { 0 };
-        // The message fits if it needs no more space than the one that it replaces, if the room's budget has
-        // space for it, or if this node stays within its guaranteed part of the budget.
-        let fits = new_cost <= old_cost
-            || own_bytes + foreign_bytes + new_cost - old_cost + reserve_bytes <= self.budget
-            || own_bytes + new_cost - replaced_own_bytes <= self.budget / OWN_BUDGET_DIVISOR;
+        let [own, foreign, _] = self.costs;
+        let replaced_own =
+            if known.is_some_and(|entry| entry.kind == Kind::Own) { old_cost } else { Cost::default() };
+        let may_displace = self.space.may_displace || known.is_some();
+        // The message fits if it needs no more space than the one that it replaces, if the room has space for
+        // it, or if this node stays within its guaranteed part.
+        let fits = new_cost.fits(old_cost)
+            || (own + foreign + new_cost - old_cost).fits(self.space.available - reserve)
+            || may_displace && (own + new_cost - replaced_own).fits(self.space.guaranteed);
         if fits {
             *added_retained_bytes = added_by_connection;
         }
         fits
+    }
+
+    /// Whether a hub would retain a message of this leaf beside its other ones.
+    pub(super) fn is_within_leaf_quota(&self, message: &Publication) -> bool {
+        let cost = |message: &Publication, shed: Option<Shed>| {
+            let payload_bytes = message.payload.len() + shed.map_or(0, |shed| shed.bytes);
+            leaf::retained_cost(payload_bytes + HEADER_BYTES + message.properties.len())
+        };
+        let own_cost = |entry: &RetainedEntry| {
+            if entry.kind == Kind::Own { cost(&entry.message, entry.shed) } else { 0 }
+        };
+        let new_cost = cost(message, None);
+        let old_cost = self.get(&message.topic).map_or(0, own_cost);
+        message.payload.is_empty()
+            || new_cost <= old_cost
+            || self.entries.iter().map(own_cost).sum::<usize>() + new_cost - old_cost <= leaf::RETAINED_BYTES
     }
 
     /// Returns a message that has expired, but still uses the budget.
@@ -228,11 +247,12 @@ impl Retained {
             }
             Ok(at) => {
                 let old = std::mem::replace(&mut self.entries[at], new);
-                self.bytes[old.kind as usize] -= self.cost(&old.message, old.shed);
+                self.uncount(&old);
             }
             Err(at) => self.entries.insert(at, new),
         }
-        self.bytes[kind as usize] += self.cost(message, None);
+        self.costs[kind as usize] = self.costs[kind as usize] + self.cost(message, None);
+        self.unshed_bytes += message.payload.len();
         if !message.payload.is_empty() {
             self.earliest_expiry = Uptime::earliest(self.earliest_expiry, message.expires);
         }
@@ -267,8 +287,10 @@ impl Retained {
     /// Whether the copy has outgrown the budget, so that it is time for [`Self::remove_evicted`]. Other
     /// members publish too, so the room may have evicted messages.
     pub(super) fn is_overfull(&self) -> bool {
-        let max = self.budget.max(self.checked_bytes + self.budget / EVICTION_DIVISOR);
-        self.bytes.iter().sum::<usize>() > max
+        let Cost { index, whole } = self.total_cost();
+        let limit = self.space.available;
+        let due = self.checked_cost + limit.divided_by(EVICTION_DIVISOR);
+        index > limit.index.max(due.index) || whole > limit.whole.max(due.whole)
     }
 
     /// Removes the entries that the room has evicted, and calls `evicted` with the topic of each removed
@@ -279,13 +301,13 @@ impl Retained {
     pub(super) fn remove_evicted(&mut self, subjects: &[u64], serial: u64, evicted: &mut dyn FnMut(&str)) {
         let mut entries = std::mem::take(&mut self.entries);
         entries.retain(|entry| {
-            let RetainedEntry { message, version, serial: entry_serial, kind, shed, .. } = entry;
+            let RetainedEntry { message, version, serial: entry_serial, .. } = entry;
             // `subjects` says nothing about an entry that the room could not have had then.
             let is_too_new = *entry_serial >= serial || matches!(version, Version::Pending(_));
             let stays =
                 is_too_new || entry.subject_hash().is_some_and(|hash| subjects.binary_search(&hash).is_ok());
             if !stays {
-                self.bytes[*kind as usize] -= self.cost(message, *shed);
+                self.uncount(entry);
                 if !message.payload.is_empty() {
                     self.may_lack_delivered_messages = true;
                     self.has_evicted = true;
@@ -296,7 +318,8 @@ impl Retained {
         });
         // Entries that were inserted since `serial` need another check.
         let checked = entries.iter().filter(|entry| entry.serial < serial);
-        self.checked_bytes = checked.map(|entry| self.cost(&entry.message, entry.shed)).sum();
+        self.checked_cost =
+            checked.fold(Cost::default(), |sum, entry| sum + self.cost(&entry.message, entry.shed));
         self.entries = entries;
     }
 
@@ -304,14 +327,31 @@ impl Retained {
         self.entries.binary_search_by(|entry| entry.message.topic.as_str().cmp(topic))
     }
 
-    /// Returns an upper bound on the bytes that a message uses of the room's budget.
-    fn cost(&self, message: &Publication, shed: Option<Shed>) -> usize {
-        // A private room pads a message to one of `FRAME_SIZES`. `inside` is the overhead before padding, and
-        // `outside` the overhead after it.
-        let [inside, outside] = limits::MQTT_RETAINED_EXTRA_BYTES;
-        let size = message.value().size() + shed.map_or(0, |shed| shed.bytes) + inside;
-        let padded = FRAME_SIZES.into_iter().find(|padded| !self.is_unpadded && size <= *padded);
-        padded.map_or(size, |padded| padded + outside) + HISTORY_ENTRY_BYTES
+    fn total_cost(&self) -> Cost {
+        let [own, foreign, deletions] = self.costs;
+        own + foreign + deletions
+    }
+
+    /// Subtracts the cost of an entry that is removed.
+    fn uncount(&mut self, entry: &RetainedEntry) {
+        let kind = entry.kind as usize;
+        self.costs[kind] = self.costs[kind] - self.cost(&entry.message, entry.shed);
+    }
+
+    /// Returns an upper bound on what a message uses of the room's space. What this copy cannot shed counts
+    /// towards the index, so that the copy is bounded too.
+    fn cost(&self, message: &Publication, shed: Option<Shed>) -> Cost {
+        let shed_bytes = shed.map_or(0, |shed| shed.bytes);
+        let size = message.value().size() + shed_bytes;
+        let is_large = shed.is_none() && reference_in(&message.payload).is_some();
+        let in_room = if self.is_unpadded {
+            Cost::of_public_value(size, is_large)
+        } else {
+            Cost::of_private_value(size, is_large)
+        };
+        let kept_payload_bytes = shedding::kept_bytes(message.payload.len() + shed_bytes);
+        in_room
+            + Cost { index: message.topic.len() + message.properties.len() + kept_payload_bytes, whole: 0 }
     }
 }
 

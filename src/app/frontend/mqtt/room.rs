@@ -120,6 +120,10 @@ impl RoomLink {
         // A leaf takes part in the room through a link to one member, its hub. Tell the broker whether this
         // node is a leaf, and which of its links are up.
         broker.leaf = self.client.leaf();
+        if let Some(storage) = self.client.broker_storage() {
+            broker.retained.space = storage.space;
+            broker.has_disk_failed = storage.has_failed;
+        }
         if let Some(links) = self.client.take_links() {
             broker.on_links(links);
         }
@@ -313,7 +317,7 @@ impl RoomLink {
                 if broker.may_warn() {
                     broker.report(format_args!("messages are delivered, but not acknowledged: {refusal}"));
                 }
-                broker.on_unstored();
+                broker.outbox.on_unstored();
             }
             Err(refusal) => {
                 self.enqueuing = None;

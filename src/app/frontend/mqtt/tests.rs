@@ -279,7 +279,7 @@ fn a_takeover_waits_for_held_packets() {
 }
 
 #[test]
-fn expired_values_make_way_and_a_refused_update_leaves_no_old_value() {
+fn expired_values_make_way_and_an_update_that_does_not_fit_leaves_the_old_value() {
     let broker = &mut Broker::new(Vec::new(), 1000, 1);
     broker.room_state = RoomState::Open;
     connect(broker, &[hello_with_will(), packet(0x31, &[&text("e"), &[5, 2, 0, 0, 0, 1], b"x"])]);
@@ -288,7 +288,7 @@ fn expired_values_make_way_and_a_refused_update_leaves_no_old_value() {
     let client = &mut connect(broker, &[hello("a"), small.clone()]);
     assert!(talk(broker, client, &subscribe("#")).is_ok_and(|got| got.ends_with(&small)));
     assert_eq!(talk(broker, client, &publish(RETAIN, "t", &[0; 2000])), Ok(publish(0, "t", &[0; 2000])));
-    assert_eq!(talk(broker, client, &subscribe("#")), Ok(vec![0x90, 3, 0, 1, 1]));
+    assert!(talk(broker, client, &subscribe("#")).is_ok_and(|got| got.ends_with(&small)));
 }
 
 #[test]

@@ -46,6 +46,10 @@ const ENVELOPE: u32 = 2;
 /// An envelope of an earlier entry is no longer needed.
 const SETTLED: u32 = 3;
 
+/// The series of a `SETTLED` entry whose number is the time of the commit, in seconds since 1970. A reader
+/// that does not know this finds no such envelope, and ignores the entry.
+const CLOCK_SERIES: u32 = u32::MAX;
+
 /// The progress of the journal's commits, which are numbered from 1.
 #[derive(Default)]
 pub(in crate::app::frontend::mqtt) struct Commits {
@@ -137,6 +141,7 @@ impl Broker {
         cursor: &Cursor,
         is_first: bool,
     ) -> Vec<u8> {
+        let wall_seconds = self.wall_seconds();
         let commits = &mut self.commits;
         if is_first {
             commits.journaled_slots = Vec::new();
@@ -153,6 +158,7 @@ impl Broker {
             map_words(&commits.cursor, &previous, |word, previous| if word == previous { "=" } else { word });
         put(&mut out, &[], &[time.boot, time.seconds]);
         put(&mut out, &[room.as_str().as_bytes(), cursor.as_bytes()], &[]);
+        put(&mut out, &[], &[SETTLED, CLOCK_SERIES, wall_seconds]);
         for (slot, session) in self.sessions.iter_mut().enumerate() {
             let was_journaled =
                 std::mem::replace(&mut commits.journaled_slots[slot], session.is_persistent());
@@ -199,6 +205,7 @@ impl Broker {
         let last_commit_at = read_time(&mut Reader(last_commit))?;
         let mut cursor = String::new();
         let mut sessions = Vec::new();
+        let mut wall_seconds = 0;
         for commit in commits {
             let from = &mut Reader(commit);
             let seconds_before_last = last_commit_at.seconds.saturating_sub(read_time(from)?.seconds);
@@ -212,11 +219,12 @@ impl Broker {
             );
             let since_last_commit = self.started_at.at(self.now).since(last_commit_at);
             let age = Duration::from_secs(seconds_before_last.into()) + since_last_commit;
-            self.read_entries(from, &mut sessions, age)?;
+            wall_seconds = self.read_entries(from, &mut sessions, age)?;
         }
         self.outbox.settled.clear();
         for mut session in sessions.into_iter().filter(|session| !session.is_free()) {
             session.queue.put_in_order();
+            session.age_messages(self.time_off_since(last_commit_at, wall_seconds));
             self.adopt(session);
         }
         if self.sessions.is_empty() && self.outbox.is_empty() {
@@ -226,12 +234,14 @@ impl Broker {
     }
 
     /// Applies the entries of one commit, which was written `age` ago, to `sessions` and to the outbox.
+    /// Returns the time of the commit in seconds since 1970, or 0 if it has none.
     fn read_entries(
         &mut self,
         from: &mut Reader<'_>,
         sessions: &mut Vec<Session>,
         age: Duration,
-    ) -> Result<(), Reason> {
+    ) -> Result<u32, Reason> {
+        let mut wall_seconds = 0;
         let mut messages = Vec::new();
         while !from.0.is_empty() {
             // Each entry begins with its tag, and then has a slot or a series.
@@ -250,13 +260,14 @@ impl Broker {
                         (0..from.number_u32()?).map(|_| from.message(age, self.now)).collect();
                     self.outbox.restore(position, &values?);
                 }
+                (SETTLED, CLOCK_SERIES) => wall_seconds = from.number_u32()?,
                 (SETTLED, series) => {
                     self.outbox.on_found_in_room(Position { series, number: from.number_u32()? })
                 }
                 _ => return Err(Reason::Malformed),
             }
         }
-        Ok(())
+        Ok(wall_seconds)
     }
 }
 

@@ -10,7 +10,8 @@
 //! ```
 //! The first session is a placeholder without a name, which warren 0.3 treats as a free entry in its table of
 //! sessions. Its expiry and will delay fields hold the `seconds` and the `boot` of a [`BootTime`]: when the
-//! record was written, from which `restore` computes its age. Only warren 0.3 reads the seconds since 1970.
+//! record was written, from which `restore` computes its age. After a reboot, queued messages age by the
+//! seconds since 1970.
 //!
 //! Another such placeholder precedes each session that has deferred messages. Its user field holds the record
 //! of `session/deferred.rs`.
@@ -28,7 +29,7 @@ use crate::{
             session::{Deferred, Session, put},
         },
     },
-    base::model::{Room, cursor::Cursor},
+    base::model::{Room, Timestamp, cursor::Cursor},
 };
 
 impl Broker {
@@ -81,12 +82,13 @@ impl Broker {
         let from = &mut Reader(record);
         let stored_room = from.string()?;
         let cursor = from.string()?;
-        let _wall_seconds = from.number_u32()?;
+        let wall_seconds = from.number_u32()?;
         let cursor = cursor.parse().map_err(|_| Reason::Malformed)?;
         if !self.is_same_room(room, stored_room) {
             return Ok(None);
         }
         let mut age = Duration::ZERO;
+        let mut time_off = Duration::ZERO;
         let mut deferred = Deferred::default();
         while !from.0.is_empty() && self.sessions.len() < limits::MQTT_SESSIONS {
             let mut session = Session::read(from, age, self.now)?;
@@ -95,9 +97,11 @@ impl Broker {
                 // session.
                 let written_at = BootTime { boot: session.will_delay, seconds: session.expiry };
                 age = self.started_at.at(self.now).since(written_at);
+                time_off = self.time_off_since(written_at, wall_seconds);
                 deferred = Deferred::from_record(&session.user).ok_or(Reason::Malformed)?;
             } else {
                 session.queue.deferred = std::mem::take(&mut deferred);
+                session.age_messages(time_off);
                 self.adopt(session);
             }
         }
@@ -124,7 +128,18 @@ impl Broker {
         self.turn_work += 1;
     }
 
-    fn wall_seconds(&self) -> u32 {
+    /// Returns how much time a reboot has hidden since sessions were stored. It counts only towards the expiry
+    /// of messages: a stale command can do harm, whereas a wrong clock must not end a session.
+    pub(super) fn time_off_since(&self, written_at: BootTime, wall_seconds: u32) -> Duration {
+        let written_wall = Timestamp::from_ms(u64::from(wall_seconds) * 1000);
+        self.started_at.at(self.now).unmeasured_since(
+            written_at,
+            written_wall,
+            Timestamp::from_ms(self.wall_ms),
+        )
+    }
+
+    pub(super) fn wall_seconds(&self) -> u32 {
         (self.wall_ms / 1000) as u32
     }
 }

@@ -15,6 +15,7 @@ use crate::{
     app::frontend::{
         limits,
         mqtt::{
+            Uptime,
             connection::{Connection, Incoming, Receipt},
             large::Request,
             losses::Loss,
@@ -37,6 +38,9 @@ const SUCCESS: u8 = 0;
 const NOT_STORED: u8 = Reason::NotStored as u8;
 const NOT_AUTHORIZED: u8 = 0x87;
 const QUOTA_EXCEEDED: u8 = 0x97;
+
+/// The flag of a PUBLISH that the client sends again (3.3.1.1).
+const DUPLICATE: u8 = 0b1000;
 
 /// The large payloads on their way from clients to the node.
 #[derive(Default)]
@@ -67,7 +71,6 @@ struct Upload {
     slot: usize,
     /// The number of the connection that has sent the payload.
     connection: u32,
-    is_v5: bool,
 }
 
 impl Uploads {
@@ -113,7 +116,8 @@ impl Broker {
         let bytes = if missing > 0 { &[] } else { body.0 };
         let is_retained = first_byte & 1 != 0;
         let message = self.validate_message(&Value { subject, qos, properties, bytes }, is_retained)?;
-        let mut incoming = Incoming { message, id, missing, payload: None, reserved: 0 };
+        let is_duplicate = first_byte & DUPLICATE != 0;
+        let mut incoming = Incoming { message, id, is_duplicate, missing, payload: None, reserved: 0 };
         if missing == 0 {
             return self.on_complete(incoming, false, slot, connection);
         }
@@ -184,13 +188,15 @@ impl Broker {
                 Ok((body, bytes)) => {
                     let value = Value { bytes: &bytes, ..message.value() };
                     let message = Publication::new(&value, message.is_retained, Duration::ZERO, self.now);
-                    let is_accepted = self.publish_packet(&message, id, slot, &mut 0);
-                    self.outbox.hold_body(body);
-                    if is_accepted { SUCCESS } else { QUOTA_EXCEEDED }
+                    let code = self.publish_packet(&message, slot, &mut 0);
+                    if code == SUCCESS {
+                        self.outbox.hold_body(body);
+                    }
+                    code
                 }
                 Err(_) => self.refuse_too_large(&message),
             };
-            let code = self.receipt_code(code, id, slot, upload.is_v5);
+            self.release_if_refused(code, id, slot);
             let envelope = self.outbox.latest_number();
             self.uploads.finished_this_turn.push(FinishedUpload {
                 connection: upload.connection,
@@ -216,31 +222,38 @@ impl Broker {
             {
                 receipt.envelope = Some(*envelope);
                 receipt.commit = self.commits.latest_requested;
-                receipt.code = *code;
+                receipt.code = Some(*code);
             }
-            if receipt.envelope.is_some_and(|envelope| self.outbox.unstored_envelopes.contains(&envelope)) {
-                // The node has failed to store the envelope. Before MQTT 5 a receipt cannot say so, so the
-                // client gets none, and its disconnection is scheduled.
-                if !connection.is_v5 {
-                    connection
-                        .unstored_disconnect_at
-                        .get_or_insert(self.now.after(limits::MQTT_STORE_FAILURE_TIMEOUT));
+            let is_unstored = receipt.code == Some(SUCCESS)
+                && receipt
+                    .envelope
+                    .is_some_and(|envelope| self.outbox.unstored_envelopes.contains(&envelope));
+            // A message that the node has failed to store is neither safe nor refused, since subscribers have
+            // it. And before MQTT 5, a receipt cannot report a refusal. In both cases the client gets no
+            // receipt, and its disconnection is scheduled. Until then, its other messages get through.
+            let code = match receipt.code {
+                Some(code) if !is_unstored && (connection.is_v5 || code == SUCCESS) => code,
+                _ => {
+                    // An MQTT 5 client learns the reason when it is disconnected, so it need not wait.
+                    let delay = if is_unstored && connection.is_v5 {
+                        Duration::ZERO
+                    } else {
+                        limits::MQTT_STORE_FAILURE_TIMEOUT
+                    };
+                    let due = Some(self.now.after(delay));
+                    connection.unanswered_disconnect_at =
+                        Uptime::earliest(connection.unanswered_disconnect_at, due);
                     continue;
                 }
-                receipt.commit = self.commits.latest_requested;
-                receipt.code = receipt.code.max(NOT_STORED);
-            }
+            };
             // A refusal waits for the commit too, since the client may then use the identifier again, and the
             // journal should no longer have it. But unlike a success, it does not wait while writes fail.
-            let finished_commit = if receipt.code == SUCCESS {
-                self.commits.latest_stored
-            } else {
-                self.commits.latest_released()
-            };
+            let finished_commit =
+                if code == SUCCESS { self.commits.latest_stored } else { self.commits.latest_released() };
             is_due &= receipt.commit <= finished_commit;
             is_due &= receipt.envelope.is_some_and(|envelope| lingers || self.outbox.is_answered(envelope));
             if is_due {
-                let code: &[u8] = if receipt.code == SUCCESS { &[] } else { &[receipt.code] };
+                let code: &[u8] = if code == SUCCESS { &[] } else { &[code] };
                 packet::write(&mut connection.output, receipt.kind, &[&receipt.id.to_be_bytes(), code]);
             } else {
                 connection.receipts.push(receipt);
@@ -248,32 +261,30 @@ impl Broker {
         }
     }
 
-    /// Handles the node's failure to store the first envelope of the outbox. If a client repeats one of its
-    /// QoS 2 messages, the repetition counts as a new message.
-    pub(in crate::app::frontend::mqtt) fn on_unstored(&mut self) {
-        for (slot, id) in self.outbox.on_unstored() {
-            self.sessions[slot].unreleased.retain(|other| *other != id);
-            self.request_commit(slot);
-        }
-    }
-
-    /// Publishes the message of a PUBLISH with the packet identifier `id`. For `added_retained_bytes` and the
-    /// result, see [`Self::publish`].
+    /// Publishes or refuses the message of a PUBLISH, and returns the reason code. For
+    /// `added_retained_bytes`, see [`Retained::admits`](crate::app::frontend::mqtt::retained::Retained::admits).
     fn publish_packet(
         &mut self,
         message: &Arc<Publication>,
-        id: u16,
         slot: usize,
         added_retained_bytes: &mut usize,
-    ) -> bool {
+    ) -> u8 {
+        if message.qos == 0 {
+            let marked = self.mark_if_needed(message, slot);
+            self.publish_unacknowledged(marked, slot, added_retained_bytes);
+            return SUCCESS;
+        }
+        if !self.is_small_enough(message) || !self.has_space_for(message, added_retained_bytes) {
+            return QUOTA_EXCEEDED;
+        }
         // This adds the property by which other brokers recognise a client with a will (see `wills.rs`).
         let marked = self.mark_if_needed(message, slot);
-        let is_accepted = self.publish(marked, slot, added_retained_bytes);
+        self.publish(&marked, slot);
         if message.qos == 2 && !message.topic.starts_with(SYSTEM) {
             let commit = self.request_commit(slot);
-            self.outbox.note_qos2_exchange(slot, id, commit);
+            self.outbox.note_qos2_exchange(commit);
         }
-        is_accepted
+        SUCCESS
     }
 
     /// Handles a PUBLISH that has been read completely: publishes, uploads or refuses it, and queues its
@@ -298,55 +309,66 @@ impl Broker {
             }
             unreleased.push(id);
         }
-        // The reason code is `None` while the node has yet to store the payload.
+        // While the disk fails, a message that asks for a receipt is refused before anybody gets it.
+        let is_unstorable = self.has_disk_failed && message.qos > 0;
+        let mut awaits_upload = false;
         let code = match (incoming.payload.take(), message.topic.parse()) {
+            // Subscribers may have got an earlier copy, so a refusal could be false.
+            _ if is_unstorable
+                && is_allowed
+                && (is_repeated || incoming.is_duplicate && message.qos == 1) =>
+            {
+                None
+            }
             _ if is_repeated => Some(SUCCESS),
+            // Before MQTT 5, a message that the ACL denies is acknowledged, as in mosquitto. The client would
+            // otherwise repeat it for ever.
+            _ if !is_allowed && !is_v5 && self.leaf_refusal(&message.topic).is_none() => Some(SUCCESS),
             _ if !is_allowed => Some(NOT_AUTHORIZED),
+            _ if is_unstorable => {
+                if self.may_warn() {
+                    self.report(format_args!("messages are refused, because the history cannot be written"));
+                }
+                Some(NOT_STORED)
+            }
             (Some(payload), Ok(subject)) => {
                 let request = self.bodies.store(Data::new(subject, payload, message.is_retained));
                 self.uploads.bytes += incoming.reserved;
-                self.uploads.waiting.push(Upload {
-                    incoming,
-                    request,
-                    slot,
-                    connection: connection.number,
-                    is_v5,
-                });
-                None
+                self.uploads.waiting.push(Upload { incoming, request, slot, connection: connection.number });
+                awaits_upload = true;
+                Some(SUCCESS)
             }
             _ if is_large => Some(self.refuse_too_large(&message)),
-            _ => {
-                let is_accepted = self.publish_packet(&message, id, slot, &mut connection.retained_bytes);
-                Some(if is_accepted { SUCCESS } else { QUOTA_EXCEEDED })
-            }
+            _ => Some(self.publish_packet(&message, slot, &mut connection.retained_bytes)),
         };
         if message.qos > 0 {
             let kind = if message.qos == 1 { PUBACK } else { PUBREC };
-            let envelope = if code.is_some() { Some(self.outbox.latest_number()) } else { None };
-            let code = code.unwrap_or(SUCCESS);
-            let commit = self.commits.latest_requested;
-            let code = self.receipt_code(code, id, slot, is_v5);
-            connection.receipts.push(Receipt { envelope, commit, kind, id, code });
+            let envelope = if awaits_upload { None } else { Some(self.outbox.latest_number()) };
+            if let Some(code) = code {
+                self.release_if_refused(code, id, slot);
+            }
+            connection.receipts.push(Receipt {
+                envelope,
+                commit: self.commits.latest_requested,
+                kind,
+                id,
+                code,
+            });
         }
         Ok(())
     }
 
-    /// Drops a message that is too large, and returns the reason code. If the message has the retain flag,
-    /// the topic's retained message is out of date, and is deleted.
-    pub(super) fn refuse_too_large(&mut self, message: &Publication) -> u8 {
+    /// Counts the loss of a message that is too large, and returns the reason code.
+    fn refuse_too_large(&mut self, message: &Publication) -> u8 {
         self.losses.add(Loss::TooLarge, 1, &message.topic);
-        if message.is_retained {
-            self.delete_retained(&message.topic);
-        }
         QUOTA_EXCEEDED
     }
 
-    /// Returns the reason code to put into a receipt. Before MQTT 5, a receipt cannot report a failure. A
-    /// PUBREC that reports one ends the QoS 2 exchange (4.3.3), so its packet identifier is released.
-    fn receipt_code(&mut self, code: u8, id: u16, slot: usize, is_v5: bool) -> u8 {
-        if is_v5 && code != SUCCESS {
+    /// Releases the packet identifier of a refused message. A refusal ends a QoS 2 exchange (4.3.3), and a
+    /// repetition of the message counts as a new one.
+    fn release_if_refused(&mut self, code: u8, id: u16, slot: usize) {
+        if code != SUCCESS {
             self.sessions[slot].unreleased.retain(|other| *other != id);
         }
-        if is_v5 { code } else { SUCCESS }
     }
 }

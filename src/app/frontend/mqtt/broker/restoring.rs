@@ -10,7 +10,10 @@ use std::{
 
 use super::Broker;
 use crate::{
-    app::frontend::mqtt::{publication::Publication, session::Source},
+    app::frontend::{
+        limits,
+        mqtt::{losses::Loss, publication::Publication, session::Source},
+    },
     base::model::Room,
     embed::{Reply, RoomClient},
     engine::api::Handle,
@@ -48,6 +51,12 @@ impl Restorer {
         self.request = None;
         // Any work makes the server run another turn, in which the sessions can use the payloads.
         broker.turn_work += 1;
+        if answer.is_err() {
+            // The disk cannot be read. The waiting sessions go on without these messages.
+            let topic = self.messages.first().map_or("", |message| &message.topic);
+            broker.losses.add(Loss::Gap, self.messages.len(), topic);
+            broker.retained.refetch_at = Some(broker.now.after(limits::MQTT_RETRY));
+        }
         let mut payloads = answer.unwrap_or_default().into_iter();
         for wanted in std::mem::take(&mut self.messages) {
             if let Some((message, is_owed)) =

@@ -43,7 +43,7 @@ impl Broker {
             let plain = || Publication::new(&will.value(), will.is_retained, Duration::ZERO, self.now);
             let will = id.and_then(|id| self.marked(&will, MarkKind::Gone, &id)).unwrap_or_else(plain);
             // The last argument counts the bytes added to the retained messages, which is not needed here.
-            self.publish(will, slot, &mut 0);
+            self.publish_unacknowledged(will, slot, &mut 0);
         }
         true
     }
@@ -150,7 +150,7 @@ impl Broker {
             && let Some(state) = device.state.clone().filter(|state| !state.is_expired(self.now))
             && self.may_publish(slot, &state.topic)
         {
-            self.publish(state, slot, &mut 0);
+            self.publish_unacknowledged(state, slot, &mut 0);
         }
     }
 

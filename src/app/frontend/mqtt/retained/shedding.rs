@@ -7,13 +7,19 @@ use std::sync::Arc;
 
 use super::{Retained, RetainedEntry, Version};
 use crate::{
-    app::frontend::{limits, mqtt::publication::Publication},
+    app::frontend::{
+        limits,
+        mqtt::{Uptime, publication::Publication},
+    },
     base::hash::sha256,
 };
 
 /// Retained payloads up to this size stay in the broker even when memory is short. Device states and
 /// references to large payloads are smaller.
 const MQTT_SHED_BYTES: usize = 2 * limits::MQTT_REFERENCE_BYTES;
+
+/// Length of the SHA-256 that replaces a shed payload.
+const HASH_BYTES: usize = 32;
 
 /// Maximum number of shed payloads that are fetched from the room at once: 256 KiB at most.
 const MAX_PAYLOADS_PER_FETCH: usize = 16;
@@ -27,6 +33,11 @@ pub(super) struct Shed {
     pub(super) is_gone: bool,
     /// Whether sessions that were restored after a restart are to get the message once its payload is back.
     is_owed: bool,
+}
+
+/// Returns how many bytes of a payload stay in memory when payloads are shed.
+pub(super) fn kept_bytes(payload_bytes: usize) -> usize {
+    if payload_bytes > MQTT_SHED_BYTES { HASH_BYTES } else { payload_bytes }
 }
 
 impl RetainedEntry {
@@ -53,6 +64,7 @@ impl Retained {
     /// Sheds the larger payloads that the room has stored. A message that a client's queue also refers to is
     /// left alone, since shedding it would free nothing.
     pub(in crate::app::frontend::mqtt) fn shed(&mut self) {
+        self.unshed_bytes = 0;
         for entry in &mut self.entries {
             let payload = &entry.message.payload;
             if payload.len() > MQTT_SHED_BYTES
@@ -62,6 +74,19 @@ impl Retained {
                 let hash = sha256(payload);
                 entry.shed = Some(Shed { bytes: payload.len() - hash.len(), is_gone: false, is_owed: false });
                 entry.set_payload(&hash);
+            }
+        }
+    }
+
+    /// Sheds payloads if the room has more than the memory holds, and lets the payloads that the room has
+    /// failed to return be requested again.
+    pub(in crate::app::frontend::mqtt) fn begin_turn(&mut self, now: Uptime) {
+        if self.total_cost().whole > self.budget && self.unshed_bytes > self.budget / 2 {
+            self.shed();
+        }
+        if self.refetch_at.take_if(|due| *due <= now).is_some() {
+            for shed in self.entries.iter_mut().filter_map(|entry| entry.shed.as_mut()) {
+                shed.is_gone = false;
             }
         }
     }
@@ -108,6 +133,7 @@ impl Retained {
             return None;
         }
         entry.set_payload(payload);
+        self.unshed_bytes += payload.len();
         Some((entry.message.clone(), entry.shed.take()?.is_owed))
     }
 }
@@ -117,7 +143,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::{app::frontend::mqtt::Uptime, engine::rooms::series::Value};
+    use crate::engine::rooms::series::Value;
 
     fn put(retained: &mut Retained, subject: &str, byte: u8, version: Version) {
         let value = Value { subject, bytes: &[byte; 1000], ..Value::default() };
@@ -131,7 +157,7 @@ mod tests {
             put(&mut retained, topic, 1, Version::Stored(1, 0));
         }
         put(&mut retained, "unsent", 1, Version::Pending(0));
-        let bytes = retained.bytes;
+        let costs = retained.costs;
         retained.shed();
         assert!(
             retained.schedule_for_restored_sessions("a")
@@ -154,6 +180,6 @@ mod tests {
             retained.restore(&c, &[1; 1000]).is_none() && retained.messages_to_fetch("c").is_some(),
             "the broker is"
         );
-        assert_eq!(retained.bytes, bytes, "the room's budget counts whole values");
+        assert_eq!(retained.costs, costs, "the room's budget counts whole values");
     }
 }

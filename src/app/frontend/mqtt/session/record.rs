@@ -94,6 +94,25 @@ impl Session {
         self.queue.waiting.iter().filter(|next| reference_in(next.message.value().bytes).is_some()).count()
     }
 
+    /// Makes the queued messages of a restored session expire earlier by `time`.
+    pub(in crate::app::frontend::mqtt) fn age_messages(&mut self, time: Duration) {
+        if time.is_zero() {
+            return;
+        }
+        for delivery in &mut self.queue.waiting {
+            let message = &delivery.message;
+            if let Some(expires) = message.expires {
+                delivery.message = Arc::new(Publication {
+                    topic: message.topic.clone(),
+                    payload: message.payload.clone(),
+                    properties: message.properties.clone(),
+                    expires: Some(Uptime(expires.0.saturating_sub(time.as_millis() as u64))),
+                    ..**message
+                });
+            }
+        }
+    }
+
     /// Returns the seconds that are left of the session's expiry, and of its will's delay.
     pub(super) fn seconds_left(&self, now: Uptime) -> [u32; 2] {
         let offline_seconds = ((now.0 - self.offline_since.unwrap_or(now).0) / 1000) as u32;

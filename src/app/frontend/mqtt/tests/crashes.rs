@@ -144,14 +144,23 @@ fn what_is_not_stored_is_neither_acknowledged_nor_sent_again() {
     let old = &mut connect(broker, &[hello("p"), publish(QOS_2, "t", b"x")]);
     let new = &mut connect(broker, &[hello_5(), packet(0x32, &[&text("t"), &[0, 1, 0]])]);
     broker.outbox.next(0).expect("an envelope");
-    broker.on_unstored();
-    assert_eq!((talk(broker, old, &[]), talk(broker, new, &[])), (Ok(vec![]), Ok(vec![0x40, 3, 0, 1, 0x80])));
+    broker.outbox.on_unstored();
+    broker.has_disk_failed = true;
+    assert_eq!((talk(broker, old, &[]), talk(broker, new, &[])), (Ok(vec![]), Ok(vec![])));
+    assert_eq!(talk(broker, new, &[]), Err(Reason::NotStored));
+    broker.close(new, Reason::NotStored);
+    // A repetition gets no answer, since subscribers have the message. A new message is refused.
+    let repeated = packet(0x32 | 8, &[&text("t"), &[0, 1, 0]]);
+    let new = &mut connect(broker, &[hello_5()]);
+    assert_eq!(talk(broker, new, &repeated), Ok(vec![]));
+    assert_eq!(talk(broker, new, &packet(0x32, &[&text("t"), &[0, 2, 0]])), Ok(vec![0x40, 3, 0, 2, 0x80]));
     assert!(broker.outbox.is_empty());
     broker.now = broker.now.after(limits::MQTT_STORE_FAILURE_TIMEOUT);
     assert_eq!(talk(broker, old, &[]), Err(Reason::NotStored));
-    let again = &mut connect(broker, &[hello("p"), publish(QOS_2 | 8, "t", b"x")]);
-    store(broker, 0);
-    assert_eq!(talk(broker, again, &[]), Ok(vec![0x50, 2, 0, 1]));
+    broker.has_disk_failed = false;
+    let again = &mut connect(broker, &[hello("p")]);
+    assert_eq!(talk(broker, again, &publish(QOS_2 | 8, "t", b"x")), Ok(vec![0x50, 2, 0, 1]));
+    assert!(broker.outbox.is_empty());
 }
 
 /// A client that publishes the numbers at QoS 2, all with one identifier, or receives them.

@@ -117,6 +117,32 @@ fn no_wall_clock_ends_a_session_or_prolongs_it() {
 }
 
 #[test]
+fn a_queued_message_ages_while_the_machine_is_off() {
+    let before = &mut broker(1);
+    let client = &mut connect(before, &[hello("b"), subscribe("t")]);
+    before.close(client, Reason::Closed);
+    let expiring = packet(0x32, &[&text("t"), &[0, 1, 5, 2, 0, 0, 0, 60], b"open"]);
+    let writer =
+        &mut connect(before, &[hello_5(), expiring, packet(0x32, &[&text("t"), &[0, 2, 0], b"kept"])]);
+    let stopped = record(before, &mut [writer], usize::MAX);
+    let room = "den".parse().expect("a room");
+    let journal = [before.commit(&room, &Cursor::default(), true)];
+    for (uptime, wall_ms, is_delivered) in
+        [(20, WALL_MS + 30_000, true), (20, WALL_MS + 90_000, false), (20, 0, true), (90, 0, false)]
+    {
+        let started_at = BootTime { boot: 2, seconds: uptime };
+        let mut crashed = broker(3);
+        crashed.started_at = started_at;
+        crashed.begin_turn(crashed.now, wall_ms);
+        assert!(matches!(crashed.recover(&room, &journal), Ok(Some(_))));
+        for mut after in [restored_at(&stopped, started_at, wall_ms), crashed] {
+            let got = talk(&mut after, &mut Connection::default(), &hello("b")).expect("a session");
+            assert_eq!((has(&got, b"open"), has(&got, b"kept")), (is_delivered, true), "{uptime} {wall_ms}");
+        }
+    }
+}
+
+#[test]
 fn a_delayed_will_waits_over_a_restart_and_without_a_disk_is_sent_at_the_stop() {
     let before = &mut broker(1);
     let heir = &mut connect(before, &[hello("a"), subscribe("t")]);

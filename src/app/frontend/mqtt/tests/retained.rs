@@ -95,28 +95,28 @@ fn a_deletion_from_the_history_reaches_those_that_may_have_the_value() {
 }
 
 #[test]
-fn what_is_not_kept_gets_a_reason_code_and_is_counted() {
+fn what_is_not_kept_gets_a_reason_code_or_no_receipt_and_is_counted() {
     let broker = &mut Broker::new(Vec::new(), 1000, 1);
     broker.room_state = RoomState::Open;
     let [new, old] = &mut [hello_v5(), hello("old")].map(|hello| connect(broker, &[hello]));
     for (loss, bytes) in [(Loss::NotRetained, 2000), (Loss::TooLarge, 100_000)] {
         for (first, receipt) in [(0x33, 0x40), (0x35, 0x50)] {
             let message = packet(first, &[&text("t"), &[0, 1, 0], &vec![0; bytes]]);
-            for (client, code) in [(&mut *new, &[0x97][..]), (&mut *old, &[])] {
+            for (client, answer) in [(&mut *new, packet(receipt, &[&[0, 1, 0x97]])), (&mut *old, Vec::new())]
+            {
                 // Otherwise a turn would report them.
                 for part in message.chunks(5000) {
                     client.input.extend(part);
                     broker.receive(client).expect("a connection");
                 }
                 assert!(broker.losses.count(loss) > 0);
-                while !broker.outbox.is_empty() {
-                    store(broker, 0);
-                }
-                assert_eq!(talk(broker, client, &[]), Ok(packet(receipt, &[&[0, 1], code])));
+                assert!(broker.outbox.is_empty());
+                assert_eq!(talk(broker, client, &[]), Ok(answer));
             }
         }
-        talk(broker, old, &[0x62, 2, 0, 1]).expect("a connection");
     }
+    broker.now = broker.now.after(limits::MQTT_STORE_FAILURE_TIMEOUT);
+    assert_eq!((talk(broker, old, &[]), talk(broker, new, &[])), (Err(Reason::NotStored), Ok(vec![])));
 }
 
 #[test]
