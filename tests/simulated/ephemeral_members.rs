@@ -207,6 +207,34 @@ fn a_member_whose_clock_is_in_1970_serves_a_pod_until_the_true_end() {
 }
 
 #[test]
+fn a_pod_that_keeps_running_gets_nothing_after_the_end() {
+    simulate(|world| {
+        let plant = Plant::new(world);
+        let next = invite(world, &plant.owner, "1y");
+        let machine = world.add_machine("valid");
+        let valid = start_pod(world, machine, &next, [&plant.owner, &plant.member]);
+        plant.wait_for_admission(world, &valid);
+        world.kill(plant.owner.machine);
+        plant.member.publish(world, "before");
+        world.run_for(plant.end + seconds(1) - world.now());
+        plant.member.publish(world, "after");
+        world.run_for(seconds(1));
+        valid.publish(world, "forwarded");
+        world.run_for(seconds(5));
+        assert_eq!(payloads(world, &valid), ["before", "after", "forwarded"]);
+
+        // A restart makes the member forget all pods.
+        world.kill(plant.member.machine);
+        plant.member.start(world);
+        plant.wait_for_admission(world, &valid);
+        plant.member.publish(world, "restarted");
+        world.run_for(seconds(120));
+        assert_eq!(payloads(world, &valid), ["before", "after", "forwarded", "restarted"]);
+        assert_eq!(payloads(world, &plant.pod), ["before"]);
+    });
+}
+
+#[test]
 fn an_ordinary_invitation_that_has_expired_gives_no_messages_to_a_slow_clock() {
     simulate(|world| {
         let plant = Plant::new(world);
@@ -223,5 +251,36 @@ fn an_ordinary_invitation_that_has_expired_gives_no_messages_to_a_slow_clock() {
         world.run_for(seconds(10));
         assert_eq!(payloads(world, &plant.pod), ["before", "after"]);
         assert!(payloads(world, &late).is_empty());
+    });
+}
+
+#[test]
+fn a_keeper_passes_nothing_on_to_a_pod_whose_invitation_has_expired() {
+    simulate(|world| {
+        let plant = Plant::new(world);
+        let keeping = world.ok(plant.owner.machine, json!({"cmd": "invite", "room": ROOM, "role": "keeper"}));
+        let machine = world.add_machine("keeper");
+        let keeper = start_pod(world, machine, &keeping, [&plant.owner, &plant.member]);
+        let [short, long] = ["30s", "1y"].map(|lifetime| invite(world, &plant.owner, lifetime));
+        world.kill(plant.owner.machine);
+        let [expiring, valid] = [("expiring", short), ("valid", long)].map(|(name, invitation)| {
+            let machine = world.add_machine(name);
+            world.cut(machine, plant.member.machine);
+            world.cut(machine, plant.pod.machine);
+            start_pod(world, machine, &invitation, [&plant.owner, &keeper])
+        });
+        plant.member.publish(world, "before");
+        world.run_for(seconds(30));
+        plant.member.publish(world, "after");
+        world.run_for(seconds(5));
+        assert_eq!(payloads(world, &valid), ["before", "after"]);
+
+        // The keeper still knows whom to serve when no member is left to tell it.
+        for machine in [plant.member.machine, plant.pod.machine, keeper.machine, valid.machine] {
+            world.kill(machine);
+        }
+        keeper.start(world);
+        world.run_for(seconds(120));
+        assert_eq!(payloads(world, &expiring), ["before"]);
     });
 }

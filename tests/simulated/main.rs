@@ -8,6 +8,7 @@ mod edits;
 mod ephemeral_members;
 mod family_relay;
 mod holes;
+mod invitations;
 mod late_messages;
 mod leaves;
 mod message_expiry;

@@ -11,6 +11,7 @@
 mod amendment;
 mod applications;
 mod forks;
+mod keeper_list;
 mod membership;
 pub(super) mod relations;
 mod roster;
@@ -25,8 +26,8 @@ use prost::Message as _;
 use zeroize::Zeroizing;
 
 use self::forks::Fork;
-pub(super) use self::forks::NoticeBundle;
 pub(crate) use self::{amendment::Amendment, forks::Hold};
+pub(super) use self::{forks::NoticeBundle, keeper_list::SignedKeeperList};
 use super::{
     Admission, FrameError,
     boxes::BoxContent,
@@ -87,6 +88,11 @@ struct KeeperView {
     past_topics: Vec<Room>,
     /// The signing key of the keeper's invitation.
     signer: Keypair,
+    /// The latest [keeper list](keeper_list) under the current key, or an empty one. Its `sender` is that of
+    /// the notice that it belongs to.
+    list: State,
+    /// The unlisted peers that have proved an invitation, each with that invitation's number.
+    newcomers: Vec<(PeerId, u32)>,
 }
 
 /// The keys and the decrypted state of a member.
@@ -231,7 +237,14 @@ impl Access {
             let topic = notice.open(BoxContent::Topic, &keeper.seal_secret).ok_or(Denied::NotInvited)?;
             let topic = topic_of(&topic)?;
             let signer = keeper.signer.clone();
-            let view = View::Keeper(Box::new(KeeperView { topic, past_topics: Vec::new(), signer }));
+            let view = KeeperView {
+                topic,
+                past_topics: Vec::new(),
+                signer,
+                list: State::default(),
+                newcomers: Vec::new(),
+            };
+            let view = View::Keeper(Box::new(view));
             return Ok(Access::new(id, notice, data, ticket, view));
         }
 
@@ -357,11 +370,16 @@ impl Access {
         if ticket.is_keeper() && !self.is_keeper() {
             return;
         }
+        let pending_ticket = self.pending_ticket();
         self.spare_ticket = Some(ticket);
         if let Some(notice) = Notice::read(&self.notice)
             && let Ok(new) = self.open_next(&notice, &self.notice, own)
         {
             self.replace(new);
+        }
+        // An earlier invitation that the configuration repeats at each start must not end the wait for an owner.
+        if pending_ticket.is_some() && self.pending_ticket().is_none() {
+            self.spare_ticket = pending_ticket;
         }
     }
 
@@ -440,7 +458,11 @@ impl Access {
             }
             (View::Keeper(new), View::Keeper(old)) => {
                 new.past_topics = std::mem::take(&mut old.past_topics);
-                if old.topic != new.topic {
+                new.newcomers = std::mem::take(&mut old.newcomers);
+                if old.topic == new.topic {
+                    // The holder of an expired invitation may have brought this notice without its list.
+                    new.list = std::mem::take(&mut old.list);
+                } else {
                     new.past_topics.insert(0, old.topic.clone());
                     new.past_topics.truncate(limits::PRIVATE_EPOCHS);
                 }
@@ -556,8 +578,12 @@ impl Access {
     /// new peer ID. Until then the key alone proves nothing, and the peer also has to be a known member or a
     /// keeper.
     pub(crate) fn pass_for_content(&self, own: &PeerId, peer: &PeerId) -> Pass {
-        let is_known = self.is_listed_or_ephemeral(peer) || self.is_lasting_member(peer);
-        if is_known || !self.has_expired_invitation() {
+        let is_known = || {
+            self.is_listed_or_ephemeral(peer)
+                || self.is_lasting_member(peer)
+                || self.members_at_keeper().contains(peer)
+        };
+        if !self.has_expired_invitation() || is_known() {
             self.pass(own, peer)
         } else {
             self.pass_accepting(None, own, peer)

@@ -145,7 +145,9 @@ impl Expiries {
     /// Updates the status of each invitation that is open in `state`, and forgets all others.
     pub(super) fn review(&mut self, state: &State, clock: ClockReading) -> Review {
         let mut review = Review::default();
+        let had_any_expired = self.has_any_expired();
         self.0.retain(|tracked| state.open_invitations().any(|open| open.number() == tracked.invitation));
+        review.has_changed = had_any_expired != self.has_any_expired();
         for invitation in state.open_invitations().filter(|invitation| invitation.expires != 0) {
             let known_index = self.0.iter().position(|tracked| tracked.invitation == invitation.number());
             let index = known_index.unwrap_or(self.0.len());

@@ -287,9 +287,12 @@ impl KnownRoom {
         }
     }
 
-    /// Returns the peers that this node knows as members or keepers, or `None` if it cannot read the roster.
+    /// Returns the peers that this node knows as members or keepers, or `None` if it cannot tell.
     pub(super) fn audience(&self) -> Option<Vec<PeerId>> {
-        let access = self.access().filter(|access| !access.is_keeper())?;
+        let access = self.access()?;
+        if access.is_keeper() {
+            return access.has_expired_invitation().then(|| access.members_at_keeper());
+        }
         let mut audience = access.listed();
         audience.extend(access.newcomers());
         audience.extend(access.keepers().flat_map(|invitation| self.sightings.keepers(invitation.number())));
@@ -392,6 +395,9 @@ pub(super) struct StoredRoom {
     pub(super) pending_role: u32,
     #[prost(bytes = "vec", tag = "18")]
     pub(super) pending_seed: Vec<u8>,
+    /// See [`Access::encode_keeper_list`].
+    #[prost(bytes = "vec", tag = "19")]
+    pub(super) keeper_list: Vec<u8>,
     #[prost(bool, tag = "20")]
     pub(super) has_had_board: bool,
 }

@@ -24,6 +24,7 @@
 //!   fixed64 forgotten_until         = 7;
 //!   bytes code_key                  = 8;
 //!   bytes lineage                   = 9;
+//!   bytes keeper_signature          = 10;
 //! }
 //! ```
 
@@ -111,6 +112,9 @@ pub(super) struct State {
     /// before 0.5 leave it out.
     #[prost(bytes = "vec", tag = "9")]
     pub(super) lineage: Vec<u8>,
+    /// The owners' signature of [`Self::keeper_list`], or empty if the room has no keeper.
+    #[prost(bytes = "vec", tag = "10")]
+    pub(super) keeper_signature: Vec<u8>,
 }
 
 /// The entry of one device in a notice.
@@ -283,6 +287,11 @@ impl Draft<'_> {
         let owners = recipients(state.owners());
         state.boxes = boxes::seal(BoxContent::Owner, owners_secret, &inner_sender, &owners).concat();
         state.sender = public_x25519(&inner_sender).to_vec();
+        state.keeper_signature = Vec::new();
+        if state.keepers().next().is_some() {
+            let message = State::keeper_list_message(&sender, &state.keeper_list());
+            state.keeper_signature = owners_keypair.sign(&message)?;
+        }
 
         let mut notice = Notice {
             room: room.to_vec(),
@@ -303,6 +312,30 @@ impl State {
     /// Decrypts the secret of the owners' key, if the secret key `party` belongs to an owner.
     pub(super) fn owner_secret(&self, party: &KeyBytes) -> Option<KeyBytes> {
         open(BoxContent::Owner, &self.boxes, &self.sender, party)
+    }
+
+    /// Encodes the part of this state that keepers get: the members' peer IDs, and the public keys and terms of
+    /// the invitations by which a peer can read.
+    pub(super) fn keeper_list(&self) -> Vec<u8> {
+        let mut list = State::default();
+        for member in self.current_members() {
+            list.members.push(Member { peer: member.peer.clone(), ..Member::default() });
+        }
+        for invitation in self.invitations_with_keys().filter(|invitation| !invitation.is(Role::Keeper)) {
+            list.invitations.push(InvitationEntry {
+                signing_key: invitation.signing_key.clone(),
+                expires: invitation.expires,
+                lifetime: invitation.lifetime,
+                ..InvitationEntry::default()
+            });
+        }
+        list.encode_to_vec()
+    }
+
+    /// Returns the bytes that `keeper_signature` signs. `sender` is the notice's one-time key, and has a fixed
+    /// length.
+    pub(super) fn keeper_list_message(sender: &[u8], list: &[u8]) -> Vec<u8> {
+        [b"warren-keeper-list:", sender, list].concat()
     }
 
     /// Returns the entry of a peer, even if the peer was removed.

@@ -134,6 +134,7 @@ fn restore_access(room: &StoredRoom, own: &Identity) -> Option<Box<Access>> {
     let mut access = Access::open(&room.notice, own, restore_ticket(room.role, &room.seed)).ok()?;
     access.spare_ticket = restore_ticket(room.pending_role, &room.pending_seed);
     access.expiries = Expiries::decode(&room.expired);
+    access.restore_keeper_list(&room.keeper_list);
     access.restore_secrets(&room.old_secrets);
     access.restore(Lineage::read(&room.lineage), &room.forks, own);
     Some(Box::new(access))
@@ -155,6 +156,7 @@ pub(super) fn encode(rooms: &KnownRooms) -> Vec<u8> {
             room.old_secrets = access.old_secrets();
             room.lineage = access.lineage.encode_under(access.owner());
             room.forks = access.encode_forks();
+            room.keeper_list = access.encode_keeper_list();
             room.expired = access.expiries.encode();
             if let Some(ticket) = access.ticket() {
                 room.role = ticket.role as u32;

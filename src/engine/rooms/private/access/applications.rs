@@ -44,7 +44,7 @@ impl Access {
         peer: &PeerId,
         admission: &Admission,
     ) -> Option<&InvitationEntry> {
-        let invitation = admission.verify(&self.id, peer, self.member_view()?.roster())?;
+        let invitation = admission.verify(&self.id, peer, self.view.roster_or_list())?;
         (!invitation.is_closed && !self.expiries.is_invalid(invitation.number())).then_some(invitation)
     }
 }

@@ -74,10 +74,8 @@ impl Access {
 
     /// Whether [`Self::review_expiries`] has anything to do.
     pub(in crate::engine::rooms::private) fn has_expiries(&self) -> bool {
-        !self.expiries.is_empty()
-            || self.member_view().is_some_and(|view| {
-                view.roster().open_invitations().any(|invitation| invitation.expires != 0)
-            })
+        let mut open = self.view.roster_or_list().open_invitations();
+        !self.expiries.is_empty() || open.any(|invitation| invitation.expires != 0)
     }
 
     /// Whether an invitation has expired that no owner has closed yet. Its holders have the room's key, so
@@ -97,10 +95,11 @@ impl Access {
         &mut self,
         clock: ClockReading,
     ) -> (Review, Vec<PeerId>) {
-        let View::Member(view) = &mut self.view else { return Default::default() };
-        let review = self.expiries.review(view.roster(), clock);
+        let review = self.expiries.review(self.view.roster_or_list(), clock);
         let mut expired = Vec::new();
-        if review.has_changed {
+        if review.has_changed
+            && let View::Member(view) = &mut self.view
+        {
             let has_expired = |new: &Member| self.expiries.has_expired(new.invitation_number) == Some(true);
             expired.extend(view.newcomers.iter().filter(|(_, new)| has_expired(new)).map(|(peer, _)| *peer));
             view.newcomers.retain(|_, new| !has_expired(new));

@@ -13,13 +13,14 @@ use crate::{
     base::model::{Room, Timestamp},
     engine::rooms::private::{
         Access, Admission,
-        known::{OwnerWait, RoomStatus},
+        access::SignedKeeperList,
+        known::{KnownRoom, OwnerWait, RoomStatus},
         limits,
     },
 };
 
 impl PrivateRooms {
-    /// Returns the audience of a room, or `None` if this node cannot read its roster.
+    /// Returns the audience of a room, or `None` if this node cannot tell who the members are.
     pub(crate) fn audience(&self, name: &Room) -> Option<Vec<PeerId>> {
         self.known(name)?.audience()
     }
@@ -45,6 +46,13 @@ impl PrivateRooms {
             return;
         }
         let Some(invitation) = access.valid_invitation(guest, admission) else { return };
+        if access.is_keeper() {
+            if let Some(KnownRoom { status: RoomStatus::Open(access), .. }) = self.rooms.get_mut(name) {
+                access.add_newcomer_at_keeper(guest, admission);
+                self.has_audience_changed = true;
+            }
+            return;
+        }
         let may_admit = if invitation.needs_owner() {
             access.is_owner()
         } else {
@@ -57,6 +65,16 @@ impl PrivateRooms {
             self.needs_amendment |= self.get(name).is_some_and(Access::has_changes_to_issue);
         } else if is_own && invitation.needs_owner() {
             self.add_applicant(name, guest, admission);
+        }
+    }
+
+    /// Handles the list that a member has sent to this node as a keeper.
+    pub(super) fn on_keeper_list(&mut self, name: &Room, list: &SignedKeeperList) {
+        if let Some(KnownRoom { status: RoomStatus::Open(access), .. }) = self.rooms.get_mut(name)
+            && access.accept_keeper_list(list)
+        {
+            self.has_audience_changed = true;
+            self.file.on_change();
         }
     }
 

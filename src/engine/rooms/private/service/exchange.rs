@@ -39,8 +39,13 @@ use crate::{
         timeout::io_timeout,
     },
     engine::rooms::private::{
-        Access, Admission, Identity, access::NoticeBundle, keys::random, known::KnownRoom, limits,
-        notice::Revision, sightings::Release,
+        Access, Admission, Identity,
+        access::{NoticeBundle, SignedKeeperList},
+        keys::random,
+        known::KnownRoom,
+        limits,
+        notice::Revision,
+        sightings::Release,
     },
     net::{
         protocols::{Caller, Protocol, StreamEvent, Streams, frame},
@@ -157,6 +162,11 @@ pub struct Message {
     pushes_admissions: bool,
     #[prost(message, repeated, tag = "15")]
     pub(super) admissions: Vec<ShownAdmission>,
+    /// Whether the caller is a keeper that needs `keeper_list` in the answer.
+    #[prost(bool, tag = "16")]
+    lacks_keeper_list: bool,
+    #[prost(message, optional, tag = "17")]
+    pub(super) keeper_list: Option<SignedKeeperList>,
 }
 
 /// A peer's proof of its invitation.
@@ -345,7 +355,11 @@ impl Reply {
         let mut answer =
             Message::new(access.revision().clone(), hash(b"answer", &request.salt, &room), proof);
         answer.digest = access.digest();
-        answer.pushes_admissions = request.pushes_admissions && !access.is_keeper();
+        answer.pushes_admissions = request.pushes_admissions;
+        if request.lacks_keeper_list && access.keeper_invitation_of(&own.peer, peer, &request.proof).is_some()
+        {
+            answer.keeper_list = access.signed_keeper_list();
+        }
         answer.admissions = admissions_for(known, own, peer);
         if request.needs_notice_of(&answer) {
             answer.notice = access.notice().to_vec();
@@ -376,6 +390,7 @@ impl Question {
         let request = Message {
             salt: salt.to_vec(),
             pushes_admissions: !admissions.is_empty(),
+            lacks_keeper_list: access.is_some_and(Access::lacks_keeper_list),
             has_lost: access.is_some_and(|access| access.lost().is_some()),
             // An empty digest would make this node look like 0.2 or 0.3.
             digest: known.last_access().map_or(vec![0], Access::digest),

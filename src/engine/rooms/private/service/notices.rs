@@ -94,6 +94,9 @@ impl PrivateRooms {
             if let Some(bundle) = answer.notice_bundle(peer) {
                 self.on_notice(peer, name, bundle, now);
             }
+            if let Some(list) = &answer.keeper_list {
+                self.on_keeper_list(name, list);
+            }
             self.on_admissions(peer, name, &answer.admissions);
             self.record_exchange_sighting(name, peer, &answer);
             if let Some(KnownRoom { status: RoomStatus::Open(access), .. }) = self.rooms.get_mut(name)
@@ -185,8 +188,10 @@ impl PrivateRooms {
             }
             _ => {}
         }
-        // The sender has this notice, but may still need a proof of the new key, or this node's forks.
-        if event != PrivateEvent::Changed || known.access().is_some_and(Access::has_forks) {
+        // The sender has this notice, but may still need a proof of the new key, or this node's forks. A
+        // keeper needs the notice's list.
+        let has_more_to_exchange = |access: &Access| access.has_forks() || access.lacks_keeper_list();
+        if event != PrivateEvent::Changed || known.access().is_some_and(has_more_to_exchange) {
             self.questions.ask(peer, name);
         }
         self.on_update(name, event, Some(peer));
