@@ -92,7 +92,7 @@ impl Part {
             Part::Lineage => &[Signer, Link, Bytes, Link, Number],
             Part::Link => &[Number, Signer, Signer, Number, Seal, Bytes],
             Part::Notice => &[Bytes, Number, Fixed64, Signer, Seal, Bytes, Bytes, Bytes],
-            Part::State => &[Bytes, Bytes, Bytes, Seal, Seal, Bytes, Fixed64, Seal, Lineage],
+            Part::State => &[Bytes, Bytes, Bytes, Seal, Seal, Bytes, Fixed64, Seal, Lineage, Bytes],
             Part::Member => &[Peer, Seal, Fixed32, Number, Fixed64, Number, Bytes, Fixed64, Number],
             Part::Invitation => &[Signer, Seal, Fixed32, Number, Fixed64, Number, Bytes, Number, Number],
             Part::Admission => &[Fixed32, Seal, Bytes],
