@@ -103,7 +103,7 @@ options! {
     /// memory for the history of rooms, as 4M or 512K (default: a 32nd of the memory, from 4M to 256M)
     keep_bytes: Option<String> = value("size");
 
-    /// store the history of rooms in this directory (default: the state directory if the node remembers, and otherwise only memory)
+    /// store the history of rooms in this directory (default: the state directory if the node remembers or is an MQTT broker, and otherwise only memory)
     history: Option<String> = value("dir").needs(features::HISTORY).everyday();
 
     /// disk space for the history, as 500M or 20G; large values may take as much again (default: as before, or 1G; less in a tmpfs)
