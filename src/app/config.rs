@@ -80,6 +80,13 @@ impl Config {
         let mut options = all.clone();
         let room_file_rooms =
             options.room_file.take().as_deref().map(file::room_file).transpose()?.unwrap_or_default();
+        let mut blank_files = Vec::new();
+        if let Some(path) = &all.room_file
+            && room_file_rooms.is_empty()
+            && !file::has_only_comments(path)
+        {
+            blank_files.push(path.clone());
+        }
         let mut given_room_count = given.room.len();
         if given.room_file.is_some() {
             given_room_count += room_file_rooms.len();
@@ -110,13 +117,14 @@ impl Config {
             Some(path) if file.is_blank() => Some(path.clone()),
             _ => None,
         };
+        blank_files.extend(blank_config.clone());
         // `empty_file` is the file that should have listed the node's rooms, but is empty.
         let empty_file = if is_in_default_room { all.room_file.clone().or(blank_config) } else { None };
         if has_only_empty_room_file {
             config.rooms.clear();
         }
         let bare_invitations = std::mem::take(&mut config.source.bare_invitations);
-        config.source = ReadOptions { given, all, is_default_file }.into_source(empty_file);
+        config.source = ReadOptions { given, all, is_default_file, blank_files }.into_source(empty_file);
         config.source.bare_invitations = bare_invitations;
         Ok(config)
     }

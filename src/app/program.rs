@@ -11,6 +11,7 @@ mod attaching;
 pub(crate) mod backup;
 mod check;
 pub(crate) mod clients;
+mod ineffective;
 mod named;
 pub(crate) mod pairing;
 mod shared;
@@ -147,7 +148,10 @@ impl From<NoKey> for Fault {
 /// system.
 pub(crate) fn check_and_run(args: NodeOptions, trim: Option<fn()>) -> Result<(), Fault> {
     let is_check = args.check;
-    let config = configure(args)?;
+    let mut config = configure(args)?;
+    ineffective::check(&config)?;
+    // With a temporary identity, the node would remember nothing.
+    config.needs_key_file |= config.remembers;
     // Warn about names that look mistyped. A node does that itself for each room that it joins.
     let unjoined_rooms = if is_check { &config.rooms[..] } else { &[] };
     for room in unjoined_rooms.iter().chain(&config.batch_texts) {

@@ -9,7 +9,7 @@ use std::{
     process::Command,
 };
 
-use crate::net::{Dir, finish};
+use crate::net::{Dir, LOOPBACK, finish, finish_command, warren};
 
 /// Checks options in a directory, as a user to whom modes apply. Returns the exit code and the errors.
 fn check(dir: &Dir, options: &[&str]) -> (Option<i32>, String) {
@@ -88,4 +88,42 @@ fn what_a_start_can_make_or_do_without_passes_and_nothing_is_made() {
     let (code, errors) =
         check(&dir, &["--accept-files", &format!("from room den to {}", dir.path("shut/in"))]);
     assert!(code == Some(0) && errors.contains("state directory") && errors.contains("shut/in"), "{errors}");
+}
+
+#[test]
+fn options_that_cannot_work_as_meant_are_refused() {
+    let dir = Dir::new();
+    for (options, why) in [
+        ("--history disk --plain", "--history and --plain"),
+        ("--history disk --keep-bytes 0", "--history and --keep-bytes 0"),
+        ("--remember --secret-key-seed 1", "--remember needs a directory"),
+        ("--no-stdin --sync always", "--sync has no effect"),
+        ("--remember --plain --keep-disk 1G", "--keep-disk has no effect"),
+        ("--mqtt-room den", "--mqtt-room has no effect"),
+        ("--web-grants", "--web-grants has no effect"),
+        ("--dht public --no-discovery", "--dht has no effect"),
+        ("--stun-server 127.0.0.1:9 --tcp-only", "--stun-server has no effect"),
+        ("--plain --batch-texts den", "--batch-texts has no effect"),
+    ] {
+        let ended = finish(&dir, &Vec::from_iter(["run", "--check"].into_iter().chain(options.split(' '))));
+        assert!(ended.code == Some(2) && ended.stderr.contains(why), "{options}: {ended:?}");
+    }
+    for (text, code, why) in
+        [("history disk\nplain\n", 2, "--plain"), ("mqtt-room den\n", 0, "has no effect")]
+    {
+        let ended = finish(&dir, &["run", "--check", "--config", &dir.file("conf", text, 0o600)]);
+        assert!(ended.code == Some(code) && ended.stderr.contains(why), "{text}: {ended:?}");
+    }
+}
+
+#[test]
+fn a_node_that_is_to_remember_takes_no_temporary_key() {
+    let dir = Dir::new();
+    for (home, code) in [(None, 2), (Some(dir.file("no-folder", "", 0o600)), 1)] {
+        let mut command = warren(&dir);
+        command.args(["run", "--remember", "--json", "--no-discovery", "--listen", LOOPBACK]);
+        command.env_remove("HOME").env_remove("XDG_STATE_HOME").envs(home.map(|home| ("HOME", home)));
+        let ended = finish_command(&dir, command);
+        assert!(ended.code == Some(code) && ended.stdout.is_empty(), "{ended:?}");
+    }
 }

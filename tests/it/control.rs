@@ -528,6 +528,9 @@ fn the_log_level_changes_while_it_runs() {
     assert_eq!(done(&path, &["reload"]), "changed: log-format, verbose\n");
     node.until_logged("Z [INFO  warren::node::reload] reloaded; changed: log-format, verbose\n");
     fs::write(&file, "").expect("writes");
+    let refused = ctl(&path, &["reload"]);
+    assert!(refused.code == Some(1) && refused.stderr.contains("is empty"), "{refused:?}");
+    fs::write(&file, "# no options\n").expect("writes");
     done(&path, &["reload"]);
     let log = node.log();
     assert_eq!(done(&path, &["reload"]), "nothing has changed\n");

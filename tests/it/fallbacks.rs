@@ -178,8 +178,16 @@ fn a_node_whose_files_have_lost_its_rooms_is_in_none() {
     for (option, text) in [("--room-file", "den"), ("--config", "room den")] {
         let mut node = home.node(&[option, &home.dir.file("file", text, 0o600)]);
         let file = home.dir.file("file", "", 0o600);
-        node.done("reload", &[]);
-        assert_eq!(node.ask("send", &[("text", "a secret")]).text("message"), "in no room; join one first");
+        assert!(node.ask("reload", &[]).text("message").contains("it is empty"), "{option}");
+        assert_eq!(rooms(&mut node, "rooms"), ["den"]);
+        if option == "--room-file" {
+            home.dir.file("file", "# none\n", 0o600);
+            node.done("reload", &[]);
+            assert_eq!(
+                node.ask("send", &[("text", "a secret")]).text("message"),
+                "in no room; join one first"
+            );
+        }
         stop(node);
         let mut service =
             Program::start("service", &home.dir, &[&RUN[..], &["--no-stdin", option, &file]].concat());

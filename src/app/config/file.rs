@@ -144,6 +144,12 @@ pub(crate) fn room_file(path: &str) -> Result<Vec<String>, ConfigError> {
     Ok(rooms)
 }
 
+/// Whether a file has comments and nothing else, and so is empty on purpose.
+pub(super) fn has_only_comments(path: &str) -> bool {
+    let text = text_input::read(&crate::base::files::os_text::decode(path), limits::CONFIG_FILE_BYTES);
+    text.is_ok_and(|text| !text.trim().is_empty() && entries(&text).next().is_none())
+}
+
 /// Joins an invitation to a private room that was wrapped over several lines. It begins in `first`, and
 /// continues in the lines `following`. Returns the whole invitation, and how many further lines it spans.
 fn join_wrapped_invitation<'a>(

@@ -22,6 +22,8 @@ pub(crate) struct ReadOptions {
     pub(crate) all: NodeOptions,
     /// Whether the configuration file is the user's default one, and was not set explicitly with `--config`.
     pub(super) is_default_file: bool,
+    /// The configuration file and the file of rooms, if they were blank.
+    pub(super) blank_files: Vec<String>,
 }
 
 impl ReadOptions {
@@ -35,7 +37,7 @@ impl ReadOptions {
     /// Converts the options to the source of a [`Config`]. `empty_file` is the path of a file that should
     /// have listed the node's rooms but is empty, if there is such a file.
     pub(super) fn into_source(self, empty_file: Option<String>) -> ConfigSource {
-        let ReadOptions { given, all, is_default_file } = &self;
+        let ReadOptions { given, all, is_default_file, .. } = &self;
         let has_mqtt_files =
             given.mqtt_users.is_some() || given.mqtt_acl.is_some() || given.mqtt_cert.is_some();
         ConfigSource {
@@ -73,7 +75,16 @@ impl Options for ReadOptions {
         {
             return Err(ConfigError::Unrepeatable(file));
         }
-        Config::read(self.given.clone(), self.is_default_file)
+        let config = Config::read(self.given.clone(), self.is_default_file)?;
+        // A file is empty while an editor writes it, or after its disk was full. Applying that would lift
+        // restrictions such as `allow`, and leave rooms.
+        if let Some(file) =
+            Self::of(&config.source).blank_files.iter().find(|file| !self.blank_files.contains(file))
+        {
+            let why = "it is empty; if that is meant, put a comment into it".into();
+            return Err(ConfigError::File { file: os_text::decode(file), why });
+        }
+        Ok(config)
     }
 
     fn changes(&self, before: &ConfigSource, start: &ConfigSource) -> OptionChanges {
@@ -135,7 +146,7 @@ mod tests {
     fn without_a_file_there_is_nothing_to_read_again() {
         assert!(matches!(source(&[], None).read_again(), Err(ConfigError::NoFile)));
         let given = NodeOptions { config: Some("/dev/null".into()), ..NodeOptions::default() };
-        let source = ReadOptions { all: given.clone(), given, is_default_file: false }.into_source(None);
+        let source = ReadOptions { all: given.clone(), given, ..ReadOptions::default() }.into_source(None);
         assert!(matches!(source.read_again(), Err(ConfigError::Unrepeatable(_))));
     }
 }
