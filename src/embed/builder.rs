@@ -20,6 +20,7 @@ use crate::{
         on_thread,
     },
     engine::{
+        backup::places,
         limits,
         node::Node,
         settings::{
@@ -240,6 +241,12 @@ impl Builder {
             Some(_) => Host::open(&mut config, limits::KEY_LOCK)?,
             None => Host::with_key(&mut config, self.key.unwrap_or_else(identity::generate)),
         };
+        if features::HAS_BACKUPS
+            && let Some(kept) = &config.kept
+        {
+            // Record the path of the history for `warren backup`.
+            places::note(kept, &config.identity, config.history.as_deref(), &config.faults);
+        }
         let started = host.start(&config).and_then(|(node, handle)| {
             let mut node = Box::new(node);
             // Learns the listeners' addresses. If they were set explicitly, each of them has to work.
@@ -284,6 +291,14 @@ impl Builder {
             .settings
             .check(TransportSet::All, everywhere, Vec::new(), self.history_limits()?)
             .map_err(setting_error)?;
+        if history.is_some() && common.keep.bytes == 0 {
+            return Err(Error::invalid("history_dir needs a history; give history a size above 0"));
+        }
+        if history.is_none() && self.history_sync == Some(true) {
+            return Err(Error::invalid(
+                "history_sync has no effect without a history on disk; give history_dir",
+            ));
+        }
         if let Some(bytes) = self.disk_bytes
             && bytes < MIN_KEEP_DISK_BYTES
         {

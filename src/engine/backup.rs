@@ -8,6 +8,7 @@ mod contents;
 mod format;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
+mod locating;
 mod names;
 pub(crate) mod places;
 mod restoring;
@@ -19,6 +20,7 @@ use std::{io, path::Path};
 pub(crate) use self::{
     contents::Contents,
     format::is_backup_file,
+    locating::{has_state, key_of, state_of_key},
     restoring::{Destination, examine, restore},
     taking::{Source, take},
 };

@@ -329,3 +329,80 @@ fn files_beside_a_configured_key_become_a_state_directory() {
             && !exists(&dir, "new/.config")
     );
 }
+
+#[test]
+fn a_backup_by_the_key_finds_the_state_or_fails() {
+    let dir = Arc::new(Dir::new());
+    let ada = Node::lasting(&dir, "ada", &["--remember", "--identity", &dir.path("my.key")]);
+    let bob = Node::lasting(&dir, "bob", &["--remember"]);
+    for (mut node, key) in [(ada, "my.key"), (bob, "bob/identity.key")] {
+        node.invitation("family");
+        let line = format!("backup --replace --identity {key} all");
+        assert!(done(&dir, &line).contains("family (private)"), "{key}");
+        stop(node);
+        assert!(done(&dir, &line).contains("family (private)"), "{key}");
+    }
+    fs::create_dir(dir.path("empty")).expect("made");
+    fs::remove_file(dir.path("my.key.state-dir")).expect("it was written");
+    done(&dir, "id");
+    for (options, why) in [
+        ("--identity my.key", "give its --state-dir"),
+        ("--identity my.key --state-dir empty", "has no node's state"),
+        ("--identity my.key --state-dir bob", "has another key"),
+        ("--state-dir ada --history empty", "has no history"),
+        ("--no-files", "no node has run"),
+    ] {
+        refused(&dir, &format!("backup {options} none"), why);
+        assert!(!exists(&dir, "none"), "{options}");
+    }
+    assert!(done(&dir, "backup --identity my.key --state-dir ada both").contains("family (private)"));
+}
+
+#[test]
+fn a_backup_of_another_node_than_the_running_one_fails() {
+    let dir = Arc::new(Dir::new());
+    stop(Node::at_home(&dir, "earlier", &[]));
+    let control = dir.path("state/warren/control");
+    let _ada = Node::at_home(&dir, "ada", &["--state-dir", &dir.path("ada"), "--control", &control]);
+    refused(&dir, "backup all", "the node that runs here");
+    assert!(!exists(&dir, "all"));
+}
+
+#[test]
+fn a_backup_fails_while_the_disk_of_the_history_is_away() {
+    let dir = Arc::new(Dir::new());
+    let ada = Node::lasting(&dir, "ada", &["--history", &dir.path("usb")]);
+    until("the history", || exists(&dir, "usb/history.db-wal").then_some(()));
+    stop(ada);
+    fs::rename(dir.path("usb"), dir.path("away"))
+        .and_then(|()| fs::create_dir(dir.path("usb")))
+        .expect("moved");
+    refused(&dir, "backup --state-dir ada all", "has no history");
+    symlink("../usb/conversation", dir.path("ada/conversation")).expect("a link");
+    refused(&dir, "backup --state-dir ada --history away all", "leads nowhere");
+    done(&dir, "backup --state-dir ada --no-history all");
+}
+
+#[test]
+fn a_restore_lists_the_permissions_that_it_brings_back() {
+    let dir = Arc::new(Dir::new());
+    let mut ada = Node::lasting(&dir, "ada", &[]);
+    let laptop = libp2p::PeerId::random().to_string();
+    ada.invitation("family");
+    ada.done("allow", &[("peer", &laptop), ("rights", "22")]);
+    ada.done("allow", &[("peer", "room family"), ("rights", "files"), ("validFor", "1d")]);
+    done(&dir, "backup --state-dir ada old");
+    ada.done("disallow", &[("peer", &laptop)]);
+    stop(ada);
+    for line in ["restore --show old", "restore --replace --state-dir ada old"] {
+        let summary = done(&dir, line);
+        for part in [&format!("22 for {laptop}\n"), "files for room family, unless it has expired\n"] {
+            assert!(summary.contains(part), "{line}: {summary}");
+        }
+        let listed = Json::parse(&done(&dir, &format!("{line} --json"))).list("permissions");
+        let listed = listed
+            .iter()
+            .map(|one| (one.text("peerId"), one.text("room"), one.text("right"), one.has("expiring")));
+        assert_eq!(Vec::from_iter(listed), [(&*laptop, "", "22", false), ("", "family", "files", true)]);
+    }
+}

@@ -6,7 +6,13 @@
 use std::path::{Path, PathBuf};
 
 use super::json::Object;
-use crate::{base::logs, engine::backup::Contents};
+use crate::{
+    base::logs,
+    engine::{
+        backup::Contents,
+        settings::{Grantee, contacts::Grant},
+    },
+};
 
 /// Warning that a backup contains secrets. The caller supplies the subject of the sentence.
 pub(crate) const SECRET: &str =
@@ -26,10 +32,11 @@ pub(crate) fn text(contents: &Contents, dir: Option<&Path>, replaced: &[PathBuf]
         "peer ID   {}\nmade      {year}-{month:02}-{day:02} {hour:02}:{minute:02} UTC\nrooms     {}\ncontacts  {}\nsize      {} bytes, {} a history\n",
         contents.peer.map(|peer| peer.to_base58()).unwrap_or_default(),
         list(rooms.collect()),
-        list(contents.contacts.iter().map(ToString::to_string).collect()),
+        list(contents.contact_list.contacts.iter().map(|contact| contact.name.to_string()).collect()),
         contents.bytes,
         if contents.has_history { "with" } else { "without" },
     );
+    text += &permission_lines(contents);
     text += "lacks     ";
     text += if contents.has_received { "" } else { "received files, " };
     text += "transfers, typed lines that wait, the configuration file\n";
@@ -57,8 +64,14 @@ pub(crate) fn json(contents: &Contents, dir: Option<&Path>, replaced: &[PathBuf]
         .array("rooms", rooms(contents).map(room).chain(left_rooms).map(Object::line))
         .array(
             "contacts",
-            contents.contacts.iter().map(|name| Object::new().text("name", name.as_str()).line()),
+            contents
+                .contact_list
+                .contacts
+                .iter()
+                .map(|contact| Object::new().show("name", &contact.name).line()),
         )
+        .array("permissions", contents.contact_list.rights.iter().map(|grant| permission(contents, grant)))
+        .flag("webToken", contents.has_web_token)
         .number("size", contents.bytes)
         .flag("history", contents.has_history)
         .flag("configuration", false)
@@ -69,6 +82,39 @@ pub(crate) fn json(contents: &Contents, dir: Option<&Path>, replaced: &[PathBuf]
             replaced.iter().map(|folder| Object::new().show("path", &folder.display()).line()),
         );
     object.line() + "\n"
+}
+
+/// Lists all access that a restore brings back, including any that was withdrawn after the backup.
+fn permission_lines(contents: &Contents) -> String {
+    let mut lines = String::new();
+    for grant in &contents.contact_list.rights {
+        let name = name_of(contents, grant).map(|name| format!(" ({name})")).unwrap_or_default();
+        let limit = if grant.expiry.is_some() { ", unless it has expired" } else { "" };
+        lines += &format!("permits   {} for {}{name}{limit}\n", grant.right, grant.to);
+    }
+    if !lines.is_empty() {
+        lines += "          a restore brings these back; 'warren disallow' withdraws them\n";
+    }
+    if contents.has_web_token {
+        lines += "permits   the node's page for whoever has its token; deleting 'web-token' withdraws that\n";
+    }
+    lines
+}
+
+fn permission(contents: &Contents, grant: &Grant) -> String {
+    let holder = match &grant.to {
+        Grantee::Peer(peer) => Object::new().show("peerId", peer),
+        Grantee::Room(room) => Object::new().show("room", room),
+    };
+    let holder = holder.maybe("name", name_of(contents, grant).as_ref());
+    holder.show("right", &grant.right).flag_if("expiring", grant.expiry.is_some()).line()
+}
+
+/// Returns the name of a permission's holder, as a contact or else in a private room.
+fn name_of(contents: &Contents, grant: &Grant) -> Option<String> {
+    let Grantee::Peer(peer) = &grant.to else { return None };
+    let as_contact = contents.contact_list.get(peer).map(|contact| contact.name.to_string());
+    as_contact.or_else(|| grant.namings.first().map(|naming| naming.name.to_string()))
 }
 
 /// Returns the name of each room in the backup, and whether the room is private.

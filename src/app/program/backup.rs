@@ -28,6 +28,7 @@ use crate::{
     base::{
         features,
         files::{self, durable, os_text},
+        identity,
         logs::{self, LogConfig},
         standard_streams::{print, print_error},
         store,
@@ -36,7 +37,7 @@ use crate::{
         backup::{self, Contents, Destination, Source, cannot},
         leaves::{Registry, Uplink},
         node::{paired_rooms, remembered::Remembered},
-        settings::{self, Config, ConfigError, IdentitySource, Kept, path},
+        settings::{self, Config, ConfigError, Kept, name_notes::SERVICE_STATE_DIRS, path},
     },
 };
 
@@ -52,13 +53,17 @@ pub(crate) fn take(mut args: cli::Backup) -> Result<(), Fault> {
     }
     logs::set(LogConfig::default());
     let key = path("identity", args.identity)?;
-    // With `--identity` but no `--state-dir`, the state files are beside the key file.
-    let beside_key = if args.state_dir.is_none() { key.clone() } else { None };
+    let kept = match &key {
+        Some(key) if args.state_dir.is_none() => {
+            backup::state_of_key(key, &usual_state_dirs()).map_err(failure)?
+        }
+        _ => Kept::in_dir(&state_dir(args.state_dir)?),
+    };
+    if uses_default_paths {
+        check_is_meant(&kept, key.as_deref())?;
+    }
     let source = Source {
-        kept: match beside_key.and_then(|key| Kept::new(&IdentitySource::File(key), None)) {
-            Some(kept) => kept,
-            None => Kept::in_dir(&state_dir(args.state_dir)?),
-        },
+        kept,
         key,
         history: path("history", args.history)?,
         with_history: !args.no_history,
@@ -85,14 +90,6 @@ pub(crate) fn take(mut args: cli::Backup) -> Result<(), Fault> {
     if let Some(damage) = damage(&contents) {
         print_error(&format!("{damage}; keep your earlier backups"));
     }
-    if uses_default_paths
-        && let Some(running) = ctl::running_node_status_field("peerId")
-        && running.parse().ok() != contents.peer
-    {
-        print_error(&format!(
-            "the node that runs here, {running}, is not the one in this backup; give its --state-dir"
-        ));
-    }
     if file.is_none() {
         // Standard output has the backup itself, so there is no summary.
         print_error(&format!("the backup lacks the configuration file, and is a secret. It {SECRET}"));
@@ -100,6 +97,38 @@ pub(crate) fn take(mut args: cli::Backup) -> Result<(), Fault> {
     }
     let summary = if args.json { json } else { text };
     print(&summary(&contents, None, &[])).map_err(Fault::Stdio)
+}
+
+/// Returns the state directories that a node may use without an option on its command line.
+fn usual_state_dirs() -> Vec<PathBuf> {
+    // A configuration with an error belongs to no running node.
+    let configured = configured_paths().ok().and_then(|paths| paths.state_dir).map(os_text::decode);
+    configured
+        .into_iter()
+        .chain(settings::usual_state_dir())
+        .chain(SERVICE_STATE_DIRS.map(PathBuf::from))
+        .collect()
+}
+
+/// Fails if the user has named no node, and seems to have another one than that with the files `kept`.
+fn check_is_meant(kept: &Kept, key: Option<&Path>) -> Result<(), Fault> {
+    let key = key.map_or_else(|| backup::key_of(kept), PathBuf::from);
+    // The backup itself reports a missing key.
+    let Ok(key) = identity::load(&key) else { return Ok(()) };
+    if let Some(running) = ctl::running_node_status_field("peerId")
+        && running != key.public().to_peer_id().to_base58()
+    {
+        return Err(failure(format!(
+            "the node that runs here, {running}, has another key than the default one; give --state-dir or --identity"
+        )));
+    }
+    if !backup::has_state(kept) {
+        return Err(failure(
+            "no node has run in the default state directory; give the node's --state-dir or --identity"
+                .into(),
+        ));
+    }
+    Ok(())
 }
 
 /// Implements `warren restore`.

@@ -1,7 +1,7 @@
 //! The summary of a backup that is shown to the user.
 //!
 //! While `format` reads or writes a backup, it passes every file through [`Contents`], which picks out the
-//! peer ID, the rooms and the contacts, and notes damaged files. It does no I/O.
+//! peer ID, the rooms, the contacts and the permissions, and notes damaged files. It does no I/O.
 
 use std::path::Path;
 
@@ -10,13 +10,7 @@ use zeroize::Zeroizing;
 
 use super::names;
 use crate::{
-    base::{
-        features,
-        files::exceptions::printable,
-        identity,
-        model::{Nick, Room},
-        store, text_input,
-    },
+    base::{features, files::exceptions::printable, identity, model::Room, store, text_input},
     engine::{direct, rooms::private, settings::contacts::ContactList},
 };
 
@@ -56,7 +50,10 @@ pub(crate) struct Contents {
     /// The private rooms that were left, and whose keys the node still has. They are not among
     /// `private_rooms`.
     pub(crate) left_rooms: Vec<Room>,
-    pub(crate) contacts: Vec<Nick>,
+    /// The contacts, and the permissions of `warren allow`.
+    pub(crate) contact_list: ContactList,
+    /// Whether the backup has the token that opens the node's page.
+    pub(crate) has_web_token: bool,
     pub(crate) has_history: bool,
     /// Whether the backup includes files that were received from peers.
     pub(crate) has_received: bool,
@@ -101,10 +98,8 @@ impl Contents {
                 self.peer =
                     identity::decode(&bytes, Path::new(names::KEY)).ok().map(|key| key.public().to_peer_id());
             }
-            b"state/contacts" => {
-                let (list, _is_damaged) = ContactList::parse(&bytes);
-                self.contacts = list.contacts.iter().map(|contact| contact.name.clone()).collect();
-            }
+            b"state/contacts" => (self.contact_list, _) = ContactList::parse(&bytes),
+            b"state/web-token" => self.has_web_token = true,
             b"state/private-rooms" if features::PRIVATE.is_built => {
                 self.left_rooms = private::left_rooms(&bytes);
                 self.drop_left_rooms();

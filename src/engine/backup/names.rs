@@ -10,6 +10,8 @@ pub(super) const HISTORY: &str = "history";
 pub(super) const KEY: &str = "identity.key";
 /// Records where the key and the history are, if they are outside the state directory.
 pub(super) const PLACES: &str = "places";
+/// The end of the name of a file beside a key, which records where the state directory is.
+pub(super) const STATE_DIR_SUFFIX: &str = ".state-dir";
 /// Records how far the node has numbered its messages.
 pub(super) const RUNS: &str = "runs";
 /// The folder of the files that were received from peers.
@@ -38,7 +40,9 @@ pub(super) fn is_foreign(name: &str) -> bool {
 /// that the node's messages ended where the backup was made. Old transfers and unsent messages would be sent
 /// again.
 pub(super) fn is_transient(name: &str) -> bool {
-    [PLACES, "history-disk", "outbox", RUNS, "transfers"].contains(&name) || files::target_of(name).is_some()
+    [PLACES, "history-disk", "outbox", RUNS, "transfers"].contains(&name)
+        || name.ends_with(STATE_DIR_SUFFIX)
+        || files::target_of(name).is_some()
 }
 
 /// Whether an entry belongs to a history, whose directory may also contain other files. `bodies` has the

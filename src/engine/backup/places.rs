@@ -7,9 +7,12 @@
 //! ```text
 //! the file `places` = "warren places 1\n", the key's path, NUL, the history's path     either may be empty
 //! ```
+//!
+//! In the other direction, the file `KEY.state-dir` beside such a key has the path of the state directory.
 
 use std::{
     ffi::OsStr,
+    fs,
     os::unix::ffi::OsStrExt,
     path::{self, Path, PathBuf},
 };
@@ -19,7 +22,7 @@ use crate::{
     base::{
         errands,
         faults::FaultList,
-        files::durable,
+        files::{self, durable},
         limits::DISK_PATIENCE,
         store::{self, StateFile},
     },
@@ -54,6 +57,7 @@ pub(crate) fn note(
     // The key is in its usual place if it is one of the state files, or if those are named after it, as
     // `KEY.peers` is.
     let has_usual_key = *key == kept.named(names::KEY) || store::with_suffix(key, ".peers") == kept.peers;
+    record_state_dir(key, if has_usual_key { None } else { path::absolute(directory(kept).0).ok() });
     let old = ExternalPaths::read(kept);
     let new = ExternalPaths {
         key: if has_usual_key { None } else { path::absolute(key).ok() },
@@ -66,6 +70,25 @@ pub(crate) fn note(
     let (file, _) = StateFile::open_cache(Some(&kept.named(names::PLACES)), PLACES_FILE_BYTES, faults);
     file.write_now([FIRST_LINE, key.as_bytes(), b"\0", history.as_bytes()].concat());
     Some(file)
+}
+
+/// Writes the file `KEY.state-dir`, or removes it if there is no `dir`.
+fn record_state_dir(key: &Path, dir: Option<PathBuf>) {
+    if recorded_state_dir(key) == dir {
+        return;
+    }
+    let path = store::with_suffix(key, names::STATE_DIR_SUFFIX);
+    // The key's folder may be read-only. A backup then asks for `--state-dir`.
+    let _ = match dir {
+        Some(dir) => files::write_atomically(&path, dir.as_os_str().as_bytes()),
+        None => fs::remove_file(path),
+    };
+}
+
+/// Returns the state directory that was last used with this key, if the key is outside that directory.
+pub(super) fn recorded_state_dir(key: &Path) -> Option<PathBuf> {
+    let bytes = store::read(&store::with_suffix(key, names::STATE_DIR_SUFFIX), PLACES_FILE_BYTES).ok()?;
+    bytes.starts_with(b"/").then(|| OsStr::from_bytes(&bytes).into())
 }
 
 /// Like [`is_among_state_files`], but compares only the absolute paths if the history's disk does not

@@ -22,7 +22,7 @@ use rustix::fs::FlockOperation;
 use super::{
     Contents, Result, cannot,
     format::{Writer, is_backup_file},
-    names,
+    locating, names,
     places::{self, ExternalPaths},
     shown,
 };
@@ -83,8 +83,7 @@ pub(crate) struct Source {
 
 /// Writes a backup, and returns its summary. After a failure, the output lacks a valid end.
 pub(crate) fn take(source: &Source, output: &mut dyn Write) -> Result<Contents> {
-    let recorded_paths = ExternalPaths::read(&source.kept);
-    let key = source.key.clone().or(recorded_paths.key).unwrap_or_else(|| source.kept.named(names::KEY));
+    let key = source.key.clone().unwrap_or_else(|| locating::key_of(&source.kept));
     if matches!(key.try_exists(), Ok(false)) {
         let [debian, openwrt] = SERVICE_STATE_DIRS;
         return Err(format!(
@@ -93,6 +92,8 @@ pub(crate) fn take(source: &Source, output: &mut dyn Write) -> Result<Contents> 
         ));
     }
     let identity = identity::load(&key).map_err(|e| e.to_string())?;
+    locating::check_belongs(&source.kept, &key, identity.public().to_peer_id())?;
+    let history = external_history(source).map_err(|why| why + "; give --history or --no-history")?;
     let encoded = identity::encode(&identity).unwrap_or_default();
     let mut job = BackupJob {
         source,
@@ -100,18 +101,31 @@ pub(crate) fn take(source: &Source, output: &mut dyn Write) -> Result<Contents> 
         identity,
         writer: Writer::new(output, Timestamp::from_wall(SystemTime::now()).ms())?,
     };
-    if let Some(dir) = source.history.clone().or(recorded_paths.history)
-        && source.with_history
-        && !places::is_among_state_files(&source.kept, &dir)
-    {
-        fs::read_dir(&dir)
-            .map_err(|e| cannot("read the history", &dir, e) + "; give --history or --no-history")?;
+    if let Some(dir) = history {
         job.add_history(&dir, names::HISTORY.as_bytes())?;
     }
     job.add_state()?;
     let path = join(names::STATE.as_bytes(), names::KEY.as_bytes());
     job.writer.add(&path, FileMetadata::default(), encoded.len() as u64, &mut &encoded[..])?;
     job.writer.finish()
+}
+
+/// Returns the directory of the history, if it is wanted and not among the state files. Fails if the history
+/// is not there, as when its disk is not mounted.
+fn external_history(source: &Source) -> Result<Option<PathBuf>> {
+    let dir = match source.history.clone().or(ExternalPaths::read(&source.kept).history) {
+        Some(dir) if source.with_history => dir,
+        _ => return Ok(None),
+    };
+    let mut has_history = false;
+    each_entry(&dir, &mut |_, name| {
+        has_history |= names::belongs_to_history(&String::from_utf8_lossy(name));
+        Ok(())
+    })?;
+    if !has_history {
+        return Err(format!("'{}' has no history, so its disk may not be mounted", shown(&dir)));
+    }
+    Ok((!places::is_among_state_files(&source.kept, &dir)).then_some(dir))
 }
 
 /// A backup in progress. In its methods, `backup_path` is the path that an entry gets in the backup.
@@ -163,8 +177,10 @@ impl BackupJob<'_> {
             let mut snapshots = Vec::new();
             let mut is_consistent = true;
             list(&mut |path, name| {
-                if let Some(snapshot) = Snapshot::of(path, true)? {
-                    snapshots.push((join(names::STATE.as_bytes(), name), snapshot));
+                match Snapshot::of(path, true)? {
+                    Some(snapshot) => snapshots.push((join(names::STATE.as_bytes(), name), snapshot)),
+                    None if name == b"conversation" && !self.source.with_history => {}
+                    None => check_unfollowed_link(path)?,
                 }
                 if snapshots.len() > MAX_STATE_ENTRIES {
                     return Err(format!(
@@ -373,6 +389,18 @@ impl Snapshot {
             result => result.map_err(|e| cannot("read", path, e)),
         }
     }
+}
+
+/// Fails if a state file that has no snapshot is a link to data, or to a disk that is missing.
+fn check_unfollowed_link(path: &Path) -> Result<()> {
+    let is_special = path.metadata().is_ok_and(|target| !target.is_file() && !target.is_dir());
+    if path.is_symlink() && !is_special {
+        return Err(format!(
+            "the link '{}' leads nowhere, or to another user's files; mount its disk, or correct its owner",
+            shown(path)
+        ));
+    }
+    Ok(())
 }
 
 /// Calls `visit` with the path and the name of each entry of a directory.

@@ -46,9 +46,10 @@ fn damage_to_any_page_of_the_database_is_found() {
 #[test]
 fn each_sign_of_a_loss_keeps_the_earlier_backup() {
     let dir = home();
-    for name in ["ada/private-rooms", "usb/history.db"] {
+    for (name, why) in [("ada/private-rooms", "the earlier backup has"), ("usb/history.db", "has no history")]
+    {
         fs::rename(dir.path(name), dir.path("away")).expect("moved");
-        refused(&dir, NIGHTLY, "the earlier backup has");
+        refused(&dir, NIGHTLY, why);
         fs::rename(dir.path("away"), dir.path(name)).expect("moved");
     }
     let [keys, rooms] =
@@ -81,7 +82,7 @@ fn each_sign_of_a_loss_keeps_the_earlier_backup() {
     fs::remove_dir_all(dir.path("ada/files")).expect("removed");
     refused(&dir, NIGHTLY, "received files");
     fs::remove_dir_all(dir.path("usb")).and_then(|()| fs::create_dir(dir.path("usb"))).expect("emptied");
-    refused(&dir, NIGHTLY, "has a history");
+    refused(&dir, NIGHTLY, "has no history");
     let mut ada = Node::lasting(&dir, "ada", &["--history", &dir.path("usb")]);
     fault(&mut ada, "damaged", &dir.path("usb/history.db"));
     refused(&dir, NIGHTLY, "history.db.damaged");
