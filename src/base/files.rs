@@ -6,6 +6,8 @@ pub(crate) mod exceptions;
 pub(crate) mod locked;
 pub(crate) mod name;
 pub(crate) mod packer;
+pub(crate) mod photo;
+pub(crate) mod secrets;
 pub(crate) mod traits;
 pub(crate) mod walk;
 

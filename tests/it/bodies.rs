@@ -1,5 +1,7 @@
 //! The bodies of large values: who holds them, and how they get to those that want them.
 
+mod photos;
+
 use std::{fs, os::unix::fs::FileExt as _, path::PathBuf, sync::Arc};
 
 use warren_sim::in_virtual_time;
@@ -74,7 +76,10 @@ fn a_value_outlasts_a_publisher_that_ends_at_once() {
 
 #[test]
 fn a_publisher_learns_that_no_neighbour_has_taken_its_value() {
-    let ended = visit(&mut start("ada", &["--keep-bytes", "0M"]), &text("photo", 20_000));
+    let ended = visit(
+        &mut Node::at_home(&Arc::new(Dir::new()), "ada", &["--keep-bytes", "0M"]),
+        &text("photo", 20_000),
+    );
     assert!(ended.code == Some(4) && ended.stderr.contains("no neighbour has taken"), "{ended:?}");
 }
 
@@ -156,7 +161,7 @@ fn a_damaged_file_is_fetched_again_and_files_of_others_stay() {
     let mut bob = start_in(bob, "bob", &["--bootstrap", &ada.addr]);
     has(&bob, "lobby/devices", &value);
     assert_eq!(lost(&bob, "damaged"), 1);
-    bob.done("leave", &[("room", "lobby")]);
+    assert_eq!(finish(&bob.dir, &["leave", "--delete", "lobby"]).code, Some(0));
     until("that the body goes with its room", || (files(&bob.dir).len() == 2).then_some(()));
     assert!(foreign.iter().all(|path| fs::exists(path).expect("it looks")));
 }

@@ -3,7 +3,7 @@
 
 use std::{
     fs::{self, DirEntry, ReadDir},
-    io::{self, Read},
+    io,
     os::unix::ffi::OsStrExt,
     path::{Path, PathBuf},
 };
@@ -13,14 +13,10 @@ use rustix::io::Errno;
 use super::{
     archive::{Entry, Head},
     exceptions::{Reason, printable},
-    locked, os_text,
+    os_text, secrets,
     traits::FileMetadata,
 };
 use crate::base::limits;
-
-/// The beginning of the state file `clock`, which every node writes at startup. It identifies a state
-/// directory.
-const CLOCK_FILE_PREFIX: &[u8] = b"# warren clock ";
 
 /// A depth-first traversal of a folder.
 pub(crate) struct Walk {
@@ -83,8 +79,11 @@ impl Walk {
         match self.skipped {
             0 => String::new(),
             count => {
-                let own =
-                    if self.has_skipped_working_file { "warren's open history and transfers, " } else { "" };
+                let own = if self.has_skipped_working_file {
+                    "warren's keys, state, history and transfers, "
+                } else {
+                    ""
+                };
                 format!("{own}links and special files are skipped: {count}, such as '{}'", self.first_skipped)
             }
         }
@@ -116,25 +115,12 @@ impl Walk {
     }
 }
 
-/// Whether a path is this process's open database or its write-ahead log, a node's folder of transfers, or a
-/// partly received file. A transfer must not open the database, since closing it would release SQLite's lock.
-/// The other files are modified by the transfer itself.
+/// Whether a path is one of a node's [secret files](secrets), or a partly received file.
 fn is_working_file(path: &Path) -> bool {
-    let text = os_text::encode(path);
-    let name = text.rsplit('/').next().unwrap_or_default();
-    // The names of state files are `DIR/NAME` or `KEY.NAME`, where `KEY` is the path of the key file. `start`
-    // is the part before `NAME`, and belongs to a node if that node's `clock` file is there.
-    let is_state = |start: &str| {
-        let clock = super::open(&os_text::decode(format!("{start}clock")));
-        let mut mark = [0; CLOCK_FILE_PREFIX.len()];
-        clock.and_then(|mut file| file.read_exact(&mut mark)).is_ok() && mark == CLOCK_FILE_PREFIX
-    };
-    // `locked::check` fails for the open database. SQLite names the write-ahead log `DATABASE-wal`.
-    let database = text.strip_suffix("-wal").unwrap_or(&text);
-    let is_open_database = locked::check(&os_text::decode(database)).is_err();
+    let name = os_text::encode(path.file_name().unwrap_or_default());
     let is_partly_received =
         name.starts_with(".warren-") && (name.ends_with(".part") || name.ends_with(".hashes"));
-    is_open_database || text.strip_suffix("transfers").is_some_and(is_state) || is_partly_received
+    is_partly_received || secrets::is_secret(path)
 }
 
 /// Converts an I/O error into the reason for omitting one file. Returns `Err` if the error would affect any

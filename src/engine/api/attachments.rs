@@ -23,7 +23,7 @@ use super::{
 use crate::{
     base::{
         features,
-        files::{self, archive, durable, name, os_text},
+        files::{self, archive, durable, name, os_text, photo},
         model::{Data, Message, Room, large::ATTACHMENT},
         on_thread,
     },
@@ -111,7 +111,7 @@ fn no_thread(why: io::Error) -> Refusal {
 /// Reads a file of at most `most` bytes, and returns the command that sends it as an attachment.
 fn attach(room: Option<Room>, path: &str, most: usize) -> Result<Command, Refusal> {
     let refuse = |why: &dyn std::fmt::Display| Refusal::File(format!("cannot attach '{path}': {why}"));
-    let file = files::locked::check(&os_text::decode(path)).and_then(files::open).map_err(|e| refuse(&e))?;
+    let file = files::secrets::check(&os_text::decode(path)).and_then(files::open).map_err(|e| refuse(&e))?;
     let size = file.metadata().map_or(0, |metadata| metadata.len()).try_into().unwrap_or(usize::MAX);
     if size > most {
         return Err(Refusal::TooLarge { size, most });
@@ -121,6 +121,9 @@ fn attach(room: Option<Room>, path: &str, most: usize) -> Result<Command, Refusa
     let read_bytes = file.take(most as u64 + 1).read_to_end(&mut bytes).map_err(|e| refuse(&e))?;
     if read_bytes == 0 {
         return Err(refuse(&"it is empty"));
+    }
+    if read_bytes <= most {
+        photo::remove_location(&mut bytes).map_err(|why| refuse(&why))?;
     }
     // Recognise images by the magic numbers of their formats.
     let media_type = match bytes[..] {

@@ -27,6 +27,8 @@ pub(crate) struct Upload {
     pub(crate) is_queued: bool,
     /// Whether the node skips waiting for a peer that has just disconnected, as in `SendMode`.
     pub(crate) is_impatient: bool,
+    /// Whether an attachment keeps the location in its metadata.
+    pub(crate) is_original: bool,
     /// The size of the complete payload, in bytes.
     pub(crate) size: usize,
 }

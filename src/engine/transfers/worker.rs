@@ -198,8 +198,7 @@ impl Worker {
             }
             (summary.size, summary.fingerprint)
         } else {
-            // `locked::check` refuses a file that is this node's open history.
-            let file = files::open(files::locked::check(&source)?)?;
+            let file = files::open(files::secrets::check(&source)?)?;
             let (size, time) = size_and_time(&file)?;
             // Try to read past the stated size. Files in /proc claim to be empty, but have contents.
             if file.read_at(&mut [0], size)? > 0 {

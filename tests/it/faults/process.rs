@@ -122,14 +122,43 @@ fn a_node_sends_its_own_home_and_keeps_the_lock_of_its_history() {
     let rule = format!("from {} to {}", ada.node.peer, inbox.path(""));
     let bob = Node::beside(&ada.node, "bob", &["--accept-files", &rule]);
     ada.node.meets(&bob);
+    ada.node.invitation("den");
     ada.dir.file("kept/letter", "dear bob", 0o600);
+    fs::copy(ada.dir.path("kept/identity.key"), ada.dir.path("kept/copy-of-key")).expect("a copy");
+    fs::create_dir_all(ada.dir.path("kept/transfers")).expect("a folder");
     let database = ada.dir.path("kept/conversation/history.db");
-    assert!(ada.run("send-file", &[&bob.peer, &database]).stderr.contains("open history"));
     for (switch, name) in [("--", "kept"), ("--copy", "kept-2")] {
         let sent = ada.run("send-file", &[switch, &bob.peer, &ada.dir.path("kept")]);
         assert!(sent.code == Some(0) && format!("{sent:?}").contains("transfers, links"), "{sent:?}");
         let has = |file| fs::metadata(inbox.path(&format!("{name}/{file}"))).is_ok();
-        assert!(has("letter") && !has("transfers"));
+        assert!(has("letter"));
+        for secret in ["transfers", "identity.key", "private-rooms", "conversation", "copy-of-key"] {
+            assert!(
+                fs::metadata(ada.dir.path(&format!("kept/{secret}"))).is_ok() && !has(secret),
+                "{switch} {secret}"
+            );
+        }
+    }
+    let link = ada.dir.path("link");
+    fs::hard_link(&database, &link).expect("a link");
+    let wal = format!("{database}-wal");
+    for file in
+        [&database, &link, &wal, &ada.dir.path("kept/identity.key"), &ada.dir.path("kept/private-rooms")]
+    {
+        for (command, words) in [
+            ("send-file", &[&*bob.peer, file][..]),
+            ("send-file", &["--copy", &bob.peer, file]),
+            ("attach", &["--room", "den", file]),
+            ("pub", &["--queue", "den/file", "--file", file]),
+        ] {
+            let ended = ada.run(command, words);
+            assert!(
+                ended.code == Some(1) && ended.stderr.contains("'warren backup'"),
+                "{words:?}: {ended:?}"
+            );
+        }
+        let sent = ada.node.ask("send_file", &[("peerId", &bob.peer), ("path", file)]);
+        assert!(sent.text("message").contains("'warren backup'"), "{sent:?}");
     }
     let lock =
         rustix::fs::fcntl_lock(File::open(database).expect("there"), FlockOperation::NonBlockingLockShared);

@@ -27,6 +27,7 @@ pub(super) fn begin(fields: &Fields) -> Result<Command, BadLine> {
         room,
         is_queued: mode.is_queued,
         is_impatient: mode.is_impatient,
+        is_original: fields.flag("original")?,
         size,
     })))
 }

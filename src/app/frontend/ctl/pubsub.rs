@@ -692,8 +692,9 @@ fn read_message_file(path: String, text: Option<&String>, is_data: bool) -> Resu
     }
     let mut bytes = Vec::new();
     let max_message_bytes = if is_data { LARGE_BYTES } else { limits::TEXT_BYTES };
-    let file =
-        if path == "-" { input::standard() } else { File::open(crate::base::files::os_text::decode(&path)) };
+    let source = crate::base::files::os_text::decode(if path == "-" { "/dev/stdin" } else { &path });
+    let file = crate::base::files::secrets::check(&source)
+        .and_then(|source| if path == "-" { input::standard() } else { File::open(source) });
     // A text in UTF-16 has up to twice as many bytes, and a byte order mark.
     let max_file_bytes = if is_data { max_message_bytes } else { 2 * max_message_bytes + 2 };
     let result = file.and_then(|file| {

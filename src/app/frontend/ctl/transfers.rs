@@ -362,6 +362,7 @@ const STDIN: &str = "/dev/stdin";
 /// Returns the kind and modification time of the file at `path`, and its size if that is reliable. Files in
 /// `/proc` and `/sys` report arbitrary sizes, so the size is verified by reading at the end.
 fn examine(path: &str) -> io::Result<(FileMetadata, Option<u64>)> {
+    files::secrets::check(&os_text::decode(if path == "-" { STDIN } else { path }))?;
     let metadata = match path {
         "-" | STDIN => None,
         _ => Some(fs::metadata(os_text::decode(path))?).filter(|metadata| !metadata.file_type().is_fifo()),

@@ -83,7 +83,7 @@ async function sendStaged(room) {
     const onProgress = (bytes) => (bar.value = bytes);
     try {
       if (room.peer) await app.backend.sendFile?.(room.peer.peerId, name, blob, onProgress);
-      else await app.backend.upload({ room: room.name, name, mediaType, blob }, onProgress);
+      else await app.backend.upload({ room: room.name, name, mediaType, blob, original: file.isUnread }, onProgress);
       unstage(room, file);
       remember(room);
       if (room.peer) toast(`${name} is offered. See it under Files.`);

@@ -111,6 +111,7 @@ impl Manifest {
         target: &Path,
         pending: &mut Vec<(PathBuf, PathBuf)>,
     ) -> io::Result<()> {
+        files::secrets::check(source)?;
         if !source.is_dir() {
             return self.add(source, target, Some(&files::open(source)?));
         }
