@@ -632,6 +632,7 @@ mod tests {
                 wants_commit: false,
                 may_recover_by_reopening: false,
                 extents: Vec::new(),
+                max_retained_bytes: None,
             }
         });
         let resume = |archive: &mut Archive<(), ()>| {
