@@ -97,7 +97,7 @@ impl Room {
     /// and take it over. **No node stores the code, and a second call fails.** It is therefore returned even if the state
     /// directory cannot be written.
     pub async fn make_recovery_code(&self) -> Result<String> {
-        match self.ask_roster(RosterCommand::MakeCode).await?.change {
+        match self.ask_roster(RosterCommand::MakeCode { is_repeatable: false }).await?.change {
             RosterChange::Code { code, .. } => Ok(code.to_string()),
             _ => Err(Refusal::WrongAnswer.into()),
         }

@@ -139,7 +139,7 @@ fn absent_members_are_listed_named_and_removed_after_a_restart() {
             "last seen",
             "owner   this node",
             "for cy/pc",
-            "no recovery code",
+            "the recovery code can also read",
         ] {
             assert!(list.contains(part), "{part}: {list}");
         }

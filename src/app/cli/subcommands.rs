@@ -385,6 +385,9 @@ arguments! {
     /// print JSON
     json: bool = switch().everyday();
 
+    /// make no recovery code for a new room; until 'warren recovery-code' makes one, a thief with an owner's device can
+    no_recovery_code: bool = switch();
+
     /// revoke all earlier invitations to the room instead; with --keeper, have no node keep it any more. 'warren revoke' revokes a single one
     revoke: bool = switch().everyday();
 

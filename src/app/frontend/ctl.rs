@@ -306,17 +306,24 @@ pub(crate) fn print_invitation(args: Invite) -> Result<(), CtlError> {
         // If the invitation would work only in the local network, ask whether to turn on BitTorrent's DHT.
         mainline::offer(&mut client, TO_INVITE, mainline::Prompt::IfLocalOnly)?;
     }
-    let answer = invitation(&mut client, room, role, args.r#as.as_ref(), terms);
+    let answer = invitation(&mut client, room.clone(), role, args.r#as.as_ref(), terms);
+    let ReceivedLine { line, value: answer } = match answer {
+        Err(_) if args.json => return print_json(answer),
+        answer => answer?,
+    };
     if args.json {
-        return print_json(answer);
+        print(&line)?;
+    } else {
+        show_invitation(&answer, !args.leaf && !args.ephemeral)?;
+        if features::MAINLINE.is_built && answer.has("localOnly") {
+            let other = if args.leaf { "--external" } else { "'warren mainline on'" };
+            print_error(&format!("{LOCAL_ONLY}; --relay or {other} lets other homes in"));
+        }
     }
-    let answer = answer?.value;
-    show_invitation(&answer, !args.leaf && !args.ephemeral)?;
-    if features::MAINLINE.is_built && answer.has("localOnly") {
-        let other = if args.leaf { "--external" } else { "'warren mainline on'" };
-        print_error(&format!("{LOCAL_ONLY}; --relay or {other} lets other homes in"));
+    match &room {
+        Some(room) if !args.no_recovery_code => show_code_if_new(&mut client, role, room.as_str(), &answer),
+        _ => Ok(()),
     }
-    show_code_if_new(&mut client, role, &answer)
 }
 
 /// Revokes all invitations to a room or, with `keepers`, the keepers (nodes that store its messages).
@@ -330,16 +337,21 @@ fn revoke_all(
     if is_json {
         return print_json(answer);
     }
-    answer?;
-    let words =
-        if keepers { "no node keeps the room any more" } else { "no earlier invitation admits any more" };
-    if !is_terminal() {
-        return print(words);
+    let answer = answer?.value;
+    let words = if keepers {
+        "no node keeps the room any more"
+    } else if answer.list("invitations").is_empty() {
+        "no earlier invitation admits any more"
+    } else {
+        "some earlier invitations stay open"
+    };
+    if is_terminal() && answer.has("room") {
+        print(&format!("{}: {words}", answer.text("room")))?;
+    } else {
+        print(words)?;
     }
-    let me = client.ask(&Object::command("whoami"))?.value;
-    let first_room = me.texts("rooms").first().copied();
-    let room = room.as_ref().map(Room::as_str).or(first_room).unwrap_or_default();
-    print(&format!("{room}: {words}"))
+    print_notes(&answer);
+    Ok(())
 }
 
 /// Prints an invitation. A script gets only the invitation itself. `is_for_people` adds the command to type,
@@ -368,19 +380,14 @@ fn show_invitation(answer: &JsonValue, is_for_people: bool) -> Result<(), CtlErr
 }
 
 /// Shows the recovery code, the secret that makes any node an owner, if `answer` (the answer to `invite`) is
-/// for a newly created private room. A keeper's invitation is skipped, since its answer lacks the room's
-/// name.
+/// for a newly created private room.
 fn show_code_if_new(
     client: &mut ControlClient,
     role: Option<Role>,
+    room: &str,
     answer: &JsonValue,
 ) -> Result<(), CtlError> {
-    match role {
-        Some(Role::Member | Role::Owner) if !answer.has("existing") => {
-            recovery::show_first_code(client, answer.text("room"))
-        }
-        _ => Ok(()),
-    }
+    if role.is_some() && !answer.has("existing") { recovery::show_first_code(client, room) } else { Ok(()) }
 }
 
 /// Fails if `--as` is given and the node does not support it. An older node would ignore the option, and

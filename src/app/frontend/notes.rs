@@ -51,6 +51,14 @@ pub(super) fn for_new_invitation(
     notes
 }
 
+/// Names the invitations that stay open after a revocation. `roster` is the roster after the revocation.
+pub(super) fn for_revocation(roster: &Roster) -> Vec<String> {
+    let note = |open: &OpenInvitation| {
+        format!("the {}'s invitation {1} stays open; 'warren revoke {1}' ends it", open.role.word(), open.id)
+    };
+    roster.invitations.iter().map(note).collect()
+}
+
 /// Describes what removing leaves has revoked, and what remains. `closed` is the invitation that the removal
 /// has closed, if any, because whoever has the leaf's storage card can read it there.
 pub(super) fn for_leaf_removal(closed: Option<InvitationId>, access: &LeafAccess) -> Vec<String> {

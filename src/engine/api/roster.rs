@@ -201,8 +201,10 @@ pub(crate) enum RosterCommand {
     List,
     /// Give a device or a leaf a new name.
     Rename(PeerName, RosterName),
-    /// Create the room's recovery code.
-    MakeCode,
+    /// Create the room's recovery code. If it `is_repeatable`, the next such command returns it once more.
+    MakeCode {
+        is_repeatable: bool,
+    },
     /// Revoke one invitation. If no room is named, all rooms are searched.
     Revoke(InvitationId),
     /// Become an owner of the room by its recovery code.
@@ -399,6 +401,8 @@ pub(crate) enum RosterChange {
         effects: Box<RemovalEffects>,
     },
     Revoked(InvitationId),
+    /// All invitations of keepers were revoked, or all others.
+    RevokedAll,
     /// Leaves were approved or removed. `closed` is the invitation of a removed leaf.
     Leaves {
         approved: Option<PeerId>,

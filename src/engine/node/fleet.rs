@@ -301,7 +301,7 @@ impl Node {
                 return self.join_hub(request);
             }
             Command::Revoke { room, keepers: false } => match self.revoke_leaf_invitations(room.clone()) {
-                Ok(is_complete) => return self.finish_revocation(request, is_complete),
+                Ok(answer) => return self.finish_revocation(request, answer),
                 Err(refusal) => Err(refusal),
             },
             command => match self.change_fleet(command, request.client) {
@@ -325,34 +325,34 @@ impl Node {
         None
     }
 
-    /// Revokes the invitations of leaves to a room. Returns whether that completes the command, because this
-    /// node is no owner and so cannot revoke the invitations of members.
-    fn revoke_leaf_invitations(&mut self, room: Option<Room>) -> Result<bool, Refusal> {
+    /// Revokes the invitations of leaves to a room. Returns an answer if that completes the command, because
+    /// this node is no owner and so cannot revoke the invitations of members.
+    fn revoke_leaf_invitations(&mut self, room: Option<Room>) -> Result<Option<Answer>, Refusal> {
         let (leaves, rooms) = self.leaves_and_rooms()?;
         leaves.hub.check_file()?;
-        let Ok(room) = rooms.membership().resolve_room(room) else { return Ok(false) };
+        let Ok(room) = rooms.membership().resolve_room(room) else { return Ok(None) };
         if !leaves.hub.revoke_all(&room, rooms) {
-            return Ok(false);
+            return Ok(None);
         }
         let roster = rooms.roster(&room)?;
         let is_owner = roster.devices.iter().any(|device| device.is_local && device.role == Role::Owner);
-        Ok(!is_owner)
+        if is_owner { Ok(None) } else { self.fleet_answer(&room, RosterChange::RevokedAll).map(Some) }
     }
 
-    /// Answers a revocation if it `is_complete`, and otherwise returns the request so that the invitations of
+    /// Answers a revocation if there is an `answer`, and otherwise returns the request so that the invitations of
     /// members are revoked too.
     ///
     /// The answer waits for the hub's file even if no invitation was open, because an earlier attempt may
     /// have failed to write the file.
-    fn finish_revocation(&mut self, mut request: Request, is_complete: bool) -> Option<Request> {
+    fn finish_revocation(&mut self, mut request: Request, answer: Option<Answer>) -> Option<Request> {
         let leaves = self.leaves.get_mut()?;
         let (sender, pending_answer) = async_channel::bounded(1);
         let written = leaves.hub.save().written();
         // Whoever answers the request writes to `sender`. That answer reaches the client after the write.
         let client = std::mem::replace(&mut request.answer, sender);
         leaves.reply_when_written(pending_answer, vec![written], client);
-        if is_complete {
-            reply(&request.answer, Ok(Answer::Done));
+        if let Some(answer) = answer {
+            reply(&request.answer, Ok(answer));
             return None;
         }
         Some(request)

@@ -25,7 +25,7 @@ use crate::{
     engine::{
         api::{
             Answer, Command, Event, Refusal, reply, reply_when_stored,
-            roster::{IssuedInvitation, if_private},
+            roster::{IssuedInvitation, RosterChange, if_private},
         },
         directory::Directory,
         rooms::{AwaitedFile, Context, Rooms, private::invitation_id},
@@ -223,11 +223,7 @@ impl Node {
                     room_existed,
                 })
             }
-            Command::Revoke { room, keepers } => {
-                let room = self.rooms.membership().resolve_room(room);
-                room.and_then(|room| self.rooms.edit_rosters().revoke_invitations(&room, keepers))
-                    .map(|()| Answer::Done)
-            }
+            Command::Revoke { room, keepers } => self.revoke_invitations(room, keepers),
             Command::Mute(peer) if features::MODERATION.is_built => {
                 self.directory().peer_to_mute(&peer).and_then(|peer| self.set_muted(peer, true))
             }
@@ -252,6 +248,13 @@ impl Node {
             // The event that the room has opened waits for the key file too, so that the answer comes first.
             self.rooms.membership_mut().open_when_stored();
         }
+    }
+
+    /// Revokes the invitations of keepers, or all others. The answer shows which invitations stay open.
+    fn revoke_invitations(&mut self, room: Option<Room>, keepers: bool) -> Result<Answer, Refusal> {
+        let room = self.rooms.membership().resolve_room(room)?;
+        self.rooms.edit_rosters().revoke_invitations(&room, keepers)?;
+        Ok(Answer::Roster(if_private(self.devices().roster_after(&room, RosterChange::RevokedAll)?)))
     }
 
     /// Joins a room that the user has named, and remembers it.
@@ -478,5 +481,7 @@ pub(super) fn describe_invitation(
     }
     let secret = invitation.secret.as_ref()?;
     let older_owners = rooms.membership().private().owners_without_terms(&invitation.room);
+    // An invitation that names a device is for one use, too.
+    let terms = Terms { is_once: terms.is_once || secret.needs_owner, ..terms };
     Some(IssuedInvitation { id: invitation_id(secret).ok()?, role: secret.role, terms, older_owners })
 }

@@ -200,7 +200,9 @@ impl Node {
                 self.rooms.edit_rosters().revoke_invitation(&room, *id)?;
                 RosterChange::Revoked(*id)
             }
-            RosterCommand::MakeCode => new_code(self.rooms.edit_rosters().make_recovery_code(&room)?),
+            RosterCommand::MakeCode { is_repeatable } => {
+                new_code(self.rooms.edit_rosters().make_recovery_code(&room, *is_repeatable)?)
+            }
             RosterCommand::Recover(recovery) => return self.recover(room, recovery),
         };
         self.devices().roster_after(&room, change)

@@ -97,6 +97,52 @@ fn one_invitation_is_revoked_by_its_id_or_its_text() {
 }
 
 #[test]
+fn revoking_all_invitations_names_those_that_stay() {
+    let mut pi = Node::called("pi", &[]);
+    let [member, keeper] = ["member", "keeper"].map(|role| pi.done("invite", &[FAMILY, ("role", role)]));
+    let [member, keeper] = [&member, &keeper].map(|answer| answer.text("invitationId"));
+    let ended = run(&pi, "invite --revoke family");
+    assert!(ended.stdout.contains("stay open") && ended.stderr.contains(keeper), "{ended:?}");
+    assert!(!ended.stderr.contains(member));
+    assert_eq!(open(&mut pi), [keeper]);
+    assert_eq!(pi.done("revoke", &[FAMILY]).list("invitations")[0].text("invitationId"), keeper);
+
+    let later = pi.done("invite", &[FAMILY]);
+    assert!(run(&pi, "invite --revoke --keeper family").stderr.contains(later.text("invitationId")));
+    assert_eq!(run(&pi, "invite --revoke family").stderr, "");
+}
+
+#[test]
+fn an_invitation_for_one_device_says_what_it_needs() {
+    let pi = Node::called("pi", &[]);
+    for terms in ["--private --once", "--owner --once", "--as ada/phone"] {
+        let ended = run(&pi, &format!("invite {terms} family"));
+        assert!(
+            ended.stdout.contains("needs-warren-0-7") && ended.stderr.contains("warren 0.7"),
+            "{ended:?}"
+        );
+    }
+    assert!(!output(&pi, "invite --as ada family").contains("needs-warren"));
+}
+
+#[test]
+fn a_room_that_a_script_creates_has_a_recovery_code() {
+    let pi = Node::called("pi", &[]);
+    for (options, room) in
+        [("--private", "a"), ("--private --json", "b"), ("--keeper", "c"), ("--ephemeral", "d")]
+    {
+        let ended = run(&pi, &format!("invite {options} {room}"));
+        assert_eq!(ended.stdout.lines().count(), 1);
+        assert!(output(&pi, &format!("members --json {room}")).contains(r#""hasRecoveryCode":true"#));
+        let code = output(&pi, &format!("recovery-code {room}"));
+        assert!(ended.stderr.contains(code.trim()) && !ended.stdout.contains(code.trim()), "{ended:?}");
+        assert_eq!(run(&pi, &format!("recovery-code {room}")).code, Some(1));
+    }
+    output(&pi, "invite --private --no-recovery-code e");
+    assert!(output(&pi, "members --json e").contains(r#""hasRecoveryCode":false"#));
+}
+
+#[test]
 fn an_older_node_is_not_asked_for_what_it_would_get_wrong() {
     let dir = Dir::new();
     let listener = UnixListener::bind(dir.path("old")).expect("binds");

@@ -269,11 +269,8 @@ fn a_service_returns_to_a_room_that_it_has_recovered_after_a_kill() {
 }
 
 #[test]
-fn only_a_terminal_gets_the_code_of_a_new_room_and_no_chat_sends_or_keeps_it() {
+fn a_terminal_gets_the_code_of_a_new_room_once_and_no_chat_sends_or_keeps_it() {
     let node = Node::called("pi", &[]);
-    let script = run(&node, "invite --private den");
-    assert!(script.stdout.lines().count() == 1 && !script.stderr.contains("recovery"), "{script:?}");
-    assert!(output(&node, "members den").contains("no recovery code"));
     output(&node, "ctl mainline off");
     for words in [&["invite", "--private", "family"][..], &["pair", "--room", "club", "--wait", "1"]] {
         assert_eq!(shown_code(&mut terminal(&node.dir, words)).len(), 69);

@@ -57,9 +57,7 @@ pub(super) const REVOKE_ONE: Row = command("revoke_invitation", revoke_one)
 pub(super) const REVOKE_IN_CHAT: Row = variant_of("revoke", revoke_from_chat)
     .takes(&[operand("id", "").json_field("invitation").times(Times::Optional)])
     .chat("revoke", "end one open invitation, or all")
-    .chat_answer_template(
-        "revoked the invitation {invitationId} to {room}|nobody can join by an earlier invitation now",
-    );
+    .chat_answer_template("revoked the invitation {invitationId} to {room}|revoked the earlier invitations");
 
 /// Builds `invite` from JSON with a field `role`. The values `leaf` and `ephemeral` become terms instead of a
 /// [`Role`]: a leaf is not a member, and an ephemeral device is a kind of member.

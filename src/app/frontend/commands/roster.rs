@@ -71,13 +71,13 @@ pub(super) const RENAME: Row =
         )
         .chat("rename", "name a member of a private room, or a leaf");
 
-pub(super) const RECOVERY_CODE: Row = command("recovery_code", |f| in_room(f, RosterCommand::MakeCode))
-    .takes(&[OPTIONAL_ROOM])
-    .answer_lines(|view| {
-        vec![if view.is_terminal { code(view.answer) } else { view.answer.text("code").into() }]
-    })
-    .shell(Group::Rooms, "recovery-code", "Make the recovery code of a private room. It is shown only once.")
-    .chat("recovery-code", "make the code that regains it");
+pub(super) const RECOVERY_CODE: Row = command("recovery_code", |f| {
+    in_room(f, RosterCommand::MakeCode { is_repeatable: f.flag("repeatable")? })
+})
+.takes(&[OPTIONAL_ROOM])
+.answer_lines(|view| vec![if view.is_terminal { code(view.answer) } else { view.answer.text("code").into() }])
+.shell(Group::Rooms, "recovery-code", "Make the recovery code of a private room. It is shown only once.")
+.chat("recovery-code", "make the code that regains it");
 
 pub(super) const RECOVER: Row = command("recover", recover)
     .takes(&[

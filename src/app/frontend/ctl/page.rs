@@ -47,7 +47,7 @@ pub(crate) fn print_page(args: Page) -> Result<(), CtlError> {
     let answer = invitation(&mut client, room, role, None, Default::default())?.value;
     print(page.configured(&addrs, Some(answer.text("invitation"))).trim_end())?;
     // If this has created a private room, show the secret code with which its owner can regain it.
-    super::show_code_if_new(&mut client, role, &answer)?;
+    super::show_code_if_new(&mut client, role, answer.text("room"), &answer)?;
     // The output is usually a file, perhaps on a USB stick that is unplugged next.
     durable::sync(std::io::stdout()).map_err(CtlError::Stdio)
 }

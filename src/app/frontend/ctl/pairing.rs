@@ -8,7 +8,7 @@
 //! the secret with which it can be regained.
 
 use std::{
-    io::{self, IsTerminal},
+    io,
     os::{fd::AsFd, unix::net::UnixStream},
     time::Instant,
 };
@@ -84,8 +84,7 @@ fn pair(mut client: ControlClient, args: &Pair, is_in_process: bool) -> Result<b
         print_error(&format!("{older}, or run 'warren invite --revoke ROOM' afterwards"));
     }
     let ReceivedLine { line, value: opened } = client.ask(&command_json(args)?)?;
-    let new_room =
-        if opened.has("founded") && io::stderr().is_terminal() { args.room.as_ref() } else { None };
+    let new_room = if opened.has("founded") { args.room.as_ref() } else { None };
     if let Some(room) = new_room {
         print_error(&format!(
             "the room is new, and its recovery code follows after the pairing; if you interrupt that, run \

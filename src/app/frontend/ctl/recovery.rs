@@ -4,7 +4,12 @@
 //! private room, which is a member that may change the *roster*, the list of the room's members.
 
 use std::{
+    fs::File,
     io::{self, IsTerminal, Read, Write},
+    os::{
+        fd::{AsFd, BorrowedFd},
+        unix::fs::MetadataExt,
+    },
     thread,
     time::{Duration, Instant},
 };
@@ -38,17 +43,45 @@ use crate::{
 /// another terminal.
 const RECOVERY_WAIT: Duration = Duration::from_secs(120);
 
-/// Creates and shows the recovery code of a new room, but only at a terminal, where a person can write it
-/// down. A code that nobody has seen could never be replaced.
+/// Creates the recovery code of a new room, and writes it to standard error. Members accept only the first
+/// code, so a thief with an owner's device must not find a room without one.
+///
+/// A script may discard standard error, so the node then also gives the code to the next `warren recovery-code`.
 pub(super) fn show_first_code(client: &mut ControlClient, room: &str) -> Result<(), CtlError> {
-    if !(features::PRIVATE.is_built && io::stderr().is_terminal()) {
+    if !features::PRIVATE.is_built {
         return Ok(());
     }
-    match client.ask(&Object::command("recovery_code").text("room", room)) {
-        // The node is older than 0.4.
-        Err(CtlError::Refused(_)) => Ok(()),
-        answer => write_unredacted(&(roster::code(&answer?.value) + "\n")),
+    let is_script = !io::stderr().is_terminal();
+    let command = Object::command("recovery_code").text("room", room).flag_if("repeatable", is_script);
+    let answer = match client.ask(&command) {
+        // The room and the invitation exist, so the command has not failed.
+        Err(CtlError::Refused(refusal)) => {
+            print_error(&format!("'{room}' has no recovery code: {}", refusal.why));
+            return Ok(());
+        }
+        answer => answer?.value,
+    };
+    if !is_script {
+        return write_unredacted(&(roster::code(&answer) + "\n"));
     }
+    // Output that has the invitation may be passed on to a guest.
+    if !is_stderr_merged() {
+        write_unredacted(&format!("the recovery code of {room} is {}\n", answer.text("code")))?;
+    }
+    print_error(&format!(
+        "keep the recovery code of '{room}' apart from your devices; 'warren recovery-code {room}' prints it once, \
+         but only within an hour"
+    ));
+    Ok(())
+}
+
+/// Whether standard error and standard output are the same file or pipe.
+fn is_stderr_merged() -> bool {
+    let identity = |stream: BorrowedFd<'_>| {
+        let metadata = File::from(stream.try_clone_to_owned().ok()?).metadata().ok()?;
+        Some((metadata.dev(), metadata.ino()))
+    };
+    identity(io::stdout().as_fd()) == identity(io::stderr().as_fd())
 }
 
 /// Implements `warren recovery-code`.

@@ -604,6 +604,16 @@ impl Setup {
             return Ok(());
         }
         if !poll_until(limits::UP_MEETING, has_reached_member) {
+            // A member may have answered that the room does not admit this node, or not without an owner.
+            if let Err(CtlError::Refused(refusal)) =
+                client.ask(&Object::command("members").show("room", &invitation.room))
+                && !refusal.is_opening()
+            {
+                return Err(CtlError::Failed(format!(
+                    "this node is set up, but is no member: {}",
+                    refusal.why
+                )));
+            }
             let status = client.ask(&Object::command("status"))?.value;
             return Err(CtlError::Failed(format!(
                 "this node is set up, but has reached no member yet: {}",

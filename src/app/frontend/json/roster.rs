@@ -42,6 +42,11 @@ pub(super) fn answer(ok: Object, answer: &IfPrivate<RosterAnswer>) -> Object {
             return leaf_access(with_notes(ok, &notes::for_leaf_renaming(former, access)), access)
                 .array("renamed", leaves(&|one| one.peer == *peer).into_iter());
         }
+        RosterChange::RevokedAll => {
+            let leaf_invitations = fleet.invitations.iter().map(|one| invitation_as("leaf", one));
+            return with_notes(ok.show("room", &roster.room), &notes::for_revocation(roster))
+                .array("invitations", roster.invitations.iter().map(invitation).chain(leaf_invitations));
+        }
         RosterChange::None => ok,
         RosterChange::Revoked(id) => ok.show("invitationId", id),
         // The devices that a recovery would remove and keep. `is_old_code` marks a code from warren 0.4.

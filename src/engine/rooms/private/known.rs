@@ -179,7 +179,7 @@ impl ClosedRoom {
         let has_code = self.former.as_ref().is_some_and(|former| former.lineage.code().is_some());
         let after_theft =
             if has_code { ". If a thief has removed it, use 'warren recover' instead" } else { "" };
-        why + "; ask for a new invitation, or leave the room to forget it" + after_theft
+        why + "; ask for a new invitation, or delete the room with 'warren leave --delete'" + after_theft
     }
 }
 

@@ -48,7 +48,7 @@ use crate::{
         base64, features, logs,
         model::{
             InvitationError, Nick, Role, Room, Secret, Timestamp, invitation::secret::RoomId,
-            relation::Relation,
+            recovery_code::RecoveryCode, relation::Relation,
         },
         store::StateFile,
     },
@@ -87,6 +87,9 @@ pub struct PrivateRooms {
     has_invitation_ended: bool,
     /// See [`Self::take_audience_changed`].
     has_audience_changed: bool,
+    /// The recovery codes that may be fetched once more, each with the time until which it is kept. A room has
+    /// at most one. They are never stored.
+    kept_codes: Vec<(RecoveryCode, Instant)>,
     events: VecDeque<(Room, PrivateEvent)>,
     /// Changes of owners that have not been reported to the user yet.
     ownership_changes: VecDeque<(Room, OwnershipChange)>,
@@ -126,6 +129,7 @@ impl PrivateRooms {
             next_expiry: None,
             has_invitation_ended: false,
             has_audience_changed: false,
+            kept_codes: Vec::new(),
             events: VecDeque::new(),
             ownership_changes: VecDeque::new(),
             polled_at_seconds: 0,
@@ -488,6 +492,8 @@ impl PrivateRooms {
         if !features::PRIVATE.is_built {
             return;
         }
+        // The time asleep may not count, and a laptop is usually stolen asleep.
+        self.kept_codes.clear();
         for name in &self.rooms.names_of(&|known| known.is_joined) {
             self.on_alone(name, now);
         }
@@ -573,6 +579,7 @@ impl PrivateRooms {
         }
         self.close_ended_invitations(time);
         self.polled_at_seconds = seconds(time);
+        self.kept_codes.retain(|(_, until)| now < *until);
         self.file.poll(now);
         if self.retry_at.take_if(|retry| *retry <= now).is_some() {
             self.ask_again(now);

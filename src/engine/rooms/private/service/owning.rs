@@ -1,6 +1,8 @@
 //! The methods of [`PrivateRooms`] for owners, who change a room by issuing a new signed notice, and for the
 //! holder of the room's *recovery code*, a secret that makes any node an owner.
 
+use std::time::Instant;
+
 use libp2p::PeerId;
 
 use super::PrivateRooms;
@@ -43,6 +45,19 @@ impl PrivateRooms {
         self.issue(name, time, edit)
     }
 
+    /// Keeps a recovery code in memory for [`limits::CODE_KEPT`], or until [`Self::take_kept_code`] returns it.
+    pub(crate) fn keep_code(&mut self, code: RecoveryCode, now: Instant) {
+        self.kept_codes.push((code, now + limits::CODE_KEPT));
+    }
+
+    /// Takes the code of [`Self::keep_code`], if it is still the room's current one.
+    pub(crate) fn take_kept_code(&mut self, name: &Room, now: Instant) -> Option<RecoveryCode> {
+        let id = self.owner_access(name).ok()?.id();
+        let at = self.kept_codes.iter().position(|(code, until)| code.room == *id && now < *until)?;
+        let (code, _) = self.kept_codes.remove(at);
+        self.check_code(name, &code).is_ok().then_some(code)
+    }
+
     /// Creates a room's first recovery code.
     pub(crate) fn make_code(&mut self, name: &Room, time: Timestamp) -> Result<RecoveryCode, Refusal> {
         let access = self.owner_access(name)?;
@@ -73,7 +88,7 @@ impl PrivateRooms {
             && other != *name
         {
             return Err(Refusal::Private(format!(
-                "the room of that code is called '{other}' here; give that name, or leave '{other}' twice to forget it"
+                "the room of that code is called '{other}' here; give that name, or forget '{other}' with 'warren leave --delete'"
             )));
         }
         let known = self.known(name);

@@ -150,11 +150,24 @@ impl<'a> RosterEditor<'a> {
         }
     }
 
-    /// Gives a room its first recovery code, with which its holder can later become an owner.
-    pub(crate) fn make_recovery_code(&mut self, room: &Room) -> Result<RecoveryCode, Refusal> {
+    /// Gives a room its first recovery code, with which its holder can later become an owner. If the code
+    /// `is_repeatable`, the next call returns it once more.
+    pub(crate) fn make_recovery_code(
+        &mut self,
+        room: &Room,
+        is_repeatable: bool,
+    ) -> Result<RecoveryCode, Refusal> {
         // This call only checks that the room has a roster.
         self.membership.roster(room, self.clocks)?;
-        self.membership.privacy.private_rooms.make_code(room, self.clocks.tick())
+        let private_rooms = &mut self.membership.privacy.private_rooms;
+        if let Some(code) = private_rooms.take_kept_code(room, self.clocks.now()) {
+            return Ok(code);
+        }
+        let code = private_rooms.make_code(room, self.clocks.tick())?;
+        if is_repeatable {
+            private_rooms.keep_code(code.clone(), self.clocks.now());
+        }
+        Ok(code)
     }
 
     /// Returns the roster that [`Self::recover`] would produce. `removed_and_kept` has the devices to remove,
