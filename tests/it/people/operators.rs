@@ -61,3 +61,17 @@ fn an_operator_cannot_bring_back_the_permissions_of_a_room_that_the_user_has_lef
         assert!(!pi.done("whoami", &[]).texts("rooms").contains(&"family".into()));
     }
 }
+
+#[test]
+fn the_other_end_of_a_pairing_cannot_bring_them_back_either() {
+    let mut owner = Node::called("owner", &[]);
+    let mut pi = admit(&mut owner, "pi", "--private");
+    pi.done("allow", &[("peer", "room family"), ("rights", "22")]);
+    pi.done("leave", &[FAMILY]);
+    let opened = owner.done("pair", &[FAMILY]);
+    pi.done("connect", &[("addr", &owner.addr)]);
+    pi.done("pair", &[("code", opened.text("code"))]);
+    let outcome = pi.event("paired");
+    assert!(outcome.has("incomplete") && outcome.text("message").contains("have permissions"), "{outcome:?}");
+    assert!(!pi.done("whoami", &[]).texts("rooms").contains(&"family".into()));
+}
