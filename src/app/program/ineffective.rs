@@ -21,8 +21,8 @@ pub(super) fn check(config: &Config) -> Result<(), ConfigError> {
     // A chat at a terminal remembers by default, and `--check` cannot know where the node will run.
     let may_be_chat = config.is_interactive || (options.given.check && config.stdin && !config.json);
     let may_remember = config.remembers || (may_be_chat && !config.source.forbids_remembering);
-    let may_have_disk =
-        no_history.is_none() && (config.history.is_some() || may_remember || config.mqtt.is_some());
+    let may_have_disk = no_history.is_none()
+        && (config.history.is_some() || may_remember || config.default_history().is_some());
     let wants_dht = options.all.dht.as_deref().is_some_and(|dht| spelling::keyword(dht) != "off");
     // Each row has whether a need is unmet, the options that have this need, and the remedy.
     let rows = [

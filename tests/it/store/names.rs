@@ -109,7 +109,9 @@ fn a_room_whose_key_is_gone_stays_closed_until_it_is_deleted_or_an_invitation_op
     stop(ada);
 
     fs::remove_file(home.path("private-rooms")).expect("removed");
-    let mut plain = home.start(&["--plain", "--room", "family"]);
+    let options =
+        ["--plain", "--room", "family", "--state-dir", &home.path(""), "--bootstrap", &home.stranger.addr];
+    let mut plain = Node::at_home(&home.dir, "ada", &options);
     home.keeps_its_secret(&mut plain);
     stop(plain);
     let mut ada = home.start(&["--room", "family"]);
