@@ -158,7 +158,7 @@ fn a_damaged_file_is_fetched_again_and_files_of_others_stay() {
         .open(&file)
         .and_then(|file| file.write_at(b"!", 150_000))
         .expect("it writes");
-    let mut bob = start_in(bob, "bob", &["--bootstrap", &ada.addr]);
+    let bob = start_in(bob, "bob", &["--bootstrap", &ada.addr]);
     has(&bob, "lobby/devices", &value);
     assert_eq!(lost(&bob, "damaged"), 1);
     assert_eq!(finish(&bob.dir, &["leave", "--delete", "lobby"]).code, Some(0));
@@ -207,7 +207,7 @@ fn a_body_that_cannot_be_written_goes_out_unacknowledged_and_takes_no_stored_one
     let value = text("five", 100_000);
     let ended =
         finish(&ada.dir, &["pub", "lobby/five", "--retain", "--file", &ada.dir.file("value", &value, 0o600)]);
-    assert!(ended.code == Some(1) && ended.stderr.contains("members may have"), "{ended:?}");
+    assert!(ended.code == Some(4) && ended.stderr.contains("was sent, so do not send it again"), "{ended:?}");
     fs::remove_file(&bodies).and_then(|()| fs::rename(&aside, &bodies)).expect("it moves back");
     let bob = ada.joined_by(start, "bob", &[]);
     has(&bob, "lobby/five", &value);

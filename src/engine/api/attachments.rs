@@ -70,12 +70,13 @@ impl Handle {
                 }
                 ClientTask::Search(search) => self.search(search).await?,
                 _ if is_remote => return Err(Refusal::LocalOnly),
-                ClientTask::Attach { room, path } => {
+                ClientTask::Attach { room, path, is_original } => {
                     // `hold_as_body` below turns the file into a body that the node stores, and that is yet to be
                     // published.
                     let most = self.max_body_bytes;
-                    let command =
-                        on_thread::run(move || attach(room, &path, most)).await.map_err(no_thread)??;
+                    let command = on_thread::run(move || attach(room, &path, most, is_original))
+                        .await
+                        .map_err(no_thread)??;
                     return self.hold_as_body(command).await;
                 }
                 ClientTask::Save { room, name, dir } => {
@@ -109,7 +110,7 @@ fn no_thread(why: io::Error) -> Refusal {
 }
 
 /// Reads a file of at most `most` bytes, and returns the command that sends it as an attachment.
-fn attach(room: Option<Room>, path: &str, most: usize) -> Result<Command, Refusal> {
+fn attach(room: Option<Room>, path: &str, most: usize, is_original: bool) -> Result<Command, Refusal> {
     let refuse = |why: &dyn std::fmt::Display| Refusal::File(format!("cannot attach '{path}': {why}"));
     let file = files::secrets::check(&os_text::decode(path)).and_then(files::open).map_err(|e| refuse(&e))?;
     let size = file.metadata().map_or(0, |metadata| metadata.len()).try_into().unwrap_or(usize::MAX);
@@ -122,7 +123,7 @@ fn attach(room: Option<Room>, path: &str, most: usize) -> Result<Command, Refusa
     if read_bytes == 0 {
         return Err(refuse(&"it is empty"));
     }
-    if read_bytes <= most {
+    if read_bytes <= most && !is_original {
         photo::remove_location(&mut bytes).map_err(|why| refuse(&why))?;
     }
     // Recognise images by the magic numbers of their formats.

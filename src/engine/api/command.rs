@@ -473,8 +473,8 @@ impl Start {
 /// A command that the client's own task runs, because it needs file I/O or many steps. See `attachments.rs`.
 #[derive(Clone, Debug)]
 pub(crate) enum ClientTask {
-    /// Send a file as an attachment.
-    Attach { room: Option<Room>, path: String },
+    /// Send a file as an attachment. Unless `is_original`, a photo or video loses its location.
+    Attach { room: Option<Room>, path: String, is_original: bool },
     /// Save the latest attachment with this name or `Message::handle` in a directory. An empty name matches any.
     Save { room: Option<Room>, name: String, dir: String },
     /// Return bytes of a file that this node has received.

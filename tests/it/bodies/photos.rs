@@ -54,6 +54,9 @@ fn a_photo_that_cannot_be_cleaned_is_sent_only_on_request() {
     let ended = finish(&ada.dir, &["attach", &file]);
     assert!(ended.code == Some(1) && ended.stderr.contains("--original"), "{ended:?}");
     assert_eq!(upload(&mut ada, "parts.dng", RAW, r#""subject":"attachment""#).text("error"), "file");
+    assert_eq!(finish(&ada.dir, &["attach", "--original", &file]).code, Some(0));
     upload(&mut ada, "parts.dng", RAW, r#""subject":"attachment","original":true"#);
-    assert_eq!(received(&mut bob, "parts.dng"), RAW);
+    for name in ["shell.dng", "parts.dng"] {
+        assert_eq!(received(&mut bob, name), RAW, "{name}");
+    }
 }

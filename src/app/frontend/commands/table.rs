@@ -171,9 +171,15 @@ pub(super) static TABLE: &[Row] = &[
     command("send_large", super::large::begin).only_with(features::HISTORY),
     command("append", super::large::append).only_with(features::HISTORY),
     command("read", super::large::read).only_with(features::HISTORY),
-    command("attach", |f| Ok(Command::ClientTask(ClientTask::Attach { room: f.room()?, path: f.path()? })))
-        .takes(&[ROOM_OPTION, operand("file", "path of the file").json_field("path")])
-        .shell(Group::Messages, "attach", "Send a file to all members of a room, as it is.")
+    command("attach", |f| {
+        Ok(Command::ClientTask(ClientTask::Attach { room: f.room()?, path: f.path()?, is_original: f.flag("original")? }))
+    })
+        .takes(&[
+            ROOM_OPTION,
+            switch("original", "send it unchanged, with the location of a photo or video").json_field("original"),
+            operand("file", "path of the file").json_field("path"),
+        ])
+        .shell(Group::Messages, "attach", "Send a file to all members of a room. A photo or video loses its location.")
         .answer_template("attached in {@room}")
         .chat("attach", "send a file to the room")
         .only_with(features::HISTORY),

@@ -68,7 +68,9 @@ pub(super) fn for_node(
 ) -> Result<Object, CtlError> {
     use crate::{base::files::os_text, engine::api::ClientTask};
     let (command_json, room, path) = match task {
-        ClientTask::Attach { room, path } => (Object::command("attach"), room, path),
+        ClientTask::Attach { room, path, is_original } => {
+            (Object::command("attach").flag_if("original", *is_original), room, path)
+        }
         ClientTask::Save { room, name, dir } => (Object::command("save").text("name", name), room, dir),
         ClientTask::Download { .. } | ClientTask::Search(_) => {
             return Err(CtlError::Usage("the command has no path".into()));
