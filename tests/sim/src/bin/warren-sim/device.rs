@@ -1,13 +1,17 @@
 //! A device while its scenario runs: its node, the client that publishes there, and the clients that read.
 
-use std::{fs, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    time::Duration,
+};
 
 use fastrand::Rng;
-use serde_json::json;
-use warren_sim::{CrashPoint, Follower, MachineId, MqttId, MqttMessage, Request, World};
+use serde_json::{Value, json};
+use warren_sim::{CrashPoint, Event, Follower, MachineId, MqttId, MqttMessage, Request, World};
 
 use crate::{
-    plan::{self, Ending, Plan, Role, Storage},
+    plan::{self, Ending, Flood, Plan, Role, Storage},
     record::{DeviceRecord, Message, Outcome, Run, RunEnd},
 };
 
@@ -18,6 +22,12 @@ const MOST_UNANSWERED: usize = 40;
 
 /// The subjects of retained messages that several members write.
 const SHARED_SUBJECTS: [&str; 2] = ["state/door", "all/mode"];
+
+/// The memory of a router, which gives a node the lowest budget.
+const SMALL_MEMORY_BYTES: u64 = 64 << 20;
+
+/// A part of the warning with which a node reports that it has dropped messages at a bound of its disk.
+const EVICTION_WARNING: &str = "is full, and drops";
 
 pub(crate) struct Device {
     pub(crate) machine: MachineId,
@@ -46,6 +56,9 @@ enum Receipt {
 impl Device {
     pub(crate) fn new(world: &mut World, plan: &plan::Device, rng: Rng) -> Self {
         let machine = world.add_machine(plan.name);
+        if plan.has_small_memory {
+            world.set_memory(machine, SMALL_MEMORY_BYTES);
+        }
         Device {
             machine,
             plan: plan.clone(),
@@ -68,8 +81,15 @@ impl Device {
             Storage::Lazy => vec!["--history", "state/room-history", "--sync", "lazy"],
             Storage::Memory => vec!["--no-remember"],
         };
-        if self.plan.has_small_history {
+        let keep = self.plan.keep.map(|keep| format!("{}s", keep.as_secs()));
+        if let Some(keep) = &keep {
+            options.extend(["--keep", keep]);
+        }
+        if self.plan.has_small_memory {
             options.extend(["--keep-bytes", "96K"]);
+        }
+        if self.plan.has_small_disk {
+            options.extend(["--keep-disk", "1M"]);
         }
         if self.plan.is_broker {
             options.extend(["--mqtt", "127.0.0.1:1883", "--mqtt-room", ROOM]);
@@ -93,7 +113,7 @@ impl Device {
             self.follower = Follower::new(self.machine, json!({"room": ROOM, "late": self.plan.reads_late}));
         }
         world.launch(self.machine, &self.options.iter().map(String::as_str).collect::<Vec<_>>());
-        self.record.runs.push(Run { started: world.now(), peer_id: None, end: None, output: Vec::new() });
+        self.record.runs.push(Run { started: world.now(), ..Run::default() });
     }
 
     /// Begins to end the node. A crash happens at its crash point, which [`Device::attend`] notices.
@@ -209,6 +229,12 @@ impl Device {
         self.publish(world, subject, is_retained, plan.padding);
     }
 
+    /// Publishes one message of a flood.
+    pub(crate) fn publish_flood(&mut self, world: &mut World, flood: Flood) {
+        let subject = format!("{}/flood/{}", self.plan.name, self.record.messages.len());
+        self.publish(world, subject, flood.is_retained, flood.bytes);
+    }
+
     /// Publishes a message that every other device has to get, and returns its number if the node took the command.
     pub(crate) fn publish_probe(&mut self, world: &mut World) -> Option<usize> {
         let prefix = if self.plan.role == Role::Leaf { self.plan.name } else { "all" };
@@ -220,12 +246,9 @@ impl Device {
         self.unanswered.retain(|(number, receipt)| {
             let outcome = match *receipt {
                 Receipt::Json(request) => match world.answer(request) {
-                    Some(answer) if answer.is("ok") => Outcome::Accepted,
-                    Some(answer) if !["not_stored", "ended"].contains(&answer.text("error")) => {
-                        Outcome::Refused
-                    }
+                    Some(answer) => outcome_of(answer),
                     None if world.is_pending(request) => Outcome::Pending,
-                    _ => Outcome::Unknown,
+                    None => Outcome::Unknown,
                 },
                 Receipt::Mqtt(client, packet) if world.mqtt_is_acknowledged(client, packet) => {
                     Outcome::Accepted
@@ -246,8 +269,10 @@ impl Device {
         self.record.runs.iter().any(|run| run.peer_id.is_some())
     }
 
-    /// Returns all that the device has published and read so far.
-    pub(crate) fn record(&mut self, world: &World) -> DeviceRecord {
+    /// Returns all that the device has published and read so far, and asks its node what it has stored.
+    pub(crate) fn record(&mut self, world: &mut World) -> DeviceRecord {
+        let retained = self.ask_for_retained(world);
+        let history = self.ask_for_history(world);
         self.collect_answers(world);
         self.collect_output(world);
         let mqtt_messages = self.mqtt_subscribers.iter().flat_map(|(client, _)| world.mqtt_messages(*client));
@@ -255,7 +280,29 @@ impl Device {
             events: self.follower.events(world).cloned().collect(),
             reading_since: self.follower.began(world),
             mqtt_messages: mqtt_messages.map(|(_, message)| message.clone()).collect(),
+            retained,
+            history,
             ..self.record.clone()
+        }
+    }
+
+    fn ask_for_retained(&self, world: &mut World) -> BTreeMap<String, String> {
+        let command =
+            json!({"cmd": "history", "room": ROOM, "subject": "#", "retained": true, "limit": u32::MAX});
+        let answer = world.ask(self.machine, command);
+        let subject_of = |message: &Value| message["subject"].as_str().unwrap_or_default().to_owned();
+        answer.list("messages").iter().map(|message| (subject_of(message), unpadded_text(message))).collect()
+    }
+
+    fn ask_for_history(&self, world: &mut World) -> BTreeSet<String> {
+        let mut texts = BTreeSet::new();
+        let mut command = json!({"cmd": "history", "room": ROOM, "subject": "#", "limit": 1000});
+        loop {
+            let page = world.ask(self.machine, command.clone());
+            let times = page.list("messages").iter().filter_map(|message| message["timeMs"].as_u64());
+            let Some(oldest) = times.min() else { return texts };
+            texts.extend(page.list("messages").iter().map(unpadded_text));
+            command["before"] = oldest.into();
         }
     }
 
@@ -302,6 +349,7 @@ impl Device {
     fn collect_output(&mut self, world: &World) {
         if let Some(run) = self.record.runs.last_mut() {
             run.output = world.node_events(self.machine).to_vec();
+            run.has_reported_eviction = world.has_logged(self.machine, EVICTION_WARNING);
         }
     }
 
@@ -313,6 +361,19 @@ impl Device {
             run.end = Some((world.now(), end));
         }
     }
+}
+
+fn outcome_of(answer: &Event) -> Outcome {
+    match answer.text("error") {
+        "" => Outcome::Accepted,
+        "not_stored" => Outcome::Unstored,
+        "ended" if answer.get("unsent").is_none() => Outcome::Unknown,
+        _ => Outcome::Refused,
+    }
+}
+
+fn unpadded_text(message: &Value) -> String {
+    message["text"].as_str().unwrap_or_default().trim_end_matches(['x', ' ']).into()
 }
 
 /// A crash that happens at once.

@@ -13,7 +13,7 @@ use warren_sim::{DiskFaults, Link, Request, World};
 use crate::{
     device::{Device, ROOM, SUDDEN_POWER_CUT},
     oracle::{self, Promise, Violation},
-    plan::{Ending, FAULTS_END, Fault, FaultKind, OWNER, Plan, Role, time_in},
+    plan::{Ending, Fault, FaultKind, Flood, OWNER, Plan, Role, time_in},
     record::Record,
 };
 
@@ -56,6 +56,7 @@ enum Action {
     Publish(usize),
     Traffic,
     Burst(usize),
+    PublishFlood(usize, Flood),
     ConnectClients,
     BeginFault(Fault),
     EndFault(Fault),
@@ -71,6 +72,8 @@ pub(crate) struct Director<'a> {
     scheduled: usize,
     /// The invitation for each role.
     invitations: Vec<(Role, String)>,
+    /// The time by which the ephemeral invitation has expired, if it does.
+    ephemeral_expiry: Option<Duration>,
     /// The number of faults that cut each direction between two devices.
     cuts: BTreeMap<(usize, usize), u32>,
     /// The commands that remove devices, with their times.
@@ -85,7 +88,7 @@ impl<'a> Director<'a> {
         director.schedule_plan();
         let mut verdict = Ok(());
         for delay in VERDICT_DELAYS {
-            director.run_to(FAULTS_END + delay)?;
+            director.run_to(plan.faults_end + delay)?;
             verdict = oracle::judge(&director.record());
             if verdict.as_ref().err().is_none_or(|violation| !violation.promise.can_be_kept_later()) {
                 break;
@@ -116,6 +119,7 @@ impl<'a> Director<'a> {
             agenda: BTreeMap::new(),
             scheduled: 0,
             invitations: Vec::new(),
+            ephemeral_expiry: None,
             cuts: BTreeMap::new(),
             removals: Vec::new(),
         }
@@ -143,14 +147,19 @@ impl<'a> Director<'a> {
 
     fn invite(&mut self, inviter: usize, role: Role, word: &str) {
         let machine = self.devices[inviter].machine;
-        // No wrong clock of a scenario is as far ahead as that.
-        let command = json!({"cmd": "invite", "room": ROOM, "role": word, "validFor": "20y"});
+        let lifetime = if role == Role::Ephemeral { self.plan.ephemeral_lifetime } else { None };
+        // No wrong clock of a scenario is 20 years ahead.
+        let valid_for = lifetime.map_or("20y".into(), |lifetime| format!("{}s", lifetime.as_secs()));
+        let command = json!({"cmd": "invite", "room": ROOM, "role": word, "validFor": valid_for});
         let mut invitation = String::new();
         self.world.poll_until("the inviter has opened the room", |world| {
             invitation = world.ask(machine, command.clone()).text("invitation").into();
             !invitation.is_empty()
         });
         self.invitations.push((role, invitation));
+        if let Some(lifetime) = lifetime {
+            self.ephemeral_expiry = Some(self.world.now() + lifetime);
+        }
     }
 
     fn schedule_plan(&mut self) {
@@ -166,7 +175,7 @@ impl<'a> Director<'a> {
         }
         self.schedule(Duration::ZERO, Action::ConnectClients);
         self.schedule(Duration::ZERO, Action::Traffic);
-        self.schedule(FAULTS_END + PROBE_DELAY, Action::Probe);
+        self.schedule(self.plan.faults_end + PROBE_DELAY, Action::Probe);
     }
 
     fn schedule(&mut self, time: Duration, action: Action) {
@@ -217,13 +226,14 @@ impl<'a> Director<'a> {
             Action::Start(index, deadline) => return self.start(index, deadline),
             Action::End(index, ending) => self.end(index, ending),
             Action::FinishCrash(index) => self.devices[index].finish_crash(self.world),
-            Action::Traffic if now < FAULTS_END => {
+            Action::Traffic if now < self.plan.faults_end => {
                 self.publish_at_random();
                 self.schedule_in(TRAFFIC_INTERVAL, Action::Traffic);
             }
             Action::Traffic => {}
             Action::Publish(index) => self.devices[index].publish_any(self.world, self.plan),
             Action::Burst(index) => self.burst(index),
+            Action::PublishFlood(index, flood) => self.devices[index].publish_flood(self.world, flood),
             Action::ConnectClients => {
                 for device in &mut self.devices {
                     device.connect_clients(self.world);
@@ -301,7 +311,7 @@ impl<'a> Director<'a> {
 
     fn burst(&mut self, index: usize) {
         let device = &mut self.devices[index];
-        let has_small_history = self.plan.devices.iter().any(|device| device.has_small_history);
+        let has_small_history = self.plan.devices.iter().any(|device| device.has_small_history());
         let most = if has_small_history { 20 } else { 4 };
         for _ in 0..device.rng.usize(1..=most) {
             device.publish_any(self.world, self.plan);
@@ -332,6 +342,14 @@ impl<'a> Director<'a> {
             FaultKind::SlowDisk { sync_time } => self.world.disk_faults(machine).sync_time = sync_time,
             FaultKind::HangingDisk => self.world.disk_faults(machine).hangs_until = fault.time.end,
             FaultKind::FailingDisk(error) => self.world.disk_faults(machine).error = Some(error),
+            FaultKind::FullDisk { free_bytes } => self.world.fill_disk(machine, free_bytes),
+            FaultKind::Flood(flood) => {
+                let interval = (fault.time.end - fault.time.start) / flood.count;
+                for number in 0..flood.count {
+                    self.schedule_in(number * interval, Action::PublishFlood(index, flood));
+                }
+            }
+            FaultKind::Rest(time) => self.world.rest(time),
             FaultKind::WrongClock { seconds_ahead } => {
                 let error = Duration::from_secs(seconds_ahead.unsigned_abs());
                 let right = self.world.true_time();
@@ -372,14 +390,17 @@ impl<'a> Director<'a> {
                 self.burst(index);
             }
             FaultKind::Restore => self.restore(index),
-            FaultKind::SlowDisk { .. } | FaultKind::HangingDisk | FaultKind::FailingDisk(_) => {
+            FaultKind::SlowDisk { .. }
+            | FaultKind::HangingDisk
+            | FaultKind::FailingDisk(_)
+            | FaultKind::FullDisk { .. } => {
                 let sync_time = usual_sync_time(index);
                 *self.world.disk_faults(machine) = DiskFaults { sync_time, ..DiskFaults::default() };
             }
             FaultKind::WrongClock { .. } => self.world.set_wall_clock(machine, self.world.true_time()),
             FaultKind::Load(_) => self.world.set_slowdown(machine, 1),
             FaultKind::SlowReaders(_) => self.devices[index].set_read_rate(self.world, None),
-            FaultKind::Removal => {}
+            FaultKind::Removal | FaultKind::Flood(_) | FaultKind::Rest(_) => {}
         }
     }
 
@@ -447,12 +468,6 @@ impl<'a> Director<'a> {
         for (index, device) in self.devices.iter_mut().enumerate() {
             let mut record = device.record(self.world);
             record.probe = self.probes[index];
-            let command = json!({"cmd": "history", "room": ROOM, "subject": "#", "retained": true});
-            for message in self.world.ask(device.machine, command).list("messages") {
-                let [subject, text] =
-                    ["subject", "text"].map(|field| message[field].as_str().unwrap_or_default());
-                record.retained.insert(subject.into(), text.trim_end_matches(['x', ' ']).into());
-            }
             devices.push(record);
         }
         for &(index, time, request) in &self.removals {
@@ -462,7 +477,7 @@ impl<'a> Director<'a> {
                 answer.filter(|answer| answer.is("ok")).map_or(Duration::MAX, |answer| answer.time);
             devices[index].removal.get_or_insert(time..confirmed);
         }
-        Record { plan: self.plan, devices, end: self.world.now() }
+        Record { plan: self.plan, devices, ephemeral_expiry: self.ephemeral_expiry, end: self.world.now() }
     }
 
     fn name(&self, fault: &Fault) -> &'static str {

@@ -1,9 +1,12 @@
 //! Checks the record of a scenario against the promises of the manual, above all docs/design/delivery.md.
 
+mod arrival;
 mod delivery;
+mod keeping;
 mod mqtt;
 mod output;
 mod privacy;
+mod retained;
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -11,8 +14,11 @@ use warren_sim::Event;
 
 use crate::{
     plan::{FaultKind, OWNER, Role},
-    record::{MessageId, Outcome, Record},
+    record::{DeviceRecord, MessageId, Outcome, Record},
 };
+
+/// The time within which two members connect after a fault, and one fetches what the other has.
+const FETCH_TIME: Duration = Duration::from_secs(45);
 
 #[derive(Debug)]
 pub(crate) struct Violation {
@@ -30,8 +36,14 @@ pub(crate) enum Promise {
     InOrder,
     /// A reader gets each accepted message, or a gap for it.
     DeliveredOrReported,
-    /// A reader that asks for late messages gets all that are stored somewhere.
-    LateDelivery,
+    /// An accepted message arrives, unless its author had no disk for it, or it has aged out after reaching a member.
+    Arrives,
+    /// A refused message never arrives.
+    RefusedStaysUnsent,
+    /// A member keeps a message for the time of `--keep`, whatever the clocks show.
+    HistoryStays,
+    /// An acknowledged retained message stays until another replaces it.
+    RetainedStays,
     /// No gap stands for messages that the node could have fetched, or that never existed.
     NoNeedlessGap,
     /// All members end with the same retained messages.
@@ -47,8 +59,8 @@ pub(crate) enum Promise {
 impl Promise {
     /// Returns whether a violation can still be mended by waiting.
     pub(crate) fn can_be_kept_later(self) -> bool {
-        use Promise::{DeliveredOrReported, LateDelivery, Progress, RetainedAgree};
-        matches!(self, DeliveredOrReported | LateDelivery | RetainedAgree | Progress)
+        use Promise::{Arrives, DeliveredOrReported, Progress, RetainedAgree, RetainedStays};
+        matches!(self, DeliveredOrReported | Arrives | RetainedStays | RetainedAgree | Progress)
     }
 }
 
@@ -64,6 +76,8 @@ struct Oracle<'a> {
     record: &'a Record<'a>,
     /// For each device, the messages that its reader has got, in that order.
     deliveries: Vec<Vec<Delivery<'a>>>,
+    /// For each device, when its node first showed each message, to the reader or on its standard output.
+    receipts: Vec<BTreeMap<MessageId, Duration>>,
 }
 
 pub(crate) fn judge(record: &Record<'_>) -> Verdict {
@@ -71,18 +85,22 @@ pub(crate) fn judge(record: &Record<'_>) -> Verdict {
         let identified = |event| Some(Delivery { id: record.identify(Event::text(event, "text"))?, event });
         device.events.iter().filter_map(identified).collect()
     });
-    let oracle = Oracle { record, deliveries: deliveries.collect() };
+    let receipts = record.devices.iter().map(|device| receipts_of(record, device));
+    let oracle = Oracle { record, deliveries: deliveries.collect(), receipts: receipts.collect() };
     let checks = [
         Oracle::check_privacy,
+        Oracle::check_refusals,
         Oracle::check_once,
         Oracle::check_order,
         Oracle::check_output,
         Oracle::check_progress,
+        Oracle::check_history,
         Oracle::check_losses,
-        Oracle::check_late_delivery,
+        Oracle::check_arrival,
         Oracle::check_gaps,
         Oracle::check_mqtt,
-        Oracle::check_retained,
+        Oracle::check_retained_stay,
+        Oracle::check_retained_agree,
     ];
     for check in checks {
         for reader in 0..record.devices.len() {
@@ -90,6 +108,17 @@ pub(crate) fn judge(record: &Record<'_>) -> Verdict {
         }
     }
     Ok(())
+}
+
+fn receipts_of(record: &Record<'_>, device: &DeviceRecord) -> BTreeMap<MessageId, Duration> {
+    let mut receipts = BTreeMap::new();
+    for event in device.runs.iter().flat_map(|run| &run.output).chain(&device.events) {
+        if let Some(id) = record.identify(event.text("text")) {
+            let time = receipts.entry(id).or_insert(event.time);
+            *time = event.time.min(*time);
+        }
+    }
+    receipts
 }
 
 impl Oracle<'_> {
@@ -128,30 +157,6 @@ impl Oracle<'_> {
         Ok(())
     }
 
-    /// Compares a device's retained messages with those of the first device, or for a leaf with those of its hub.
-    fn check_retained(&self, reader: usize) -> Verdict {
-        let record = self.record;
-        let other = if self.is_leaf(reader) { record.plan.hub } else { OWNER };
-        let is_small = [reader, other].iter().any(|device| record.plan.devices[*device].has_small_history);
-        if !self.is_in_room(reader) || is_small {
-            return Ok(());
-        }
-        let [own, expected] = [reader, other].map(|device| {
-            let retained = record.devices[device].retained.iter();
-            let relevant =
-                retained.filter(|(subject, _)| !self.is_leaf(reader) || subject.starts_with("all/"));
-            relevant.filter(|(_, text)| record.identify(text).is_some()).collect::<BTreeMap<_, _>>()
-        });
-        // Members that miss the messages of a removed one may not fetch them.
-        let is_of_removed =
-            |text: &&String| record.identify(text).is_some_and(|id| !self.is_in_room(id.author));
-        if own == expected || own.values().chain(expected.values()).any(is_of_removed) {
-            return Ok(());
-        }
-        let text = format!("retains {own:?}, but {} retains {expected:?}", record.name(other));
-        self.fail(Promise::RetainedAgree, record.end, reader, &text, &[])
-    }
-
     /// Returns whether a device has to be in the room at the end.
     ///
     /// A removal also closes the invitation that the removed device has used, and a restored inviter has forgotten its
@@ -159,7 +164,8 @@ impl Oracle<'_> {
     fn is_in_room(&self, device: usize) -> bool {
         let record = self.record;
         let plan = &record.plan.devices[device];
-        if record.devices[device].removal.is_some() {
+        let has_expired = plan.role == Role::Ephemeral && record.ephemeral_expiry.is_some();
+        if has_expired || record.devices[device].removal.is_some() {
             return false;
         }
         let inviter = if self.is_leaf(device) { record.plan.hub } else { OWNER };

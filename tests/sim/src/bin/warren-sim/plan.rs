@@ -1,15 +1,20 @@
 //! A scenario as a seed draws it: the devices, and the faults that happen to them.
 
+mod themes;
+
 use std::{fmt, ops::Range, time::Duration};
 
 use fastrand::Rng;
 use warren_sim::{CrashPoint, Errno};
 
+pub(crate) use self::themes::Flood;
+use self::themes::Theme;
+
 /// The time within which faults begin.
 const FAULT_TIMES: Range<u64> = 20..330;
 
-/// The time by which all faults have ended, and traffic stops.
-pub(crate) const FAULTS_END: Duration = Duration::from_secs(480);
+/// The time by which all faults have ended, unless a theme needs longer.
+const FAULTS_END: Duration = Duration::from_secs(480);
 
 /// How long devices publish often before and after each beginning and end of a fault.
 const BUSY_BEFORE: Duration = Duration::from_secs(3);
@@ -30,11 +35,13 @@ const FIRST_LEAF: usize = 2;
 const NAMES: [&str; 8] = ["ada", "bob", "cy", "dee", "eve", "flo", "gus", "hal"];
 
 const HOUR: i64 = 3600;
-const YEAR: i64 = 365 * 24 * HOUR;
+const DAY: i64 = 24 * HOUR;
+const YEAR: i64 = 365 * DAY;
 
 #[derive(Clone)]
 pub(crate) struct Plan {
     pub(crate) seed: u64,
+    theme: Theme,
     pub(crate) is_private: bool,
     pub(crate) has_quic: bool,
     pub(crate) has_dht: bool,
@@ -47,7 +54,11 @@ pub(crate) struct Plan {
     pub(crate) hub: usize,
     /// Whether the plan was drawn for testing leaves. It then has at least one, from the beginning.
     pub(crate) is_about_leaves: bool,
+    /// The time for which the ephemeral invitation is valid, if it expires within the scenario.
+    pub(crate) ephemeral_lifetime: Option<Duration>,
     pub(crate) faults: Vec<Fault>,
+    /// The time by which all faults have ended, and traffic stops.
+    pub(crate) faults_end: Duration,
     /// The times around the faults, in which devices publish often. They stay the same when faults are left out.
     pub(crate) busy_times: Vec<Range<Duration>>,
 }
@@ -57,8 +68,12 @@ pub(crate) struct Device {
     pub(crate) name: &'static str,
     pub(crate) role: Role,
     pub(crate) storage: Storage,
-    /// Whether its history holds only a few dozen messages.
-    pub(crate) has_small_history: bool,
+    /// Its `--keep`, unless it has the default.
+    pub(crate) keep: Option<Duration>,
+    /// Whether it has the memory budget of a router, and a `--keep-bytes` that holds only a few dozen messages.
+    pub(crate) has_small_memory: bool,
+    /// Whether it has the lowest `--keep-disk`.
+    pub(crate) has_small_disk: bool,
     /// Whether it is an MQTT broker, with one client that publishes and one that has a persistent session.
     pub(crate) is_broker: bool,
     /// Whether its reader asks for the messages of gaps that arrive later.
@@ -68,6 +83,13 @@ pub(crate) struct Device {
     /// Whether it publishes with `queue`, which needs no receiver.
     pub(crate) queues: bool,
     pub(crate) joins_at: Duration,
+}
+
+impl Device {
+    /// Returns whether its whole history holds only a few dozen messages.
+    pub(crate) fn has_small_history(&self) -> bool {
+        self.has_small_memory && self.storage == Storage::Memory
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -121,6 +143,13 @@ pub(crate) enum FaultKind {
     },
     HangingDisk,
     FailingDisk(Errno),
+    /// Other programs fill the disk.
+    FullDisk {
+        free_bytes: u64,
+    },
+    Flood(Flood),
+    /// So much time passes at once, while all machines sleep or are off.
+    Rest(Duration),
     WrongClock {
         seconds_ahead: i64,
     },
@@ -142,10 +171,12 @@ pub(crate) enum Ending {
 impl Plan {
     pub(crate) fn draw(seed: u64, is_about_leaves: bool) -> Self {
         let mut rng = Rng::with_seed(seed).fork();
-        let is_private = rng.u8(..5) > 0 || is_about_leaves;
+        let theme = Theme::of(seed);
+        let is_private = rng.u8(..5) > 0 || is_about_leaves || theme == Theme::Expiry;
         let has_small_histories = rng.u8(..8) == 0;
         let mut plan = Plan {
             seed,
+            theme,
             is_private,
             has_quic: rng.u8(..4) == 0,
             has_dht: rng.u8(..3) == 0,
@@ -154,7 +185,9 @@ impl Plan {
             devices: Vec::new(),
             hub: rng.usize(..2),
             is_about_leaves,
+            ephemeral_lifetime: None,
             faults: Vec::new(),
+            faults_end: FAULTS_END,
             busy_times: Vec::new(),
         };
         // Small rooms are more frequent, since they are quicker and show most faults as well.
@@ -162,10 +195,11 @@ impl Plan {
         for index in 0..count {
             plan.devices.push(plan.draw_device(index, has_small_histories, &mut rng));
         }
+        plan.draw_theme(&mut rng);
         if is_about_leaves && seed.is_multiple_of(MANY_RESTARTS_RARITY) {
             plan.draw_many_restarts(&mut rng);
         }
-        for _ in 0..rng.usize(1..=3) {
+        for _ in 0..rng.usize(if theme == Theme::Usual { 1..=3 } else { 0..=1 }) {
             match rng.u8(..8) {
                 0 => plan.draw_unnoticed_removal(&mut rng),
                 1 => plan.draw_restarts_after_outage(&mut rng),
@@ -217,7 +251,9 @@ impl Plan {
             name: NAMES[index],
             role,
             storage,
-            has_small_history: has_small_histories && storage == Storage::Memory,
+            keep: None,
+            has_small_memory: has_small_histories && storage == Storage::Memory,
+            has_small_disk: false,
             is_broker: role == Role::Member && storage == Storage::Synced && rng.u8(..5) == 0,
             reads_late: rng.bool(),
             reads_anew: role != Role::Leaf && index >= 2 && storage == Storage::Memory && rng.bool(),
@@ -290,7 +326,7 @@ impl Plan {
 
     /// Adds a fault if it makes sense beside those that were drawn before, and returns whether it does.
     fn add(&mut self, device: usize, kind: FaultKind, time: Range<Duration>) -> bool {
-        let fault = Fault { number: 0, device, kind, time: time.start..time.end.min(FAULTS_END) };
+        let fault = Fault { number: 0, device, kind, time: time.start..time.end.min(self.faults_end) };
         let is_allowed = self.allows(&fault);
         if is_allowed {
             self.faults.push(fault);
@@ -335,6 +371,10 @@ impl Plan {
                     && device.role != Role::Ephemeral
             }
             FaultKind::Restore => device.role != Role::Ephemeral,
+            // A node does not start with an invitation that has expired.
+            FaultKind::Restart(_) | FaultKind::RestartsInOutage { .. } => {
+                device.role != Role::Ephemeral || self.ephemeral_lifetime.is_none()
+            }
             _ => true,
         };
         let mut earlier = self.faults.iter().filter(|other| other.device == fault.device);
@@ -342,13 +382,17 @@ impl Plan {
             let overlaps = other.time.start <= fault.time.end && fault.time.start <= other.time.end;
             overlaps && fault.kind.excludes(&other.kind)
         });
-        is_possible && !has_conflict && device.joins_at < fault.time.start && fault.time.start < FAULTS_END
+        is_possible
+            && !has_conflict
+            && device.joins_at < fault.time.start
+            && fault.time.start < self.faults_end
     }
 }
 
 impl FaultKind {
     pub(crate) fn concerns_disk(&self) -> bool {
-        matches!(self, FaultKind::SlowDisk { .. } | FaultKind::HangingDisk | FaultKind::FailingDisk(_))
+        use FaultKind::{FailingDisk, FullDisk, HangingDisk, SlowDisk};
+        matches!(self, SlowDisk { .. } | HangingDisk | FailingDisk(_) | FullDisk { .. })
     }
 
     fn concerns_process(&self) -> bool {
@@ -393,11 +437,16 @@ impl fmt::Display for Plan {
             (self.needs_discovery, "discovery"),
             (self.padding > 0, "long messages"),
         ];
-        writeln!(f, "room: {}", true_words(&room))?;
+        writeln!(f, "room: {}; theme: {:?}", true_words(&room), self.theme)?;
+        if let Some(lifetime) = self.ephemeral_lifetime {
+            writeln!(f, "the ephemeral invitation is valid for {lifetime:.0?}")?;
+        }
         for (index, device) in self.devices.iter().enumerate() {
             let properties = [
                 (index == self.hub && self.leaves().next().is_some(), "hub"),
-                (device.has_small_history, "small history"),
+                (device.keep.is_some(), "short keep"),
+                (device.has_small_memory, "small memory"),
+                (device.has_small_disk, "small disk"),
                 (device.is_broker, "MQTT broker"),
                 (device.reads_late, "reads late messages"),
                 (device.reads_anew, "reads anew at each start"),

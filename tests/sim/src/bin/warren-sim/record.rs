@@ -1,6 +1,10 @@
 //! Everything that has happened in a scenario, for the oracle to judge.
 
-use std::{collections::BTreeMap, ops::Range, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    time::Duration,
+};
 
 use warren_sim::{Event, MqttMessage};
 
@@ -10,6 +14,8 @@ pub(crate) struct Record<'a> {
     pub(crate) plan: &'a Plan,
     /// One for each device of the plan.
     pub(crate) devices: Vec<DeviceRecord>,
+    /// The time by which the ephemeral invitation has expired, if it does.
+    pub(crate) ephemeral_expiry: Option<Duration>,
     pub(crate) end: Duration,
 }
 
@@ -33,10 +39,12 @@ pub(crate) struct DeviceRecord {
     pub(crate) mqtt_messages: Vec<MqttMessage>,
     /// The retained messages that its node has at the end, by their subjects.
     pub(crate) retained: BTreeMap<String, String>,
+    /// The texts in its node's history at the end.
+    pub(crate) history: BTreeSet<String>,
 }
 
 /// One start of a node.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(crate) struct Run {
     pub(crate) started: Duration,
     /// `None` if the node ended before it had reported its start.
@@ -44,6 +52,8 @@ pub(crate) struct Run {
     pub(crate) end: Option<(Duration, RunEnd)>,
     /// The events on its standard output.
     pub(crate) output: Vec<Event>,
+    /// Whether the node has logged that it drops messages at a bound of its disk.
+    pub(crate) has_reported_eviction: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,7 +79,9 @@ pub(crate) enum Outcome {
     Pending,
     Accepted,
     Refused,
-    /// The node has ended before its answer, or could not store the message. Readers may or may not get it.
+    /// The node has accepted the message, but has it only in memory until its disk works again.
+    Unstored,
+    /// The node has ended before its answer. Readers may or may not get it.
     Unknown,
 }
 
@@ -126,6 +138,7 @@ impl Record<'_> {
             .filter(|fault| fault.time.start <= time.end && time.start < fault.time.end);
         are_running
             && !faults.any(|fault| match &fault.kind {
+                FaultKind::Rest(_) => true,
                 _ if !devices.contains(&fault.device) => false,
                 FaultKind::Cut { others, .. } => devices.iter().any(|device| others.contains(device)),
                 FaultKind::SlowLink { other, .. } => devices.contains(other),
@@ -151,6 +164,31 @@ impl Record<'_> {
             time = absence.end;
         }
         time
+    }
+
+    /// Returns whether a node has promised to deliver a message. Without its disk, it can only do so while it runs.
+    pub(crate) fn is_accepted(&self, id: MessageId) -> bool {
+        let message = self.message(id);
+        let plan = &self.plan.devices[id.author];
+        let is_in_memory = self.devices[id.author].runs[message.run].end.is_none() && !plan.has_small_memory;
+        message.outcome == Outcome::Accepted || (message.outcome == Outcome::Unstored && is_in_memory)
+    }
+
+    /// Returns the age of a message at the end, including the times in which all machines have rested.
+    pub(crate) fn age(&self, id: MessageId) -> Duration {
+        let published = self.message(id).time;
+        let mut age = self.end - published;
+        for fault in self.plan.faults.iter().filter(|fault| fault.time.start >= published) {
+            if let FaultKind::Rest(rest) = fault.kind {
+                age += rest;
+            }
+        }
+        age
+    }
+
+    /// Returns whether a device's history has a message at the end.
+    pub(crate) fn is_in_history(&self, device: usize, id: MessageId) -> bool {
+        self.devices[device].history.contains(&format!("{} {}", self.name(id.author), id.number))
     }
 
     /// Returns whether a device has had a fault of some kind at any time.

@@ -7,14 +7,11 @@ use std::{
 
 use warren_sim::Event;
 
-use super::{Oracle, Promise, Verdict};
+use super::{FETCH_TIME, Oracle, Promise, Verdict};
 use crate::{
     plan::{FaultKind, Role, Storage},
     record::{MessageId, Outcome, RunEnd},
 };
-
-/// The time within which two members connect after a fault, and one fetches what the other has.
-const FETCH_TIME: Duration = Duration::from_secs(45);
 
 /// A node waits 20 s for messages that it knows to be missing, and a cursor 10 s for the end of a run.
 const GAP_WAIT: Duration = Duration::from_secs(9);
@@ -96,31 +93,6 @@ impl<'a> Oracle<'a> {
                     self.record.message(lost[0]).time,
                     reader,
                     &text,
-                    &lost,
-                );
-            }
-        }
-        Ok(())
-    }
-
-    /// Checks that a reader which asks for late messages gets all that their authors have stored.
-    pub(super) fn check_late_delivery(&self, reader: usize) -> Verdict {
-        let record = self.record;
-        let plan = &record.plan.devices[reader];
-        if !plan.reads_late || plan.has_small_history || self.is_leaf(reader) || !self.is_in_room(reader) {
-            return Ok(());
-        }
-        for author in (0..record.devices.len()).filter(|author| self.is_in_room(*author)) {
-            let mut lost: Vec<_> = record.messages_of(author).collect();
-            lost.retain(|id| {
-                self.is_owed(*id, reader) && self.is_kept(*id) && self.delivery(reader, *id).is_none()
-            });
-            if let Some(first) = lost.first() {
-                return self.fail(
-                    Promise::LateDelivery,
-                    record.message(*first).time,
-                    reader,
-                    "never gets",
                     &lost,
                 );
             }
@@ -213,7 +185,7 @@ impl<'a> Oracle<'a> {
             && self.is_kept(id)
             && self.is_in_room(id.author)
             && !self.is_leaf(id.author)
-            && !record.plan.devices[reader].has_small_history
+            && !record.plan.devices[reader].has_small_history()
             && gap_time < record.first_contact(id.author, message.time) + GAP_WAIT
     }
 
@@ -222,22 +194,17 @@ impl<'a> Oracle<'a> {
         let record = self.record;
         let since = gap_time.checked_sub(FETCH_TIME)?;
         let is_slow = record.has_had(reader, |kind| matches!(kind, FaultKind::SlowReaders(_)));
-        if record.plan.devices[reader].has_small_history || is_slow || !self.is_in_room(id.author) {
+        if record.plan.devices[reader].has_small_history() || is_slow || !self.is_in_room(id.author) {
             return None;
         }
         (0..record.devices.len()).find(|&holder| {
             let Some(delivery) = self.delivery(holder, id) else { return false };
             let received = delivery.event.time;
-            let has_kept_it = record.devices[holder]
-                .runs
-                .iter()
-                .all(|run| run.started <= received || run.started > gap_time);
             holder != reader
                 && received <= since
-                && has_kept_it
+                && self.has_to_hold(holder, id, received, gap_time)
                 && !self.is_leaf(holder)
                 && self.is_in_room(holder)
-                && !record.plan.devices[holder].has_small_history
                 && record.were_undisturbed([reader, holder], since..gap_time)
         })
     }
@@ -276,7 +243,7 @@ impl<'a> Oracle<'a> {
     }
 
     /// Returns whether a reader has to get a message, or a gap for it.
-    fn is_owed(&self, id: MessageId, reader: usize) -> bool {
+    pub(super) fn is_owed(&self, id: MessageId, reader: usize) -> bool {
         let record = self.record;
         let message = record.message(id);
         // Until its first delivery, a reader may not be told of messages that nobody has kept.
@@ -284,7 +251,7 @@ impl<'a> Oracle<'a> {
         let has_read = self.deliveries[reader].first().is_some_and(|first| first.event.time <= message.time);
         let has_begun = has_read || (is_reading && self.is_kept(id));
         // A retained message may be replaced before it is fetched.
-        if message.outcome != Outcome::Accepted || message.is_retained || !has_begun {
+        if !record.is_accepted(id) || message.is_retained || !has_begun {
             return false;
         }
         if self.is_leaf(reader) && id.author == reader {
@@ -311,23 +278,6 @@ impl<'a> Oracle<'a> {
         !self.is_kept(id) || self.has_small_history() || self.is_leaf(reader)
     }
 
-    /// Returns whether the nodes that have published a message still have it at the end.
-    fn is_kept(&self, id: MessageId) -> bool {
-        let record = self.record;
-        let message = record.message(id);
-        let plan = &record.plan.devices[id.author];
-        let is_restored =
-            |device: usize| record.devices[device].restores.iter().any(|time| *time >= message.time);
-        let is_stored = match (plan.storage, record.devices[id.author].runs[message.run].end) {
-            (Storage::Synced, _) => true,
-            (Storage::Lazy, Some((_, RunEnd::Stopped))) => {
-                !record.has_had(id.author, FaultKind::concerns_disk)
-            }
-            (_, end) => end.is_none() && !plan.has_small_history,
-        };
-        is_stored && !is_restored(id.author) && !(self.is_leaf(id.author) && is_restored(record.plan.hub))
-    }
-
     /// Returns whether a node may not know how many messages it has published.
     fn may_have_lost_count(&self, author: usize) -> bool {
         let record = self.record;
@@ -340,7 +290,7 @@ impl<'a> Oracle<'a> {
     }
 
     fn has_small_history(&self) -> bool {
-        self.record.plan.devices.iter().any(|device| device.has_small_history)
+        self.record.plan.devices.iter().any(|device| device.has_small_history())
     }
 
     fn has_in_order(&self, reader: usize, id: MessageId) -> bool {

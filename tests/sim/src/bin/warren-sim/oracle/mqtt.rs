@@ -12,7 +12,9 @@ impl Oracle<'_> {
         let device = &record.devices[reader];
         let Some(subscribed) = device.mqtt_subscribed else { return Ok(()) };
         // A restore takes the session back in time, and a failing disk cannot keep it.
-        let may_forget = |kind: &FaultKind| matches!(kind, FaultKind::Restore | FaultKind::FailingDisk(_));
+        let may_forget = |kind: &FaultKind| {
+            matches!(kind, FaultKind::Restore | FaultKind::FailingDisk(_) | FaultKind::FullDisk { .. })
+        };
         if !self.is_in_room(reader) || record.has_had(reader, may_forget) {
             return Ok(());
         }

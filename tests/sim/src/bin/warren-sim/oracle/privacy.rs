@@ -1,10 +1,10 @@
-//! No reader outside the roster: a leaf gets only its own subjects, and a removed device gets nothing new.
+//! No reader outside the roster: a leaf gets only its own subjects, and a removed or expired device gets nothing new.
 
 use std::time::Duration;
 
 use super::{Oracle, Promise, Verdict};
 use crate::{
-    plan::{FaultKind, OWNER},
+    plan::{FaultKind, OWNER, Role},
     record::MessageId,
 };
 
@@ -20,6 +20,9 @@ const KEY_WAIT: Duration = Duration::from_secs(11);
 /// A node notices a suspension of this length.
 const NOTICED_SLEEP: Duration = Duration::from_secs(30);
 
+/// The time within which members notice that an invitation has expired.
+const EXPIRY_TIME: Duration = Duration::from_secs(2);
+
 impl Oracle<'_> {
     pub(super) fn check_privacy(&self, reader: usize) -> Verdict {
         for delivery in self.deliveries[reader].iter().filter(|delivery| delivery.id.author != reader) {
@@ -31,7 +34,30 @@ impl Oracle<'_> {
                 return self.fail(Promise::Privacy, time, reader, "was removed, but gets", &[delivery.id]);
             }
         }
+        for (&id, &time) in &self.receipts[reader] {
+            if self.has_expired_for(id, reader, time) {
+                return self.fail(Promise::Privacy, time, reader, "has expired, but gets", &[id]);
+            }
+        }
         Ok(())
+    }
+
+    /// Returns whether a reader's invitation had expired before a message was published, by the clocks of all members.
+    fn has_expired_for(&self, id: MessageId, reader: usize, received: Duration) -> bool {
+        let record = self.record;
+        let Some(expiry) = record.ephemeral_expiry else { return false };
+        let is_ephemeral = |device: usize| record.plan.devices[device].role == Role::Ephemeral;
+        let published = record.message(id).time;
+        let has_slow_member = record.plan.faults.iter().any(|fault| {
+            matches!(fault.kind, FaultKind::WrongClock { seconds_ahead } if seconds_ahead < 0)
+                && record.plan.devices[fault.device].role == Role::Member
+                && fault.time.start <= received
+                && published <= fault.time.end + EXPIRY_TIME
+        });
+        is_ephemeral(reader)
+            && !is_ephemeral(id.author)
+            && published > expiry + EXPIRY_TIME
+            && !has_slow_member
     }
 
     /// Returns whether the node that has passed a message into the room, or down to a leaf, had to know of a removal.
