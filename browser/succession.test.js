@@ -195,7 +195,7 @@ test("a held page publishes nothing, and gives its fork to members and old owner
     return sent.length;
   };
   const given = async ({ peer }, digest) => {
-    const answers = [], asked = { salt: SEED, room: hash("ask", SEED, ROOM), ...access.revision, digest, notice: EMPTY, proof: EMPTY };
+    const answers = [], asked = { salt: SEED, room: hash("ask", SEED, ROOM), ...access.revision, digest, notice: EMPTY, proof: EMPTY, admissions: [] };
     await answer({ receive: async () => asked, send: (_, message) => answers.push(message) }, { peer }, [room]);
     return [answers[0].forks?.length ?? 0, Boolean(answers[0].lost)];
   };
@@ -206,7 +206,7 @@ test("a held page publishes nothing, and gives its fork to members and old owner
   assert.deepEqual([speak(), access.forks], [3, []]);
 });
 
-test("the holder of an ephemeral invitation is no member once that has expired, and gets no history", (context) => {
+test("the holder of an ephemeral invitation is no member once that has expired, and gets no messages", (context) => {
   context.mock.timers.enable({ apis: ["Date"], now: Date.now() });
   const [key, seal] = [signer(derive("warren-party", SEED, "sign")), agreement(derive("warren-party", SEED, "seal"))].map((one) => one.key);
   const invitation = field(3, field(1, key), field(2, seal), [29], littleEndian(Math.floor(Date.now() / 1000) + 60, 4), [32, 1, 80, 1]);
@@ -222,9 +222,10 @@ test("the holder of an ephemeral invitation is no member once that has expired, 
     !member.access.isRemoved(pod.peer),
     member.access.newcomers.some(({ peer }) => peer === pod.peer),
     member.access.sharesWith(pod.peer, pod.access.proof(member.peer)),
+    member.room.mayRead({ peer: pod.peer }),
   ];
-  assert.deepEqual(standing(), [true, true, true]);
+  assert.deepEqual(standing(), [true, true, true, true]);
   context.mock.timers.tick(60_000);
-  assert.deepEqual(standing(), [false, false, false]);
+  assert.deepEqual(standing(), [false, false, false, false]);
   assert.ok(pod.access.sharesWith(member.peer, member.access.proof(pod.peer)), "a listed member still gets the history");
 });
