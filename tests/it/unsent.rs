@@ -11,10 +11,12 @@ use std::{
 
 use libp2p::PeerId;
 use rustix::process::Signal;
+use warren_sim::in_virtual_time;
 
 use crate::{
     faults::Machine,
-    net::{Dir, Json, LOOPBACK, Node, PATIENCE, Program, finish, until, warren},
+    leaves::{ok, run, start},
+    net::{Dir, Json, LOOPBACK, Node, PATIENCE, Program, finish, free_port, until, warren},
 };
 
 /// Runs a client of the socket `control` in `dir`, and returns its exit code and both outputs.
@@ -65,6 +67,38 @@ fn a_message_that_is_sent_but_not_stored_gets_exit_code_4() {
         assert_eq!(bob.event("message").text("text"), text);
     }
     bob.hear("the end");
+}
+
+#[test]
+fn a_message_gets_exit_code_4_if_only_its_output_fails() {
+    let mut ada = Machine::start(&[]);
+    let file = ada.dir.file("file", "content", 0o600);
+    for words in [&["pub", "--json", "lobby", "a"][..], &["send", "--json", "a"], &["attach", &file]] {
+        let mut command = warren(&ada.dir);
+        command.args(words).env("WARREN_CONTROL", ada.dir.path("control"));
+        command.stdout(File::options().write(true).open("/dev/full").expect("it is there"));
+        assert_eq!(command.output().expect("it runs").status.code(), Some(4), "{words:?}");
+    }
+    assert_eq!(ada.node.stat("sent"), 3.0);
+}
+
+#[test]
+fn a_leaf_queues_a_message_while_its_hub_is_offline() {
+    in_virtual_time(|| {
+        let listen = format!("/ip4/127.0.0.1/tcp/{}", free_port());
+        let mut hub = start(&Arc::new(Dir::new()), "office", &["--listen", &listen]);
+        let invitation = ok(&hub, "invite --leaf --as sensor plant");
+        // With its input, the leaf itself would be a receiver.
+        let leaf = start(&Arc::new(Dir::new()), "cellar", &["--no-stdin", "--room", invitation.trim()]);
+        ok(&leaf, "pub plant/cellar/t first");
+        hub.stop();
+        until("the hub is gone", || ok(&leaf, "peers").contains("nobody").then_some(()));
+        let ended = run(&leaf, "pub --wait 0 plant/cellar/t second");
+        assert!(ended.code == Some(4) && ended.stderr.contains("stay queued"), "{ended:?}");
+        let hub = start(&hub.dir, "office", &["--listen", &listen]);
+        ok(&leaf, "pub --wait 120 plant/cellar/t third");
+        assert_eq!(ok(&hub, "sub plant/cellar/t --since 1h -n 3"), "first\nsecond\nthird\n");
+    });
 }
 
 #[test]

@@ -179,6 +179,10 @@ pub(crate) enum Refusal {
 }
 
 impl Refusal {
+    /// The text of a leaf's [`Refusal::Undelivered`]. A later confirmation can still succeed.
+    pub(crate) const HUB_SILENT: &str =
+        "the hub has not acknowledged all lines; they stay queued, so do not send them again";
+
     /// A [`Refusal::Mail`] whose text ends like this is temporary. All others are permanent.
     pub(crate) const OUTBOX_FULL: &str = "the outbox is full; wait until earlier messages are delivered";
 }

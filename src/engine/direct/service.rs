@@ -378,7 +378,9 @@ impl Mail {
         }
         result.map_err(|refusal| match sent.len() {
             0 => refusal,
-            count => Refusal::Mail(format!("{refusal}. It is sent to {count} of the devices of '{name}'")),
+            count => {
+                Refusal::Undelivered(format!("{refusal}. It is sent to {count} of the devices of '{name}'"))
+            }
         })
     }
 

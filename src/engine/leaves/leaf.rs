@@ -235,9 +235,7 @@ impl Leaf {
                 return false;
             }
             if now >= *deadline {
-                let why =
-                    "the hub has not acknowledged all lines; they stay queued, so do not send them again";
-                reply(answer, Err(Refusal::Undelivered(why.into())));
+                reply(answer, Err(Refusal::Undelivered(Refusal::HUB_SILENT.into())));
                 return false;
             }
             true

@@ -137,9 +137,9 @@ fn a_damaged_page_costs_a_member_only_its_messages() {
             bytes[page * PAGE_BYTES..][..PAGE_BYTES].fill(0);
             fs::write(&path, bytes).expect("the file is written");
             ada.start(world);
-            // If only this write meets the damage, its commit fails. The node stores the message after the rebuild.
+            // If only this write meets the damage, the answer waits for the rebuild.
             let answer = world.ask(ada.machine, author.next_command());
-            assert!(answer.is("ok") || answer.text("error") == "not_stored", "page {page}: {answer}");
+            assert!(answer.is("ok"), "page {page}: {answer}");
             meet(world, &ada, &bob);
             let expected = match root {
                 Some(_) => lines(0..23),

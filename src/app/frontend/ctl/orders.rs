@@ -21,7 +21,7 @@ use super::{
     is_terminal,
     job::Job,
     limits, listing, mail, mainline,
-    outcome::Outcome,
+    outcome::{self, Outcome},
     ping, print, recovery, send, transfers,
 };
 use crate::{
@@ -129,6 +129,7 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
     let outcome = answer.as_ref().err().map(|error| Outcome::of(error, &client));
     job.show(&answer_context, answer).map_err(|error| match outcome {
         Some(outcome) if is_message && outcome != Outcome::Unsent => outcome.explain(error),
+        None if is_message => outcome::after_sending(error),
         _ => error,
     })?;
     // An invitation has a *mark* if its inviter can be found in BitTorrent's mainline DHT.

@@ -3,6 +3,8 @@
 //! A script repeats a command that has exited with 1 or 3, so those codes are only for a message that can
 //! never arrive. A message that was sent, or may have been, gets exit code 4.
 
+use std::io::ErrorKind;
+
 use super::{CtlError, RefusedCommand, client::ControlClient};
 use crate::app::frontend::json::{self, Object, Reading};
 
@@ -13,6 +15,8 @@ pub(super) enum Outcome {
     Unsent,
     /// The message was sent, but the node has it only in memory.
     Unstored,
+    /// The message was sent to only some of a person's devices.
+    Partial,
     /// The node has stopped or hangs, and may have sent the message before.
     Unknown,
 }
@@ -31,6 +35,7 @@ impl Outcome {
         let Some(answer) = refusal.line.as_deref().and_then(json::read) else { return Outcome::Unsent };
         match answer.text("error") {
             "not_stored" => Outcome::Unstored,
+            "undelivered" => Outcome::Partial,
             "ended" if !answer.has("unsent") => Outcome::Unknown,
             _ => Outcome::Unsent,
         }
@@ -43,7 +48,7 @@ impl Outcome {
                 refusal.why += "; the message was not sent";
                 CtlError::Refused(refusal)
             }
-            (Outcome::Unsent, error) => error,
+            (Outcome::Unsent | Outcome::Partial, error) => error,
             (Outcome::Unstored, error) => {
                 undelivered(format!("{error}; the message was sent, so do not send it again"))
             }
@@ -56,6 +61,15 @@ impl Outcome {
 pub(super) fn undelivered(why: String) -> CtlError {
     let line = json::error(None, None, "undelivered", &why);
     CtlError::Refused(RefusedCommand { why, line: Some(line) })
+}
+
+/// Converts a failure that follows the sending of a message. A closed output stays what it is, since most
+/// commands ignore it.
+pub(super) fn after_sending(error: CtlError) -> CtlError {
+    match error {
+        CtlError::Stdio(e) if e.kind() == ErrorKind::BrokenPipe => CtlError::Stdio(e),
+        error => undelivered(format!("{error}; the message was sent")),
+    }
 }
 
 /// Fails unless the node answers. A node that hangs would send a message when it recovers, long after the

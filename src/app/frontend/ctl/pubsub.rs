@@ -44,6 +44,7 @@ use crate::{
     },
     embed::limits::{PUBLISH_RETRY, PUBLISH_WAIT},
     engine::{
+        api::Refusal,
         blobs::limits::BODY_PATIENCE_MOST,
         limits::LARGE_BYTES,
         rooms::{
@@ -231,9 +232,7 @@ impl Publisher {
     fn send_only(&mut self, bytes: Vec<u8>) -> Result<(), CtlError> {
         match self.send(bytes) {
             Ok(()) => Ok(()),
-            Err(error) if self.sent > 0 => {
-                Err(outcome::undelivered(format!("{error}; the message was sent")))
-            }
+            Err(error) if self.sent > 0 => Err(outcome::after_sending(error)),
             Err(error) if self.unknown_lines > 0 => Err(Outcome::Unknown.explain(error)),
             Err(error) => Err(Outcome::Unsent.explain(error)),
         }
@@ -553,7 +552,16 @@ impl Publisher {
         } else {
             Object::command("confirm").number("lines", self.sent)
         };
-        match self.client.ask(&command.show("room", &self.room)) {
+        let command = command.show("room", &self.room);
+        let give_up = Instant::now() + self.wait;
+        let mut answer = self.client.ask(&command);
+        // A leaf queues messages while its hub is offline, so `--wait` applies to the confirmation.
+        while matches!(&answer, Err(CtlError::Refused(refusal)) if refusal.why == Refusal::HUB_SILENT)
+            && Instant::now() < give_up
+        {
+            answer = self.client.ask(&command);
+        }
+        match answer {
             // An older node cannot confirm.
             Err(CtlError::Refused(refusal)) if refusal.is("bad_command") => Ok(()),
             Err(e) => self.print_answer(Err(e)),
@@ -624,7 +632,7 @@ impl Publisher {
         match answer.as_ref().map_err(|error| (Outcome::of(error, &self.client), error)) {
             Ok(_) => self.sent += 1,
             Err((Outcome::Unsent, _)) => {}
-            Err((Outcome::Unknown, _)) => self.unknown_lines = 1,
+            Err((Outcome::Unknown | Outcome::Partial, _)) => self.unknown_lines = 1,
             Err((Outcome::Unstored, error)) => {
                 self.sent += 1;
                 self.unstored.add(1, error.to_string());

@@ -143,6 +143,8 @@ struct DiskFailure {
     reason: String,
     /// The pause before the next attempt.
     retry_pause: Duration,
+    /// Whether the first attempt is likely to end the failure, as after a rebuild. Waiters wait for it.
+    is_passing: bool,
 }
 
 /// The progress of one room's writes on their way to the disk.
@@ -319,9 +321,9 @@ impl<A, W> Archive<A, W> {
     pub(crate) fn wait(&mut self, waiter: W, now: Instant) {
         // The user may just have freed space, so a waiter justifies an early attempt.
         let may_attempt = self.thread.accepts_jobs() && now >= self.last_commit_or_failure + COMMIT_DELAY;
-        let has_chance = self.is_writing || may_attempt;
+        let has_chance = self.is_writing || self.can_resume || may_attempt;
         match &self.failure {
-            Some(failure) if !has_chance => {
+            Some(failure) if !has_chance && !failure.is_passing => {
                 self.events.push_back(ArchiveEvent::Stored(waiter, Some(failure.reason.clone())));
             }
             _ => self.waiters.push(waiter),
@@ -541,10 +543,13 @@ impl<A, W> Archive<A, W> {
         {
             // If opening the database again may help, the waiters get one more attempt before they are told
             // of the failure.
-            let kept_waiters =
-                if may_recover_by_reopening && !self.has_failed() { self.take_waiters() } else { Vec::new() };
+            let is_passing = may_recover_by_reopening && !self.has_failed();
+            let kept_waiters = if is_passing { self.take_waiters() } else { Vec::new() };
             self.fail(why, now);
             self.waiters = kept_waiters;
+            if let Some(failure) = &mut self.failure {
+                failure.is_passing = is_passing;
+            }
         }
         if wants_commit && self.running_commit.is_none() {
             self.schedule_commit(now);
@@ -600,7 +605,8 @@ impl<A, W> Archive<A, W> {
         let waiters = self.take_waiters().into_iter();
         self.events.extend(waiters.map(|waiter| ArchiveEvent::Stored(waiter, Some(why.clone()))));
         let previous_pause = self.failure.take().map_or(Duration::ZERO, |failure| failure.retry_pause);
-        self.failure = Some(DiskFailure { reason: why, retry_pause: DISK_RETRY.after(previous_pause) });
+        let retry_pause = DISK_RETRY.after(previous_pause);
+        self.failure = Some(DiskFailure { reason: why, retry_pause, is_passing: false });
         self.last_commit_or_failure = now;
         self.is_writing = false;
         self.can_resume = false;

@@ -168,8 +168,12 @@ impl Sending {
             }
         }
         let batch = Batch {
-            // A leaf's lines need no peer, since the link to the hub reads them from the log.
-            is_queued: mode.is_queued || shared.membership.leaf(&room).is_some_and(|leaf| leaf.is_linked),
+            // A leaf's lines need no peer, since the link to the hub reads them from the log, now or later.
+            is_queued: mode.is_queued
+                || shared
+                    .membership
+                    .leaf(&room)
+                    .is_some_and(|leaf| leaf.is_linked || shared.check_queue(&room).is_ok()),
             room,
             client,
             is_impatient: mode.is_impatient,

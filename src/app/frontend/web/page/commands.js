@@ -7,7 +7,9 @@ import { post } from "./outbox.js";
 import { findInvitation, hasLines, loneInvitation, refusal, watchPastes } from "./privacy.js";
 import { saveEdit, withTarget } from "./revise.js";
 import { enter, view } from "./rooms.js";
-import { app, can, emit, look, rooms, want } from "./state.js";
+import { app, ask, can, emit, look, rooms, want } from "./state.js";
+
+/** @import { Fields } from "./backend.js" */
 
 const NO_ROOM = "you are in no room; /join ROOM enters one";
 
@@ -40,6 +42,17 @@ const rename = (nick) => refusal(nick) || want("nick", { nick: nick.trim() });
 /** @param {string} addr */
 const connect = (addr) => refusal(addr) || want("connect", { addr: addr.trim() }, () => toast("Dialling …"));
 
+/**
+ * Sends a direct message. Returns the error only if it was not sent, since the user then sends the text again.
+ * @param {Fields} fields
+ * @param {(answer: Fields) => any} then
+ */
+async function direct(fields, then) {
+  const answer = await ask("direct", fields);
+  if (answer.error === "not_stored" || answer.error === "undelivered") return void toast(answer.why);
+  return answer.why ?? then(answer);
+}
+
 /** @param {string} text */
 function send(text, kind = "text") {
   const { room } = app;
@@ -48,7 +61,7 @@ function send(text, kind = "text") {
     toEnd();
   };
   if (!room) return NO_ROOM;
-  if (room.peer) return kind === "text" ? want("direct", { peerId: room.peer.peerId, text }, sent) : "/me works in rooms only";
+  if (room.peer) return kind === "text" ? direct({ peerId: room.peer.peerId, text }, sent) : "/me works in rooms only";
   return withTarget(room, async (item) =>
     (await post("send", room, { kind, text, replyTo: item?.messageId, replyTimeMs: item?.timeMs })) ?? void sent());
 }
@@ -58,7 +71,7 @@ function msg(rest) {
   const [, nick, text] = /^(\S+)\s+([^]+)$/.exec(rest) || [];
   if (!can("direct")) return "Not sent: this page has no direct messages; use a node for them";
   if (!text) return "name the peer and the text: /msg NAME TEXT";
-  return want("direct", { nick, text }, (answer) => enter(talkWith(answer).name));
+  return direct({ nick, text }, (answer) => enter(talkWith(answer).name));
 }
 
 const pair = (words = "") => want(undefined, { slash: "/pair " + words }, (answer) => {

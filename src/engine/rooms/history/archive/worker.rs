@@ -178,7 +178,12 @@ impl Worker {
             return None;
         }
         // The open transaction is lost in any case.
-        self.failure = Some(self.reopen().err().unwrap_or(error).to_string());
+        self.failure = Some(match self.reopen() {
+            Ok(()) if error.kind() == io::ErrorKind::InvalidData => {
+                format!("the history '{}' was damaged, and has been rebuilt", self.opener.dir.display())
+            }
+            result => result.err().unwrap_or(error).to_string(),
+        });
         self.query(room, query, since)
     }
 
