@@ -22,6 +22,7 @@ mod queued_messages;
 mod readers;
 mod receipts;
 mod restarts;
+mod retained_space;
 mod retained_versions;
 mod room;
 mod seeing;

@@ -1,10 +1,11 @@
 //! Retained messages that exceed a node's memory: each one that was acknowledged stays, or it is refused.
 
-use warren_sim::{Event, World, serde_json::json};
+use warren_sim::{Errno, Event, MqttMessage, World, serde_json::json};
 
 use crate::{
     courier::restart,
-    room::{DISK, Member, ROOM, private_room, public_room},
+    mqtt_leaves::{BROKER, connect, message, payloads, subscribe, wait_for},
+    room::{DISK, Member, ROOM, private_room, public_room, seconds},
     simulate,
 };
 
@@ -41,7 +42,8 @@ fn fill(world: &mut World, member: &Member, prefix: &str, count: usize, bytes: u
 
 /// Returns the sorted payloads that `history` lists.
 fn listed(world: &mut World, member: &Member, pattern: &str) -> Vec<String> {
-    let command = json!({"cmd": "history", "room": ROOM, "subject": pattern, "retained": true});
+    let command =
+        json!({"cmd": "history", "room": ROOM, "subject": pattern, "retained": true, "limit": 1000});
     let answer = world.ok(member.machine, command);
     let mut texts: Vec<String> =
         answer.list("messages").iter().filter_map(|message| Some(message["text"].as_str()?.into())).collect();
@@ -118,7 +120,7 @@ fn a_disk_serves_what_exceeds_the_memory_to_readers_and_members_also_after_a_res
         assert_has(world, &ada, "#", &values);
         // With `--keep off`, a member fetches no earlier messages, but only the retained ones.
         let cy = add_member(world, "cy", &ada, &["--room", ROOM, "--keep", "off"]);
-        world.run_for(crate::room::seconds(120));
+        world.run_for(seconds(120));
         assert_has(world, &cy, "#", &values);
     });
 }
@@ -165,5 +167,45 @@ fn a_new_leaf_gets_the_values_on_the_disk_of_its_hub_and_keeps_to_its_quota() {
         let states = fill(world, &leaf, "attic", 40, 3000);
         assert_eq!(states.len(), 64 * 1024 / 3000);
         world.poll_until("the hub has the states", |world| listed(world, &hub, "attic/#") == states);
+    });
+}
+
+#[test]
+fn a_node_without_a_history_accepts_no_value_while_it_is_alone() {
+    simulate(|world| {
+        let [ada] = public_room(world, [&["--no-remember", "--keep-bytes", "0"]]);
+        let command = json!({"cmd": "send", "subject": "door", "text": "shut", "retain": true});
+        assert!(world.ask(ada.machine, command).is("error"));
+    });
+}
+
+#[test]
+fn while_its_disk_fails_a_broker_delivers_only_what_needs_no_acknowledgement() {
+    simulate(|world| {
+        let [ada] = private_room(world, [BROKER]);
+        let reader = connect(world, ada.machine, "reader", false);
+        subscribe(world, reader, "door");
+        let writer = connect(world, ada.machine, "writer", false);
+        let value = |payload| MqttMessage { is_retained: true, ..message("door", payload) };
+        world.disk_faults(ada.machine).error = Some(Errno::NOSPC);
+        let under_way = world.mqtt_publish(writer, &message("door", "under way"));
+        world.wait_until("a warning", |world| world.has_logged(ada.machine, "not acknowledged"));
+        let refused = world.mqtt_publish(writer, &value("refused"));
+        world.mqtt_publish(writer, &MqttMessage { qos: 0, ..message("door", "QoS 0") });
+        world.wait_until("the writer is disconnected", |world| !world.mqtt_is_connected(writer));
+        assert!(
+            !world.mqtt_is_acknowledged(writer, under_way) && !world.mqtt_is_acknowledged(writer, refused)
+        );
+
+        world.disk_faults(ada.machine).error = None;
+        world.run_for(seconds(60));
+        let writer = connect(world, ada.machine, "writer", false);
+        let stored = world.mqtt_publish(writer, &value("stored"));
+        world.wait_until("a receipt", |world| world.mqtt_is_acknowledged(writer, stored));
+        wait_for(world, reader, "door", "stored");
+        assert_eq!(payloads(world, reader, "door"), ["under way", "QoS 0", "stored"]);
+        world.cut_power(ada.machine);
+        ada.start(world);
+        assert_eq!(listed(world, &ada, "#"), ["stored"]);
     });
 }
