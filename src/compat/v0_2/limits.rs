@@ -36,6 +36,3 @@ pub const DHT_FOUND: usize = DHT_QUERIES * DHT_PROVIDERS_PER_KEY;
 
 /// The longest `--keep` of 0.2 and 0.3, which is the time for which a node keeps messages.
 pub const HISTORY_AGE_MOST: Duration = Duration::from_secs(30 * 24 * 60 * 60);
-
-/// The age from which a full outbox dropped an undelivered direct message. Age no longer drops one.
-pub const MAIL_PATIENCE: Duration = Duration::from_secs(7 * 24 * 60 * 60);

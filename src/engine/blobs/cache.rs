@@ -403,8 +403,8 @@ impl Cache {
     ///   the newcomer. Otherwise only if it is not retained, and either is older than the newcomer or a
     ///   client publishes the newcomer.
     ///
-    /// Of these bodies, the one with the smallest key (`order`) goes first. So retained bodies go last, and a
-    /// protected body goes only after the unprotected ones of its group (retained, or not retained).
+    /// Of these bodies, the one with the smallest key (`order`) goes first. So retained bodies go last, queued
+    /// ones before those, and a protected body goes only after the unprotected ones of its group.
     pub(super) fn victims(&self, new: usize, need: Need, now: Instant) -> Result<Vec<usize>, NoSpace> {
         let newcomer = &self.entries[new];
         if newcomer.id.size > self.largest_bytes() {
@@ -463,14 +463,8 @@ impl Cache {
             };
             let order = |(_, other): &(usize, &Candidate<'_>)| {
                 let share = std::cmp::Reverse(shares.bytes_of(other.share));
-                (
-                    other.rank == Rank::Retained,
-                    other.entry.is_queued_for_absent,
-                    other.is_protected,
-                    other.rank,
-                    share,
-                    other.entry.recency(),
-                )
+                let group = (other.rank == Rank::Retained, other.entry.is_queued_for_absent);
+                (group, other.is_protected, other.rank, share, other.entry.recency())
             };
             let available_bytes = freeable_bytes.unwrap_or(self.usable_bytes().saturating_sub(used));
             let first =

@@ -247,11 +247,13 @@ impl Blobs {
             let entry = &mut self.cache.entries[at];
             let log = view.rooms.log();
             let is_undelivered = match entry.expiry {
-                Expiry::Claimed(claim) => log.keeps_payload(&entry.room, &claim, entry.source == local),
-                // Without its message, any body of a room that the node has not joined may be this node's.
+                Expiry::Claimed(claim) => {
+                    log.keeps_payload(&entry.room, claim.arrived, entry.source == local, claim.is_command)
+                }
+                // Without its message, any body of a room that the node has not joined may wait for a receiver.
                 Expiry::Stored => {
                     log.logged(&entry.room).is_none()
-                        && log.keeps_payload(&entry.room, &entry.assumed_claim(Steady::MAX), true)
+                        && log.keeps_payload(&entry.room, Steady::MAX, true, true)
                 }
                 Expiry::Immediate | Expiry::Awaited(_) => false,
             };

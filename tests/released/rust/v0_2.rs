@@ -1329,7 +1329,6 @@ const _: u64 = limits::MAIL_JOURNAL_BYTES;
 const _: usize = limits::MAIL_JOURNAL_SLACK_BYTES;
 const _: usize = limits::MAIL_LEAST_BYTES;
 const _: usize = limits::MAIL_NETWORK_BYTES;
-const _: std::time::Duration = limits::MAIL_PATIENCE;
 const _: u32 = limits::MAIL_QUIET_FAILURES;
 const _: usize = limits::MAIL_REQUEST_BYTES;
 const _: std::time::Duration = limits::MAIL_RETRY;

@@ -67,7 +67,7 @@ pub(crate) struct Ledger {
     pub(crate) is_public: bool,
     /// The number of this node's lines that no other member has yet.
     pub(crate) queued: u64,
-    /// When a client queued the first of those lines that can expire.
+    /// When a client queued the first of those lines.
     pub(crate) queued_since: Option<Steady>,
     /// The messages that age must not delete.
     pub(crate) undelivered: undelivered::Undelivered,

@@ -251,8 +251,8 @@ pub(crate) const CACHE_BYTES: usize = 1024 * 1024;
 /// memory.
 pub(crate) const DATABASE_STACK_BYTES: usize = 512 * 1024;
 
-/// The delay after a start before stored messages first expire. By then a neighbour may have confirmed the
-/// clock.
+/// The delay after a start before stored messages first expire. It leaves time to correct a mistyped
+/// `--keep`.
 pub(crate) const FIRST_EXPIRY: Duration = Duration::from_secs(15);
 
 /// The number of checks without an answer after which a stopping node gives up on its disk. The node has 10 s

@@ -49,6 +49,9 @@ pub(crate) struct DataRequest {
     pub(crate) room: Room,
     pub(crate) peer: PeerId,
     pub(crate) need: Need,
+    /// Whether the peer has said that it stays in the room, and so is sent this node's undelivered messages
+    /// however old they are.
+    pub(crate) is_peer_staying: bool,
     pub(crate) answer: oneshot::Sender<DataResponse>,
 }
 
@@ -73,9 +76,22 @@ impl Link {
     /// # Errors
     /// This node has left the room, cannot read its disk, or cannot decode what the peer has sent.
     pub(super) async fn get(&self, room: &Room, peer: PeerId, need: Need) -> io::Result<DataResponse> {
+        let is_peer_staying = false;
+        self.get_for(room, peer, is_peer_staying, need).await
+    }
+
+    /// Like [`Self::get`], for data that depends on [`DataRequest::is_peer_staying`].
+    pub(super) async fn get_for(
+        &self,
+        room: &Room,
+        peer: PeerId,
+        is_peer_staying: bool,
+        need: Need,
+    ) -> io::Result<DataResponse> {
         let (answer, response) = oneshot::channel();
         // If the node has stopped, `answer` is dropped with the request, and the wait below fails.
-        let _ = self.requests.try_send(DataRequest { room: room.clone(), peer, need, answer });
+        let _ =
+            self.requests.try_send(DataRequest { room: room.clone(), peer, need, is_peer_staying, answer });
         response.await.map_err(|_| io::ErrorKind::ConnectionAborted.into())
     }
 }

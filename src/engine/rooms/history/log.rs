@@ -12,6 +12,7 @@ mod answering;
 mod capacity;
 mod comparing;
 mod last;
+mod queues;
 mod replacing;
 mod shares;
 mod shedding;
@@ -77,6 +78,8 @@ pub struct History {
     most_stored_bytes: usize,
     /// The time of the commit up to which [`Self::shed`] has found nothing more to shed.
     all_shed_until: Option<Steady>,
+    /// A room whose queued messages were evicted, until that is reported.
+    pub(crate) dropped_queue: Option<Room>,
     /// How often `serial` has wrapped around.
     serial_wraps: u32,
     /// The subjects whose retained value was dropped without a successor, and has yet to be removed from the
@@ -109,6 +112,7 @@ pub struct Log {
     subjects: BTreeMap<u64, Timestamp>,
     /// The timestamp of the latest evicted message. It is reset when that message would have expired.
     evicted: Timestamp,
+    queue: Option<queues::Queue>,
 }
 
 /// The part of a log that one author's messages of one `Class` take. The class is in the lowest two bits of
@@ -136,6 +140,7 @@ impl History {
             storage: Storage::Memory,
             most_stored_bytes: 0,
             all_shed_until: None,
+            dropped_queue: None,
             serial_wraps: 0,
             released: Vec::new(),
             now: Timestamp::default(),
@@ -218,9 +223,11 @@ impl History {
     }
 
     fn evict_excess(&mut self) {
-        while self.message_cost() > self.message_budget()
-            && let Some(largest) = self.logs.values_mut().max_by_key(|log| log.cost())
-        {
+        while self.message_cost() > self.message_budget() {
+            if self.evict_instead_of_queue() {
+                continue;
+            }
+            let Some(largest) = self.logs.values_mut().max_by_key(|log| log.cost()) else { break };
             // Each eviction scans the whole log, so it removes many messages at once.
             largest.evict(Measure::Bytes, largest.cost() - largest.cost().div_ceil(limits::EVICTION_DIVISOR));
         }
@@ -349,15 +356,20 @@ impl History {
         self.expire_retained(since, &is_joined);
     }
 
-    /// Removes the messages that arrived before `since`. `confirmed` is the present time, if another clock
-    /// confirms it.
-    pub(crate) fn expire_arrived(&mut self, since: Steady, confirmed: Option<Timestamp>) {
-        for log in self.logs.values_mut() {
+    /// Removes the messages that arrived before `since`, unless `is_undelivered` holds for them. `confirmed`
+    /// is the present time, if another clock confirms it.
+    pub(crate) fn expire_arrived(
+        &mut self,
+        since: Steady,
+        confirmed: Option<Timestamp>,
+        is_undelivered: &dyn Fn(&Room, &Entry) -> bool,
+    ) {
+        for (room, log) in self.logs.iter_mut() {
             // An evicted message may have had a timestamp in the future, but it was written no later than
             // now.
             log.evicted = log.evicted.min(confirmed.unwrap_or(Timestamp::END));
             // Once stored messages expire, the evicted ones count as expired too.
-            if log.remove_if(&mut |entry, _| entry.arrived < since) > 0 {
+            if log.remove_if(&mut |entry, _| entry.arrived < since && !is_undelivered(room, entry)) > 0 {
                 log.evicted = Timestamp::default();
             }
         }

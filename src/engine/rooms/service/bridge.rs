@@ -367,6 +367,8 @@ impl Bridge<'_> {
         if far.is_hub() {
             // A leaf's lines count as queued until its hub has them.
             ledger.queued = ledger.queued.min(length.saturating_sub(offset));
+            ledger.undelivered.on_hub_stored(offset, ledger.queued == 0);
+            ledger.has_unsaved_deliveries = true;
             self.shared.log.reset_queue_if_empty(&far.room);
         } else if progress.first_unacknowledged_command != first_wanted {
             progress.first_unacknowledged_command = first_wanted;

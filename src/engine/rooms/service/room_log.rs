@@ -49,6 +49,7 @@ use crate::{
         Settings, endings,
         history::{
             Entry, History, Key,
+            ledger::undelivered::StoredLine,
             limits::{CACHE_BYTES, RETAINED_REPORT, RUN_BYTES, RUNS},
             query::Found,
             record::{ExpiryContext, Write},
@@ -445,6 +446,7 @@ impl RoomLog {
 
     /// Reports evicted retained values as a fault, unless that was done a moment ago.
     pub(super) fn report_evictions(&mut self, now: Instant) {
+        self.report_dropped_queue();
         if now < self.next_eviction_report {
             return;
         }
@@ -468,7 +470,13 @@ impl RoomLog {
         let cutoff = steady - millis(self.keep().age);
         let confirmed = clocks.hybrid().is_confirmed().then(|| clocks.time());
         self.review_undelivered(cutoff, clocks);
-        self.history.expire_arrived(cutoff, confirmed);
+        let records =
+            Vec::from_iter(self.ledgers().map(|(room, ledger)| (room.clone(), ledger.undelivered.clone())));
+        self.history.expire_arrived(cutoff, confirmed, &|room, entry| {
+            records
+                .iter()
+                .any(|(other, undelivered)| other == room && undelivered.keeps(&StoredLine::of(entry)))
+        });
         if let Some(Some(store)) = self.store.get_mut() {
             let confirmed_ms = confirmed.map(Timestamp::ms);
             store.archive.tidy(ExpiryContext {

@@ -72,11 +72,16 @@ pub(super) async fn compare(
     let peer = ended.peer;
     // An exchange belongs to a sweep (a series of exchanges) only at the side that began it.
     let is_initiator = ended.sweep.is_some();
+    // A node that only visits the room wants no retained values.
+    let is_peer_staying = ended.wants_retained;
     let outcome = ended.by_numbers.insert(ByNumbers::default());
     let offers_runs = !(is_initiator && window.only_fetches);
     // `link.get` asks the node's loop, which owns the history, for the data of each step.
-    let own_runs =
-        if offers_runs { link.get(room, peer, Need::Runs(request)).await? } else { DataResponse::default() };
+    let own_runs = if offers_runs {
+        link.get_for(room, peer, is_peer_staying, Need::Runs(request)).await?
+    } else {
+        DataResponse::default()
+    };
     let peer_runs = trade_ranges(stream, own_runs.bytes).await?;
     // The checkpoint after the peer's runs, and whether more runs follow. `None` if the peer has offered
     // none.
@@ -86,7 +91,8 @@ pub(super) async fn compare(
     let max_bytes = |is_from_initiator| {
         if is_from_initiator { limits::HISTORY_PUSH_BYTES } else { window.max_surplus_bytes() }
     };
-    let lines = link.get(room, peer, Need::Lines(peer_wants, max_bytes(is_initiator))).await?;
+    let lines =
+        link.get_for(room, peer, is_peer_staying, Need::Lines(peer_wants, max_bytes(is_initiator))).await?;
     // The responder sends and then receives. The initiator does it the other way round.
     for is_sending in [!is_initiator, is_initiator] {
         if is_sending {

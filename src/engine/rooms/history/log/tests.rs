@@ -106,7 +106,7 @@ fn a_confirmed_clock_keeps_the_time_since_which_a_history_is_whole_out_of_the_fu
     let dated = history.reach(&room()).whole_since_ms.expect("lines were dropped");
     let early = NOON - 60_000;
     for (confirmed_ms, expected) in [(None, dated), (Some(early), early), (Some(NOON), early)] {
-        history.expire_arrived(Steady::MIN, confirmed_ms.map(Timestamp::from_ms));
+        history.expire_arrived(Steady::MIN, confirmed_ms.map(Timestamp::from_ms), &|_, _| false);
         assert_eq!(history.reach(&room()).whole_since_ms, Some(expected));
     }
 }

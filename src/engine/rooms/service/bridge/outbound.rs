@@ -26,7 +26,10 @@ use crate::{
     engine::rooms::{
         history::{
             Entry,
-            ledger::link_progress::{LeafLinkStates, LinkProgress, scope_hash},
+            ledger::{
+                Ledger,
+                link_progress::{LeafLinkStates, LinkProgress, scope_hash},
+            },
             limits::{QUERY_BYTES, QUERY_ENTRIES},
             query::{Found, Query},
         },
@@ -140,6 +143,7 @@ impl Outbound {
                 note_lateness(&mut ledger.leaf_links, appended, offset);
             }
         }
+        note_undelivered(ledger, appended, offset);
         if lost > 0 || has_command {
             shared.log.schedule_ledger_commit(room, shared.clocks.now());
         }
@@ -208,6 +212,14 @@ impl Outbound {
             .map_or(hole.end, |entry| entry.offsets().start);
         if gap_end == offset {
             return self.read_retained(far, hole, lines, shared);
+        }
+        // The hub keeps the commands for an absent leaf, while the lines between them expire.
+        let undelivered = shared.log.undelivered(&far.room);
+        if !far.is_hub()
+            && undelivered
+                .is_some_and(|undelivered| !undelivered.has_command_for(&far.scopes, &(offset..gap_end)))
+        {
+            return Read::ContinueAt(gap_end);
         }
         // At a hub, most of the missing lines were for other leaves. So the hub reports 0, which means an
         // unknown number.
@@ -424,6 +436,22 @@ fn add_value(index: &mut Index, room: &Room, post: &Post, shared: &Shared) {
 
 fn offset_of(entry: &Entry) -> Option<u64> {
     entry.offset.map(|(offset, _)| offset)
+}
+
+/// Records where a post has commands that must not expire before their leaves have them, and where lost lines
+/// may have had some. A retained value outlasts its message anyway, and a command with QoS 0 is meant to expire.
+fn note_undelivered(ledger: &mut Ledger, appended: &Appended, offset: u64) {
+    let lost = u64::from(appended.lost_offsets());
+    if lost > 0 {
+        ledger.undelivered.add_command(offset - lost..offset, None, &ledger.leaf_links);
+    }
+    let post = &appended.post;
+    let data = post.message.as_ref().and_then(|message| message.content.data());
+    let Some(data) = data.filter(|data| !data.is_retained) else { return };
+    for value in data.values().filter(|value| value.qos != 0 && leaf::is_downward(value.subject)) {
+        let scope = (leaf::scope(value.subject) != leaf::ALL).then(|| scope_hash(value.subject));
+        ledger.undelivered.add_command(offset..offset + u64::from(post.lines), scope, &ledger.leaf_links);
+    }
 }
 
 /// Records whether a post with unretained commands has arrived after later messages of its author.

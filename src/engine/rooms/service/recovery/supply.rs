@@ -28,9 +28,10 @@ use crate::{
     },
     engine::{
         api::start_point::LineInfo,
+        limits::HISTORY_YOUNG,
         rooms::{
             history::{
-                ledger::Checkpoint,
+                ledger::{Checkpoint, undelivered::Undelivered},
                 link::{DataRequest, DataResponse, Link, Need},
                 numbers::{self, Interest},
                 query::{Found, Query},
@@ -53,9 +54,16 @@ impl Recovery {
         let order = if is_keeper { None } else { shared.log.logged(room).map(|state| &state.order) };
         let checkpoint = order.and_then(|order| order.ledger.checkpoint(peer));
         let request = order.map(|order| {
+            // The peer's list of runs is also the receipt for this node's undelivered lines. The margin
+            // allows for the time that the request travels.
+            let receipts_since = order
+                .ledger
+                .undelivered
+                .kept_since()
+                .map_or(Steady::MAX, |since| since - millis(HISTORY_YOUNG));
             numbers::encode_request(
                 checkpoint.unwrap_or_default(),
-                wanted_since(room, order, shared),
+                wanted_since(room, order, shared).min(receipts_since),
                 shared.clocks.steady(),
             )
         });
@@ -77,7 +85,7 @@ pub(crate) fn run_errand(errand: DataRequest, shared: &mut Shared) -> Option<()>
     let ledger = &shared.log.logged(room)?.order.ledger;
     let checkpoint = Checkpoint { id: ledger.id, changes: ledger.counts.changes, ..Checkpoint::default() };
     let has_disk = shared.log.has_disk();
-    let query = match errand.need {
+    let mut query = match errand.need {
         Need::Runs(ref request) => Some(numbers::decode_request(request, ledger, now)?),
         // The disk is asked only if the ledger has dropped some runs from memory (`forgotten_end > 0`).
         Need::Wants(ref runs) if has_disk && ledger.forgotten_end > 0 => {
@@ -98,6 +106,11 @@ pub(crate) fn run_errand(errand: DataRequest, shared: &mut Shared) -> Option<()>
         }
         Need::Wants(_) | Need::Window { .. } => None,
     };
+    if errand.is_peer_staying
+        && let Some(query) = &mut query
+    {
+        include_undelivered(query, &ledger.undelivered);
+    }
     match query {
         Some(query) => shared.log.query(room, query, Requester::Exchange(Box::new(errand), checkpoint)),
         None => supply(errand, None, checkpoint, shared),
@@ -105,10 +118,24 @@ pub(crate) fn run_errand(errand: DataRequest, shared: &mut Shared) -> Option<()>
     Some(())
 }
 
+/// Widens a peer's query to this node's undelivered lines, even if the peer wants none that are so old.
+fn include_undelivered(query: &mut Query, undelivered: &Undelivered) {
+    let Some(kept_since) = undelivered.kept_since() else { return };
+    match query {
+        Query::Changed { since, .. } => *since = kept_since.min(*since),
+        Query::Lines { wants, .. } => {
+            for want in wants.iter_mut().filter(|want| want.run.0 == undelivered.author) {
+                want.since = want.since.min(kept_since);
+            }
+        }
+        _ => {}
+    }
+}
+
 /// Answers an errand. `found` is the result of its query, if it needed one. `checkpoint` is the ledger's
 /// checkpoint at the time of that query.
 pub(crate) fn supply(
-    DataRequest { room, peer, need, answer }: DataRequest,
+    DataRequest { room, peer, need, answer, .. }: DataRequest,
     found: Option<Found>,
     checkpoint: Checkpoint,
     shared: &mut Shared,

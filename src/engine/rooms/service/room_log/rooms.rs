@@ -13,7 +13,7 @@ use crate::{
         model::{
             Room, Timestamp,
             cursor::{Mark, Position, SequenceNumber},
-            dating::{LONGEST, Steady, millis},
+            dating::{LONGEST, millis},
         },
     },
     engine::{
@@ -235,14 +235,6 @@ impl RoomLog {
         body: &Body,
         clocks: &Clocks,
     ) {
-        // Retained values do not expire, and neither does chat in a room that keeps it for ever.
-        let can_expire = match body {
-            Body::Said(content) => {
-                let is_retained = content.data().is_some_and(|data| data.is_retained);
-                !is_retained && self.max_age(room, content.is_chat()) == self.keep().age
-            }
-            _ => false,
-        };
         let Some(state) = self.rooms.get_mut(room) else { return };
         let ledger = &mut state.order.ledger;
         if ledger.queued == 0 {
@@ -253,9 +245,7 @@ impl RoomLog {
         let Some(client) = client else { return };
         // The client expects a receiver, even if this node has never met one.
         ledger.undelivered.add_own(clocks.steady());
-        if can_expire {
-            ledger.queued_since.get_or_insert(clocks.steady());
-        }
+        ledger.queued_since.get_or_insert(clocks.steady());
         self.note_input(room, client, line, body);
     }
 
@@ -268,11 +258,10 @@ impl RoomLog {
         }
     }
 
-    /// Returns the rooms in which clients have queued lines that can expire, each with the time of the first
-    /// such line.
-    pub(crate) fn expiring_queues(&self) -> impl Iterator<Item = (&Room, Steady)> {
+    /// Returns the ledgers of the joined rooms, and the parked ones.
+    pub(super) fn ledgers(&self) -> impl Iterator<Item = (&Room, &Ledger)> {
         let joined = self.rooms.iter().map(|(room, state)| (room, &state.order.ledger));
-        joined.chain(self.parked_ledgers()).filter_map(|(room, ledger)| Some((room, ledger.queued_since?)))
+        joined.chain(self.parked_ledgers())
     }
 
     /// Returns the rooms that this node is not in, but in which it has lines that no member has.
@@ -327,6 +316,7 @@ impl RoomLog {
             ledger.queued = 0;
             state.inputs = Inputs::default();
             ledger.queued_since = None;
+            self.history.on_queue_delivered(&ended.room);
             self.mark_ledger_changed(&ended.room, clocks.now());
         }
         // A keeper passes messages on only while they are young, so this node still keeps them for a member.

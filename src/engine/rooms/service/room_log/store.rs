@@ -437,7 +437,7 @@ impl RoomLog {
     /// Closes the history on disk, so that another node can open it.
     pub(crate) fn close(&mut self) {
         if !self.has_disk() {
-            for (room, _) in self.expiring_queues() {
+            for (room, _) in self.ledgers().filter(|(_, ledger)| ledger.queued_since.is_some()) {
                 logs::warn!("the queued messages of '{room}' end with this run; --history keeps them");
             }
         }
@@ -557,7 +557,14 @@ impl RoomLog {
                     self.on_disk_answer(&room, &query, requester, found)
                 }
                 (ArchiveEvent::Stored(Waiter::Answer(to, answer), failure), _) => {
-                    reply(&to, failure.map_or(*answer, |why| Err(Refusal::NotStored(why))));
+                    let mut answer = *answer;
+                    match (&mut answer, failure.map(Refusal::NotStored)) {
+                        (_, None) => {}
+                        // The client still has to learn how many of its lines were sent.
+                        (Ok(Answer::SentLines { refusal, .. }), Some(why)) => *refusal = Some(Box::new(why)),
+                        (_, Some(why)) => answer = Err(why),
+                    }
+                    reply(&to, answer);
                 }
                 (ArchiveEvent::Stored(Waiter::Acknowledgement(author, topic, spans), None), Some(mesh)) => {
                     mesh.acknowledge(&author, topic, &spans);

@@ -3,17 +3,20 @@
 
 use super::RoomLog;
 use crate::{
-    base::model::{
-        Room, Timestamp,
-        cursor::author_of,
-        dating::{Steady, millis},
+    base::{
+        faults::{Kind, faults},
+        model::{
+            Room, Timestamp,
+            cursor::author_of,
+            dating::{Steady, millis},
+        },
     },
     engine::rooms::{
         history::{
             ledger::{Ledger, undelivered::Undelivered},
             service::Ended,
         },
-        service::{clocks::Clocks, large::Claim, membership::Membership},
+        service::{clocks::Clocks, membership::Membership},
     },
 };
 
@@ -29,6 +32,21 @@ impl RoomLog {
             ledger.undelivered.add_for_hub(ledger.counts.length);
         } else if has_other_members {
             ledger.undelivered.add_own(written_at);
+        }
+        // With a disk, the memory is only a cache.
+        if ledger.queued > 0 && ledger.undelivered.keeps_own(written_at) && !self.has_disk() {
+            self.history.on_queued(room, author, written_at);
+        }
+    }
+
+    /// Reports as a fault that a full memory has evicted queued messages.
+    pub(super) fn report_dropped_queue(&mut self) {
+        if let Some(room) = self.history.dropped_queue.take() {
+            let message = format!(
+                "queued messages of '{room}' were dropped before they were delivered; raise --keep-bytes"
+            );
+            faults!(self.faults, Kind::OverBudget)
+                .report_intermittent(&format_args!("queue of {room}"), message);
         }
     }
 
@@ -92,12 +110,11 @@ impl RoomLog {
     }
 
     /// Whether the payload of a large message has to stay for a receiver. `is_own` is whether this node may
-    /// have written the message.
-    pub(crate) fn keeps_payload(&self, room: &Room, claim: &Claim, is_own: bool) -> bool {
+    /// have written the message, and `is_command` whether the message is addressed to leaves.
+    pub(crate) fn keeps_payload(&self, room: &Room, arrived: Steady, is_own: bool, is_command: bool) -> bool {
         self.undelivered(room).is_some_and(|undelivered| {
-            let is_for_members =
-                is_own && undelivered.kept_since().is_some_and(|since| claim.arrived >= since);
-            is_for_members || (claim.is_command && undelivered.has_commands())
+            let is_for_members = is_own && undelivered.kept_since().is_some_and(|since| arrived >= since);
+            is_for_members || (is_command && undelivered.has_commands())
         })
     }
 
