@@ -3,10 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Oracle, Promise, Verdict};
-use crate::{
-    plan::OWNER,
-    record::MessageId,
-};
+use crate::{plan::OWNER, record::MessageId};
 
 impl Oracle<'_> {
     /// Checks that a device has each acknowledged retained message, a later one of its author, or one of another author.
