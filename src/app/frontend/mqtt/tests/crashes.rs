@@ -158,6 +158,7 @@ fn what_is_not_stored_is_neither_acknowledged_nor_sent_again() {
     broker.now = broker.now.after(limits::MQTT_STORE_FAILURE_TIMEOUT);
     assert_eq!(talk(broker, old, &[]), Err(Reason::NotStored));
     broker.has_disk_failed = false;
+    broker.outbox.unstored_envelopes.clear();
     let again = &mut connect(broker, &[hello("p")]);
     assert_eq!(talk(broker, again, &publish(QOS_2 | 8, "t", b"x")), Ok(vec![0x50, 2, 0, 1]));
     assert!(broker.outbox.is_empty());

@@ -118,17 +118,21 @@ fn no_wall_clock_ends_a_session_or_prolongs_it() {
 
 #[test]
 fn a_queued_message_ages_while_the_machine_is_off() {
+    const STOP_MS: u64 = 1_800_000_000_000;
     let before = &mut broker(1);
     let client = &mut connect(before, &[hello("b"), subscribe("t")]);
     before.close(client, Reason::Closed);
     let expiring = packet(0x32, &[&text("t"), &[0, 1, 5, 2, 0, 0, 0, 60], b"open"]);
     let writer =
         &mut connect(before, &[hello_5(), expiring, packet(0x32, &[&text("t"), &[0, 2, 0], b"kept"])]);
-    let stopped = record(before, &mut [writer], usize::MAX);
+    before.close(writer, Reason::Closed);
+    before.started_at = BootTime { boot: 1, seconds: 100 };
+    before.begin_turn(before.now, STOP_MS);
     let room = "den".parse().expect("a room");
+    let stopped = before.sessions_record(&room, &Cursor::default(), usize::MAX).expect("sessions");
     let journal = [before.commit(&room, &Cursor::default(), true)];
     for (uptime, wall_ms, is_delivered) in
-        [(20, WALL_MS + 30_000, true), (20, WALL_MS + 90_000, false), (20, 0, true), (90, 0, false)]
+        [(20, STOP_MS + 30_000, true), (20, STOP_MS + 90_000, false), (20, 0, true), (90, 0, false)]
     {
         let started_at = BootTime { boot: 2, seconds: uptime };
         let mut crashed = broker(3);
