@@ -225,6 +225,16 @@ impl Entry {
         self.claims.iter().any(|claim| is_promise(claim) && need != Need::Publishing(claim.subject))
     }
 
+    /// Returns the rank with which the body competes for space.
+    fn rank_as_newcomer(&self, need: Need) -> Rank {
+        match need {
+            Need::Keeping => self.rank(),
+            // A subject's hash other than 0 means a retained value.
+            Need::Publishing(1..) => Rank::Retained,
+            _ => self.rank().max(Rank::Transient),
+        }
+    }
+
     /// Returns a key that sorts older bodies first. Arrival decides, and the authors' timestamps only break
     /// ties.
     pub(super) fn recency(&self) -> (Steady, Timestamp) {
@@ -433,12 +443,7 @@ impl Cache {
                 }
             }
         }
-        // The rank with which the newcomer competes. A subject's hash other than 0 means a retained value.
-        let rank = match need {
-            Need::Keeping => newcomer.rank(),
-            Need::Publishing(1..) => Rank::Retained,
-            _ => newcomer.rank().max(Rank::Transient),
-        };
+        let rank = newcomer.rank_as_newcomer(need);
         let is_for_client = need != Need::Keeping;
         let mut victims = Vec::new();
         // Set to the bytes that can be freed at once, as soon as a victim turns out to be protected.

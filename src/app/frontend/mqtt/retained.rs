@@ -345,7 +345,8 @@ impl Retained {
         let size = message.value().size() + shed_bytes;
         let is_large = shed.is_none() && reference_in(&message.payload).is_some();
         let in_room = if self.is_unpadded {
-            Cost::of_public_value(size, is_large)
+            let [envelope_bytes, _] = limits::MQTT_RETAINED_EXTRA_BYTES;
+            Cost::of_value(size + envelope_bytes, is_large)
         } else {
             Cost::of_private_value(size, is_large)
         };

@@ -66,11 +66,6 @@ impl Cost {
         Cost::of_value(padded + FRAME_OVERHEAD_BYTES, is_large)
     }
 
-    /// Like [`Self::of_private_value`], for a public room, which pads nothing.
-    pub(crate) fn of_public_value(bytes: usize, is_large: bool) -> Self {
-        Cost::of_value(bytes + ENVELOPE_OVERHEAD_BYTES, is_large)
-    }
-
     fn of_values(count: usize, bytes: usize, large_bytes: usize) -> Self {
         Cost { index: count * INDEX_ENTRY_BYTES + large_bytes, whole: count * HISTORY_ENTRY_BYTES + bytes }
     }
