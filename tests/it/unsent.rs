@@ -1,7 +1,7 @@
 //! A message whose command exits with 1 or 3 never arrives, and one that was sent gets 0 or 4.
 
 use std::{
-    fs::File,
+    fs::{self, File},
     io::{BufRead, BufReader, Write},
     os::unix::net::UnixListener,
     process::Output,
@@ -99,6 +99,40 @@ fn a_leaf_queues_a_message_while_its_hub_is_offline() {
         ok(&leaf, "pub --wait 120 plant/cellar/t third");
         assert_eq!(ok(&hub, "sub plant/cellar/t --since 1h -n 3"), "first\nsecond\nthird\n");
     });
+}
+
+#[test]
+fn a_failed_disk_does_not_stop_the_input() {
+    let (ada, bob) = without_disk();
+    let input: String = (0..1500).map(|number| format!("{number}\n")).collect();
+    let (code, shown, said) = with_input(&ada.dir, &["pub", "--queue", "--json", "lobby/a"], &input);
+    assert!(code == Some(4) && said.contains("those 1500 messages were sent"), "{code:?} {said}");
+    assert_eq!(shown.matches(r#""error":"not_stored""#).count(), 1500);
+    assert!(finish(&bob.dir, &["sub", "lobby/a", "--since", "1h", "-n", "1500"]).stdout == input);
+}
+
+#[test]
+fn a_message_is_stored_just_after_a_search_has_met_damage() {
+    const PAGE_BYTES: usize = 4096;
+    let dir = Arc::new(Dir::new());
+    let options = ["--no-stdin", "--history", &dir.path("history")];
+    let mut ada = Machine::start_in(&dir, &options);
+    let input: String = (0..1500).map(|number| format!("word {number}\n")).collect();
+    assert_eq!(with_input(&dir, &["pub", "--queue", "lobby"], &input).0, Some(0));
+    ada.stop();
+    let path = dir.path("history/history.db");
+    let mut bytes = fs::read(&path).expect("there is a database");
+    // A start does not read this page of the messages.
+    bytes[3 * PAGE_BYTES..][..PAGE_BYTES].fill(0);
+    fs::write(&path, bytes).expect("the file is written");
+
+    let ada = Machine::start_in(&dir, &options);
+    let is_rebuilt = || fs::exists(format!("{path}.damaged")).expect("the directory is readable");
+    assert!(!is_rebuilt());
+    ada.run("search", &["nothing"]);
+    assert!(is_rebuilt());
+    let ended = ada.run("pub", &["--queue", "lobby", "after"]);
+    assert_eq!((ended.code, ended.stderr.as_str()), (Some(0), ""));
 }
 
 #[test]
