@@ -1,5 +1,7 @@
 //! A sensor queues messages while it is cut off, and returns just after a reader's node has started.
 
+mod long_outages;
+
 use warren_sim::{Follower, World, serde_json::json};
 
 use crate::{
