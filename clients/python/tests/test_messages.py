@@ -98,7 +98,11 @@ class OnOneNode(unittest.TestCase):
         self.client.publish("den/value/0", b"new", retain=True, queue=True)
         with self.client.subscribe("den/value/#", cursor=cursor) as subscription:
             self.assertEqual(received + payloads(subscription, 1), [*values, b"new"])
-            self.assertNotIn("retained", subscription.cursor)
+            cursor = subscription.cursor
+        self.client.publish("den/value/1", b"", retain=True, queue=True)
+        with self.client.subscribe("den/value/#", cursor=cursor) as subscription:
+            self.assertEqual(payloads(subscription, 1), [b""])
+            self.assertEqual(subscription.cursor.count("="), 3)
 
     def test_since_replays_the_history(self):
         self.client.publish("den/log", b"earlier", queue=True)

@@ -1,5 +1,6 @@
 """Follows a room, and resumes from a cursor after a reconnection."""
 
+import hashlib
 import numbers
 from collections.abc import Awaitable, Callable
 
@@ -13,7 +14,8 @@ from .protocol import Json
 from .resource import Resource
 from .timing import Deadline
 
-# A cursor from before the last retained message ends with this word and the shortened IDs of those already read.
+# The cursor of a subscription that wants retained messages ends with this word and those already read, each as
+# `SUBJECT=ID`. Both are shortened hashes. The node may fetch an old retained message at any time, so the list stays.
 _READ_RETAINED = " retained:"
 _SHORT_ID_CHARS = 16
 
@@ -48,16 +50,19 @@ class Subscription(Resource):
         self._on_gap = on_gap
         # False until the node has answered the latest `follow`. Events before that answer are sent again after it.
         self._is_following = False
-        # While the node sends its retained messages: the IDs of those delivered, which a reconnection must not repeat.
-        self._retained_ids: set[str] | None = None
+        # The latest retained message delivered of each subject, which a reconnection must not repeat. A stored word
+        # without a subject is its own key.
+        self._read_values: dict[str, str] | None = None
         if wants_more_retained or (retained and not cursor):
-            self._retained_ids = set(read_ids.split())
+            self._read_values = {word.partition("=")[0]: word for word in read_ids.split()}
+        # True until the node has sent its retained messages over the current connection.
+        self._awaits_retained = False
         self._download: Download | None = None
 
     @property
     def cursor(self) -> str:
-        read_ids = self._retained_ids
-        return str(self._cursor) + ("" if read_ids is None else _READ_RETAINED + " ".join(list(read_ids)))
+        read = self._read_values
+        return str(self._cursor) + ("" if read is None else _READ_RETAINED + " ".join(list(read.values())))
 
     async def start(self) -> None:
         deadline = Deadline.for_answer()
@@ -117,7 +122,7 @@ class Subscription(Resource):
         kind = event["event"]
         item: Message | Gap | None = None
         if kind == "retained_end":
-            self._retained_ids = None
+            self._awaits_retained = False
         elif kind == "gap":
             item = protocol.gap_from(event)
         elif kind == "data" and self._is_wanted(event):
@@ -130,8 +135,10 @@ class Subscription(Resource):
         return item
 
     def _is_wanted(self, event: Json) -> bool:
-        if self._retained_ids and event["messageId"][:_SHORT_ID_CHARS] in self._retained_ids:
-            return False
+        if self._read_values and "position" not in event:
+            key, word = _value_word(event)
+            if self._read_values.get(key) == word or event["messageId"][:_SHORT_ID_CHARS] in self._read_values:
+                return False
         # A node of 0.5 ignores the filter of `follow`.
         return subjects.matches(self._pattern, event["subject"])
 
@@ -139,8 +146,12 @@ class Subscription(Resource):
         if "position" in event:
             assert self._cursor
             self._cursor.advance(event["position"])
-        elif is_delivered and self._retained_ids is not None and "messageId" in event:
-            self._retained_ids.add(event["messageId"][:_SHORT_ID_CHARS])
+        if is_delivered and self._read_values is not None and event.get("retain"):
+            key, word = _value_word(event)
+            if event.get("text") == "":
+                self._read_values.pop(key, None)
+            else:
+                self._read_values[key] = word
 
     async def _finish_download(self, download: Download, deadline: Deadline) -> Message | Gap:
         event = download.event
@@ -163,15 +174,22 @@ class Subscription(Resource):
         # `visit` and `listen` make this subscription count as a receiver. `listen` comes last, since a publisher
         # may be waiting for it, and its message must not precede the start of the subscription.
         visit = self._node.visit_command(self._room, receives=True)
+        self._awaits_retained = self._read_values is not None
         return [visit, self._begin_follow(), {"cmd": "listen", "live": False}]
 
     def _begin_follow(self) -> Json:
         """Return the `follow` command. Events are ignored from now until its answer."""
         self._is_following = False
         command: Json = {"cmd": "follow", "room": self._room, "filter": self._pattern, "late": self._late}
-        command["last"] = self._retained_ids is not None
+        command["last"] = self._awaits_retained
         if self._cursor:
             command["cursor"] = str(self._cursor)
         elif self._since is not None:
             command["since"] = int(self._since * 1000)
         return command
+
+
+def _value_word(event: Json) -> tuple[str, str]:
+    """Return the shortened hash of a retained message's subject, and the message's word in a cursor."""
+    key = hashlib.sha256(event["subject"].encode()).hexdigest()[:_SHORT_ID_CHARS]
+    return key, f"{key}={event['messageId'][:_SHORT_ID_CHARS]}"
