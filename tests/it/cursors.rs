@@ -68,6 +68,36 @@ fn since_has_no_most_lines() {
 }
 
 #[test]
+fn a_cursor_resumes_among_the_retained_messages() {
+    for has_node in [true, false] {
+        let ada = Node::called("ada", &[]);
+        let retain = |subject: usize, text: &str| {
+            let subject = format!("lobby/value/{subject}");
+            assert_eq!(finish(&ada.dir, &["pub", &subject, "--retain", text]).code, Some(0));
+        };
+        for number in 0..5 {
+            retain(number, &number.to_string());
+        }
+        // A temporary node gets the retained messages only after the reader has begun.
+        let elsewhere = Dir::new();
+        let dir = if has_node { &ada.dir } else { &elsewhere };
+        let cursor = dir.path("cursor");
+        let read = |count: &str| {
+            let words = ["sub", "lobby/value/#", "--last", "--cursor", &cursor, "-n", count];
+            let bootstrap = if has_node { vec![] } else { vec!["--bootstrap", &ada.addr] };
+            numbers(&finish(dir, &[&words[..], &bootstrap].concat()).stdout)
+        };
+        let mut values = [read("2"), read("2"), read("1")].concat();
+        values.sort_unstable();
+        assert_run(&values, 0..5);
+        for number in [5, 6] {
+            retain(0, &number.to_string());
+            assert_eq!(read("1"), [number]);
+        }
+    }
+}
+
+#[test]
 fn with_late_the_lines_of_a_gap_come_once_from_a_member_that_has_them() {
     let mut ada = Node::called("ada", &["--keep-bytes", "256K"]);
     let (bob, cursor) = (ada.joined_by(Node::called, "bob", &[]), new_cursor(&ada));

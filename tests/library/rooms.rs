@@ -62,6 +62,26 @@ fn a_late_member_gets_retained_values_and_earlier_messages() {
 }
 
 #[test]
+fn a_cursor_resumes_among_the_retained_messages() {
+    run(async {
+        let [(_ada, home), _bob] = family().await?;
+        for valve in ["a", "b", "c"] {
+            home.publish_retained(valve, valve).await?;
+        }
+        let mut start = Start::Retained;
+        for expected in ["a", "b", "c", "new"] {
+            let mut valves = home.subscribe_from("#", start).await?;
+            if expected == "new" {
+                home.publish_retained("a", "new").await?;
+            }
+            assert_eq!(next_text(&mut valves).await?, expected);
+            start = Start::Cursor(valves.cursor().to_string().parse()?);
+        }
+        Ok(())
+    });
+}
+
+#[test]
 fn a_cursor_resumes_at_another_member() {
     run(async {
         let [(_ada, home), (_bob, room)] = family().await?;

@@ -1,15 +1,15 @@
-//! A reader begins while its node is cut off, in the middle of a run of which the node has heard nothing.
+//! A reader begins in the middle of a run, mostly while its node is cut off and has heard nothing of that run.
 
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
-use warren_sim::World;
+use warren_sim::{World, serde_json::json};
 
 use super::NewReaders;
 use crate::{
     numbered::{
         Author,
         Read::{self, Gap, Line, UnknownGap},
-        gaps, indices, kill, lines, meet,
+        follow_with, gaps, indices, kill, lines, meet,
     },
     room::{MEMORY, Member, public_room, seconds},
     simulate,
@@ -148,6 +148,32 @@ fn a_lost_run_is_no_gap_if_it_had_ended_before_the_reader_began() {
             scene.readers.present.disconnect(world);
             scene.readers = NewReaders::start(world, &scene.bob);
             assert_eq!(scene.meet(world), [], "newcomer: {is_newcomer}");
+        });
+    }
+}
+
+#[test]
+fn a_gap_counts_no_message_from_before_the_time_at_which_its_reader_began() {
+    for after in [0, MANY] {
+        simulate(|world| {
+            let [ada, bob] = public_room(world, [MEMORY, &["--no-remember", "--keep-bytes", SMALL]]);
+            let mut author = Author::new(&ada, 2000);
+            author.publish(world, MANY);
+            world.run_for(seconds(5));
+            let since = world.true_time().duration_since(UNIX_EPOCH).expect("a time").as_millis() as u64;
+            let mut reader = follow_with(world, &bob, json!({"since": since}));
+            reader.disconnect(world);
+            world.run_for(seconds(1));
+            author.publish(world, after);
+            world.run_for(seconds(1));
+            Author::new(&bob, 2000).publish(world, 2 * MANY);
+            world.run_for(seconds(1));
+            reader.resume(world);
+            world.run_for(seconds(5));
+            let read = author.share_of(world, &reader);
+            let first = indices(&read).first().map_or(author.count, |first| *first);
+            let gap = if after > 0 { vec![Gap(first - MANY)] } else { Vec::new() };
+            assert_eq!(read, [gap, lines(first..author.count)].concat());
         });
     }
 }
