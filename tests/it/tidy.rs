@@ -93,6 +93,16 @@ fn no_source_has_unfinished_code() {
     }
 }
 
+/// The tests link a complete SQLite, whereas the packages are built with `cross/sqlite-flags`.
+#[test]
+fn no_query_uses_what_the_packages_leave_out_of_sqlite() {
+    for (path, _) in sources(&["src/engine/rooms/history/database"]) {
+        for word in ["CAST(", "CAST (", " UNION ", " EXCEPT ", " INTERSECT "] {
+            assert!(!read(&path).contains(word), "{path} contains {word}");
+        }
+    }
+}
+
 #[test]
 fn nothing_unwraps_outside_of_tests() {
     for (path, code) in sources(&PRODUCT) {

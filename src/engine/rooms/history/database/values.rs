@@ -32,7 +32,7 @@ impl View<'_, '_> {
     /// Returns the allowance of a node whose `--keep-bytes` is `memory_bytes`.
     pub(super) fn value_allowance(&self, memory_bytes: u64) -> Result<ValueAllowance> {
         let memory_bytes = memory_bytes.max(MIN_INDEX_BYTES as u64);
-        let text = "SELECT CAST(total(size) AS INTEGER) FROM retained";
+        let text = "SELECT ifnull(sum(size), 0) FROM retained";
         let stored_bytes = self.sql.number(text, &[])?.unwrap_or_default();
         Ok(ValueAllowance {
             has_all_envelopes: stored_bytes as u64 <= memory_bytes,
