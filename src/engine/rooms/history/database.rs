@@ -9,6 +9,7 @@
 mod books;
 mod checking;
 mod cutoffs;
+mod damage;
 mod evicting;
 mod expiring;
 mod failure;
@@ -24,6 +25,7 @@ mod rebuilding;
 mod replacing;
 mod rows;
 mod runs;
+mod scrubbing;
 mod shortening;
 mod space;
 mod sql;
@@ -168,6 +170,15 @@ impl Database {
     /// Commits the open transaction, together with `steady`: this node's count of the milliseconds for which
     /// it has been running. An error discards the transaction.
     pub(crate) fn commit(&mut self, steady: Steady) -> io::Result<()> {
+        self.commit_transaction(steady)?;
+        // The transaction is stored whatever becomes of these steps, which are repeated later.
+        if let Err(error) = self.remove_damaged_rows().and_then(|()| self.scrub()) {
+            logs::debug!("{error}");
+        }
+        Ok(())
+    }
+
+    fn commit_transaction(&mut self, steady: Steady) -> io::Result<()> {
         let has_changes = self.file.is_in_transaction() || self.metadata.are_options_new;
         if !has_changes && self.rollback_error.is_none() {
             return Ok(());

@@ -7,13 +7,12 @@
 //! A *start* is one start of the node, and a *line* is a message. A *run* is the series of lines that an
 //! author numbers from 0 after a start.
 
-use std::{path::Path, time::Duration};
+use std::{cell::RefCell, path::Path, time::Duration};
 
 use super::{
-    expiring::Skipped,
     failure::{Failure, Result},
     limits,
-    rows::{KINDS, RoomId, ShareId, decode_record, encode_record},
+    rows::{DamagedRow, KINDS, RoomId, ShareId, decode_record, encode_record},
     sql::{Sql, value_of},
 };
 use crate::{
@@ -36,6 +35,15 @@ const MAX_RECENT_SHARES: usize = 16;
 
 /// Identifies a commit by the start number and the steady time that it has stored.
 type CommitStamp = (i64, Steady);
+
+/// The old but undelivered messages at the beginning of each lane.
+#[derive(Default)]
+pub(super) struct Skipped {
+    /// When all of them were last examined.
+    pub(super) since: Steady,
+    /// The `seq` behind them, by the `seq` with which their lane begins.
+    pub(super) ends: FlatMap<i64, i64>,
+}
 
 /// The options and counters, and their state before the open transaction.
 #[derive(Default)]
@@ -64,6 +72,8 @@ pub(super) struct Metadata {
     pub(super) is_age_given: bool,
     /// The size limit of the files if `--keep-disk` was never given.
     default_size_limit: u64,
+    /// The rows that queries have found damaged, until the next commit removes them.
+    pub(super) damaged_rows: RefCell<Vec<DamagedRow>>,
     /// Where expiry continues behind the undelivered messages that it has skipped. It is not stored.
     pub(super) skipped: Skipped,
 }
@@ -87,6 +97,9 @@ pub(super) struct Globals {
     /// The number of runs without a message.
     #[prost(uint64, tag = "5")]
     pub(super) empty_runs: u64,
+    /// Whether the log on FAT may still have the text of a deleted message. See `scrubbing.rs`.
+    #[prost(bool, tag = "6")]
+    pub(super) needs_scrub: bool,
 }
 
 /// The counters and the state of one room.

@@ -9,16 +9,13 @@ use std::time::Duration;
 
 use super::{
     Writer,
-    books::{Denial, Share},
+    books::{Denial, Share, Skipped},
     failure::{Failure, Result},
     rows::{LANES, NOT_CHAT, RoomId, author_of_share, cost_of, lane_start},
     sql::numbers_of,
 };
 use crate::{
-    base::{
-        flat::FlatMap,
-        model::dating::{Steady, millis},
-    },
+    base::model::dating::{Steady, millis},
     engine::rooms::history::{ledger::undelivered::StoredLine, record::ExpiryContext},
 };
 
@@ -32,15 +29,6 @@ const MAX_SKIPPED_ROWS: usize = 4096;
 /// How long skipped messages are not examined again, unless the age limit is shorter. A long outage leaves
 /// too many of them to read in each round of expiry.
 const SKIPPED_REVIEW: Duration = Duration::from_secs(24 * 60 * 60);
-
-/// The old but undelivered messages at the beginning of each lane.
-#[derive(Default)]
-pub(super) struct Skipped {
-    /// When all of them were last examined.
-    since: Steady,
-    /// The `seq` behind them, by the `seq` with which their lane begins.
-    ends: FlatMap<i64, i64>,
-}
 
 /// Why messages are removed.
 #[derive(Clone, Copy)]

@@ -45,6 +45,7 @@ impl Writer<'_> {
             self.space.count_changed_row((entry.size() + current.size()) as u64);
             // SQLite's write-ahead log should not keep the replaced text.
             self.space.wants_checkpoint = true;
+            self.metadata.globals.needs_scrub |= self.file.is_on_fat;
             &current
         } else if current.replaces(entry) {
             entry

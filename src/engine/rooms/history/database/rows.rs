@@ -57,7 +57,7 @@ pub(super) const KINDS: Range<i64> = 0..8;
 /// The mask of kind bits that every kind matches, so that `walk_kinds` visits all messages.
 pub(super) const ANY_KIND: i64 = 0;
 
-/// The bit of a lane that marks dated messages, which can also expire by the wall clock.
+/// The bit of a lane that marks dated messages.
 const DATED: i64 = 2;
 /// All lanes. A *lane* is one combination of the bits `NOT_CHAT` and `DATED`. The messages of one lane expire
 /// by the same rules, and so in the order of their arrival.
@@ -175,6 +175,34 @@ pub(super) fn strip_checksum(record: &[u8]) -> Option<&[u8]> {
     sha256(bytes).starts_with(sum).then_some(bytes)
 }
 
+/// Maximum number of damaged rows that wait for their removal. Further ones are noted when they are read again.
+const MAX_NOTED_ROWS: usize = 256;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum DamagedRow {
+    Message {
+        room: RoomId,
+        seq: i64,
+    },
+    Retained {
+        room: RoomId,
+        subject: i64,
+    },
+    /// A row that only a rebuild can repair, such as the record of a run, or one that an index lists in vain.
+    Other,
+}
+
+impl DamagedRow {
+    /// Identifies a row of `messages`, whose first column is `seq`, or of `retained`, where it is a flag.
+    pub(super) fn of(room: RoomId, row: &Row<'_>) -> Self {
+        match (value_of(row, 0), value_of(row, Column::Subject as usize)) {
+            (Ok(seq), _) if seq >= lane_start(room, 0) => DamagedRow::Message { room, seq },
+            (_, Ok(subject)) => DamagedRow::Retained { room, subject },
+            _ => DamagedRow::Other,
+        }
+    }
+}
+
 impl View<'_, '_> {
     /// Reads a message by its `seq`. Returns `None` if it is damaged.
     pub(super) fn message(&self, room: RoomId, seq: i64) -> Result<Option<Entry>> {
@@ -183,35 +211,49 @@ impl View<'_, '_> {
 
     /// Like [`Self::message`], but reads the envelope only if `with_data` is set.
     ///
-    /// The query without the envelope selects zeros for the first six columns, so that `decode` finds each
+    /// The query without the envelope selects zeros for five columns, so that `decode` finds each
     /// field at its usual index.
     pub(super) fn read_message(&self, room: RoomId, seq: i64, with_data: bool) -> Result<Option<Entry>> {
         let text = if with_data {
             "SELECT * FROM messages WHERE seq = ?"
         } else {
-            "SELECT 0, 0, 0, 0, 0, 0, time, id, share, subject, run, number, lines, lead, large, said, exact, dated, \
+            "SELECT seq, 0, 0, 0, 0, 0, time, id, share, subject, run, number, lines, lead, large, said, exact, dated, \
              arrived, turn, origin, start, version, NULL FROM messages WHERE seq = ?"
         };
         let entry = self.sql.first(text, &[&seq], |row| Ok(self.entry(room, row)))?;
-        Ok(self.report_if_damaged(entry).flatten())
+        Ok(self.report_if_damaged(entry, || DamagedRow::Other).flatten())
     }
 
     /// Decodes a whole row, and leaves out the envelope of a denied author. Returns `None` if the row is
     /// damaged.
     pub(super) fn entry(&self, room: RoomId, row: &Row<'_>) -> Option<Entry> {
-        let mut entry = self.report_if_damaged(decode(row, self.metadata.globals.start_number))?;
+        let entry = decode(row, self.metadata.globals.start_number);
+        let mut entry = self.report_if_damaged(entry, || DamagedRow::of(room, row))?;
         if entry.data.is_some() && self.metadata.tally(room).is_denied(entry.author as ShareId) {
             entry.data = None;
         }
         Some(entry)
     }
 
-    /// Returns `read` unchanged, and reports a fault if it is `None`.
-    pub(super) fn report_if_damaged<T>(&self, read: Option<T>) -> Option<T> {
+    pub(super) fn is_damaged(&self, row: &Row<'_>) -> bool {
+        decode(row, self.metadata.globals.start_number).is_none()
+    }
+
+    /// Returns `read` unchanged. If it is `None`, reports a fault and notes the row for its removal.
+    pub(super) fn report_if_damaged<T>(
+        &self,
+        read: Option<T>,
+        row: impl FnOnce() -> DamagedRow,
+    ) -> Option<T> {
         if read.is_none() {
             let name = self.path.display();
-            let message = format!("'{name}' has damaged messages, which are left out; check its disk");
+            let message = format!("'{name}' had damaged messages, which are left out; check its disk");
             faults!(self.faults, Kind::Damaged).begin(&name, message);
+            let row = row();
+            let mut noted = self.metadata.damaged_rows.borrow_mut();
+            if noted.len() < MAX_NOTED_ROWS && !noted.contains(&row) {
+                noted.push(row);
+            }
         }
         read
     }

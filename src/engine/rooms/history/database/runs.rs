@@ -17,7 +17,7 @@ use libp2p::PeerId;
 use super::{
     View, Writer,
     failure::{Failure, Result},
-    rows::{RoomId, decode_record, encode_record, shares_of, signed},
+    rows::{DamagedRow, RoomId, decode_record, encode_record, shares_of, signed},
     sql::numbers_of,
 };
 use crate::{
@@ -81,7 +81,8 @@ impl View<'_, '_> {
     pub(super) fn run(&self, room: RoomId, (author, run): RunId) -> Result<Option<Run>> {
         let text = "SELECT record FROM runs WHERE room = ? AND author = ? AND run = ?";
         let found = self.sql.first(text, &[&room, &(author as i64), &(run as i64)], |row| {
-            Ok(self.report_if_damaged(decode_record(row, 0).and_then(|record| decode(run, &record))))
+            let record = decode_record(row, 0).and_then(|record| decode(run, &record));
+            Ok(self.report_if_damaged(record, || DamagedRow::Other))
         });
         Ok(found?.flatten())
     }

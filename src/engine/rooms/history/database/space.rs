@@ -60,7 +60,7 @@ const FREE_PAGES_DIVISOR: u64 = 8;
 #[derive(Default)]
 pub(super) struct Space {
     /// The size of a page.
-    page_bytes: u64,
+    pub(super) page_bytes: u64,
     /// The minimum size that each file needs to be of use.
     pub(super) min_file_bytes: u64,
     /// The part of the limit that is set aside for the write-ahead log.

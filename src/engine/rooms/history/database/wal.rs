@@ -10,7 +10,7 @@
 //! Each checksum continues the previous one. The salt changes when the log restarts, and outdated frames keep
 //! the old salt.
 
-use std::{collections::HashMap, fs::File, os::unix::fs::FileExt};
+use std::{collections::HashMap, fs::File, io, os::unix::fs::FileExt};
 
 use super::limits;
 
@@ -49,6 +49,18 @@ pub(super) fn pages(wal: &File, page_bytes: usize) -> (HashMap<u32, u64>, Option
         }
     });
     (pages, page_count)
+}
+
+/// Writes zeros over all that follows the last intact frame.
+pub(super) fn wipe_unused_frames(wal: &File, page_bytes: usize) -> io::Result<()> {
+    let mut used_bytes = HEADER_BYTES as u64;
+    scan(wal, page_bytes, &mut |_, offset| used_bytes = offset + page_bytes as u64);
+    let length = wal.metadata()?.len();
+    let zeros = vec![0; page_bytes];
+    for offset in (used_bytes..length).step_by(page_bytes) {
+        wal.write_all_at(&zeros[..(length - offset).min(page_bytes as u64) as usize], offset)?;
+    }
+    Ok(())
 }
 
 /// Reads all frames, and returns the number of commits after the first damage. For each frame before that

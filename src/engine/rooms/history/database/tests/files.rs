@@ -55,6 +55,14 @@ fn a_damaged_message_is_left_out_and_reported() {
     let mut reopened = open(&dir).0;
     assert!(reopened.numbers().into_iter().eq((0..47).chain(48..60)));
     assert_eq!(fault_kinds(&reopened), [Kind::Damaged]);
+
+    reopened.commit(0).expect("it commits");
+    drop(reopened);
+    assert!(is_sound(&dir.0.join(file::NAME)));
+    let mut restarted = open(&dir).0;
+    assert_eq!(restarted.numbers().len(), 59);
+    assert_eq!(restarted.metadata.message_count(), 59);
+    assert_eq!(fault_kinds(&restarted), []);
 }
 
 #[test]
