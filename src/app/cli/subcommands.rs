@@ -321,7 +321,7 @@ arguments_with_peers! {
     /// begin with the retained message of each subject; see `warren pub --retain`
     last: bool = switch().everyday();
 
-    /// note in this file what was printed, and go on from there if it exists; then --since and --last have no effect
+    /// note in this file what was printed, and go on from there if it exists, whatever --since and --last say
     cursor: Option<String> = value("path").everyday();
 
     /// also print the lines of a gap if they arrive later, out of order
