@@ -148,6 +148,10 @@ fn a_jump_of_the_clocks_closes_no_invitation() {
             world.poll_until("the room opens to the guest", |world| {
                 entry(world, &guest, &owner) != Value::Null
             });
+            guest.publish(world, "hello");
+            world.poll_until("its message arrives", |world| {
+                can_read(world, &member) && can_read(world, &owner)
+            });
 
             world.run_for(seconds(400));
             assert!(!is_open(world), "its time has elapsed");

@@ -55,6 +55,8 @@ pub struct Clock {
     /// The system clock when the node started.
     wall_at_start: Timestamp,
     started_at: Instant,
+    /// The latest time that the system clock has shown when a timestamp was issued.
+    highest_wall: Timestamp,
     /// Whether the system clock contradicts the persisted upper bound: it lost its time while the machine was
     /// off, or it is far ahead.
     is_wall_doubtful: bool,
@@ -91,6 +93,7 @@ impl Clock {
             upper_bound: UpperBound::new(persisted, wall, now),
             wall_at_start: wall,
             started_at: now,
+            highest_wall: wall,
             is_wall_doubtful,
             persisted_lead: bound.filter(|bound| bound.until > wall).and_then(|bound| bound.lead),
             is_wall_disputed: false,
@@ -138,9 +141,17 @@ impl Clock {
         self.estimate(wall, &self.neighbours.clocks(now), now).time
     }
 
-    /// Returns the estimated time, or the latest timestamp if that is later. Issues no timestamp.
+    /// Returns the estimated time, or the latest timestamp if that is later and the next one would follow it.
+    /// Issues no timestamp.
     pub fn now(&self, wall: SystemTime, now: Instant) -> Timestamp {
-        self.latest.max(self.time(wall, now))
+        let time = self.time(wall, now);
+        if self.must_go_back(time, wall, now) { time } else { self.latest.max(time) }
+    }
+
+    /// Whether the timestamps are days ahead of the estimated `time`, and that estimate is certain.
+    fn must_go_back(&self, time: Timestamp, wall: SystemTime, now: Instant) -> bool {
+        self.latest > time.ahead(2 * limits::CLOCK_AHEAD)
+            && self.estimate(wall, &self.neighbours.clocks(now), now).is_certain
     }
 
     /// Issues the next timestamp. It is later than all earlier ones, unless those were days ahead of a time
@@ -148,11 +159,12 @@ impl Clock {
     pub fn tick(&mut self, wall: SystemTime, now: Instant) -> Timestamp {
         self.check_step(wall, now);
         self.persisted_lead = None;
-        let estimate = self.estimate(wall, &self.neighbours.clocks(now), now);
-        if estimate.is_certain && self.latest > estimate.time.ahead(2 * limits::CLOCK_AHEAD) {
-            self.latest = estimate.time.previous();
+        self.highest_wall = self.highest_wall.max(Timestamp::from_wall(wall));
+        let time = self.time(wall, now);
+        if self.must_go_back(time, wall, now) {
+            self.latest = time.previous();
         }
-        self.latest = estimate.time.max(Timestamp::from_bits(self.latest.bits().saturating_add(1)));
+        self.latest = time.max(Timestamp::from_bits(self.latest.bits().saturating_add(1)));
         self.latest
     }
 
@@ -252,7 +264,9 @@ impl Clock {
             *time > wall.back(limits::STALE_AFTER) && *time <= wall.ahead(limits::CLOCK_AHEAD)
         };
         let do_all_agree = !clocks.is_empty() && clocks.iter().all(agrees);
-        let is_wall_confirmed = self.has_been_set(wall, now) || do_all_agree;
+        // A clock that has jumped ahead and returned was set, although it shows the expected time again.
+        let has_returned = wall.ahead(limits::CLOCK_AHEAD) < self.highest_wall;
+        let is_wall_confirmed = self.has_been_set(wall, now) || has_returned || do_all_agree;
         let is_wall_usable = wall.is_plausible() && (is_wall_confirmed || !self.is_wall_doubtful);
         let has_enough_networks = clocks.len() >= limits::CLOCK_NETWORKS;
         let is_wall_overruled = has_enough_networks && !clocks.iter().any(agrees);
