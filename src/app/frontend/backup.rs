@@ -93,7 +93,7 @@ fn permission_lines(contents: &Contents) -> String {
         lines += &format!("permits   {} for {}{name}{limit}\n", grant.right, grant.to);
     }
     if !lines.is_empty() {
-        lines += "          a restore brings these back; 'warren disallow' withdraws them\n";
+        lines += "          a restore brings these back; 'warren allow --undo' withdraws them\n";
     }
     if contents.has_web_token {
         lines += "permits   the node's page for whoever has its token; deleting 'web-token' withdraws that\n";

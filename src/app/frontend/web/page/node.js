@@ -71,7 +71,7 @@ function open() {
 /** @param {boolean} wasUp */
 async function lost(wasUp) {
   socket = null;
-  for (const done of asks.values()) done({ message: "the connection to the node is lost" });
+  for (const done of asks.values()) done({ message: "the connection to the node is lost, so check whether it has done this" });
   asks.clear();
   let why = "The node does not answer";
   if (!wasUp) {
