@@ -111,13 +111,22 @@ fn the_option_deletes_the_history_and_a_members_key() {
 }
 
 #[test]
-fn a_private_room_does_not_replace_the_undelivered_messages_of_a_public_one() {
+fn a_private_room_does_not_replace_the_history_of_a_public_one() {
     let mut ada = Node::called("ada", &["--room", "family"]);
+    let mut bob = Node::beside(&ada, "bob", &["--room", "family"]);
+    run(&bob, &["pub", "family", "delivered"]);
+    ada.hear("delivered");
+    bob.done("leave", &FAMILY);
+    assert_name_is_free_only_after_deleting(&mut bob);
     run(&ada, &["pub", "--queue", "family", "queued"]);
     ada.done("leave", &FAMILY);
-    assert_eq!(ada.ask("invite", &[FAMILY[0], ("role", "member")]).text("error"), "name_taken");
-    run(&ada, &["leave", "--delete", "family"]);
-    ada.invitation("family");
+    assert_name_is_free_only_after_deleting(&mut ada);
+}
+
+fn assert_name_is_free_only_after_deleting(node: &mut Node) {
+    assert_eq!(node.ask("invite", &[FAMILY[0], ("role", "member")]).text("error"), "name_taken");
+    run(node, &["leave", "--delete", "family"]);
+    node.invitation("family");
 }
 
 #[test]

@@ -195,10 +195,12 @@ impl Rooms {
     }
 
     /// Checks that this node can have a private room of a name. The private room replaces the history of a
-    /// public room of that name, which must not have messages that are still undelivered.
+    /// public room of that name, so that history must be empty.
     fn check_private(&self, name: &Room) -> Result<(), Refusal> {
         self.shared.membership.check_private(name)?;
-        if !self.shared.membership.is_private(name) && self.shared.log.extent(name).queued > 0 {
+        let log = &self.shared.log;
+        let has_history = log.has_left_public(name) && log.may_have_messages(name);
+        if !self.shared.membership.is_private(name) && (has_history || log.extent(name).queued > 0) {
             return Err(Refusal::NameTaken(name.clone()));
         }
         Ok(())

@@ -132,7 +132,7 @@ impl RoomLog {
     }
 
     /// Whether this node has the history of a public room of this name, which it is not in.
-    pub(super) fn has_left_public(&self, room: &Room) -> bool {
+    pub(crate) fn has_left_public(&self, room: &Room) -> bool {
         match self.store() {
             Some(store) => store.has_public(room),
             None => self.parked_ledger(room).is_some_and(|ledger| ledger.is_public),
