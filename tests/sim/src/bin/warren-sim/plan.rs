@@ -395,6 +395,10 @@ impl FaultKind {
         matches!(self, SlowDisk { .. } | HangingDisk | FailingDisk(_) | FullDisk { .. })
     }
 
+    pub(crate) fn is_slow_clock(&self) -> bool {
+        matches!(self, FaultKind::WrongClock { seconds_ahead } if *seconds_ahead < 0)
+    }
+
     fn concerns_process(&self) -> bool {
         use FaultKind::{Pause, Restart, RestartsInOutage, Restore, Suspend};
         matches!(self, Restart(_) | RestartsInOutage { .. } | Pause | Suspend | Restore)

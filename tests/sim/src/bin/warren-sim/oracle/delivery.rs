@@ -58,8 +58,9 @@ impl<'a> Oracle<'a> {
             if is_exempt || delivery.event.flag("unordered") {
                 continue;
             }
-            let latest =
-                latest.entry(self.publishing_peer(id, reader).map(|peer| (peer, id.author))).or_insert(id);
+            // An ephemeral member is a new author at each start, also for a leaf.
+            let run = &self.record.devices[id.author].runs[self.record.message(id).run];
+            let latest = latest.entry(&run.peer_id).or_insert(id);
             if id < *latest {
                 let text = "gets out of order, and unmarked,";
                 return self.fail(Promise::InOrder, delivery.event.time, reader, text, &[*latest, id]);
@@ -154,6 +155,7 @@ impl<'a> Oracle<'a> {
         if let Some(gap) = source.unknown_gap()
             && !authors.any(|author| self.may_have_lost_count(author))
             && !self.has_small_history()
+            && !source.messages.iter().any(|id| self.is_left_unfetched(*id, reader, gap.time))
         {
             let text = format!(
                 "gets a gap of unknown size, although {} has lost nothing",
@@ -162,6 +164,19 @@ impl<'a> Oracle<'a> {
             return self.fail(Promise::NoNeedlessGap, gap.time, reader, &text, &[]);
         }
         Ok(())
+    }
+
+    /// Returns whether a message is from before the start of a reader's node, and too old for that node to fetch.
+    ///
+    /// The node then learns only when the message's run began, so it cannot rule out that its reader has missed something.
+    fn is_left_unfetched(&self, id: MessageId, reader: usize, time: Duration) -> bool {
+        let record = self.record;
+        let has_disk = record.plan.devices[reader].storage != Storage::Memory;
+        let mut starts = record.devices[reader].runs.iter().map(|run| run.started);
+        let joined = if has_disk { starts.next() } else { starts.rfind(|start| *start <= time) };
+        joined.is_some_and(|joined| record.message(id).time < joined)
+            && record.message(id).outcome != Outcome::Refused
+            && self.expiry(reader, id) <= time
     }
 
     /// Returns when a reader was told that a message will not come, if that is clear.
@@ -203,6 +218,8 @@ impl<'a> Oracle<'a> {
             holder != reader
                 && received <= since
                 && self.has_to_hold(holder, id, received, gap_time)
+                // A retained message ages like any other once it is replaced.
+                && gap_time < self.expiry(holder, id)
                 && !self.is_leaf(holder)
                 && self.is_in_room(holder)
                 && record.were_undisturbed([reader, holder], since..gap_time)

@@ -49,7 +49,7 @@ impl Oracle<'_> {
         let is_ephemeral = |device: usize| record.plan.devices[device].role == Role::Ephemeral;
         let published = record.message(id).time;
         let has_slow_member = record.plan.faults.iter().any(|fault| {
-            matches!(fault.kind, FaultKind::WrongClock { seconds_ahead } if seconds_ahead < 0)
+            fault.kind.is_slow_clock()
                 && record.plan.devices[fault.device].role == Role::Member
                 && fault.time.start <= received
                 && published <= fault.time.end + EXPIRY_TIME

@@ -19,6 +19,7 @@ impl Oracle<'_> {
                 let retained = record.devices[reader].retained.get(&message.subject);
                 let kept = retained.and_then(|text| record.identify(text));
                 if self.has_to_retain(reader, id)
+                    && !self.may_have_dropped_successor(reader, id)
                     && kept.is_none_or(|kept| kept.author == author && kept < id)
                 {
                     lost.push(id);
@@ -66,6 +67,15 @@ impl Oracle<'_> {
             && self.is_meant_for(id, reader)
             && ((id.author == reader && self.is_kept(id))
                 || (is_in_reach && self.has_room_for_retained(reader)))
+    }
+
+    /// Returns whether another author has written the same subject, whose message a device had no room to keep.
+    fn may_have_dropped_successor(&self, reader: usize, id: MessageId) -> bool {
+        let subject = &self.record.message(id).subject;
+        let mut received = self.receipts[reader].keys();
+        !self.has_room_for_retained(reader)
+            && received
+                .any(|other| other.author != id.author && self.record.message(*other).subject == *subject)
     }
 
     /// Returns whether the retained messages of all other devices fit into a device's memory or onto its disk.
