@@ -78,8 +78,14 @@ impl<'a> Oracle<'a> {
         for source in self.sources(reader) {
             let mut lost = source.messages.clone();
             lost.retain(|id| self.is_owed(*id, reader) && self.delivery(reader, *id).is_none());
-            if source.unknown_gap().is_some() {
+            if let Some(gap) = source.unknown_gap() {
                 lost.retain(|id| !self.may_vanish_uncounted(*id, reader));
+                // The gap also stands for the part of a run that the node has not seen, which began too long ago.
+                let run_of = |id: MessageId| (id.author, self.record.message(id).run);
+                for old in source.messages.iter().filter(|id| self.is_left_unfetched(**id, reader, gap.time))
+                {
+                    lost.retain(|id| run_of(*id) != run_of(*old) || self.record.message(*id).time > gap.time);
+                }
             }
             let reported = source.reported_count();
             // A leaf's gap is one line of its hub, and a reader can miss that line like any other.
