@@ -35,11 +35,20 @@ pub(crate) fn remove_location(bytes: &mut Vec<u8>) -> Result<(), Unclean> {
         [0xff, 0xd8, 0xff, ..] => clean_jpeg(Filter::new(bytes)),
         [0x89, b'P', b'N', b'G', ..] => clean_png(Filter::new(bytes)),
         [b'R', b'I', b'F', b'F', _, _, _, _, b'W', b'E', b'B', b'P', ..] => clean_webp(bytes),
-        // Canon's raw format CR3, the container of JPEG XL, and Fujifilm's raw format.
+        // Canon's raw format CR3, the containers of JPEG XL and JPEG 2000, Photoshop, and Fujifilm's raw format.
         [_, _, _, _, b'f', b't', b'y', b'p', b'c', b'r', b'x', b' ', ..]
         | [0, 0, 0, 12, b'J', b'X', b'L', b' ', ..]
+        | [0, 0, 0, 12, b'j', b'P', b' ', b' ', ..]
+        | [b'8', b'B', b'P', b'S', 0, ..]
         | [b'F', b'U', b'J', b'I', b'F', b'I', b'L', b'M', b'C', b'C', b'D', ..] => Err(Unclean::Unsupported),
         [_, _, _, _, b'f', b't', b'y', b'p', ..] => boxes::clean(bytes),
+        // Older QuickTime files have no `ftyp`. No text begins like the size of their first box.
+        [0..=0x1f, _, _, _, a, b, c, d, ..]
+            if matches!(&[a, b, c, d], b"moov" | b"mdat" | b"wide" | b"free" | b"skip" | b"pnot") =>
+        {
+            boxes::clean(bytes)
+        }
+        [b'G', b'I', b'F', b'8', ..] if contains(bytes, b"GPSLatitude") => Err(Unclean::Unsupported),
         // TIFF, and the raw formats that are based on it. Olympus and Panasonic have their own magic numbers.
         [b'I', b'I', b'*' | b'U', 0, ..]
         | [b'M', b'M', 0, b'*', ..]

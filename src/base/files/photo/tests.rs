@@ -109,14 +109,25 @@ fn nothing_moves_in_a_file_of_boxes() {
     let apple = boxed(b"meta", &[b"com.apple.quicktime.location.ISO6709", PLACE]);
     let free = |length: usize| boxed(b"free", &[&vec![0; length - 8]]);
     assert_eq!(cleaned(video(&android, &apple)), Ok(video(&free(android.len()), &free(apple.len()))));
+    let old = |notes: &[u8]| [boxed(b"moov", &[notes]), boxed(b"mdat", &[b"frames"])].concat();
+    assert_eq!(cleaned(old(&android)), Ok(old(&free(android.len()))));
 }
 
 #[test]
 fn what_cannot_be_cleaned_is_refused() {
     assert_eq!(cleaned(exif(1)), Err(Unclean::Unsupported));
     assert_eq!(cleaned(boxed(b"ftyp", &[b"crx "])), Err(Unclean::Unsupported));
+    for located in [&b"\0\0\0\x0cjP  "[..], b"8BPS\0\x01", b"GIF89a <exif:GPSLatitude>"] {
+        assert_eq!(cleaned(located.into()), Err(Unclean::Unsupported));
+    }
     assert_eq!(cleaned(located_jpeg(1)[..60].into()), Err(Unclean::Damaged));
-    for other in [b"a text", &b"\xff\xd8\xff\x07 is no picture"[..], b"II*\0\x08\0\0\0\0\0"] {
+    for other in [
+        b"a text",
+        &b"GIF89a"[..],
+        b"The free text",
+        &b"\xff\xd8\xff\x07 is no picture"[..],
+        b"II*\0\x08\0\0\0\0\0",
+    ] {
         assert_eq!(cleaned(other.into()).as_deref(), Ok(other));
     }
 }
