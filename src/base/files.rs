@@ -2,6 +2,7 @@
 //! chooses safe names for received files. Basic reads and writes are re-exported from `warren_base::files`.
 
 pub(crate) mod archive;
+pub(crate) mod backup_mark;
 pub(crate) mod exceptions;
 pub(crate) mod locked;
 pub(crate) mod name;

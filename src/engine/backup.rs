@@ -19,7 +19,6 @@ use std::{io, path::Path};
 
 pub(crate) use self::{
     contents::Contents,
-    format::is_backup_file,
     locating::{has_state, key_of, state_of_key},
     restoring::{Destination, examine, restore},
     taking::{Source, take},

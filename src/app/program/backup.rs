@@ -195,7 +195,7 @@ fn to_stream(source: &Source, mut output: File) -> Result<Contents, Fault> {
 /// Writes a backup to a regular file. An earlier backup at `path` stays until the new one is complete and
 /// verified. Unless `may_lose_data` is set, it also stays if it may have data that the new one lacks.
 fn to_file(source: &Source, path: &Path, may_lose_data: bool) -> Result<Contents, String> {
-    let earlier = files::open(path).ok().filter(backup::is_backup_file);
+    let earlier = files::open(path).ok().filter(files::backup_mark::is_backup_file);
     let is_empty = || path.metadata().is_ok_and(|metadata| metadata.len() == 0);
     if earlier.is_none() && store::exists(path) && !is_empty() {
         return Err(format!(

@@ -113,6 +113,11 @@ fn no_thread(why: io::Error) -> Refusal {
 fn attach(room: Option<Room>, path: &str, most: usize, is_original: bool) -> Result<Command, Refusal> {
     let refuse = |why: &dyn std::fmt::Display| Refusal::File(format!("cannot attach '{path}': {why}"));
     let file = files::secrets::check(&os_text::decode(path)).and_then(files::open).map_err(|e| refuse(&e))?;
+    if !is_original && files::backup_mark::is_backup_file(&file) {
+        return Err(refuse(
+            &"it is a backup, with which every member could act as its node; use 'warren send-file'",
+        ));
+    }
     let size = file.metadata().map_or(0, |metadata| metadata.len()).try_into().unwrap_or(usize::MAX);
     if size > most {
         return Err(Refusal::TooLarge { size, most });

@@ -8,11 +8,7 @@
 //! with an empty path. Paths begin with `state/` or `history/`. Only SQLite's write-ahead log may occur
 //! twice, and then the later copy replaces the earlier one.
 
-use std::{
-    fs::File,
-    io::{self, BufRead, Read, Write},
-    os::unix::fs::FileExt,
-};
+use std::io::{self, BufRead, Read, Write};
 
 use sha2::{Digest, Sha256};
 
@@ -20,6 +16,7 @@ use super::{Contents, Result, names};
 use crate::base::{
     files::{
         archive::{Entry, Head},
+        backup_mark::{FIRST_LINE, is_backup},
         exceptions::printable,
         traits::{FileMetadata, Kind},
     },
@@ -28,20 +25,6 @@ use crate::base::{
 
 /// Number of bytes that are copied at a time. It is the capacity of a pipe.
 const PIECE_BYTES: usize = 64 * 1024;
-
-const FIRST_LINE: &[u8; 16] = b"warren backup 1\n";
-
-/// Whether these are the first bytes of a backup of any version.
-fn is_backup(start: &[u8]) -> bool {
-    start.starts_with(b"warren backup ")
-}
-
-/// Whether an open file is a backup of any version. The version number is checked too, because a script may
-/// begin with the words "warren backup".
-pub(crate) fn is_backup_file(file: &File) -> bool {
-    let mut line = [0; FIRST_LINE.len()];
-    file.read_exact_at(&mut line, 0).is_ok() && is_backup(&line) && matches!(line, [.., b'1'..=b'9', b'\n'])
-}
 
 /// Writes a backup, and builds its summary on the way.
 pub(super) struct Writer<'a> {

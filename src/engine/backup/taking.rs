@@ -21,7 +21,7 @@ use rustix::fs::FlockOperation;
 
 use super::{
     Contents, Result, cannot,
-    format::{Writer, is_backup_file},
+    format::Writer,
     locating, names,
     places::{self, ExternalPaths},
     shown,
@@ -29,7 +29,7 @@ use super::{
 use crate::{
     base::{
         features,
-        files::{self, exceptions::printable, traits::FileMetadata},
+        files::{self, backup_mark::is_backup_file, exceptions::printable, traits::FileMetadata},
         identity, logs,
         model::Timestamp,
         store,

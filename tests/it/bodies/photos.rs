@@ -7,11 +7,11 @@ use data_encoding::BASE64;
 use crate::net::{Json, Node, finish};
 
 const START: &[u8] = b"\xff\xd8";
-const LOCATION: &[u8] = b"\xff\xe1\0\x12Exif\0\048.13N 11E";
+const LOCATION: &[u8] = b"\xff\xe1\0\x12Exif\0\x0048.13N 11E";
 const PIXELS: &[u8] = b"\xff\xda\0\x02pixels\xff\xd9";
 
 /// A raw photo with GPS data.
-const RAW: &[u8] = b"II*\0\x08\0\0\0\x01\0\x25\x88\x04\0\x01\0\0\0\x1a\0\0\0\0\0\0\048.13N 11E";
+const RAW: &[u8] = b"II*\0\x08\0\0\0\x01\0\x25\x88\x04\0\x01\0\0\0\x1a\0\0\0\0\0\0\x0048.13N 11E";
 
 fn upload(node: &mut Node, name: &str, bytes: &[u8], fields: &str) -> Json {
     let size = bytes.len();
@@ -59,4 +59,12 @@ fn a_photo_that_cannot_be_cleaned_is_sent_only_on_request() {
     for name in ["shell.dng", "parts.dng"] {
         assert_eq!(received(&mut bob, name), RAW, "{name}");
     }
+}
+
+#[test]
+fn a_backup_is_not_attached() {
+    let ada = Node::start("ada", &[]);
+    let file = ada.dir.file("holiday.jpg", "warren backup 1\nthe key", 0o600);
+    let ended = finish(&ada.dir, &["attach", &file]);
+    assert!(ended.code == Some(1) && ended.stderr.contains("it is a backup"), "{ended:?}");
 }
