@@ -20,19 +20,16 @@ const join = (room) => (!findInvitation(room) && refusal(room)) || want("join", 
 });
 
 /**
- * Leaves a room. A node keeps the room's history unless it gets `--delete`, but a browser cannot keep it.
+ * Leaves a room. A node keeps the room's history unless it gets `--delete`, but a browser cannot keep it, and so asks.
  * @param {string} [words] Any of a room and `--delete`.
  */
 async function leave(words = "") {
-  const given = words.split(/\s+/), isNode = can("slash");
-  const room = given.filter((word) => word && word !== "--delete").join(" ") || app.room?.name;
+  const rest = words.replace(/(^|\s)--delete(\s|$)/, " "), room = rest.trim() || app.room?.name;
   if (!room) return NO_ROOM;
-  if (given.includes("--delete")) return want("leave", { room, delete: true });
+  if (rest !== words) return want("leave", { room, delete: true });
   const { kind, items = [] } = rooms.get(room) ?? {};
-  const question = isNode
-    ? `Leave the private room ${room}? Its history stays, and /join ${room} returns to it.`
-    : `Leave ${room}, and delete its messages from this browser?${kind === "private" ? " You need an invitation to come back." : ""}`;
-  const mustAsk = kind === "private" || (!isNode && items.some((item) => item.messageId || item.outboxId));
+  const question = `Leave ${room} and delete its messages here?${kind === "private" ? " You need an invitation to come back." : ""}`;
+  const mustAsk = !can("slash") && (kind === "private" || items.some((item) => item.messageId || item.outboxId));
   if (!mustAsk || await isSure(question, "Leave")) return want("leave", { room });
 }
 
@@ -48,9 +45,9 @@ const connect = (addr) => refusal(addr) || want("connect", { addr: addr.trim() }
  * @param {(answer: Fields) => any} then
  */
 async function direct(fields, then) {
-  const answer = await ask("direct", fields);
-  if (answer.error === "not_stored" || answer.error === "undelivered") return void toast(answer.why);
-  return answer.why ?? then(answer);
+  const answer = await ask("direct", fields), { error, why } = answer;
+  if (error === "not_stored" || error === "undelivered") return void toast(why);
+  return why ?? then(answer);
 }
 
 /** @param {string} text */

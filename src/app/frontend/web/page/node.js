@@ -71,7 +71,7 @@ function open() {
 /** @param {boolean} wasUp */
 async function lost(wasUp) {
   socket = null;
-  for (const done of asks.values()) done({ message: "the connection to the node is lost, so check whether it has done this" });
+  for (const done of asks.values()) done({ message: "the node is gone, and may have done this" });
   asks.clear();
   let why = "The node does not answer";
   if (!wasUp) {
@@ -119,7 +119,7 @@ start({
       await writeParts(blob, (bytes) => ask({ cmd: "append", bytes }), onProgress).catch((answer) => {
         if (answer.error !== "not_stored") throw answer;
         // The file is sent, and must not be sent twice.
-        emit({ event: "error", error: "trouble", message: answer.message });
+        emit({ ...answer, error: "trouble" });
       });
     };
     return (sending = sending.then(send, send));
