@@ -97,7 +97,7 @@ fn a_forwarded_connection_outlasts_those_of_its_nodes() {
     assert!(many.iter().all(is_echoed), "more than a connection has streams");
     let ended = ada.run(&["forward", "--stdio", &format!("{}:{port}", pi.node.peer)], "knock\n");
     assert_eq!((ended.code, &*ended.stdout), (Some(0), "knock\n"));
-    pi.configure("");
+    pi.configure("# nothing");
     until("the end of the right", || (!is_echoed(&many[0])).then_some(()));
 }
 

@@ -54,7 +54,7 @@ fn nothing_is_acknowledged_without_the_disk_and_all_is_stored_when_it_is_back() 
         } else {
             assert!(stick.run(harm));
         }
-        assert_eq!(queue(&held), Some(1), "{harm}");
+        assert_eq!(queue(&held), Some(4), "{harm}");
         until(cause, || fault(&mut ada, "not_stored", &history).contains(cause).then_some(()));
         assert!(stick.run(cure));
         crate::faults::until_sound(&mut ada);
