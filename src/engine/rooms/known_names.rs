@@ -6,7 +6,11 @@
 //! # warren room names 1
 //! private family
 //! public lobby
+//! deleted cellar
 //! ```
+//! A *deleted* name is that of a private room which the user has deleted. Scripts may still write to it, so only a
+//! `join` or an option may enter the public room of that name.
+//!
 //! A node that never had a private room has no such file.
 
 use std::path::Path;
@@ -30,6 +34,8 @@ pub(super) const HEADER: &str = "# warren room names 1\n";
 pub(super) struct KnownNames {
     /// Each name with whether it is private, oldest first.
     names: Vec<(Room, bool)>,
+    /// The deleted names, oldest first. They are not among `names`.
+    deleted: Vec<Room>,
     pub(super) file: StateFile,
     /// Whether the file has to be written.
     is_changed: bool,
@@ -45,18 +51,26 @@ impl KnownNames {
             file = StateFile::default();
         }
         let bytes = bytes.unwrap_or_default();
-        let (names, is_intact) = parse(&text_input::decode(&bytes));
+        let text = text_input::decode(&bytes);
+        let (mut names, is_intact) = parse(&text);
+        let deleted = take_deleted(&mut names, &text);
         let is_changed = !is_intact && !bytes.is_empty();
         if is_changed {
             file.set_damaged();
         }
-        KnownNames { names, file, is_changed }
+        KnownNames { names, deleted, file, is_changed }
     }
 
     /// Merges in the names of the file, if it was unreadable at the start and has become readable.
     pub(super) fn take_recovered(&mut self) {
         let Some(bytes) = self.file.take_recovered() else { return };
-        for (name, is_private) in parse(&text_input::decode(&bytes.unwrap_or_default())).0 {
+        let bytes = bytes.unwrap_or_default();
+        let text = text_input::decode(&bytes);
+        let (mut names, _) = parse(&text);
+        let deleted = take_deleted(&mut names, &text);
+        self.deleted
+            .extend(deleted.into_iter().filter(|name| !self.names.iter().any(|(other, _)| other == name)));
+        for (name, is_private) in names {
             if self.is_private(&name).is_none() {
                 self.note(&name, is_private);
             }
@@ -86,6 +100,7 @@ impl KnownNames {
             return;
         }
         self.forget(room);
+        self.is_changed |= self.deleted.extract_if(.., |name| name == room).count() > 0;
         // The limit counts only public names. It is twice the number of rooms that a node can be in.
         if self.names.len() - self.private().count() >= 2 * ROOMS
             && let Some(at) = self.names.iter().position(|(_, is_private)| !is_private)
@@ -107,6 +122,21 @@ impl KnownNames {
         true
     }
 
+    /// Turns a private name into a deleted one, and returns whether it was known. The latest [`ROOMS`] are kept.
+    pub(super) fn delete(&mut self, room: &Room) -> bool {
+        if self.is_private(room) == Some(true) {
+            if self.deleted.len() >= ROOMS {
+                self.deleted.remove(0);
+            }
+            self.deleted.push(room.clone());
+        }
+        self.forget(room)
+    }
+
+    pub(super) fn is_deleted(&self, room: &Room) -> bool {
+        self.deleted.contains(room)
+    }
+
     /// Makes the next [`Self::save`] write the file, even if no name is private.
     pub(super) fn set_changed(&mut self) {
         self.is_changed = true;
@@ -118,6 +148,9 @@ impl KnownNames {
             let mut text = String::from(HEADER);
             for (name, is_private) in &self.names {
                 text += &format!("{} {name}\n", if *is_private { "private" } else { "public" });
+            }
+            for name in &self.deleted {
+                text += &format!("deleted {name}\n");
             }
             self.file.write(text.into_bytes());
         }
@@ -142,18 +175,26 @@ pub(crate) fn refuse_new_public(room: &Room, names: &[(Room, bool)]) -> Result<(
 }
 
 /// Parses the file. Returns each name with whether it is private, and whether the whole text was valid.
-/// A line without a newline is invalid, since a truncated name would be another name.
+/// A deleted name counts as private. A line without a newline is invalid, since a truncated name would be another name.
 pub(super) fn parse(text: &str) -> (Vec<(Room, bool)>, bool) {
     let mut names = Vec::new();
     let mut is_intact = text.starts_with(HEADER);
     for line in text.split_inclusive('\n').skip(1) {
         let words = line.strip_suffix('\n').and_then(|line| line.split_once(' '));
         match words.map(|(kind, name)| (kind, name.parse())) {
-            Some((kind @ ("private" | "public"), Ok(name))) => names.push((name, kind == "private")),
+            Some((kind @ ("private" | "public" | "deleted"), Ok(name))) => {
+                names.push((name, kind != "public"))
+            }
             _ => is_intact = false,
         }
     }
     (names, is_intact)
+}
+
+/// Takes the deleted names out of `names`, which [`parse`] has read from `text`.
+fn take_deleted(names: &mut Vec<(Room, bool)>, text: &str) -> Vec<Room> {
+    let deleted = names.extract_if(.., |(name, _)| text.contains(&format!("\ndeleted {name}\n")));
+    deleted.map(|(name, _)| name).collect()
 }
 
 #[cfg(test)]

@@ -100,6 +100,16 @@ fn the_option_deletes_the_history_and_a_members_key() {
     bob.done("leave", &FAMILY);
     run(&bob, &["leave", "--delete", "family"]);
     assert_eq!(finish(&bob.dir, &["leave", "--delete", "family"]).code, Some(1));
+    // A script that still writes to the room reaches no strangers, whether or not the node runs.
+    let is_refused = |dir: &Dir| {
+        let ended = finish(dir, &["pub", "--queue", "family/alarm", "secret"]);
+        ended.code == Some(1) && ended.stderr.contains("public")
+    };
+    assert!(is_refused(&bob.dir));
+    let dir = stop(bob);
+    assert!(is_refused(&dir));
+    let mut bob = Node::at_home(&dir, "bob", &["--remember"]);
+    assert!(is_refused(&dir));
     assert!(!bob.done("join", &FAMILY).has("private"));
     assert!(texts(&mut bob).is_empty());
     stop(bob);

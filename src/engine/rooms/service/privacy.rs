@@ -104,6 +104,9 @@ impl Privacy {
         if is_private {
             return Ok(());
         }
+        if self.names.is_deleted(room) {
+            return Err(Refusal::NewPublicRoom { room: room.clone(), meant: None });
+        }
         let mut names = self.names.all().to_vec();
         names.extend(self.noted_names.lost.iter().map(|name| (name.clone(), true)));
         known_names::refuse_new_public(room, &names)
@@ -243,7 +246,7 @@ impl Privacy {
         let counts_as_joined = spares_foreign_keys || self.private_rooms.get(room).is_some_and(is_alone);
         // The name stays private for as long as this node has a key or an invitation for the room.
         let has_no_key = self.private_rooms.forget(room, counts_as_joined) || self.is_keyless(room);
-        has_no_key && self.names.forget(room)
+        has_no_key && self.names.delete(room)
     }
 
     /// Whether a room is private, so that only invited peers read it.
