@@ -107,7 +107,7 @@ fn publishing_at_a_removed_leaf_names_the_hubs_refusal() {
         assert_eq!(world.command(site.hub.machine, &["remove", "stock"]).code(), Some(0));
         world.poll_until("the leaf is refused", |world| has_fault(world, &leaf, "unavailable"));
         let target = format!("{ROOM}/stock/temp");
-        for (option, code) in [(&["--wait", "1"][..], 1), (&["--queue"], 0)] {
+        for (option, code) in [(&["--wait", "1"][..], 4), (&["--queue"], 0)] {
             let output = world.command(leaf.machine, &[&["pub"], option, &[&target, "21"]].concat());
             assert!(
                 output.code() == Some(code) && output.stderr.concat().contains("refuses this leaf"),
