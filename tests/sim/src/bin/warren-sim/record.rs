@@ -176,11 +176,11 @@ impl Record<'_> {
         message.outcome == Outcome::Accepted || (message.outcome == Outcome::Unstored && is_in_memory)
     }
 
-    /// Returns the age of a message at the end, including the times in which all machines have rested.
-    pub(crate) fn age(&self, id: MessageId) -> Duration {
+    /// Returns the age of a message at some time, including the times in which all machines have rested.
+    pub(crate) fn age(&self, id: MessageId, time: Duration) -> Duration {
         let published = self.message(id).time;
-        let mut age = self.end - published;
-        for fault in self.plan.faults.iter().filter(|fault| fault.time.start >= published) {
+        let mut age = time.saturating_sub(published);
+        for fault in self.plan.faults.iter().filter(|fault| (published..=time).contains(&fault.time.start)) {
             if let FaultKind::Rest(rest) = fault.kind {
                 age += rest;
             }

@@ -62,7 +62,7 @@ impl Oracle<'_> {
         for (&id, &received) in &self.receipts[holder] {
             if !record.message(id).is_retained
                 && self.is_in_room(id.author)
-                && !self.is_old(holder, id)
+                && !self.is_old(holder, id, record.end)
                 && self.has_to_hold(holder, id, received, record.end)
                 && !record.is_in_history(holder, id)
                 && !self.is_only_hidden(holder, id, received)

@@ -182,7 +182,7 @@ impl<'a> Oracle<'a> {
         let joined = if has_disk { starts.next() } else { starts.rfind(|start| *start <= time) };
         joined.is_some_and(|joined| record.message(id).time < joined)
             && record.message(id).outcome != Outcome::Refused
-            && self.expiry(reader, id) <= time
+            && self.is_old(reader, id, time)
     }
 
     /// Returns when a reader was told that a message will not come, if that is clear.

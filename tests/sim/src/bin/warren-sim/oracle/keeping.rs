@@ -62,9 +62,9 @@ impl Oracle<'_> {
         self.record.message(id).time + self.keep(device)
     }
 
-    /// Returns whether a message is older than a device's `--keep` at the end, by a correct wall clock.
-    pub(super) fn is_old(&self, device: usize, id: MessageId) -> bool {
-        self.record.age(id) >= self.keep(device)
+    /// Returns whether a message is older than a device's `--keep` at some time, by a correct wall clock.
+    pub(super) fn is_old(&self, device: usize, id: MessageId, time: Duration) -> bool {
+        self.record.age(id, time) >= self.keep(device)
     }
 
     pub(super) fn was_restored(&self, device: usize, since: Duration) -> bool {
