@@ -37,7 +37,7 @@ pub use self::{
 pub mod internal {
     pub use crate::{
         Action, Behaviour, Event, Message, MessageId, PublishError, RawMessage, Received, Router, TopicId,
-        message_id,
+        message_id, router::audience::set_audience,
     };
 
     #[cfg(any(test, feature = "fuzzing"))]

@@ -22,7 +22,7 @@
 //!
 //! A message's *short ID* is the first 8 bytes of its ID, and its *key* combines that with the topic.
 
-mod audience;
+pub(crate) mod audience;
 mod cadence;
 mod connections;
 mod control;

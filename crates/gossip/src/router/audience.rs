@@ -11,40 +11,38 @@ use libp2p::PeerId;
 use super::Router;
 use crate::topics::TopicId;
 
-impl Router {
-    /// Sends the messages of a topic only to the peers in `audience` from now on, or with `None` to every
-    /// subscriber.
-    ///
-    /// A subscriber that is left out is not notified, and causes no event. It causes
-    /// [`Event::Subscribed`](super::Event::Subscribed) when it is let in again.
-    pub fn set_audience(&mut self, topic: TopicId, audience: Option<Vec<PeerId>>, now: Instant) {
-        let Some(state) = self.topics.get_mut(topic) else { return };
-        if state.audience == audience {
-            return;
-        }
-        state.audience = audience;
-        let former_peers = self.former_peers.iter_mut().map(|former| (&former.id, &mut former.peer));
-        for (id, peer) in former_peers {
-            // The peer repeats its subscriptions when it reconnects.
-            if !self.topics.is_open_to(topic, id) {
-                peer.remove_subscription(topic);
-            }
-        }
-        let mut let_in = Vec::new();
-        for (id, peer) in self.peers.iter_mut() {
-            if self.topics.is_open_to(topic, id) {
-                if peer.barred.remove(topic) {
-                    let_in.push(*id);
-                }
-            } else if peer.subscribed.contains(topic) {
-                peer.remove_subscription(topic);
-                peer.barred.insert(topic);
-            }
-        }
-        for id in &let_in {
-            self.on_subscriber(id, topic, now);
-        }
-        self.replace_parents();
-        self.schedule_heartbeat(now);
+/// Sends the messages of a topic only to the peers in `audience` from now on, or with `None` to every
+/// subscriber.
+///
+/// A subscriber that is left out is not notified, and causes no event. It causes
+/// [`Event::Subscribed`](super::Event::Subscribed) when it is let in again.
+pub fn set_audience(router: &mut Router, topic: TopicId, audience: Option<Vec<PeerId>>, now: Instant) {
+    let Some(state) = router.topics.get_mut(topic) else { return };
+    if state.audience == audience {
+        return;
     }
+    state.audience = audience;
+    let former_peers = router.former_peers.iter_mut().map(|former| (&former.id, &mut former.peer));
+    for (id, peer) in former_peers {
+        // The peer repeats its subscriptions when it reconnects.
+        if !router.topics.is_open_to(topic, id) {
+            peer.remove_subscription(topic);
+        }
+    }
+    let mut let_in = Vec::new();
+    for (id, peer) in router.peers.iter_mut() {
+        if router.topics.is_open_to(topic, id) {
+            if peer.barred.remove(topic) {
+                let_in.push(*id);
+            }
+        } else if peer.subscribed.contains(topic) {
+            peer.remove_subscription(topic);
+            peer.barred.insert(topic);
+        }
+    }
+    for id in &let_in {
+        router.on_subscriber(id, topic, now);
+    }
+    router.replace_parents();
+    router.schedule_heartbeat(now);
 }

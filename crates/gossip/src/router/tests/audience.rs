@@ -6,7 +6,7 @@ use crate::message::short_id;
 fn set_audience(network: &mut Network, node: usize, audience: Option<&[usize]>) {
     let topic = network.join(node, "den");
     let audience = audience.map(|nodes| nodes.iter().copied().map(id_of).collect());
-    network.nodes[node].router.set_audience(topic, audience, network.now);
+    crate::router::audience::set_audience(&mut network.nodes[node].router, topic, audience, network.now);
 }
 
 #[test]

@@ -16,6 +16,7 @@ use crate::{
     net::gossip::{
         Router, TopicId,
         link::{self, Abridgers},
+        set_audience,
     },
 };
 
@@ -86,10 +87,10 @@ impl Subscription {
         now: Instant,
     ) {
         if let Some((former, _)) = self.former {
-            mesh.set_audience(former, audience(), now);
+            set_audience(mesh, former, audience(), now);
         }
         if let Some(topic) = self.topic {
-            mesh.set_audience(topic, if is_key_exposed { audience() } else { None }, now);
+            set_audience(mesh, topic, if is_key_exposed { audience() } else { None }, now);
         }
     }
 
