@@ -16,7 +16,7 @@ use argh::CommandInfoWithArgs;
 
 pub use crate::{
     app::frontend::{
-        ctl::exec::{Account, StartJob},
+        jobs::{Account, StartJob},
         local_time::set_offset,
     },
     base::{
@@ -34,6 +34,7 @@ use crate::{
             commands,
             control::runners,
             ctl::{self, Spawn},
+            jobs,
         },
         program::{self, Fault, clients},
     },
@@ -149,9 +150,7 @@ static SUBCOMMANDS: &[(Grammar, Run)] = &[
     (Ask::GRAMMAR, |given, process| clients::ask(Ask::new(&process.allow_shared_node(given).own))),
     (cli::Exec::GRAMMAR, |given, _| clients::exec(cli::Exec::new(&given.own))),
     (cli::Runner::GRAMMAR, |given, process| {
-        clients::client(features::EXEC, || {
-            ctl::exec::run_jobs(cli::Runner::new(&given.own), process.start_job)
-        })
+        clients::client(features::EXEC, || jobs::run_jobs(cli::Runner::new(&given.own), process.start_job))
     }),
     (CTL, |given, process| clients::ctl(process.allow_shared_node(given))),
     (Id::GRAMMAR, |given, _| clients::id(Id::new(&given.own))),
@@ -201,7 +200,7 @@ pub fn main(
 /// Whether `warren exec` has caught SIGINT, and `code` says that its job was ended by that. The process should then
 /// die of the signal, because a shell stops a loop or a script only in that case.
 pub fn is_interrupted(code: ExitCode) -> bool {
-    features::EXEC.is_built && ctl::exec::was_interrupted() && code == ExitCode::from(130)
+    features::EXEC.is_built && jobs::was_interrupted() && code == ExitCode::from(130)
 }
 
 /// Reports an invalid command line, and returns exit code 2, as is the convention on Unix.

@@ -16,6 +16,7 @@ pub(crate) mod fuzzing;
 pub(crate) mod http;
 #[cfg(not(all(feature = "metrics", feature = "mqtt", feature = "web")))]
 pub(crate) mod inert;
+pub(crate) mod jobs;
 pub(crate) mod json;
 pub(crate) mod json_lines;
 pub(crate) mod limits;

@@ -4,16 +4,15 @@
 //! finds the node, `client` speaks its JSON protocol, and most other submodules implement a subcommand. This
 //! file has their error type, their output helpers, and `warren invite`.
 
-mod any;
-mod client;
+pub(super) mod any;
+pub(super) mod client;
 mod contacts;
 pub(super) mod cursor_file;
 pub(super) mod escape;
-pub(crate) mod exec;
 mod export;
 mod filter_hints;
 mod fleet;
-mod forward;
+pub(super) mod forward;
 mod input;
 mod job;
 mod large;
@@ -27,7 +26,7 @@ mod own_node;
 mod page;
 mod pairing;
 mod ping;
-mod pubsub;
+pub(super) mod pubsub;
 mod recovery;
 mod removal;
 mod requests;
@@ -185,7 +184,7 @@ pub enum CtlError {
 #[derive(Debug)]
 pub struct RefusedCommand {
     /// A message for humans.
-    why: String,
+    pub(super) why: String,
     /// The node's JSON answer, if the refusal came from the node.
     line: Option<String>,
 }

@@ -52,7 +52,7 @@ pub(crate) fn spawn(
 }
 
 /// Starts the program of a job in a session of its own, and as the user of `account` if there is one. The program
-/// is killed if the calling thread ends. This is the `StartJob` function of `app/frontend/ctl/exec`.
+/// is killed if the calling thread ends. This is the `StartJob` function of `app/frontend/jobs`.
 pub(crate) fn start_job(mut command: Command, account: Option<&Account>) -> io::Result<Pid> {
     let ids = account.map(|account| {
         let groups: Vec<Gid> = account.groups.iter().map(|group| Gid::from_raw(*group)).collect();

@@ -25,6 +25,7 @@ use crate::{
                 self, CtlError, OwnNode,
                 sockets::other_node::{self, OtherNode},
             },
+            jobs,
         },
     },
     base::{
@@ -165,7 +166,7 @@ pub(crate) fn ask(args: cli::Ask) -> Result<(), Fault> {
 /// Implements `warren exec`.
 pub(crate) fn exec(args: cli::Exec) -> Result<(), Fault> {
     let mut code = 0;
-    client(features::EXEC, || ctl::exec::run_program(args).map(|exit_code| code = exit_code))?;
+    client(features::EXEC, || jobs::run_program(args).map(|exit_code| code = exit_code))?;
     if code == 0 { Ok(()) } else { Err(Fault::Program(code)) }
 }
 

@@ -26,27 +26,27 @@ use crate::{
 
 /// Describes the devices that may serve a call.
 #[derive(Clone)]
-pub(super) struct Query {
-    pub(super) service: String,
+pub(in crate::app::frontend) struct Query {
+    pub(in crate::app::frontend) service: String,
     /// The value of `--control`.
     control: Option<String>,
     room: Option<Room>,
-    pub(super) tags: Vec<String>,
+    pub(in crate::app::frontend) tags: Vec<String>,
     /// The name or peer ID of the one device to use.
-    pub(super) device: Option<String>,
+    pub(in crate::app::frontend) device: Option<String>,
     /// The peer IDs of devices that must not be used.
-    pub(super) except: Vec<String>,
+    pub(in crate::app::frontend) except: Vec<String>,
 }
 
 /// A device that holds a worker for this caller.
-pub(super) struct Claimed {
-    pub(super) peer: String,
-    pub(super) name: String,
-    pub(super) socket: UnixStream,
+pub(in crate::app::frontend) struct Claimed {
+    pub(in crate::app::frontend) peer: String,
+    pub(in crate::app::frontend) name: String,
+    pub(in crate::app::frontend) socket: UnixStream,
 }
 
 impl Query {
-    pub(super) fn new(
+    pub(in crate::app::frontend) fn new(
         service: &str,
         control: Option<String>,
         room: Option<&str>,
@@ -62,7 +62,7 @@ impl Query {
 
     /// Waits up to `limit` for a free device. Meanwhile `on_wait` regularly gets the words that complete
     /// "waiting for ...".
-    pub(super) fn claim(
+    pub(in crate::app::frontend) fn claim(
         &self,
         limit: Option<Duration>,
         on_wait: &mut dyn FnMut(&str),
@@ -83,7 +83,10 @@ impl Query {
     }
 
     /// Lists all devices that fit, whether they are free or not. Each has a `peerId` and a `name`.
-    pub(super) fn list(&self, on_wait: &mut dyn FnMut(&str)) -> Result<Vec<JsonValue>, CtlError> {
+    pub(in crate::app::frontend) fn list(
+        &self,
+        on_wait: &mut dyn FnMut(&str),
+    ) -> Result<Vec<JsonValue>, CtlError> {
         let (_, answer) = self.search(Object::new().flag("list", true), None, on_wait)?;
         Ok(answer.list("devices").to_vec())
     }
@@ -121,7 +124,7 @@ impl Query {
 }
 
 /// Replaces the refusal of a node that does not know an upgrade.
-pub(super) fn explain_old_node(error: CtlError) -> CtlError {
+pub(in crate::app::frontend) fn explain_old_node(error: CtlError) -> CtlError {
     match error {
         CtlError::Refused(refusal) if refusal.why.starts_with("'upgrade' is one of") => CtlError::Failed(
             "the node that runs here has no exec; restart it with the full build of warren 0.6".into(),
@@ -132,7 +135,7 @@ pub(super) fn explain_old_node(error: CtlError) -> CtlError {
 
 /// Prints all lines of an error but the last, which it returns. The node explains a failed search with a line
 /// for each device, and an error is otherwise printed as a single line.
-pub(super) fn print_details(error: CtlError) -> CtlError {
+pub(in crate::app::frontend) fn print_details(error: CtlError) -> CtlError {
     let text = error.to_string();
     let Some((lines, last)) = text.rsplit_once('\n') else { return error };
     for line in lines.split('\n') {

@@ -57,7 +57,7 @@ pub(super) fn limit_first_answer(time: Option<Duration>) {
 }
 
 /// A control connection to a node.
-pub(super) struct ControlClient {
+pub(in crate::app::frontend) struct ControlClient {
     stream: BufReader<UnixStream>,
     /// The number of commands sent so far, which is also the ID of the latest one.
     pub(super) sent_commands: u32,
@@ -83,7 +83,7 @@ pub(super) struct ControlClient {
 }
 
 /// A line from the node, and its JSON value.
-pub(super) struct ReceivedLine {
+pub(in crate::app::frontend) struct ReceivedLine {
     pub(super) line: String,
     pub(super) value: JsonValue,
 }
@@ -292,7 +292,7 @@ impl ControlClient {
     }
 
     /// Sends an upgrade that is no [`Upgrade`], and waits for its answer.
-    pub(super) fn upgrade_to(&mut self, upgrade: Object) -> Result<ReceivedLine, CtlError> {
+    pub(in crate::app::frontend) fn upgrade_to(&mut self, upgrade: Object) -> Result<ReceivedLine, CtlError> {
         self.exchange(&(upgrade.line() + "\n"), 0)
     }
 
@@ -302,7 +302,7 @@ impl ControlClient {
     }
 
     /// Returns the connection after an upgrade, with its timeouts removed.
-    pub(super) fn into_stream(self) -> Result<BufReader<UnixStream>, CtlError> {
+    pub(in crate::app::frontend) fn into_stream(self) -> Result<BufReader<UnixStream>, CtlError> {
         let socket = self.stream.get_ref();
         socket.set_read_timeout(None).and(socket.set_write_timeout(None)).map_err(CtlError::Broken)?;
         Ok(self.stream)

@@ -169,7 +169,7 @@ pub(crate) fn forward_port(args: Forward, start: Start<'_>) -> Result<(), CtlErr
 }
 
 /// Repeats `attempt` after the node has stopped, until it succeeds. Returns `None` once `is_stopped` is true.
-pub(super) fn reconnect(
+pub(in crate::app::frontend) fn reconnect(
     attempt: &mut dyn FnMut() -> Result<ControlClient, CtlError>,
     is_stopped: &dyn Fn() -> bool,
 ) -> Option<ControlClient> {

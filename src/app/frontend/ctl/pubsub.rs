@@ -738,7 +738,10 @@ pub(super) fn peers(words: Vec<String>, addrs: Vec<Multiaddr>) -> Result<Vec<Mul
 }
 
 /// Parses an option's value as a duration. A bare number means seconds.
-pub(super) fn seconds(option: &'static str, value: Option<&str>) -> Result<Option<Duration>, CtlError> {
+pub(in crate::app::frontend) fn seconds(
+    option: &'static str,
+    value: Option<&str>,
+) -> Result<Option<Duration>, CtlError> {
     let Some(value) = value else { return Ok(None) };
     // This bound is more than enough, and prevents overflows when the duration is added to a time.
     let time = spelling::time(value, 1000).filter(|time| time.as_secs() <= i32::MAX as u64);
@@ -746,7 +749,10 @@ pub(super) fn seconds(option: &'static str, value: Option<&str>) -> Result<Optio
 }
 
 /// Parses `--timeout`, which must be positive and at most a day. `default` is in seconds.
-pub(super) fn parse_timeout(value: Option<String>, default: usize) -> Result<Duration, CtlError> {
+pub(in crate::app::frontend) fn parse_timeout(
+    value: Option<String>,
+    default: usize,
+) -> Result<Duration, CtlError> {
     let Some(value) = value else { return Ok(Duration::from_secs(default as u64)) };
     let time = seconds("timeout", Some(&value))?;
     time.filter(|time| !time.is_zero() && time.as_secs() <= 86_400)

@@ -40,7 +40,7 @@ pub(super) fn socket_from_environment() -> Option<String> {
 
 /// Connects to the socket that the user selected, or else to the first default socket at which a node
 /// listens. `control` is the value of `--control`.
-pub(super) fn connect(control: Option<String>) -> Result<ControlClient, CtlError> {
+pub(in crate::app::frontend) fn connect(control: Option<String>) -> Result<ControlClient, CtlError> {
     let mut first_error = None;
     for path in existing_sockets(control)? {
         match ControlClient::connect(path) {

@@ -15,7 +15,7 @@ use rustix::{
 };
 
 use crate::{
-    app::frontend::ctl::exec::wire,
+    app::frontend::jobs::wire,
     base::{files, model::label},
 };
 

@@ -45,7 +45,9 @@ use crate::{
         cli::Runner as Options,
         frontend::{
             control::{passing, runners::OWN_RUNNER_VARIABLE},
-            ctl::{CtlError, any::explain_old_node, client::ControlClient, connect, forward::reconnect},
+            ctl::{
+                CtlError, any::explain_old_node, client::ControlClient, forward::reconnect, sockets::connect,
+            },
             json::Object,
         },
     },

@@ -18,7 +18,7 @@ use rustix::{
 
 use super::workspace::JobDir;
 use crate::{
-    app::frontend::ctl::exec::wire::{self, CHUNK_BYTES, Exit, FrameWriter, Kind},
+    app::frontend::jobs::wire::{self, CHUNK_BYTES, Exit, FrameWriter, Kind},
     base::{files, on_thread},
 };
 

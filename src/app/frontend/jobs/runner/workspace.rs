@@ -24,7 +24,7 @@ use ring::digest::SHA256_OUTPUT_LEN;
 
 use super::{Account, cache::Cache, processes};
 use crate::{
-    app::frontend::ctl::exec::wire::{self, FileEntry, FrameReader, FrameWriter, JOB_FILES, Job, Kind},
+    app::frontend::jobs::wire::{self, FileEntry, FrameReader, FrameWriter, JOB_FILES, Job, Kind},
     base::{files::os_text, mutex::Mutex, standard_streams::print_error, store},
 };
 

@@ -11,7 +11,7 @@ use rustix::process::Signal;
 use smol::future::block_on;
 
 use crate::{
-    app::frontend::ctl::exec::wire::{FrameWriter, Kind, SIGNALS},
+    app::frontend::jobs::wire::{FrameWriter, Kind, SIGNALS},
     base::{files, on_thread},
 };
 

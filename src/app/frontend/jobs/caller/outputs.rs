@@ -10,7 +10,7 @@ use rustix::{
     io::Errno,
 };
 
-use crate::{app::frontend::ctl::exec::wire::CHUNK_BYTES, base::mutex::Mutex};
+use crate::{app::frontend::jobs::wire::CHUNK_BYTES, base::mutex::Mutex};
 
 /// Keeps the lines of different boards from being mixed.
 static WRITING: Mutex<()> = Mutex::new(());

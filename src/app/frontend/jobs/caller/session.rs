@@ -22,7 +22,7 @@ use smol::future::block_on;
 
 use super::{manifest::Manifest, outputs::Outputs, results::Results, signals};
 use crate::{
-    app::frontend::ctl::exec::wire::{self, CHUNK_BYTES, Exit, FrameReader, FrameWriter, INPUT_WINDOW, Kind},
+    app::frontend::jobs::wire::{self, CHUNK_BYTES, Exit, FrameReader, FrameWriter, INPUT_WINDOW, Kind},
     base::{
         files::{self, os_text},
         on_thread,

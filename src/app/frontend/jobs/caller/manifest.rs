@@ -14,9 +14,9 @@ use super::environment;
 use crate::{
     app::{
         cli::Exec,
-        frontend::ctl::{
-            CtlError,
-            exec::{
+        frontend::{
+            ctl::CtlError,
+            jobs::{
                 executable::Executable,
                 wire::{self, FileEntry, JOB_FILES, Job, PAYLOAD_BYTES},
             },

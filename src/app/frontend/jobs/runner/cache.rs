@@ -14,7 +14,7 @@ use ring::digest::{Context, SHA256};
 
 use crate::{
     app::frontend::{
-        ctl::exec::wire::{self, FileEntry, JOB_FILES},
+        jobs::wire::{self, FileEntry, JOB_FILES},
         json::hex,
     },
     base::{files, flat::FlatMap},

@@ -12,7 +12,7 @@ use smol::future::{block_on, or};
 
 use super::processes::Processes;
 use crate::{
-    app::frontend::ctl::exec::wire::{Exit, FrameReader, FrameWriter, INPUT_WINDOW, Kind, SIGNALS},
+    app::frontend::jobs::wire::{Exit, FrameReader, FrameWriter, INPUT_WINDOW, Kind, SIGNALS},
     base::{delay::Delay, on_thread},
 };
 
