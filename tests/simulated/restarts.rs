@@ -6,7 +6,7 @@ use warren_sim::{CrashPoint, Errno, Follower, World, serde_json::json};
 
 use crate::{
     numbered::{Author, follow_with, has_fault, link_down, meet, number_of, numbers_read, restart, stored},
-    room::{Member, ROOM, seconds},
+    room::{Member, ROOM, private_room, seconds},
     simulate,
     topology::linked_room,
 };
@@ -345,4 +345,41 @@ fn a_crash_is_reported_once_however_often_the_reader_loses_power() {
             crash(world, &site.collector);
         }
     });
+}
+
+#[test]
+fn the_runs_in_a_deleted_private_room_do_not_delay_the_readers_of_its_namesake() {
+    for (is_private, restarts) in [(false, false), (false, true), (true, false)] {
+        simulate(|world| {
+            let [_owner, mut bob] = private_room(world, [DISK; 2]);
+            let stranger = world.add_machine("stranger");
+            world.start(stranger, &["--tcp-only", "--dht", "off"]);
+            let namesake = if is_private {
+                let answer = world.ok(stranger, json!({"cmd": "invite", "room": ROOM, "role": "member"}));
+                answer.text("invitation").to_owned()
+            } else {
+                world.ok(stranger, json!({"cmd": "join", "room": ROOM}));
+                ROOM.to_owned()
+            };
+            let mut follower = Follower::new(stranger, json!({"room": ROOM}));
+            follower.resume(world);
+            world.run_for(seconds(1));
+            bob.publish(world, "private");
+            world.ok(bob.machine, json!({"cmd": "leave", "room": ROOM, "delete": true}));
+            if restarts {
+                bob.options =
+                    ["--tcp-only", "--dht", "off"].iter().chain(DISK).map(|word| word.to_string()).collect();
+                restart(world, &bob);
+            }
+            world.ok(bob.machine, json!({"cmd": "join", "room": namesake}));
+            world.ok(bob.machine, json!({"cmd": "connect", "addr": world.address(stranger)}));
+            bob.wait_for_members(world, 1);
+            let sent = bob.publish(world, "new").time;
+            world.wait_until("the message arrives", |world| !follower.texts(world).is_empty());
+            assert!(world.now() < sent + seconds(3), "it took {:?}", world.now() - sent);
+            world.run_for(seconds(60));
+            assert_eq!(follower.texts(world), ["new"]);
+            assert!(follower.gaps(world).is_empty(), "{:?}", follower.gaps(world));
+        });
+    }
 }

@@ -38,7 +38,8 @@ pub(crate) struct Post {
     pub(crate) lead: u32,
     /// Milliseconds from the beginning of the run to this post.
     pub(crate) run_age: Steady,
-    /// Milliseconds from the run's previous line to this post, if the author has reported them.
+    /// Milliseconds from the run's previous line to this post, if the author has reported them. They are
+    /// negative for a goodbye that is dated like the first line of its run.
     pub(crate) pause: Option<Steady>,
     pub(crate) standing: Standing,
 }

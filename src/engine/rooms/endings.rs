@@ -10,6 +10,7 @@
 //! the file `runs` = "warren runs 1\n", (room, ending)*    the room is 8 bytes of its name's SHA-256
 //! ending          = run, lines, flags, age           varints; milliseconds for which the node has run since the first line
 //! ```
+//! The upper bits of `flags` hold a number: see [`IDLE_SHIFT`] for a header, and [`IDENTITY_SHIFT`] for the file.
 //! The file is written at the first line of a run, and at its end.
 //!
 //! A restored node cannot know what it has sent since its backup. It reports an empty, cut run to each room,
@@ -26,6 +27,7 @@ use crate::base::{
         Room, Timestamp,
         cursor::SequenceNumber,
         dating::{Dating, Steady, age, millis, time_of},
+        invitation::secret::RoomId,
         post::Post,
     },
     protobuf::{varints, write_varints},
@@ -39,8 +41,8 @@ const ENDINGS_PER_ROOM: usize = 8;
 /// has to stay small.
 const MAX_ENDINGS: usize = 256;
 
-/// Maximum size of the file of endings, in bytes. The five varints of an ending take less than 40.
-const ENDINGS_FILE_BYTES: u64 = 40 * MAX_ENDINGS as u64;
+/// Maximum size of the file of endings, in bytes. The five varints of an ending take less than 48.
+const ENDINGS_FILE_BYTES: u64 = 48 * MAX_ENDINGS as u64;
 
 /// The running time during which a restored node reports its restore to each room that it joins. That leaves
 /// time to be invited again to rooms that the backup lacks. A room that is joined later counts as new.
@@ -57,6 +59,13 @@ const OPEN: u64 = 4;
 /// Flag: the history on disk has every acknowledged line of the run.
 const STORED: u64 = 8;
 
+/// In a header, the 32 bits of `flags` from this one on are 1 plus the whole seconds for which the author has
+/// run since the run's last line, or 0 if that is unknown.
+const IDLE_SHIFT: u32 = 8;
+
+/// In the file, the 24 bits of `flags` from this one on are the room's [`Identity`], or 0 if that is unknown.
+const IDENTITY_SHIFT: u32 = 40;
+
 /// The value of `room` in the entry that marks a restore. The entry's age is the time since the restore.
 const RESTORED: u64 = 0;
 
@@ -67,10 +76,26 @@ pub(super) struct Endings {
     runs: Vec<Ending>,
 }
 
+/// Tells apart the rooms that have had one name at this node, such as a deleted private room and its public
+/// namesake.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Identity(u64);
+
+impl Identity {
+    pub(super) const PUBLIC: Self = Identity(1);
+    const UNKNOWN: Self = Identity(0);
+
+    pub(super) fn of_private(&[first, second, third, ..]: &RoomId) -> Self {
+        Identity(u64::from(u32::from_be_bytes([0, first, second, third])).max(Self::PUBLIC.0 + 1))
+    }
+}
+
 /// The record of one run.
+#[derive(Default)]
 struct Ending {
     /// The hash of the room's name, see [`room_hash`].
     room: u64,
+    identity: Identity,
     /// The run's ID, which is the timestamp of its beginning.
     run: u64,
     /// Number of lines that the run is known to have had.
@@ -78,6 +103,8 @@ struct Ending {
     flags: u64,
     /// When the first line was written. A `Steady` time counts the milliseconds for which this node has run.
     began: Steady,
+    /// When the last line was written, if the history shows that. It is not in the file.
+    last_written_at: Option<Steady>,
 }
 
 impl Endings {
@@ -91,7 +118,15 @@ impl Endings {
         let mut runs = Vec::new();
         let mut is_intact = bytes.is_empty() || bytes == FIRST_LINE;
         while let Some([room, run, lines, flags, age]) = varints(&mut rest) {
-            runs.push(Ending { room, run, lines, flags, began: time_of(age, now) });
+            runs.push(Ending {
+                room,
+                identity: Identity(flags >> IDENTITY_SHIFT),
+                run,
+                lines,
+                flags: flags % (1 << IDLE_SHIFT),
+                began: time_of(age, now),
+                last_written_at: None,
+            });
             is_intact = rest.is_empty();
         }
         if !is_intact {
@@ -129,6 +164,23 @@ impl Endings {
         }
     }
 
+    /// Records which room has a name now, and drops the runs of any other room of that name. Members would
+    /// wait for the lines of those runs, and strangers would learn of them.
+    pub(super) fn identify(&mut self, room: &Room, identity: Identity, now: Steady) {
+        let room = room_hash(room);
+        let is_of_namesake = |ending: &Ending| {
+            ending.room == room && ![Identity::UNKNOWN, identity].contains(&ending.identity)
+        };
+        let has_namesake = self.runs.iter().any(is_of_namesake);
+        if has_namesake {
+            self.runs.retain(|ending| ending.room != room);
+            self.save(now);
+        }
+        for ending in self.runs.iter_mut().filter(|ending| ending.room == room) {
+            ending.identity = identity;
+        }
+    }
+
     /// Handles this node joining a room. Any run that is still open there has crashed, and is closed.
     /// `stored` looks up what the history on disk has of a run.
     pub(super) fn on_joined<'a>(&mut self, room: &Room, stored: &dyn Fn(u64) -> Option<&'a Run>) {
@@ -139,6 +191,8 @@ impl Endings {
         for ending in self.runs.iter_mut().filter(|ending| ending.room == room_hash(room)) {
             let stored = if features::HISTORY.is_built { stored(ending.run) } else { None };
             ending.began = stored.map_or(ending.began, |run| run.began.min(ending.began));
+            let last_span = stored.and_then(|run| run.received_lines.iter().last());
+            let stored_lines = last_span.map_or(0, |span| span.numbers().end.into());
             if ending.flags & OPEN != 0 {
                 let is_line_count_known =
                     ending.flags & STORED != 0 && (stored.is_some() || disk_has_previous_run);
@@ -147,8 +201,10 @@ impl Endings {
                 if !is_line_count_known {
                     ending.flags |= CUT;
                 }
-                let last_span = stored.and_then(|run| run.received_lines.iter().last());
-                ending.lines = last_span.map_or(0, |span| span.numbers().end.into());
+                ending.lines = stored_lines;
+            }
+            if ending.flags & CUT == 0 && ending.lines == stored_lines {
+                ending.last_written_at = stored.map(|run| run.last_written_at);
             }
             if ending.lines > 0 || ending.flags & CUT != 0 {
                 disk_has_previous_run = stored.is_some();
@@ -167,7 +223,7 @@ impl Endings {
             // A cursor (a reader's record of how far it has read) uses the ID just after a cut run, so the
             // next run must not have that ID. Hence two steps back from `time`, and not one.
             let run = time.previous().previous().bits();
-            self.add(Ending { room, run, lines: 0, flags: CUT, began }, now);
+            self.add(Ending { room, run, flags: CUT, began, ..Ending::default() }, now);
         }
     }
 
@@ -182,7 +238,10 @@ impl Endings {
             flags |= DATED;
         }
         let began = post.written.at;
-        self.add(Ending { room: room_hash(room), run: post.place.run, lines: 0, flags, began }, began);
+        self.add(
+            Ending { room: room_hash(room), run: post.place.run, flags, began, ..Ending::default() },
+            began,
+        );
     }
 
     /// Adds a run and saves the file. At a limit, the earliest run of the room or of all rooms is dropped.
@@ -216,6 +275,7 @@ impl Endings {
     pub(super) fn extend(&mut self, next_line: SequenceNumber) {
         if let Some(ending) = self.runs.iter_mut().find(|ending| ending.run == next_line.run) {
             ending.lines = ending.lines.max(next_line.number.into());
+            ending.last_written_at = None;
         }
     }
 
@@ -224,8 +284,9 @@ impl Endings {
         let room = room_hash(room);
         let mut bytes = Vec::new();
         for ending in self.runs.iter().filter(|ending| ending.room == room && ending.flags & OPEN == 0) {
-            // `[1..]` leaves out the room, which the message names anyway.
-            write_varints(&mut bytes, &ending.to_varints(now)[1..]);
+            let idle = ending.last_written_at.map_or(0, |at| (age(at, now) / 1000 + 1).min(u32::MAX.into()));
+            let flags = ending.flags | idle << IDLE_SHIFT;
+            write_varints(&mut bytes, &[ending.run, ending.lines, flags, age(ending.began, now)]);
         }
         bytes
     }
@@ -241,7 +302,13 @@ impl Endings {
 
 impl Ending {
     fn to_varints(&self, now: Steady) -> [u64; 5] {
-        [self.room, self.run, self.lines, self.flags, age(self.began, now)]
+        [
+            self.room,
+            self.run,
+            self.lines,
+            self.flags | self.identity.0 << IDENTITY_SHIFT,
+            age(self.began, now),
+        ]
     }
 }
 
@@ -258,12 +325,13 @@ pub(super) fn goodbyes(post: &Post, mut endings: &[u8]) -> Vec<Post> {
         // then and now, the difference of its readings includes that time, so the greater age is used.
         let wall_age_ms =
             if is_shown_time_trusted { post.time.shown_ms(post.lead).saturating_sub(began.ms()) } else { 0 };
+        let at = time_of(age.max(wall_age_ms), post.written.at);
+        // The last line is dated by running time alone, since a jump of the clocks must not hide its loss.
+        let idle_seconds = ((flags >> IDLE_SHIFT) as u32).checked_sub(1);
+        let last_written_at = idle_seconds.map(|seconds| time_of(u64::from(seconds) * 1000, post.written.at));
         goodbyes.push(Post {
-            written: Dating {
-                at: time_of(age.max(wall_age_ms), post.written.at),
-                is_exact: false,
-                is_shown_time_trusted,
-            },
+            written: Dating { at, is_exact: false, is_shown_time_trusted },
+            pause: last_written_at.map(|last_written_at| at - last_written_at),
             is_goodbye: true,
             is_cut: flags & CUT != 0,
             ..Post::head(post.author, post.nick.clone(), began, SequenceNumber { run, number: lines as u32 })
@@ -275,7 +343,7 @@ pub(super) fn goodbyes(post: &Post, mut endings: &[u8]) -> Vec<Post> {
 /// Returns the content of the file `runs` for a node that is restored from a backup.
 pub(crate) fn file_after_restore() -> Vec<u8> {
     let mut bytes = FIRST_LINE.to_vec();
-    write_varints(&mut bytes, &Ending { room: RESTORED, run: 0, lines: 0, flags: 0, began: 0 }.to_varints(0));
+    write_varints(&mut bytes, &Ending { room: RESTORED, ..Ending::default() }.to_varints(0));
     bytes
 }
 

@@ -30,7 +30,7 @@
 //!   bytes   echoes  = 19; // for kind 3: see `replay/echoes.rs`
 //!   bool    borrowed = 21; // the time to show is not that of the author's system clock
 //!   bytes   links   = 22; // for kinds 1 and 2: see `links.rs`
-//!   uint64  pause   = 23; // for kinds 3 and 4: milliseconds since the run's latest line, at least 1; 0.4 has none
+//!   uint64  pause   = 23; // milliseconds since the run's latest line, at least 1; a line states only a long pause
 //!   bytes   taken   = 24; // for kind 5 from a hub or a leaf: when each line was first published, as varints of ms since 1970
 //!   string  release = 25; // for kind 3 in a private room: the author's version of warren
 //!   uint64  backlog = 26; // likewise: the author's lines that no other member is known to have

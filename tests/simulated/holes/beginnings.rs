@@ -9,10 +9,11 @@ use crate::{
     numbered::{
         Author,
         Read::{self, Gap, Line, UnknownGap},
-        follow_with, gaps, indices, kill, lines, meet,
+        follow_with, gaps, indices, kill, lines, link_down, meet, restart,
     },
     room::{MEMORY, Member, public_room, seconds},
     simulate,
+    topology::linked_room,
 };
 
 /// A history for fewer than [`MANY`] messages.
@@ -174,6 +175,82 @@ fn a_gap_counts_no_message_from_before_the_time_at_which_its_reader_began() {
             let first = indices(&read).first().map_or(author.count, |first| *first);
             let gap = if after > 0 { vec![Gap(first - MANY)] } else { Vec::new() };
             assert_eq!(read, [gap, lines(first..author.count)].concat());
+        });
+    }
+}
+
+/// Ada's run is older than the `--keep` of Cy, who is new and has yet to meet her. Bob knows both, but keeps nothing.
+struct OldRun {
+    ada: Member,
+    bob: Member,
+    cy: Member,
+    author: Author,
+    readers: NewReaders,
+}
+
+impl OldRun {
+    /// With `sleeps`, Ada's machine is suspended from soon after her first message until Cy's readers have begun.
+    fn new(world: &mut World, sleeps: bool) -> Self {
+        let options: [&[&str]; 3] = [
+            &["--history", "history"],
+            &["--no-remember", "--keep-bytes", TINY],
+            &["--no-remember", "--keep", "120s"],
+        ];
+        let mut members = linked_room(world, &options, &[[0, 1], [0, 2], [1, 2]], false);
+        let cy = members.remove(2);
+        let bob = members.remove(1);
+        let ada = members.remove(0);
+        kill(world, &cy);
+        let mut author = Author::new(&ada, 2000);
+        author.publish(world, 1);
+        // The comparison after this restart shows Ada that her message is delivered.
+        restart(world, &bob);
+        world.run_for(seconds(20));
+        link_down(world, &ada, &bob);
+        world.cut(ada.machine, cy.machine);
+        if sleeps {
+            world.suspend(ada.machine);
+        }
+        world.run_for(seconds(300));
+        cy.start(world);
+        let readers = NewReaders::start(world, &cy);
+        world.run_for(seconds(60));
+        if sleeps {
+            world.wake(ada.machine);
+        }
+        OldRun { ada, bob, cy, author, readers }
+    }
+}
+
+#[test]
+fn a_message_that_is_too_old_for_a_newcomer_is_no_gap() {
+    for (sleeps, restarts) in [(false, false), (true, false), (false, true)] {
+        simulate(|world| {
+            let OldRun { ada, cy, mut author, mut readers, .. } = OldRun::new(world, sleeps);
+            if restarts {
+                restart(world, &ada);
+            }
+            author.publish(world, 1);
+            meet(world, &ada, &cy);
+            assert_eq!(readers.finish(world, &author), [Line(1)], "sleeps: {sleeps}, restarts: {restarts}");
+        });
+    }
+}
+
+#[test]
+fn a_newcomer_that_hears_of_an_old_run_waits_for_the_messages_that_only_its_author_has() {
+    for restarts in [false, true] {
+        simulate(|world| {
+            let OldRun { ada, bob, cy, mut author, mut readers } = OldRun::new(world, false);
+            author.publish(world, 4);
+            if restarts {
+                restart(world, &ada);
+            }
+            meet(world, &ada, &bob);
+            cy.wait_for_members(world, 2);
+            world.run_for(seconds(10));
+            meet(world, &ada, &cy);
+            assert_eq!(readers.finish(world, &author), lines(1..5), "restarts: {restarts}");
         });
     }
 }

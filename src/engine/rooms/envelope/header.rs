@@ -24,7 +24,7 @@ pub(crate) struct Header {
     pub(crate) place: SequenceNumber,
     /// Milliseconds since the run began, or 0 if the timestamp implies that age.
     pub(crate) run_age: u64,
-    /// Milliseconds since the run's latest line, or 0 if not stated. Lines never state it, to save bytes.
+    /// Milliseconds since the run's latest line, or 0 if not stated. Lines state only a long pause, to save bytes.
     pub(crate) pause: u64,
     /// Seconds by which the timestamp is ahead of the time that readers are shown.
     pub(crate) lead: u32,

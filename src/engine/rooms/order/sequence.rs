@@ -93,7 +93,7 @@ pub(super) struct Held {
     /// When the post was really added to the held posts, even if it came during a round.
     held_since: Instant,
     /// The next number to append in the post's run, if any of the run has been appended. This field and the
-    /// next four are valid only for the first held post.
+    /// next five are valid only for the first held post.
     expected: Option<u32>,
     /// Whether the lines missing before the post were written while this node listened.
     is_heard: bool,
@@ -105,6 +105,9 @@ pub(super) struct Held {
     /// Whether the post has no lines, and some unseen lines before it may have been written while this node
     /// listened.
     awaits_unseen: bool,
+    /// Whether the post itself shows that unseen lines may have been written while this node listened. Only
+    /// their author may have them, so its answer is awaited.
+    pub(super) awaits_author: bool,
 }
 
 /// The state of [`Order`](super::Order) that all its sequences share, borrowed for one operation.
@@ -243,6 +246,7 @@ impl Sequence {
             would_be_missed: false,
             unseen_until: None,
             awaits_unseen: false,
+            awaits_author: false,
         };
         let rank = held.rank(shared.ledger);
         let at = self.held.partition_point(|other| other.rank(shared.ledger) < rank);
@@ -349,7 +353,7 @@ impl Sequence {
         // Before an author's first post, missing lines count only if somebody would miss them.
         let lacks_lines = first.missing() > 0 && (self.next.is_some() || first.would_be_missed);
         let may_lack_end_of_run = first.post.is_cut && first.would_be_missed;
-        lacks_lines || may_lack_end_of_run || first.awaits_unseen
+        lacks_lines || may_lack_end_of_run || first.awaits_unseen || first.awaits_author
     }
 
     /// Decides whether to ask the neighbours. If so, returns the time from which on lines are wanted, and
@@ -442,7 +446,11 @@ impl Sequence {
         let unseen_until = if has_unseen_start { self.unseen_until(post, ledger) } else { None };
         let awaits_unseen = post.lines == 0 && unseen_until.is_some_and(|until| until >= listening.start);
         let unseen_until = unseen_until.map(|until| listening.latest_end(&post.author, until));
+        let has_evidence = post.lines > 0 || post.pause.is_some();
+        let awaits_author =
+            has_evidence && unseen_until.is_some_and(|until| listening.overlaps(&post.author, until));
         if let Some(held) = self.held.front_mut() {
+            held.awaits_author = awaits_author;
             held.unseen_until = unseen_until;
             held.awaits_unseen = awaits_unseen;
             held.expected = expected;

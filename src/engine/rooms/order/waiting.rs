@@ -61,7 +61,8 @@ impl Trigger<'_> {
             Trigger::Asked(round, state) => {
                 // An *early* answer comes from a neighbour that was still fetching messages itself, and may
                 // soon have the lines. After one, wait for the author's answer, or for `ORDER_PATIENCE`.
-                let is_answered = !round.has_early_answer
+                // The same applies to lines that the author alone may have.
+                let is_answered = !(round.has_early_answer || first.awaits_author)
                     || round.has_answer_of(&sequence.author)
                     || waited >= limits::ORDER_PATIENCE;
                 let is_round_conclusive = state.has_ended && is_answered;

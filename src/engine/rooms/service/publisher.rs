@@ -5,7 +5,10 @@
 //! A *line* is one message of a client, and an *envelope* is the signed form in which one or several lines
 //! travel. An *announcement* says that this node is online.
 
-use std::{collections::VecDeque, time::Instant};
+use std::{
+    collections::VecDeque,
+    time::{Duration, Instant},
+};
 
 use async_channel::Sender;
 use libp2p::{
@@ -20,7 +23,7 @@ use crate::{
         model::{
             Collector, Content, Data, MessageId, Room, Timestamp,
             cursor::SequenceNumber,
-            dating::{Steady, millis},
+            dating::{Steady, age, millis},
             limits::TEXT_BYTES,
             recovery_code::{Channel, CodeGuard},
         },
@@ -32,7 +35,7 @@ use crate::{
         rooms::{
             Settings,
             clock::PersistentClock,
-            endings::Endings,
+            endings::{Endings, Identity},
             envelope::{self, Body, Header, links::Draft, seal_with_header},
             history::version::Version,
             limits,
@@ -76,12 +79,14 @@ pub(super) struct Publisher {
 }
 
 /// This node's *run* in a room: the sequence of lines that it numbers from 0.
+#[derive(Default)]
 pub(super) struct OwnRun {
     /// The run's ID and the number of the next line. The ID is 0 until the first envelope is sealed.
     pub(super) place: SequenceNumber,
-    began: Instant,
+    /// When the run began. Unlike an `Instant`, the steady time includes the time for which the machine sleeps.
+    began: Steady,
     /// When the latest line was sealed.
-    last_line_at: Instant,
+    last_line_at: Steady,
     /// The latest timestamp of the run.
     pub(super) latest_time: Timestamp,
 }
@@ -204,15 +209,6 @@ impl From<PublishError> for SendError {
 }
 
 impl OwnRun {
-    pub(super) fn new(now: Instant) -> Self {
-        OwnRun {
-            place: SequenceNumber::default(),
-            began: now,
-            last_line_at: now,
-            latest_time: Timestamp::default(),
-        }
-    }
-
     /// Records the timestamp `time` of the next envelope, and begins a new run with that envelope if the
     /// current run cannot continue. `has_lines` is set if the envelope has a user's message, and not one of
     /// the node itself.
@@ -222,7 +218,6 @@ impl OwnRun {
         has_lines: bool,
         endings: &mut Endings,
         steady: Steady,
-        now: Instant,
     ) {
         // A run begins with the first envelope, and again with the first line. A reader that was there before
         // that line thus knows that it should get the whole run.
@@ -236,8 +231,28 @@ impl OwnRun {
         if is_first_envelope || is_first_line || is_clock_set_back || may_overflow {
             endings.end(self.place, steady);
             self.place = SequenceNumber { run: time.bits(), number: 0 };
-            self.began = now;
+            self.began = steady;
         }
+    }
+
+    /// Records the next envelope, and returns its [`Header::pause`]. From that, a new member can tell whether
+    /// it has missed the line before. A line leaves out a pause so short that even a visitor fetches both lines.
+    fn pause_before(&mut self, body: &Body, now: Steady) -> u64 {
+        let pause_ms = age(self.last_line_at, now).max(1);
+        let is_implied = body.is_said() && pause_ms < millis(limits::GOSSIP_SPREAD_TIME).cast_unsigned();
+        if body.is_said() {
+            self.last_line_at = now;
+        }
+        if self.place.number == 0 || is_implied { 0 } else { pause_ms }
+    }
+}
+
+/// Tells the endings which room has a name now. That is unknown while the room is closed.
+pub(super) fn identify_room(endings: &mut Endings, room: &Room, membership: &Membership, now: Steady) {
+    if let Some(access) = membership.private().get(room) {
+        endings.identify(room, Identity::of_private(access.id()), now);
+    } else if !membership.is_private(room) && membership.topic_of(room).is_some() {
+        endings.identify(room, Identity::PUBLIC, now);
     }
 }
 
@@ -420,7 +435,7 @@ impl Publisher {
         } = target;
         let Some(topic) = membership.privacy().topic(room) else { return Ok(None) };
         let time = clock.tick();
-        run.begin_anew_if_needed(time, body.is_said(), endings, *steady, *now);
+        run.begin_anew_if_needed(time, body.is_said(), endings, *steady);
         let clock_header = if body.is_said() { clock.header_of_message(time) } else { clock.header(time) };
         let mut header = Header { is_broker: membership.is_broker(room), place: run.place, ..clock_header };
         write_varints(&mut header.taken, taken_ms);
@@ -437,7 +452,7 @@ impl Publisher {
         } else if body.retained() != 0 {
             header.version = version_to_exceed.next(header.shown_time(time));
         }
-        let run_age = now.saturating_duration_since(run.began);
+        let run_age = Duration::from_millis(age(run.began, *steady));
         // The run's ID is the timestamp of its beginning, so a receiver can compute the run's age from the
         // timestamps. The age is sent only if that would be off by more than `RUN_AGE_ERROR`. It is at least
         // 1, like `pause` below, since 0 means "not stated".
@@ -445,14 +460,10 @@ impl Publisher {
         if !time_by_run_age.is_near(time, limits::RUN_AGE_ERROR) {
             header.run_age = millis(run_age).max(1).cast_unsigned();
         }
-        // An envelope without lines says how long ago the run's last line was written.
-        if body.is_said() {
-            run.last_line_at = *now;
-        } else if run.place.number > 0 {
-            header.pause = millis(now.saturating_duration_since(run.last_line_at)).max(1).cast_unsigned();
-        }
+        header.pause = run.pause_before(body, *steady);
         // The first line of a run, and each envelope without lines, says how the earlier runs have ended.
         if run.place.number == 0 || !body.is_said() {
+            identify_room(endings, room, membership, *steady);
             header.endings = endings.encode(room, *steady);
         }
         // A reply refers to another line. A correction also carries that line's new version, which the

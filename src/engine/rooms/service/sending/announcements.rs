@@ -23,7 +23,7 @@ use crate::{
             members::Announcer,
             service::{
                 Context,
-                publisher::{OwnRun, SealedMessage, SendError},
+                publisher::{OwnRun, SealedMessage, SendError, identify_room},
                 shared::Shared,
             },
         },
@@ -33,6 +33,7 @@ use crate::{
 impl Sending {
     /// Prepares a new run in a room that was just joined.
     pub(crate) fn on_joined(&mut self, room: &Room, shared: &mut Shared) {
+        identify_room(&mut self.endings, room, &shared.membership, shared.clocks.steady());
         let state = shared.log.logged(room);
         let own = author_of(&shared.membership.local());
         // The ledger is the record of which lines of each run have arrived at this node.
@@ -43,7 +44,7 @@ impl Sending {
         // Record the runs that a crash or a restore has cut short. Their lines may be lost, which has to be
         // reported to leaves (devices that reach a room through one member) and to hubs (those members).
         self.note_cuts(room, shared);
-        self.runs.insert(room.clone(), OwnRun::new(shared.clocks.now()));
+        self.runs.insert(room.clone(), OwnRun::default());
         self.version_lookups.on_joined(room);
     }
 
@@ -211,6 +212,7 @@ impl Sending {
             // The goodbye fails if no peer is there, and then nobody needs it.
             let _ = self.publish(room, &Body::Gone, shared, cx);
         }
+        identify_room(&mut self.endings, room, &shared.membership, shared.clocks.steady());
         self.endings.end(self.next_place(room), shared.clocks.steady());
     }
 

@@ -78,14 +78,8 @@ impl<'a> Oracle<'a> {
         for source in self.sources(reader) {
             let mut lost = source.messages.clone();
             lost.retain(|id| self.is_owed(*id, reader) && self.delivery(reader, *id).is_none());
-            if let Some(gap) = source.unknown_gap() {
+            if source.unknown_gap().is_some() {
                 lost.retain(|id| !self.may_vanish_uncounted(*id, reader));
-                // The gap also stands for the part of a run that the node has not seen, which began too long ago.
-                let run_of = |id: MessageId| (id.author, self.record.message(id).run);
-                for old in source.messages.iter().filter(|id| self.is_left_unfetched(**id, reader, gap.time))
-                {
-                    lost.retain(|id| run_of(*id) != run_of(*old) || self.record.message(*id).time > gap.time);
-                }
             }
             let reported = source.reported_count();
             // A leaf's gap is one line of its hub, and a reader can miss that line like any other.
@@ -161,7 +155,6 @@ impl<'a> Oracle<'a> {
         if let Some(gap) = source.unknown_gap()
             && !authors.any(|author| self.may_have_lost_count(author))
             && !self.has_small_history()
-            && !source.messages.iter().any(|id| self.is_left_unfetched(*id, reader, gap.time))
         {
             let text = format!(
                 "gets a gap of unknown size, although {} has lost nothing",
@@ -170,19 +163,6 @@ impl<'a> Oracle<'a> {
             return self.fail(Promise::NoNeedlessGap, gap.time, reader, &text, &[]);
         }
         Ok(())
-    }
-
-    /// Returns whether a message is from before the start of a reader's node, and too old for that node to fetch.
-    ///
-    /// The node then learns only when the message's run began, so it cannot rule out that its reader has missed something.
-    fn is_left_unfetched(&self, id: MessageId, reader: usize, time: Duration) -> bool {
-        let record = self.record;
-        let has_disk = record.plan.devices[reader].storage != Storage::Memory;
-        let mut starts = record.devices[reader].runs.iter().map(|run| run.started);
-        let joined = if has_disk { starts.next() } else { starts.rfind(|start| *start <= time) };
-        joined.is_some_and(|joined| record.message(id).time < joined)
-            && record.message(id).outcome != Outcome::Refused
-            && self.is_old(reader, id, time)
     }
 
     /// Returns when a reader was told that a message will not come, if that is clear.
