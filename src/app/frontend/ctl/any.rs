@@ -123,6 +123,14 @@ impl Query {
     }
 }
 
+/// Gives the local node a command without arguments, and returns the answer.
+pub(in crate::app::frontend) fn ask_node(
+    control: Option<String>,
+    command: &str,
+) -> Result<JsonValue, CtlError> {
+    Ok(connect(control)?.ask(&Object::command(command))?.value)
+}
+
 /// Replaces the refusal of a node that does not know an upgrade.
 pub(in crate::app::frontend) fn explain_old_node(error: CtlError) -> CtlError {
     match error {

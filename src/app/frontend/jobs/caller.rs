@@ -2,7 +2,9 @@
 
 mod environment;
 mod manifest;
+mod notices;
 mod outputs;
+mod quota;
 mod results;
 mod session;
 pub(super) mod signals;
@@ -33,7 +35,7 @@ use crate::{
             json::Reading,
         },
     },
-    base::{on_thread, standard_streams::print_error},
+    base::on_thread,
     engine::{settings::Service, tunnels::limits::FLEET_NODES},
 };
 
@@ -118,7 +120,7 @@ impl Call {
             if let (Ending::Failed(_) | Ending::OutputClosed, Some(signal)) =
                 (&ending, signals::abandoning_signal())
             {
-                print_error(&format!("the job on {name} is abandoned, and the board kills it"));
+                notices::print(&format!("the job on {name} is abandoned, and the board kills it"));
                 return Ok(SIGNALLED | signal);
             }
             match ending {
@@ -128,7 +130,7 @@ impl Call {
                 }
                 Ending::OutputClosed => return Ok(BROKEN_PIPE),
                 // The program has not started, so another board may try.
-                Ending::Declined(why) => print_error(&format!("{name} cannot run the program: {why}")),
+                Ending::Declined(why) => notices::print(&format!("{name} cannot run the program: {why}")),
                 // The program may have run, and may have touched hardware, so the job is not repeated.
                 Ending::Failed(why) => {
                     return Err(CtlError::Failed(format!("the job on {name} has failed: {why}")));
@@ -152,7 +154,7 @@ impl Call {
         } else {
             return u8::try_from(exit.code).unwrap_or(u8::MAX);
         };
-        print_error(&format!("the program on {board} {why}"));
+        notices::print(&format!("the program on {board} {why}"));
         code
     }
 }
@@ -165,14 +167,14 @@ fn wait_reporter() -> impl FnMut(&str) {
         // The names after the semicolon change often, and are not worth a further line.
         let kind = awaited.split(';').next().unwrap_or_default();
         if began.elapsed() >= QUIET_WAIT && kind != last_report {
-            print_error(&format!("waiting for {awaited}"));
+            notices::print(&format!("waiting for {awaited}"));
             last_report = kind.into();
         }
     }
 }
 
 fn report(error: CtlError) -> u8 {
-    print_error(&print_details(error).to_string());
+    notices::print(&print_details(error).to_string());
     FAILED
 }
 
