@@ -51,6 +51,13 @@ pub(super) fn pages(wal: &File, page_bytes: usize) -> (HashMap<u32, u64>, Option
     (pages, page_count)
 }
 
+/// Returns the salt in the header, or `None` if the log has no header.
+pub(super) fn salt(wal: &File) -> Option<[u8; 8]> {
+    let mut salt = [0; 8];
+    wal.read_exact_at(&mut salt, 16).ok()?;
+    Some(salt)
+}
+
 /// Writes zeros over all that follows the last intact frame.
 pub(super) fn wipe_unused_frames(wal: &File, page_bytes: usize) -> io::Result<()> {
     let mut used_bytes = HEADER_BYTES as u64;

@@ -5,12 +5,24 @@ use std::process::Command;
 use super::*;
 use crate::base::store::Disk;
 
-struct Tmpfs(TestDir);
+/// A file system that is mounted until the test is over.
+pub(super) struct TestDisk(pub(super) TestDir);
 
-impl Tmpfs {
-    fn new(bytes: u64) -> Self {
-        let disk = Tmpfs(TestDir::new());
+impl TestDisk {
+    fn tmpfs(bytes: u64) -> Self {
+        let disk = TestDisk(TestDir::new());
         disk.mount(&format!("size={bytes}"));
+        disk
+    }
+
+    /// Mounts an empty exFAT disk. The loop device keeps its image.
+    pub(super) fn exfat() -> Self {
+        let disk = TestDisk(TestDir::new());
+        let images = TestDir::new();
+        let script = r#"truncate -s 32M disk && mkfs.exfat disk && mount -t exfat-fuse -o loop disk "$0""#;
+        let output = Command::new("sh").args(["-c", script]).arg(&disk.0.0).current_dir(&images.0).output();
+        let output = output.expect("a shell");
+        assert!(output.status.success(), "{output:?}");
         disk
     }
 
@@ -21,7 +33,7 @@ impl Tmpfs {
     }
 }
 
-impl Drop for Tmpfs {
+impl Drop for TestDisk {
     fn drop(&mut self) {
         // If it stays, so does the directory, which is temporary.
         let _ = Command::new("umount").arg("--lazy").arg(&self.0.0).status();
@@ -32,7 +44,7 @@ impl Drop for Tmpfs {
 #[ignore = "needs root"]
 fn a_flood_leaves_a_tenth_of_a_small_disk_free() {
     for bytes in [MB / 2, 8 * MB] {
-        let disk = Tmpfs::new(bytes);
+        let disk = TestDisk::tmpfs(bytes);
         let mut database = open(&disk.0).0;
         for number in 0..1200 {
             database.put(&den(), with_run(0, line(0, number, [100, 16_000][number as usize % 2])));
@@ -48,7 +60,7 @@ fn a_flood_leaves_a_tenth_of_a_small_disk_free() {
 #[test]
 #[ignore = "needs root"]
 fn a_disk_that_others_have_filled_costs_no_message_and_is_used_again_when_it_has_room() {
-    let disk = Tmpfs::new(4 * MB);
+    let disk = TestDisk::tmpfs(4 * MB);
     let filler = disk.0.0.join("filler");
     open(&disk.0).0.put(&den(), (0..100).map(|number| Write::Add(line(0, number, 5000))));
     fs::write(&filler, vec![0; 4 << 20]).expect_err("it does not fit");
@@ -68,7 +80,7 @@ fn a_disk_that_others_have_filled_costs_no_message_and_is_used_again_when_it_has
 #[test]
 #[ignore = "needs root"]
 fn only_a_queue_uses_the_last_tenth_of_a_large_disk() {
-    let disk = Tmpfs::new(limits::SMALL_DISK_BYTES);
+    let disk = TestDisk::tmpfs(limits::SMALL_DISK_BYTES);
     let filler = fs::File::create(disk.0.0.join("filler")).expect("a file");
     let mut database = open_with(&disk.0, bounded(50 * MB)).0;
     let lines = |numbers: std::ops::Range<u32>| numbers.map(|number| Write::Add(line(0, number, 16_000)));

@@ -1,6 +1,6 @@
 //! Later versions of a stored line.
 
-use super::*;
+use super::{disks::TestDisk, *};
 use crate::base::model::links::DELETED;
 
 #[test]
@@ -28,6 +28,18 @@ fn copies(dir: &TestDir) -> Vec<u32> {
     text.split("secret 0 ").skip(1).filter_map(|rest| rest.split_once(' ')?.0.parse().ok()).collect()
 }
 
+fn deletion(number: u32) -> Write {
+    let data = format!("deleted {number}").into_bytes();
+    let id = sha256(&data);
+    Write::Replace(Entry {
+        revision: DELETED,
+        offset: None,
+        id,
+        data: Some(data.into()),
+        ..line(0, number, 30)
+    })
+}
+
 #[test]
 fn a_deleted_line_leaves_no_copy_in_the_pages_or_the_log() {
     const LINES: u32 = 300;
@@ -44,13 +56,7 @@ fn a_deleted_line_leaves_no_copy_in_the_pages_or_the_log() {
         }
 
         let deleted = Vec::from_iter((1..LINES).step_by(2));
-        let deletion = |number: &u32| {
-            let data = format!("deleted {number}").into_bytes();
-            let original = line(0, *number, 30);
-            let id = sha256(&data);
-            Write::Replace(Entry { revision: DELETED, offset: None, id, data: Some(data.into()), ..original })
-        };
-        database.put(&den(), deleted.iter().map(deletion));
+        database.put(&den(), deleted.iter().copied().map(deletion));
         let all = copies(&dir);
         for line in 0..LINES {
             assert_eq!(all.contains(&line), !deleted.contains(&line), "line {line}, FAT: {is_on_fat}");
@@ -59,4 +65,33 @@ fn a_deleted_line_leaves_no_copy_in_the_pages_or_the_log() {
         assert!(is_sound(&dir.0.join(file::NAME)));
         assert!(!open(&dir).0.metadata.globals.needs_scrub);
     }
+}
+
+#[test]
+fn a_start_repeats_a_scrub_that_a_crash_has_cut_short() {
+    assert_start_repeats_scrub(&TestDir::new());
+}
+
+#[test]
+#[ignore = "needs root, exfat-fuse and exfatprogs"]
+fn a_start_repeats_a_scrub_on_exfat() {
+    assert_start_repeats_scrub(&TestDisk::exfat().0);
+}
+
+fn assert_start_repeats_scrub(dir: &TestDir) {
+    let mut database = open(dir).0;
+    // A disk that FUSE has mounted does not show its type.
+    database.file.is_on_fat = true;
+    for number in 0..3 {
+        database.put(&den(), [Write::Add(line(0, number, 100))]);
+    }
+    database.write(&den(), vec![deletion(1)]).expect("it is written");
+    database.commit_transaction(0).expect("it is committed");
+    assert!(database.restart_log().expect("it opens").is_some());
+    drop(database);
+    assert!(copies(dir).contains(&1));
+
+    let database = open(dir).0;
+    let all = copies(dir);
+    assert!(all.contains(&0) && !all.contains(&1) && !database.metadata.globals.needs_scrub);
 }
