@@ -80,9 +80,12 @@ impl Blobs {
     /// Answers a client with a body. If the node lacks it and `may_fetch` is set, the answer waits until it
     /// has been fetched.
     pub(crate) fn get(&mut self, room: Room, id: BodyId, may_fetch: bool, answer: Reply, view: &View<'_>) {
-        if view.rooms.membership().members(&room).is_none() {
+        let is_joined = view.rooms.membership().members(&room).is_some();
+        if !is_joined && !view.rooms.log().has_left(&room) {
             return reply(&answer, Err(Refusal::NotInRoom(room)));
         }
+        // No member of a room that this node has left is asked.
+        let may_fetch = may_fetch && is_joined;
         // The author is not known here, so a new entry gets 0.
         let at = self.cache.find_or_insert(&room, id, 0, view.now);
         self.due = Some(view.now);
