@@ -28,7 +28,7 @@ SCRIPT = "extra_command() { :; }\n" + INIT + """
 """
 # The function `build` is $warren without the options that the pattern $lacks names.
 SMALLER_BUILD = """
-    build() { if echo "$*" | grep -qE -e "--($lacks) "; then return 2; else "$warren" "$@"; fi; }
+    build() { if echo "$*" | grep -qE -e "--($lacks)( |$)"; then return 2; else "$warren" "$@"; fi; }
 """
 
 # Options of warren that a router's owner does not get, and why.
@@ -44,8 +44,8 @@ LEFT_OUT = {
     "remember": "nickname and rooms are in UCI, and flash is spared", "no-remember": "`warren leave` ends a paired room",
     "web-grants": "a router's page is open to the whole home; `warren pair` and `warren allow` work there",
     "relay-members": "the build `router` cannot relay, and the mode `relay` serves a family too",
-    **dict.fromkeys(["allow-exec", "no-runner", "tag"],
-                    "for test boards; a router's jobs would share the node's key, jail and memory limit"),
+    **dict.fromkeys(["allow-exec", "tag"], "for test boards"),
+    "no-runner": "always, since jobs would fill the flash",
 }
 
 
@@ -285,6 +285,22 @@ class Mdns(unittest.TestCase):
                 subprocess.run(["sh", "-c", script, "-", str(WARREN), lacks, lan],
                                cwd=folder, check=True)
                 self.assertEqual(new.read_text(), lines + added)
+
+
+class Jobs(unittest.TestCase):
+    def test_the_node_starts_no_runner_and_a_cache_in_the_flash_is_removed(self) -> None:
+        script = SCRIPT + SMALLER_BUILD + """
+            warren=$1 lacks=$2 PROG=build
+            refuse_jobs
+        """
+        for lacks, marker, lines, stays in [("nothing", "CACHEDIR.TAG", "no-runner\n", False),
+                                            ("no-runner", "CACHEDIR.TAG", "", False), ("no-runner", "notes", "", True)]:
+            with self.subTest(lacks=lacks, marker=marker), tempfile.TemporaryDirectory() as folder:
+                (new := pathlib.Path(folder, "conf.new")).touch()
+                (jobs := pathlib.Path(folder, "jobs")).mkdir()
+                (jobs / marker).touch()
+                subprocess.run(["sh", "-c", script, "-", str(WARREN), lacks], cwd=folder, check=True)
+                self.assertEqual((new.read_text(), jobs.exists()), (lines, stays))
 
 
 class Up(unittest.TestCase):

@@ -146,7 +146,7 @@ class Case(unittest.TestCase):
         """The node's options, without those that are always there, and without its faults."""
         lines = [line for line in (ROUTER.root / CONF).read_text().splitlines() if not line.startswith(("#", "skipped "))]
         self.assertEqual(lines[:3], ALWAYS)
-        return [line for line in lines[3:] if line not in ("no-mdns", "no-portmap", "no-discovery")]
+        return [line for line in lines[3:] if line not in ("no-mdns", "no-portmap", "no-discovery", "no-runner")]
 
     def ctl(self, order):
         return ROUTER.sh(f"warren ctl {order}", None)
@@ -166,7 +166,7 @@ class Options(Case):
     def test_each_option_becomes_its_lines_and_the_node_runs_with_them(self):
         for mode, options in (("run", RUN), ("run", MQTT), ("relay", RELAY)):
             self.assertEqual(self.start({name: value for name, (value, _) in options.items()}), [])
-            text = (ROUTER.root / CONF).read_text().splitlines()
+            text = [line for line in (ROUTER.root / CONF).read_text().splitlines() if line != "no-runner"]
             self.assertEqual(text[2:5], ALWAYS)
             self.assertEqual(sorted(text[5:]), sorted(line for _, lines in options.values() for line in lines))
             ROUTER.until(lambda: "den" in self.ctl("rooms"), "an answer")
