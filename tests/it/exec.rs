@@ -1,6 +1,7 @@
 //! `warren exec`, `warren runner` and `warren ask --any`, in a private room on loopback.
 
 mod any;
+mod disks;
 mod endings;
 mod files;
 mod permissions;

@@ -2,11 +2,15 @@
 //!
 //! A file is verified when it arrives, and again at its first use after the runner's start, since a power cut
 //! may have damaged it. It then gets a fixed modification time, so that a later write to it shows without hashing.
+//!
+//! The files can be sent again, so they give way to a node's history, which stops growing at the last tenth of its
+//! disk. The cache stays clear of that tenth, also when the disk fills up between jobs.
 
 use std::{
     fs::{self, File},
     io::{self, Write},
-    path::PathBuf,
+    path::{Path, PathBuf},
+    thread,
     time::{Duration, SystemTime},
 };
 
@@ -17,7 +21,7 @@ use crate::{
         jobs::wire::{self, FileEntry, JOB_FILES},
         json::hex,
     },
-    base::{files, flat::FlatMap},
+    base::{files, flat::FlatMap, on_thread, store::Disk},
     engine::transfers::check_space,
 };
 
@@ -30,6 +34,16 @@ const VERIFIED_AT: Duration = Duration::from_secs(1_000_000_000);
 /// The name of the file that is being received.
 const PARTIAL: &str = "partial";
 
+/// The cache leaves a hundredth of the disk free beside the last tenth, so that a history can grow between two
+/// looks at the disk.
+const MARGIN_DIVISOR: u64 = 100;
+
+/// The cache may always take a thousandth of the disk. A large disk that is nearly full still has gigabytes free.
+const GRANTED_DIVISOR: u64 = 1000;
+
+/// Interval between two looks at the disk's free space.
+const WATCH_INTERVAL: Duration = Duration::from_secs(5);
+
 pub(super) struct Cache {
     dir: PathBuf,
     max_bytes: u64,
@@ -38,6 +52,8 @@ pub(super) struct Cache {
     entries: FlatMap<String, Entry>,
     /// The number of the current job, counted from 1.
     job: u64,
+    /// The lock on the directory that keeps [`give_way`] from the files of the current job.
+    job_lock: Option<File>,
 }
 
 struct Entry {
@@ -49,7 +65,8 @@ struct Entry {
 impl Cache {
     pub(super) fn open(dir: PathBuf, max_bytes: u64) -> io::Result<Self> {
         files::make_private_dir(&dir)?;
-        let mut cache = Cache { dir, max_bytes, used_bytes: 0, entries: FlatMap::default(), job: 0 };
+        let mut cache =
+            Cache { dir, max_bytes, used_bytes: 0, entries: FlatMap::default(), job: 0, job_lock: None };
         // The file exists only if the runner was killed during an upload.
         let _ = fs::remove_file(cache.dir.join(PARTIAL));
         for entry in fs::read_dir(&cache.dir)? {
@@ -57,6 +74,7 @@ impl Cache {
             cache.insert(entry.file_name().to_string_lossy().into(), entry.metadata()?.len());
         }
         cache.trim();
+        watch(cache.dir.clone());
         Ok(cache)
     }
 
@@ -71,6 +89,8 @@ impl Cache {
     /// Begins a job. The files that it finds or adds are not evicted for its other files.
     pub(super) fn begin_job(&mut self) {
         self.job += 1;
+        // Without the lock, the job fails if the disk fills up just when its files are needed.
+        self.job_lock = File::open(&self.dir).and_then(|dir| dir.lock_shared().map(|()| dir)).ok();
     }
 
     /// Whether the cache has an intact copy of a file. A damaged copy is removed.
@@ -99,6 +119,8 @@ impl Cache {
     pub(super) fn make_room(&mut self, new_bytes: u64, copied_bytes: u64) -> io::Result<()> {
         while self.used_bytes.saturating_add(new_bytes) > self.max_bytes && self.evict_before(self.job) {}
         let needed_bytes = new_bytes.saturating_add(copied_bytes);
+        let allowed_bytes = allowed_by_disk(&self.dir, self.used_bytes);
+        while self.used_bytes.saturating_add(needed_bytes) > allowed_bytes && self.evict_before(self.job) {}
         let dir = File::open(&self.dir)?;
         while needed_bytes > 0 && check_space(&dir, needed_bytes).is_err() {
             if !self.evict_before(self.job) {
@@ -140,9 +162,11 @@ impl Cache {
 
     /// Evicts files until the cache is within its bounds. Call it after each job.
     pub(super) fn trim(&mut self) {
-        while (self.used_bytes > self.max_bytes || self.entries.len() > CACHED_FILES)
+        let max_bytes = self.max_bytes.min(allowed_by_disk(&self.dir, self.used_bytes));
+        while (self.used_bytes > max_bytes || self.entries.len() > CACHED_FILES)
             && self.evict_before(u64::MAX)
         {}
+        self.job_lock = None;
     }
 
     /// Evicts the file that was unused for longest, unless that has been used since the job with this number.
@@ -161,13 +185,61 @@ impl Cache {
 
     fn remove(&mut self, name: &String) {
         self.used_bytes -= self.entries.remove(name).map_or(0, |entry| entry.size);
-        // The file may have been deleted by hand.
+        // The file may have given way, or have been deleted by hand.
         let _ = fs::remove_file(self.dir.join(name));
     }
 }
 
 /// The source of a file's content. It passes one piece to the given function.
 pub(super) type Receive<'a> = dyn FnMut(&mut dyn FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> + 'a;
+
+/// Starts a thread that makes the cache in `dir` give way whenever its disk has filled up further. The thread ends
+/// when the directory is gone.
+fn watch(dir: PathBuf) {
+    // Without the thread, the cache gives way at the next job.
+    let _ = on_thread::detach(move || {
+        let mut handled_free = u64::MAX;
+        while dir.exists() {
+            let free = Disk::of(&dir).map_or(u64::MAX, |disk| disk.free);
+            if free >= handled_free || give_way(&dir).is_ok() {
+                handled_free = free;
+            }
+            thread::sleep(WATCH_INTERVAL);
+        }
+    });
+}
+
+/// Removes the files that were read longest ago, until the disk allows the rest. Fails while a job runs.
+fn give_way(dir: &Path) -> io::Result<()> {
+    if Disk::of(dir).is_none_or(|disk| disk.allows(0) >= disk.size / MARGIN_DIVISOR) {
+        return Ok(());
+    }
+    let lock = File::open(dir)?;
+    lock.try_lock()?;
+    let mut files = Vec::new();
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        let metadata = entry.metadata()?;
+        files.push((metadata.accessed()?, metadata.len(), entry.path()));
+    }
+    files.sort_unstable();
+    let mut used_bytes: u64 = files.iter().map(|(_, size, _)| size).sum();
+    let allowed_bytes = allowed_by_disk(dir, used_bytes);
+    for (_, size, path) in files {
+        if used_bytes > allowed_bytes {
+            fs::remove_file(path)?;
+            used_bytes -= size;
+        }
+    }
+    Ok(())
+}
+
+/// Returns how many bytes the disk allows for a cache that has `used_bytes` of it.
+fn allowed_by_disk(dir: &Path, used_bytes: u64) -> u64 {
+    Disk::of(dir).map_or(u64::MAX, |disk| {
+        disk.allows(used_bytes).saturating_sub(disk.size / MARGIN_DIVISOR).max(disk.size / GRANTED_DIVISOR)
+    })
+}
 
 fn mark_verified(file: &File) -> io::Result<()> {
     file.set_modified(SystemTime::UNIX_EPOCH + VERIFIED_AT)
