@@ -184,7 +184,12 @@ impl Blobs {
             age_origin: None,
             receipts: Vec::new(),
             write_retry: None,
-            cache: Cache { entries: Vec::new(), budget: total_budget, withheld_bytes: 0 },
+            cache: Cache {
+                entries: Vec::new(),
+                budget: total_budget,
+                withheld_bytes: 0,
+                is_disk_short: false,
+            },
             memory_budget: budget,
             memory_allowed: budget,
             share: Share::default(),

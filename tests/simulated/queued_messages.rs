@@ -1,5 +1,6 @@
 //! A sensor queues messages while it is cut off, and returns just after a reader's node has started.
 
+mod full_disks;
 mod long_outages;
 
 use warren_sim::{Follower, World, serde_json::json};

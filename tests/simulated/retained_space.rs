@@ -62,6 +62,12 @@ fn assert_has(world: &mut World, member: &Member, pattern: &str, expected: &[Str
     assert!(lines == expected, "{} of {} are printed", lines.len(), expected.len());
 }
 
+/// Whether `sub --last` reports that retained messages are missing.
+fn reports_gap(world: &mut World, member: &Member) -> bool {
+    let output = world.command(member.machine, &["sub", "den/#", "--last", "--timeout", "5"]);
+    output.stderr.iter().any(|line| line.contains("may be missing"))
+}
+
 fn add_member(world: &mut World, name: &str, neighbour: &Member, options: &[&str]) -> Member {
     let address = world.address(neighbour.machine);
     let options = [&["--tcp-only", "--dht", "off", "--bootstrap", &address], options].concat();
@@ -101,6 +107,42 @@ fn a_member_with_more_memory_does_not_push_out_the_values_of_a_small_one() {
         assert_eq!((own.len(), fill(world, &ada, "a", 40, 3000).len()), (12, 40));
         world.wait_until("a warning", |world| world.has_logged(bob.machine, "retained values were evicted"));
         assert_has(world, &bob, "b/#", &own);
+    });
+}
+
+#[test]
+fn readers_get_a_gap_at_a_member_that_had_no_space_for_values_also_after_a_restart() {
+    simulate(|world| {
+        let [ada, bob] = private_room(world, [DISK, &[DISK, &["--keep-disk", "1M"]].concat()]);
+        assert_eq!(fill(world, &ada, "a", 10, 15_000).len(), 10);
+        world.poll_until("bob has the values", |world| listed(world, &bob, "#").len() == 10);
+        assert!(!reports_gap(world, &bob));
+        assert_eq!(fill(world, &ada, "b", 30, 15_000).len(), 30);
+        world.wait_until("a warning", |world| world.has_logged(bob.machine, "retained values were evicted"));
+        assert!(reports_gap(world, &bob) && !reports_gap(world, &ada));
+        world.stop(ada.machine);
+        restart(world, &bob);
+        assert!(reports_gap(world, &bob));
+    });
+}
+
+#[test]
+fn readers_get_a_gap_for_a_value_of_a_leaf_that_its_hub_cannot_retain() {
+    simulate(|world| {
+        let [hub, ada] = private_room(world, [&[DISK, &["--keep-disk", "1M"]].concat(), DISK]);
+        let invite = json!({"cmd": "invite", "room": ROOM, "role": "leaf", "as": "sensor"});
+        let invitation = world.ok(hub.machine, invite).text("invitation").to_owned();
+        let leaf = add_member(world, "attic", &hub, &[DISK, &["--room", &invitation]].concat());
+        world.run_for(seconds(10));
+        assert!(fill(world, &hub, "a", 100, 15_000).len() < 100);
+        assert!(!reports_gap(world, &hub));
+        let follower = ada.follow(world);
+        let state = fill(world, &leaf, "attic", 1, 15_000);
+        world.wait_until("a gap", |world| !follower.gaps(world).is_empty());
+        assert_eq!(follower.texts(world).last(), state.last());
+        let gap = follower.gaps(world)[0];
+        assert_eq!((gap.text("device"), gap["count"].as_u64()), ("attic", Some(1)));
+        assert!(reports_gap(world, &hub));
     });
 }
 

@@ -47,6 +47,9 @@ pub(super) fn attachment(name: &str, size: u64, handle: &str) -> String {
 
 /// Reports missing messages. A `count` of 0 means that their number is unknown.
 pub(super) fn gap(room: &str, author: Option<String>, count: u32) -> String {
+    if count == 0 && author.is_none() {
+        return format!("[{room}] messages may be missing, because this node's history lacks them");
+    }
     let from = author.map(|author| format!(" from {author}")).unwrap_or_default();
     if count == 0 {
         return format!(

@@ -20,6 +20,8 @@ pub(crate) struct Walk {
     pub(crate) from: Option<u32>,
     /// The serial at which the current pass began. Later messages are left for the next pass.
     pub(crate) until: u32,
+    /// Whether the reader has got a gap for the retained messages that the node had no space for.
+    pub(crate) has_got_gap: bool,
 }
 
 impl Walk {

@@ -105,6 +105,7 @@ impl Blobs {
         // largest body, and the part for which there is no space at present is withheld.
         let min_budget = limits::BODY_BUDGET_DIVISOR as u64 * largest_body;
         let configured_bytes = view.rooms.log().disk_bytes().unwrap_or(limits::BODY_DISK_BYTES as u64);
+        self.cache.is_disk_short = available_bytes < configured_bytes;
         let budget = available_bytes.max(min_budget).min(configured_bytes);
         self.cache.budget = budget.min(MAX_DISK_BUDGET_BYTES as u64) as usize;
         self.cache.withheld_bytes = (self.cache.budget as u64).saturating_sub(available_bytes) as usize;
@@ -123,7 +124,8 @@ impl Blobs {
         let is_evictable = |entry: &Entry| {
             let is_only_in_memory = entry.uses_space() && !entry.has_file;
             let is_outranked = is_retained || entry.rank() < Rank::Retained;
-            is_only_in_memory && is_outranked && !entry.is_pinned() && !entry.is_promised(need)
+            let must_stay = entry.is_pinned() || entry.is_promised(need) || self.cache.keeps_queued(entry);
+            is_only_in_memory && is_outranked && !must_stay
         };
         let mut victims = Vec::new();
         let mut used = self.cache.memory_bytes();

@@ -59,6 +59,8 @@ pub(super) struct Cache {
     pub(super) budget: usize,
     /// The part of the budget that is unusable because memory or disk space is short.
     pub(super) withheld_bytes: usize,
+    /// Whether the disk's free space limits the bodies, and not `--keep-disk`. Queued bodies then stay.
+    pub(super) is_disk_short: bool,
 }
 
 /// The priority of a body. Lower ranks are evicted first.
@@ -437,7 +439,7 @@ impl Cache {
                 // A client's value is refused rather than evicting a retained one of its own room.
                 let is_rival = matches!(need, Need::Publishing(_)) && entry.room == newcomer.room;
                 let must_stay = entry.is_promised(Need::Keeping) || is_rival && rank == Rank::Retained;
-                if is_replaced || !must_stay {
+                if (is_replaced || !must_stay) && !self.keeps_queued(entry) {
                     let is_protected = entry.is_protected(is_serving, now);
                     candidates.push(Candidate { at, entry, rank, share, is_protected });
                 }
@@ -488,6 +490,11 @@ impl Cache {
             Some(available_bytes) => Err(NoSpace { available_bytes, is_temporary: true }),
             None => Ok(victims),
         }
+    }
+
+    /// Whether a body stays for absent members, so that a new one is refused if it needs the space.
+    pub(super) fn keeps_queued(&self, entry: &Entry) -> bool {
+        self.is_disk_short && entry.is_queued_for_absent && entry.base_rank == Rank::Transient
     }
 
     /// Whether the bodies exceed the budget, which can happen when it shrinks.

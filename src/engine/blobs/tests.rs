@@ -34,7 +34,7 @@ struct Story {
 impl Story {
     fn new() -> Self {
         Story {
-            cache: Cache { entries: Vec::new(), budget: 1000 * KB, withheld_bytes: 0 },
+            cache: Cache { entries: Vec::new(), budget: 1000 * KB, withheld_bytes: 0, is_disk_short: false },
             now: Instant::now(),
             count: 0,
         }

@@ -41,7 +41,7 @@ use crate::{
     },
     engine::{
         api::{Answer, Body, Refusal},
-        rooms::{Arrival, Bridge, FarEnd, LinkProgress, Outcome, Read},
+        rooms::{Arrival, Bridge, BridgedLine, FarEnd, LinkProgress, Outcome, Read},
     },
 };
 
@@ -523,19 +523,20 @@ pub(super) fn fault_subject(name: &str) -> String {
     format!("leaf {name}")
 }
 
-/// Clears the retain flag of the messages for which the hub has no space, and reports a fault for them.
-/// `pending` is the cost of the retained messages of this round so far.
+/// Clears the retain flag of the messages for which the hub has no space, and reports them by a fault
+/// and by a gap to all readers of the room. `pending` is the cost of the retained messages of this round so far.
 ///
 /// A leaf keeps to its quota, but one without a disk forgets at a restart how much it has used. So the quota
 /// is enforced only when space gets short.
 fn limit_retained(
-    lines: &mut [Arrival],
+    lines: &mut Vec<Arrival>,
     far_end: &FarEnd,
     pending: &mut Cost,
     bridge: &mut Bridge<'_>,
     faults: &FaultList,
 ) {
     let mut retained = None;
+    let mut unretained_count: u32 = 0;
     // Once loaded, `retained` has the subject's hash and the size of each retained message of this leaf.
     for (line, _) in lines.iter_mut().filter(|(line, _)| line.is_retained) {
         let retained = retained.get_or_insert_with(|| bridge.retained_value_sizes(far_end));
@@ -555,11 +556,23 @@ fn limit_retained(
             retained.retain(|(other, _)| *other != subject);
             retained.push((subject, size));
         } else {
-            let why = format!(
-                "there is no space for further retained values of the leaf '{}'; delete some, or raise --keep-bytes",
-                far_end.name
-            );
-            faults!(faults, Kind::OverBudget).report_intermittent(&fault_subject(&far_end.name), why);
+            unretained_count += 1;
         }
+    }
+    if unretained_count > 0
+        && let Some((last, written_at_ms)) = lines.last()
+    {
+        let gap = BridgedLine {
+            subject: far_end.gap_subject(),
+            bytes: unretained_count.to_string().into(),
+            ..BridgedLine::gap(unretained_count, last.end)
+        };
+        lines.push((gap, *written_at_ms));
+        bridge.on_value_dropped(&far_end.room);
+        let why = format!(
+            "there is no space for further retained values of the leaf '{}'; delete some, or raise --keep-bytes",
+            far_end.name
+        );
+        faults!(faults, Kind::OverBudget).report_intermittent(&fault_subject(&far_end.name), why);
     }
 }

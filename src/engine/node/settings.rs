@@ -89,6 +89,7 @@ pub(crate) fn rooms(config: &Config) -> rooms::Settings<'_> {
         } else {
             None
         },
+        jobs_dir: if features::EXEC.is_built { kept.map(|kept| kept.named("jobs")) } else { None },
         clock_file: kept.map(|kept| kept.clock.as_path()),
         runs_file: kept.map(|kept| kept.named("runs")),
         outbox_file: if features::OUTBOX.is_built { kept.map(|kept| kept.named("outbox")) } else { None },

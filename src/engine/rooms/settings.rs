@@ -24,6 +24,8 @@ pub(crate) struct Settings<'a> {
     pub(crate) disk: crate::base::model::DiskKeep,
     /// The file that records where the history's disk is mounted.
     pub(crate) disk_file: Option<std::path::PathBuf>,
+    /// The directory of the node's jobs, whose files give way to the history.
+    pub(crate) jobs_dir: Option<std::path::PathBuf>,
     /// The file with the upper bound of this node's timestamps.
     pub(crate) clock_file: Option<&'a Path>,
     /// The file that records how this node's runs have ended. A *run* is the sequence of messages that the
@@ -76,6 +78,7 @@ impl Settings<'_> {
             history_dir: None,
             disk: Default::default(),
             disk_file: None,
+            jobs_dir: None,
             clock_file: None,
             runs_file: None,
             outbox_file: None,

@@ -14,6 +14,7 @@
 //! arrivals, and the length of the log.
 
 mod opener;
+mod queue_space;
 mod skew;
 mod thread;
 mod worker;
@@ -25,8 +26,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-pub(crate) use self::opener::Opener;
+pub(crate) use self::{opener::Opener, queue_space::QueueSpace};
 use self::{
+    queue_space::Measurement,
     thread::Thread,
     worker::{Answer, Job, Outcome, Worker},
 };
@@ -126,6 +128,8 @@ pub(crate) struct Archive<A, W> {
     extents: Vec<(Room, Extent)>,
     /// The bytes that retained values may take on the disk, or `None` while no database is open.
     pub(crate) max_retained_bytes: Option<u64>,
+    /// The space for queued messages on the disk.
+    measurement: Measurement,
     faults: FaultList,
 }
 
@@ -165,6 +169,8 @@ struct RoomWrites {
     is_ledger_id_sent: bool,
     is_ledger_id_committing: bool,
     is_ledger_id_committed: bool,
+    /// The number of queued lines in the ledger that was sent to the thread last.
+    sent_queued: u64,
     /// How many more commits have to succeed until a [`Write::Forget`] is surely on the disk.
     commits_until_forgotten: u8,
 }
@@ -214,6 +220,7 @@ impl<A, W> Archive<A, W> {
             events: VecDeque::new(),
             extents: opened.rooms.iter().map(|stored| (stored.room.clone(), stored.extent.clone())).collect(),
             max_retained_bytes,
+            measurement: Measurement::new(now),
             faults,
         };
         archive.init_counts(opened);
@@ -225,6 +232,15 @@ impl<A, W> Archive<A, W> {
 
     pub(crate) fn extent(&self, room: &Room) -> Option<&Extent> {
         self.extents.iter().find(|(other, _)| other == room).map(|(_, extent)| extent)
+    }
+
+    /// Returns how many of the `queued` lines that a room's ledger counts have not been evicted.
+    pub(crate) fn remaining_queued(&self, room: &Room, queued: u64) -> u64 {
+        let is_same_queue = self.rooms.get(room).is_some_and(|writes| queued >= writes.sent_queued);
+        match self.extent(room) {
+            Some(extent) if is_same_queue => queued.saturating_sub(extent.dropped_queued_lines),
+            _ => queued,
+        }
     }
 
     pub(crate) fn has_failed(&self) -> bool {
@@ -344,6 +360,10 @@ impl<A, W> Archive<A, W> {
             writes.is_ledger_dirty = false;
             writes.is_ledger_id_sent = true;
             pending.insert(0, Write::HasQueue(ledger.queued > 0));
+            // A queue that has shrunk was delivered as far as its evicted lines, even if another has begun.
+            if ledger.queued < mem::replace(&mut writes.sent_queued, ledger.queued) {
+                pending.insert(0, Write::HasQueue(false));
+            }
             pending.extend(ledger.writes(writes.sent_counts));
             writes.sent_counts = ledger.counts;
         }
@@ -527,14 +547,17 @@ impl<A, W> Archive<A, W> {
             may_recover_by_reopening,
             extents,
             max_retained_bytes,
+            queue_space,
         }) = answer
         else {
+            self.measurement.update(None, now);
             self.was_unreachable = true;
             self.events.extend(self.askers.drain(..).map(|asker| ArchiveEvent::Found(asker, None)));
             return self.fail(opener::no_answer_error(&self.dir).to_string(), now);
         };
         self.extents = extents;
         self.max_retained_bytes = max_retained_bytes;
+        self.measurement.update(queue_space, now);
         self.was_unreachable |= may_recover_by_reopening;
         self.can_resume |= matches!(outcome, Outcome::Resumed(_)) && !self.thread.has_timed_out();
         // The thread repeats its failure in every answer. It counts only while writing, or during an attempt.
@@ -557,6 +580,7 @@ impl<A, W> Archive<A, W> {
         match outcome {
             Outcome::Written(bytes) => self.unwritten_bytes -= bytes,
             Outcome::Committed => self.on_committed(),
+            Outcome::Measured => {}
             Outcome::Found(found) => {
                 if let Some(asker) = self.askers.pop_front() {
                     self.events.push_back(ArchiveEvent::Found(asker, found));
@@ -639,6 +663,7 @@ mod tests {
                 may_recover_by_reopening: false,
                 extents: Vec::new(),
                 max_retained_bytes: None,
+                queue_space: None,
             }
         });
         let resume = |archive: &mut Archive<(), ()>| {

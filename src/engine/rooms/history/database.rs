@@ -35,7 +35,10 @@ mod walk;
 mod windows;
 mod writing;
 
-use std::{io, path::Path};
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
 use self::{
     books::Metadata,
@@ -144,6 +147,11 @@ impl Database {
             rollback_error: None,
             is_detached: false,
         })
+    }
+
+    /// Names the directory of the node's jobs, whose files count as free space.
+    pub(crate) fn set_jobs_dir(&mut self, dir: Option<PathBuf>) {
+        self.space.jobs_dir = dir;
     }
 
     /// Adds changes to the open transaction. An error discards the whole transaction.

@@ -25,7 +25,7 @@ use std::{
 
 use libp2p::PeerId;
 
-pub(crate) use self::capacity::{NewValue, Storage};
+pub(crate) use self::capacity::{DroppedValues, NewValue, Storage};
 pub use self::comparing::Remembered;
 use self::shares::Measure;
 use super::limits;
@@ -113,6 +113,9 @@ pub struct Log {
     /// The timestamp of the latest evicted message. It is reset when that message would have expired.
     evicted: Timestamp,
     queue: Option<queues::Queue>,
+    /// In a log of retained values: whether some were dropped since the values last took less than half of
+    /// their limit.
+    dropped_values: DroppedValues,
 }
 
 /// The part of a log that one author's messages of one `Class` take. The class is in the lowest two bits of

@@ -38,6 +38,8 @@ pub(crate) enum Write {
     Counts { length: u64, changes: u64, state: Vec<u8> },
     /// Records whether the room has lines of this node that no other member has yet.
     HasQueue(bool),
+    /// Records whether the node has dropped retained values of the room for lack of space.
+    LacksValues(bool),
     /// Removes the envelopes of an author's messages and retained values, and keeps their IDs.
     Deny(Author),
     /// Exempts the room's chat from expiry, unless `--keep` is given.
@@ -110,6 +112,10 @@ pub(crate) struct Extent {
     /// The floors of the evicted lines that have no number. They hold the times that readers are shown, not
     /// steady times.
     pub(crate) unnumbered: Floors,
+    /// The number of queued lines that were evicted since the latest `Write::HasQueue(false)`.
+    pub(crate) dropped_queued_lines: u64,
+    /// See [`Write::LacksValues`].
+    pub(crate) lacks_values: bool,
 }
 
 impl Extent {

@@ -401,6 +401,11 @@ impl Bridge<'_> {
             && log.history().admits(room, value, log.retained_space(room), pending)
     }
 
+    /// Records that this hub had no space for a leaf's retained value, so that later readers get a gap.
+    pub(crate) fn on_value_dropped(&mut self, room: &Room) {
+        self.shared.log.on_value_dropped(room);
+    }
+
     /// Whether [`Self::stage`] can be called now.
     pub(crate) fn can_stage(&self) -> bool {
         !self.sending.is_blocked(self.shared) && !self.shared.log.has_failed()

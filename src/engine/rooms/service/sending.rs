@@ -53,7 +53,7 @@ use crate::{
             Settings,
             endings::{self, Endings},
             envelope::{Body, Envelope, links::Draft},
-            history::{Entry, inquiry::Inquiries},
+            history::{Entry, archive::QueueSpace, inquiry::Inquiries},
             limits,
             outbox::{self, Outbox},
         },
@@ -282,9 +282,7 @@ impl Sending {
         shared: &mut Shared,
         cx: &mut Context<'_>,
     ) -> Result<(), Refusal> {
-        let Batch {
-            room, client, is_queued, is_from_outbox, lines, draft, outgoing: waiting_envelope, ..
-        } = batch;
+        let Batch { room, lines, draft, outgoing: waiting_envelope, .. } = batch;
         let give_up_at = shared.clocks.now() + PUBLISH_PATIENCE;
         if lines.is_empty() {
             return Ok(());
@@ -296,7 +294,7 @@ impl Sending {
             || exclusion.is_some_and(|why| shared.membership.may_end_soon(room, why, &shared.clocks));
         let (publisher, mut target) =
             self.target(room, shared).ok_or_else(|| Refusal::NotInRoom(room.clone()))?;
-        let outgoing = match waiting_envelope.take() {
+        let mut outgoing = match waiting_envelope.take() {
             Some(outgoing) => publisher.reseal_if_outdated(&mut target, outgoing),
             None => {
                 let (body, count) = publisher.pack(&target, lines, draft.is_some());
@@ -330,27 +328,15 @@ impl Sending {
         let Outgoing { body, sealed, .. } = &outgoing;
         let id = match publisher.hand_over(&target, sealed, body, cx) {
             Ok(id) => id,
-            // Queued lines and the lines of a series (the numbered messages of an MQTT server) need no peer
-            // now: peers fetch them from the history, and put them in order.
-            Err(error) if may_queue(room, &outgoing, *is_queued, &error, shared, cx) => {
-                shared.compare_room(room, shared.clocks.now() + limits::HISTORY_PACE);
-                // The outbox has a copy of its own lines, so they need no tracking.
-                let queueing_client = (*is_queued && !*is_from_outbox).then_some(*client);
-                accept_as_queued(room, queueing_client, &outgoing, shared)
-            }
-            Err(error) if may_wait(&error, batch.is_impatient) && has_time_left => {
-                *waiting_envelope = Some(outgoing);
-                return Ok(());
-            }
-            // The message is of use at this node, and later members fetch it from the history.
-            Err(SendError::NoPeers | SendError::Away) if is_wanted_here(*client, room, body, shared) => {
-                accept_as_queued(room, None, &outgoing, shared)
-            }
-            Err(error) => {
-                let refusal = refusal_of(error, room);
-                return refuse_envelope(batch, outgoing.line_count, refusal);
-            }
+            Err(error) => match handle_unsent(batch, outgoing, error, has_time_left, shared, cx)? {
+                Some(queued) => {
+                    outgoing = queued;
+                    message_id(&outgoing.sealed.data)
+                }
+                None => return Ok(()),
+            },
         };
+        let Batch { room, client, draft, .. } = &*batch;
         self.on_handed_over(room, &outgoing.sealed, draft.as_ref(), shared, cx);
         self.on_sent(room, outgoing.body, &outgoing.sealed, (id, Origin::Client(*client)), shared, cx);
         answer_sent_lines(batch, outgoing.line_count, id, shared);
@@ -532,6 +518,7 @@ impl Sending {
     pub(super) fn poll(&mut self, now: Instant, shared: &mut Shared, cx: &mut Context<'_>) {
         self.poll_staged(shared, cx);
         if self.version_lookups.expire(shared.clocks.now())
+            || shared.log.take_queue_measured()
             || self.publisher.next_timeout(now).is_some_and(|due| due <= now)
         {
             self.send_next_envelope(shared, cx);
@@ -593,21 +580,69 @@ fn may_use_outbox(room: &Room, lines: &[Line], shared: &Shared) -> bool {
         && !shared.membership.privacy().is_keeper_of(room)
 }
 
-/// Accepts an envelope although no neighbour gets it now, and returns its ID. `client` is the client that has
-/// asked for queueing.
+/// Queues or refuses an envelope that gossip has not taken, or leaves it in the batch for another try. Returns
+/// the envelope if it is queued.
+fn handle_unsent(
+    batch: &mut Batch,
+    outgoing: Outgoing,
+    error: SendError,
+    has_time_left: bool,
+    shared: &mut Shared,
+    cx: &Context<'_>,
+) -> Result<Option<Outgoing>, Refusal> {
+    let room = &batch.room;
+    // Queued lines and the lines of a series (the numbered messages of an MQTT server) need no peer now: peers
+    // fetch them from the history, and put them in order.
+    let wants_queue = may_queue(room, &outgoing, batch.is_queued, &error, shared, cx);
+    if !wants_queue && may_wait(&error, batch.is_impatient) && has_time_left {
+        batch.outgoing = Some(outgoing);
+        return Ok(None);
+    }
+    // A message that is of use at this node is queued too.
+    let is_alone = matches!(error, SendError::NoPeers | SendError::Away);
+    let is_accepted = wants_queue || (is_alone && is_wanted_here(batch.client, room, &outgoing.body, shared));
+    if !is_accepted {
+        let refusal = refusal_of(error, room);
+        return refuse_envelope(batch, outgoing.line_count, refusal).map(|()| None);
+    }
+    // The outbox and the MQTT server have accepted their lines already.
+    let is_of_series = matches!(&outgoing.body, Body::Said(content) if content.is_of_series());
+    if !batch.is_from_outbox && !is_of_series {
+        match shared.log.queue_space(outgoing.sealed.data.len(), batch.began) {
+            QueueSpace::Full => {
+                let why = "the disk has no space for another queued message; make room on it";
+                return refuse_envelope(batch, outgoing.line_count, Refusal::Publish(why.into()))
+                    .map(|()| None);
+            }
+            QueueSpace::Measuring if has_time_left => {
+                batch.outgoing = Some(outgoing);
+                return Ok(None);
+            }
+            QueueSpace::Measuring | QueueSpace::Enough => {}
+        }
+    }
+    if wants_queue {
+        shared.compare_room(room, shared.clocks.now() + limits::HISTORY_PACE);
+    }
+    // The outbox has a copy of its own lines, so they need no tracking.
+    let is_tracked = wants_queue && batch.is_queued && !batch.is_from_outbox;
+    accept_as_queued(room, is_tracked.then_some(batch.client), &outgoing, shared);
+    Ok(Some(outgoing))
+}
+
+/// Accepts an envelope although no neighbour gets it now. `client` is the client that has asked for queueing.
 fn accept_as_queued(
     room: &Room,
     client: Option<u32>,
     Outgoing { body, sealed, .. }: &Outgoing,
     shared: &mut Shared,
-) -> MessageId {
+) {
     if !is_for_leaves(room, body, shared) {
         shared.log.on_queued(room, client, sealed.header.place, body, &shared.clocks);
     } else if let Some(client) = client {
         // The hub need not have other members. It lists the leaves for which lines wait.
         shared.log.note_input(room, client, sealed.header.place, body);
     }
-    message_id(&sealed.data)
 }
 
 /// Whether a message needs no peer: another client or a leaf of this node reads the message, or it is a

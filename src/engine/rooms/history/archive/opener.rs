@@ -42,6 +42,8 @@ pub(crate) struct Opener {
     /// The options for how long and how much history is kept.
     pub(super) keep: DiskKeep,
     pub(super) faults: FaultList,
+    /// See [`Database::set_jobs_dir`].
+    pub(crate) jobs_dir: Option<PathBuf>,
     /// The file `history-disk`, which records on which mounted disk the history is.
     mount_note: MountNote,
     /// Whether a database has been opened since the node started.
@@ -68,6 +70,7 @@ impl Opener {
             dir: dir.into(),
             keep,
             faults: faults.clone(),
+            jobs_dir: None,
             mount_note: MountNote::read(mount_note),
             has_opened: false,
             rebuilt_at: Instant::now(),
@@ -141,6 +144,7 @@ impl Opener {
         let mut opener = Box::new(Opener {
             dir: self.dir.clone(),
             faults: self.faults.clone(),
+            jobs_dir: self.jobs_dir.clone(),
             mount_note: self.mount_note.clone(),
             pending_attempt: None,
             ..*self

@@ -41,7 +41,7 @@ impl Skew {
             Write::Run(run) => self.convert_run(run),
             Write::Counts { state, .. } => Ledger::shift_state(state, self.0),
             Write::Offset(..) | Write::Release(_) | Write::HasQueue(_) | Write::Deny(_) => {}
-            Write::KeepConversation | Write::Forget => {}
+            Write::LacksValues(_) | Write::KeepConversation | Write::Forget => {}
         }
     }
 

@@ -33,6 +33,8 @@ pub(super) enum Job {
     Query(Room, Query, Steady),
     /// Removes some expired messages.
     Tidy(ExpiryContext),
+    /// Does nothing, so that the answer has a new [`Answer::queue_space`].
+    Measure,
     /// Tries to clear a failure. If that succeeds, the event loop sends again all that was rolled back.
     /// `is_urgent`: a caller is waiting, so the attempt is made even on a full disk.
     Resume { is_urgent: bool },
@@ -51,6 +53,8 @@ pub(super) struct Answer {
     pub(super) extents: Vec<(Room, Extent)>,
     /// See [`Database::max_retained_bytes`]. `None` while no database is open.
     pub(super) max_retained_bytes: Option<u64>,
+    /// See [`Database::queue_space`].
+    pub(super) queue_space: Option<u64>,
 }
 
 /// The result of the corresponding [`Job`].
@@ -58,6 +62,7 @@ pub(super) enum Outcome {
     /// The number from `Job::Write`: the bytes that the writes no longer take in the queue.
     Written(usize),
     Committed,
+    Measured,
     /// `None` if the query has failed.
     Found(Option<Found>),
     /// `Some` if more may have expired than one job removes. The job should then be repeated.
@@ -88,7 +93,10 @@ pub(super) struct Worker {
 }
 
 impl Worker {
-    pub(super) fn new(opener: Opener, database: io::Result<Database>, steady: Steady) -> Self {
+    pub(super) fn new(opener: Opener, mut database: io::Result<Database>, steady: Steady) -> Self {
+        if let Ok(database) = &mut database {
+            database.set_jobs_dir(opener.jobs_dir.clone());
+        }
         Worker {
             opener,
             failure: database.as_ref().err().map(io::Error::to_string),
@@ -105,6 +113,10 @@ impl Worker {
     pub(super) fn answer(&mut self, job: Job) -> Answer {
         Answer {
             outcome: self.perform(job),
+            queue_space: self
+                .database
+                .as_mut()
+                .and_then(|database| database.queue_space(self.failure.is_some())),
             failure: self.failure.clone(),
             wants_commit: self.database.as_ref().is_some_and(Database::is_commit_due),
             may_recover_by_reopening: mem::take(&mut self.was_reopened) || self.must_reopen(),
@@ -140,6 +152,7 @@ impl Worker {
                 let has_more = self.change(|database| database.tidy(&converted)) == Some(true);
                 Outcome::Tidied(has_more.then_some(tidy))
             }
+            Job::Measure => Outcome::Measured,
             Job::Resume { is_urgent } => {
                 // On a full disk, an attempt that nobody waits for is made only once in `STORE_RETRY_FULL`.
                 let is_attempt_due = is_urgent
@@ -230,6 +243,7 @@ impl Worker {
                 self.skew = Skew(opened.steady - self.steady);
                 self.other_database = Some(self.skew.opened_to_node_clock(opened));
             }
+            database.set_jobs_dir(self.opener.jobs_dir.clone());
             self.database = Some(database);
             self.was_reopened = true;
             faults!(self.opener.faults, Kind::Unreadable).end(&self.opener.dir.display());

@@ -24,7 +24,10 @@ use crate::{
     },
     engine::rooms::history::{
         floors::Floors,
-        ledger::{Ledger, undelivered::Undelivered},
+        ledger::{
+            Ledger,
+            undelivered::{StoredLine, Undelivered},
+        },
         record::{Extent, Trace},
     },
 };
@@ -164,6 +167,12 @@ pub(super) struct Tally {
     /// `evicted_ms`.
     #[prost(message, optional, tag = "18")]
     pub(super) unnumbered_floors: Option<Floors>,
+    /// The number of lines of the present queue that were evicted.
+    #[prost(uint64, tag = "19")]
+    pub(super) dropped_queued_lines: u64,
+    /// Whether the node has dropped retained values of the room for lack of space.
+    #[prost(bool, tag = "20")]
+    pub(super) lacks_values: bool,
 }
 
 /// The number and size of the messages of one class of one author.
@@ -290,6 +299,11 @@ impl Metadata {
     /// Returns the number of messages in all rooms.
     pub(super) fn message_count(&self) -> i64 {
         self.rooms.values().map(|tally| tally.total.count).sum()
+    }
+
+    /// Whether any room has messages that wait for a receiver.
+    pub(super) fn has_waiting(&self) -> bool {
+        self.rooms.values().any(Tally::has_waiting)
     }
 
     /// Resets the counts of messages and of empty runs, so that a rebuild can count them again. Returns all
@@ -458,7 +472,12 @@ impl Tally {
             bytes,
             ..HistoryExtent::default()
         };
-        Extent { reach, unnumbered: self.unnumbered_floors.clone().unwrap_or(self.shared_floor()) }
+        Extent {
+            reach,
+            unnumbered: self.unnumbered_floors.clone().unwrap_or(self.shared_floor()),
+            dropped_queued_lines: self.dropped_queued_lines,
+            lacks_values: self.lacks_values,
+        }
     }
 
     /// Returns the substitute for `unnumbered_floors` in a record that lacks it: one floor for all authors.
@@ -474,6 +493,15 @@ impl Tally {
     /// Returns the record of the room's messages that are exempt from expiry.
     pub(super) fn undelivered(&self) -> Undelivered {
         Ledger::undelivered_of(&self.ledger_state)
+    }
+
+    /// Whether the room has a queue for members or for a hub, or commands that a leaf lacks. The queue of a node
+    /// that is alone by design waits for nobody.
+    fn has_waiting(&self) -> bool {
+        let undelivered = self.undelivered();
+        let next_line = StoredLine { author: 0, written_at: 0, offsets: u64::MAX..u64::MAX };
+        let is_for_hub = undelivered.is_waiting(&next_line, false);
+        (self.has_queue && (is_for_hub || undelivered.kept_since().is_some())) || undelivered.has_commands()
     }
 
     pub(super) fn is_denied(&self, share: ShareId) -> bool {

@@ -1,6 +1,7 @@
 //! Evicts messages when the database has reached its size limit. The largest room drops the oldest messages
 //! of its largest *share* (the messages of one class of one author), so that a flooder evicts nobody else's
-//! messages. A message that waits for its receiver goes only if no other can.
+//! messages. A message that waits for its receiver goes only at `--keep-disk`, and only if no other can. If the
+//! disk is what runs short, the node refuses new messages instead: see [`Database::queue_space`].
 //!
 //! The database's metadata has a *tally* for each room. `seq` is the primary
 //! key of a message's row. A *run* is the series of messages (*lines*) that an author numbers from 0 after a
@@ -9,7 +10,7 @@
 use std::cmp::Reverse;
 
 use super::{
-    Writer,
+    Database, View, Writer,
     books::Share,
     expiring::{Removal, stored_line},
     failure::{Failure, Result},
@@ -18,11 +19,12 @@ use super::{
     walk::Direction,
 };
 use crate::{
-    base::{
-        faults::{Kind, faults},
-        model::dating::Steady,
+    base::model::dating::Steady,
+    engine::rooms::history::{
+        Class,
+        ledger::{Ledger, undelivered::StoredLine},
+        limits::EVICTION_DIVISOR,
     },
-    engine::rooms::history::{Class, limits::EVICTION_DIVISOR},
 };
 
 /// Maximum number of messages that are evicted before the largest room and share are chosen again.
@@ -34,6 +36,49 @@ const SEARCHED_SHARES: usize = 6;
 
 /// Maximum number of waiting commands that the search in a share passes, since each eviction repeats it.
 const MAX_PASSED_COMMANDS: usize = 512;
+
+/// Bytes of delivered messages from which on [`Database::queue_space`] stops counting. They make space for
+/// several of the largest messages.
+const AMPLE_DELIVERED_BYTES: u64 = 128 * 1024;
+
+/// The loss that the eviction of a message causes.
+#[derive(PartialEq, Eq)]
+enum Loss {
+    /// The message waits for nobody.
+    Delivered,
+    /// This node passed the message to a neighbour before its queue began, and lacks only the confirmation.
+    Unconfirmed,
+    Queued {
+        lines: u64,
+    },
+    /// A leaf may lack the message.
+    Command,
+}
+
+impl Database {
+    /// Returns how many more bytes the disk has for messages that wait for a receiver, or `None` if no stored
+    /// message waits. It is `u64::MAX` if the disk is not their limit. `has_failed` is whether the latest write
+    /// has failed.
+    pub(crate) fn queue_space(&mut self, has_failed: bool) -> Option<u64> {
+        if !self.metadata.has_waiting() || !self.file.is_sound || self.is_detached {
+            return None;
+        }
+        if has_failed && self.space.is_disk_full(&self.file) {
+            return Some(0);
+        }
+        // A failure is reported by the next write.
+        let Some(spare) = self.space.spare_for_queue(&self.file, self.metadata.size_limit()).ok()? else {
+            return Some(u64::MAX);
+        };
+        let delivered = self.read(|view, _| view.delivered_bytes()).ok()?;
+        // An evicted row frees only a part of a page, so it counts half.
+        Some(if delivered < AMPLE_DELIVERED_BYTES {
+            (delivered / 2).saturating_add_signed(spare)
+        } else {
+            u64::MAX
+        })
+    }
+}
 
 impl Writer<'_> {
     /// Evicts messages until a row with `data_bytes` bytes fits.
@@ -51,9 +96,12 @@ impl Writer<'_> {
             let is_below_minimum = self.space.ceiling < self.space.min_file_bytes;
             let max_rows = MAX_EVICTED_ROWS.min(self.space.step_rows());
             let has_evicted = if is_below_minimum { false } else { self.evict(max_rows)? };
+            if has_evicted || (self.metadata.has_waiting() && self.space.raise_ceiling_for_accepted()) {
+                continue;
+            }
             // Only retained values (the current value of each subject) may be left, which are never evicted.
             // They may take some more of the disk.
-            if !has_evicted && !self.space.raise_ceiling_for_retained() {
+            if !self.space.raise_ceiling_for_retained() {
                 return Err(if self.space.is_disk_short { Failure::DiskFull } else { Failure::BoundReached });
             }
         }
@@ -77,69 +125,55 @@ impl Writer<'_> {
             // The times of these messages are credible.
             shown_ms_limit = i64::MAX;
         }
-        self.space.has_evicted |= !victims.is_empty();
-        if self.has_waiting(room, &victims)? {
-            if let Some((room, delivered)) = self.delivered_victims(max_rows)? {
+        let losses = self.losses(room, &victims)?;
+        if losses.iter().any(|loss| *loss != Loss::Delivered) {
+            if let Some((room, delivered)) = self.view().delivered_victims(max_rows)? {
+                self.space.has_evicted = true;
                 self.remove(room, &delivered, Removal::Eviction { shown_ms_limit: i64::MAX })?;
                 return Ok(true);
             }
-            let name = &self.metadata.tally(room).name;
-            let message = format!(
-                "queued messages of '{name}' were dropped before they were delivered; raise --keep-disk, or make room on the disk"
-            );
-            faults!(self.file.faults, Kind::OverBudget)
-                .report_intermittent(&format_args!("queue of {name}"), message);
+            if self.space.keeps_waiting() && self.metadata.has_waiting() {
+                return Ok(false);
+            }
         }
-        self.remove(room, &victims, Removal::Eviction { shown_ms_limit })?;
+        self.space.has_evicted |= !victims.is_empty();
+        let removed_count = self.remove(room, &victims, Removal::Eviction { shown_ms_limit })?;
+        for loss in &losses[..removed_count] {
+            let tally = self.metadata.tally_mut(room);
+            if let Loss::Queued { lines } = loss {
+                tally.dropped_queued_lines += lines;
+            }
+            if matches!(loss, Loss::Queued { .. } | Loss::Command) {
+                self.space.dropped_queue = Some(tally.name.clone());
+            }
+        }
         Ok(!victims.is_empty())
     }
 
-    /// Whether any of the messages with these `seq` waits for its receiver.
-    fn has_waiting(&self, room: RoomId, messages: &[[i64; 1]]) -> Result<bool> {
+    /// Returns what the eviction of each of the messages with these `seq` would lose.
+    fn losses(&self, room: RoomId, messages: &[[i64; 1]]) -> Result<Vec<Loss>> {
         let tally = self.metadata.tally(room);
         let undelivered = tally.undelivered();
+        let queued_since = Ledger::queued_since_of(&tally.ledger_state).unwrap_or(Steady::MIN);
+        let loss_of = |line: StoredLine, lines: i64| {
+            if !undelivered.is_waiting(&line, tally.has_queue) {
+                Loss::Delivered
+            } else if undelivered.is_command(&line) {
+                Loss::Command
+            } else if line.written_at < queued_since {
+                Loss::Unconfirmed
+            } else {
+                Loss::Queued { lines: lines.unsigned_abs() }
+            }
+        };
+        let mut losses = Vec::new();
         for [seq] in messages {
             let text = "SELECT share, said, ifnull(turn, -1), lines FROM messages WHERE seq = ?";
-            let line = self.sql.first(text, &[seq], numbers_of)?.map(stored_line);
-            if line.is_some_and(|line| undelivered.is_waiting(&line, tally.has_queue)) {
-                return Ok(true);
-            }
+            let columns @ [_, _, _, lines] =
+                self.sql.first(text, &[seq], numbers_of)?.ok_or(Failure::Damaged)?;
+            losses.push(loss_of(stored_line(columns), lines));
         }
-        Ok(false)
-    }
-
-    /// Finds up to `max_rows` old messages that wait for no receiver, in the largest room and share that has
-    /// any. Chat that is kept for ever does not yield to a queue.
-    fn delivered_victims(&self, max_rows: usize) -> Result<Option<(RoomId, Vec<[i64; 1]>)>> {
-        let mut rooms = Vec::from_iter(self.metadata.all_rooms());
-        rooms.sort_unstable_by_key(|(_, tally)| Reverse(tally.total.cost));
-        for (room, tally) in rooms {
-            let undelivered = tally.undelivered();
-            let keeps_chat = tally.keeps_conversation && !self.metadata.is_age_given;
-            for share in self.metadata.largest_shares(&self.sql, room, SEARCHED_SHARES)? {
-                if keeps_chat && share.id & 0b11 == Class::Chat as ShareId {
-                    continue;
-                }
-                let mut victims = Vec::new();
-                let mut passed_count = 0;
-                let text = "SELECT share, said, ifnull(turn, -1), lines, seq FROM messages INDEXED BY by_share \
-                            WHERE room = ? AND share = ? ORDER BY time";
-                self.sql.each(text, &[&room, &share.id], &mut |row| {
-                    let line = stored_line(numbers_of(row)?);
-                    if !undelivered.is_waiting(&line, tally.has_queue) {
-                        victims.push([value_of(row, 4)?]);
-                        return Ok(victims.len() < max_rows);
-                    }
-                    // A queue reaches to the end of its share, whereas commands lie among other messages.
-                    passed_count += 1;
-                    Ok(undelivered.is_command(&line) && passed_count < MAX_PASSED_COMMANDS)
-                })?;
-                if !victims.is_empty() {
-                    return Ok(Some((room, victims)));
-                }
-            }
-        }
-        Ok(None)
+        Ok(losses)
     }
 
     /// Finds lines that a wrong clock has dated in the future, for example by days, so that they would
@@ -211,5 +245,77 @@ impl Writer<'_> {
             })?;
         }
         Ok(victims)
+    }
+}
+
+impl View<'_, '_> {
+    /// Finds up to `max_rows` old messages that wait for no receiver, in the largest room and share that has
+    /// any.
+    fn delivered_victims(&self, max_rows: usize) -> Result<Option<(RoomId, Vec<[i64; 1]>)>> {
+        for (room, share) in self.yielding_shares()? {
+            let mut victims = Vec::new();
+            self.each_delivered(room, share, &mut |seq, _| {
+                victims.push([seq]);
+                victims.len() < max_rows
+            })?;
+            if !victims.is_empty() {
+                return Ok(Some((room, victims)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the bytes of the messages that would yield to a queue, up to about [`AMPLE_DELIVERED_BYTES`].
+    fn delivered_bytes(&self) -> Result<u64> {
+        let mut bytes = 0;
+        for (room, share) in self.yielding_shares()? {
+            self.each_delivered(room, share, &mut |_, size| {
+                bytes += cost_of(size).unsigned_abs();
+                bytes < AMPLE_DELIVERED_BYTES
+            })?;
+        }
+        Ok(bytes)
+    }
+
+    /// Returns the shares whose delivered messages yield to a queue, the largest first. Chat that is kept for
+    /// ever does not yield.
+    fn yielding_shares(&self) -> Result<Vec<(RoomId, ShareId)>> {
+        let mut rooms = Vec::from_iter(self.metadata.all_rooms());
+        rooms.sort_unstable_by_key(|(_, tally)| Reverse(tally.total.cost));
+        let mut shares = Vec::new();
+        for (room, tally) in rooms {
+            let keeps_chat = tally.keeps_conversation && !self.metadata.is_age_given;
+            for share in self.metadata.largest_shares(self.sql, room, SEARCHED_SHARES)? {
+                if !keeps_chat || share.id & 0b11 != Class::Chat as ShareId {
+                    shares.push((room, share.id));
+                }
+            }
+        }
+        Ok(shares)
+    }
+
+    /// Passes the `seq` and the size of a share's messages that wait for no receiver to `visit`, the oldest
+    /// first, until `visit` returns `false`.
+    fn each_delivered(
+        &self,
+        room: RoomId,
+        share: ShareId,
+        visit: &mut dyn FnMut(i64, i64) -> bool,
+    ) -> Result<()> {
+        let tally = self.metadata.tally(room);
+        let undelivered = tally.undelivered();
+        let mut passed_count = 0;
+        let text = "SELECT share, said, ifnull(turn, -1), lines, seq, ifnull(size, 0) FROM messages INDEXED BY by_share \
+                    WHERE room = ? AND share = ? ORDER BY time";
+        self.sql.each(text, &[&room, &share], &mut |row| {
+            let line = stored_line(numbers_of(row)?);
+            if !undelivered.is_waiting(&line, tally.has_queue) {
+                return Ok(visit(value_of(row, 4)?, value_of(row, 5)?));
+            }
+            // A queue reaches to the end of its share, whereas commands lie among other messages.
+            passed_count += 1;
+            Ok(undelivered.is_command(&line) && passed_count < MAX_PASSED_COMMANDS)
+        })?;
+        Ok(())
     }
 }

@@ -225,8 +225,9 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Removes the messages with these `seq` until a step is full, but at least one.
-    pub(super) fn remove(&mut self, room: RoomId, messages: &[[i64; 1]], removal: Removal) -> Result<()> {
+    /// Removes the messages with these `seq` until a step is full, but at least one. Returns how many it has
+    /// removed.
+    pub(super) fn remove(&mut self, room: RoomId, messages: &[[i64; 1]], removal: Removal) -> Result<usize> {
         let mut bytes_left = self.space.step_bytes();
         let mut runs = Vec::new();
         for [seq] in messages {
@@ -255,11 +256,12 @@ impl Writer<'_> {
         if !messages.is_empty() {
             self.metadata.tally_mut(room).oldest_ms = self.view().oldest_ms(room)?;
         }
+        let removed_count = runs.len();
         runs.dedup();
         for run in runs {
             self.update_emptied(run)?;
         }
-        Ok(())
+        Ok(removed_count)
     }
 
     /// Subtracts the size of removed data from the `bytes_left` of a step. Returns whether the step

@@ -1,7 +1,10 @@
 //! Replaces the database in a build without the feature `history`. Opening always fails, so no value of
 //! [`Database`] exists.
 
-use std::{io, path::Path};
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
 use super::{
     query::{Found, Query},
@@ -34,6 +37,14 @@ impl Database {
     }
 
     pub(crate) fn max_retained_bytes(&self) -> u64 {
+        match *self {}
+    }
+
+    pub(crate) fn queue_space(&mut self, _: bool) -> Option<u64> {
+        match *self {}
+    }
+
+    pub(crate) fn set_jobs_dir(&mut self, _: Option<PathBuf>) {
         match *self {}
     }
 

@@ -7,11 +7,17 @@
 //! ceiling can be raised until the transaction ends.
 //!
 //! When other programs fill the disk, the database stops growing but does not shrink. Otherwise one large
-//! download would erase the history.
+//! download would erase the history. The files of the node's own jobs count as free space, since they give way.
 //!
 //! A *retained value* is the message that members keep as the current one of its *subject*, a label such as
 //! `kitchen/temp`. Retained values are never evicted. The *queue* is this node's own messages (*lines*) that
 //! no other member has yet.
+
+use std::{
+    fs,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+};
 
 use super::{failure::Result, file::File, limits, sql::Sql};
 use crate::base::{
@@ -56,6 +62,10 @@ const _: () = assert!(limits::MIN_DISK_BYTES >= 2 * (MIN_PAGES * limits::PAGE_BY
 /// again.
 const FREE_PAGES_DIVISOR: u64 = 8;
 
+/// Maximum number of files and folders of jobs that are counted, since each transaction on a short disk
+/// repeats the count.
+const MAX_COUNTED_JOB_FILES: usize = 20_000;
+
 /// The size limits of the files, and the space that the open transaction uses. All sizes are in bytes.
 #[derive(Default)]
 pub(super) struct Space {
@@ -76,14 +86,23 @@ pub(super) struct Space {
     retained_ceiling: u64,
     /// The ceiling while the database has lines of this node that no other member has yet.
     queue_ceiling: u64,
+    /// The ceiling when only messages are left that wait for a receiver. It exceeds the point at which the node
+    /// refuses more, so that those which it has accepted by then still fit.
+    accepted_ceiling: u64,
     /// Whether the disk's free space determines the ceiling, and not `--keep-disk`.
     pub(super) is_disk_short: bool,
+    /// Whether the disk's free space also determines how large a queue can get.
+    is_disk_short_for_queue: bool,
+    /// The directory in which the node's own runner has its jobs and their cache.
+    pub(super) jobs_dir: Option<PathBuf>,
     /// A lower bound of the space that is left below the ceiling.
     spare_bytes: u64,
     /// An estimate of how much the transaction has changed.
     changed_bytes: u64,
     /// Whether the transaction has evicted messages that had not expired.
     pub(super) has_evicted: bool,
+    /// The name of a room whose queued messages the transaction has evicted.
+    pub(super) dropped_queue: Option<String>,
     /// Whether the transaction has removed data that should not stay in the write-ahead log, or has shrunk
     /// the main file.
     pub(super) wants_checkpoint: bool,
@@ -94,6 +113,14 @@ struct FileSize {
     total: u64,
     /// The part of `total` that is not on SQLite's list of free pages.
     used: u64,
+}
+
+/// The limits that the disk sets for the main file, in bytes. See the ceilings of [`Space`].
+struct ByDisk {
+    usual: u64,
+    retained: u64,
+    queue: u64,
+    accepted: u64,
 }
 
 impl Space {
@@ -121,22 +148,74 @@ impl Space {
     /// together.
     pub(super) fn on_begun(&mut self, file: &File, size_limit: u64) -> Result<()> {
         let FileSize { total, used } = self.measure(&Sql::new(&file.connection))?;
-        let disk = Disk::of(&file.path);
-        let taken_bytes = file.bytes();
-        let Allowed { usual, for_retained } = allowed(disk, taken_bytes);
-        // The main file gets what remains after the log's part. It may always use the pages that it has.
-        let usual_by_disk = usual.saturating_sub(self.wal_limit).max(total);
-        let retained_by_disk = for_retained.saturating_sub(self.wal_limit).max(total);
-        let queue_by_disk =
-            disk.map_or(0, |disk| allowed_for_queue(disk, taken_bytes)).saturating_sub(self.wal_limit);
-
+        let by_disk = self.by_disk(file, total, size_limit);
         self.configured_limit = size_limit.saturating_sub(self.wal_limit);
-        self.is_disk_short = usual_by_disk < self.configured_limit;
-        self.ceiling = self.configured_limit.min(usual_by_disk).max(used);
-        self.retained_ceiling = self.configured_limit.min(retained_by_disk).max(used);
-        self.queue_ceiling = self.configured_limit.min(queue_by_disk);
+        self.is_disk_short = by_disk.usual < self.configured_limit;
+        self.is_disk_short_for_queue = by_disk.queue < self.configured_limit;
+        self.ceiling = self.configured_limit.min(by_disk.usual).max(used);
+        self.retained_ceiling = self.configured_limit.min(by_disk.retained).max(used);
+        self.queue_ceiling = self.configured_limit.min(by_disk.queue);
+        self.accepted_ceiling = self.configured_limit.min(by_disk.accepted);
         self.spare_bytes = self.ceiling - used;
         Ok(())
+    }
+
+    /// Measures the disk for a main file of `total` bytes.
+    fn by_disk(&self, file: &File, total: u64, size_limit: u64) -> ByDisk {
+        let disk = Disk::of(&file.path);
+        let taken_bytes = file.bytes();
+        let Allowed { mut usual, for_retained } = allowed(disk, taken_bytes);
+        let is_near_ceiling = usual < size_limit.min(taken_bytes + 2 * self.wal_limit);
+        if is_near_ceiling
+            && let Some(disk) = disk
+            && let Some(dir) = &self.jobs_dir
+        {
+            let without_jobs = Disk { free: disk.free.saturating_add(bytes_beside(&file.path, dir)), ..disk };
+            let usable = disk.free.saturating_add(taken_bytes).saturating_sub(HEADROOM_BYTES);
+            usual = usual.max(allowed_of(without_jobs, taken_bytes).usual.min(usable));
+        }
+        let for_retained = for_retained.max(usual);
+        let for_queue = disk.map_or(0, |disk| allowed_for_queue(disk, taken_bytes)).max(usual);
+        // The main file gets what remains after the log's part. It may always use the pages that it has.
+        let main_part = |bytes: u64| bytes.saturating_sub(self.wal_limit).max(total);
+        ByDisk {
+            usual: main_part(usual),
+            retained: main_part(for_retained),
+            queue: main_part(for_queue),
+            accepted: for_queue.max(for_retained).max(total),
+        }
+    }
+
+    /// Returns the bytes that the disk still has for a queue, which are negative if not even an empty row fits.
+    /// Returns `None` if `--keep-disk` is the lower limit, or if the disk has more than any transaction needs.
+    pub(super) fn spare_for_queue(&self, file: &File, size_limit: u64) -> Result<Option<i64>> {
+        let FileSize { total, used } = self.measure(&Sql::new(&file.connection))?;
+        let ceiling = self.by_disk(file, total, size_limit).queue;
+        let spare_bytes = ceiling - used;
+        if ceiling >= size_limit.saturating_sub(self.wal_limit) || spare_bytes > 2 * self.wal_limit {
+            return Ok(None);
+        }
+        Ok(Some(spare_bytes.cast_signed() - (ROW_PAGES * self.page_bytes).cast_signed()))
+    }
+
+    /// Whether the disk may lack the space for the write-ahead log.
+    pub(super) fn is_disk_full(&self, file: &File) -> bool {
+        Disk::of(&file.path).is_some_and(|disk| disk.free < self.wal_limit)
+    }
+
+    /// Whether messages that wait for a receiver are exempt from eviction. They are, unless `--keep-disk` is
+    /// what limits them.
+    pub(super) fn keeps_waiting(&self) -> bool {
+        self.is_disk_short_for_queue || self.ceiling < self.configured_limit
+    }
+
+    /// Raises the ceiling because only messages are left that wait for a receiver. Returns whether it has risen.
+    pub(super) fn raise_ceiling_for_accepted(&mut self) -> bool {
+        let has_risen = self.ceiling < self.accepted_ceiling;
+        self.ceiling = self.ceiling.max(self.accepted_ceiling);
+        self.retained_ceiling = self.retained_ceiling.max(self.ceiling);
+        self.is_disk_short = self.is_disk_short_for_queue;
+        has_risen
     }
 
     /// Raises the ceiling to its maximum, because nothing can be evicted. Returns whether it has risen.
@@ -174,6 +253,13 @@ impl Space {
                 format!("the history '{name}' is full, and drops old messages before their age; {remedy}");
             faults!(file.faults, Kind::OverBudget).report_intermittent(&name, message);
         }
+        if let Some(room) = &self.dropped_queue {
+            let message = format!(
+                "queued messages of '{room}' were dropped before they were delivered; raise --keep-disk"
+            );
+            faults!(file.faults, Kind::OverBudget)
+                .report_intermittent(&format_args!("queue of {room}"), message);
+        }
         self.reset_transaction_state();
     }
 
@@ -189,6 +275,7 @@ impl Space {
     fn reset_transaction_state(&mut self) {
         self.changed_bytes = 0;
         self.has_evicted = false;
+        self.dropped_queue = None;
         self.wants_checkpoint = false;
     }
 
@@ -290,6 +377,28 @@ pub(super) fn allowed_of(disk: Disk, taken_bytes: u64) -> Allowed {
     let headroom = HEADROOM_BYTES.min(usable.saturating_sub(limits::MIN_DISK_BYTES) / 2);
     let allowed_leaving = |free: u64| disk.allows(taken_bytes).min(usable - free).max(granted);
     Allowed { usual: allowed_leaving(headroom), for_retained: allowed_leaving(headroom / 2) }
+}
+
+/// Returns the bytes of the files under `dir` that are on the same disk as `file`. Unreadable ones are left out.
+fn bytes_beside(file: &Path, dir: &Path) -> u64 {
+    let Ok(device) = file.metadata().map(|metadata| metadata.dev()) else { return 0 };
+    let mut folders = vec![dir.to_owned()];
+    let mut count = 0;
+    let mut bytes = 0;
+    while let Some(folder) = folders.pop() {
+        for entry in fs::read_dir(folder).into_iter().flatten().flatten().take(MAX_COUNTED_JOB_FILES - count)
+        {
+            count += 1;
+            match entry.metadata() {
+                Ok(metadata) if metadata.dev() != device => {}
+                Ok(metadata) if metadata.is_dir() => folders.push(entry.path()),
+                // A job's files may be links to those of the cache. `blocks` counts units of 512 bytes.
+                Ok(metadata) => bytes += metadata.blocks() * 512 / metadata.nlink().max(1),
+                Err(_) => {}
+            }
+        }
+    }
+    bytes
 }
 
 #[cfg(test)]

@@ -29,6 +29,7 @@ impl<'sql> Writer<'sql> {
 
     pub(super) fn write(&mut self, name: &Room, mut writes: Vec<Write>) -> Result<()> {
         anticipate_offsets(&mut writes);
+        self.anticipate_ledger_state(name, &writes);
         for write in writes {
             let room = self.metadata.find_or_add(name);
             match write {
@@ -75,7 +76,14 @@ impl<'sql> Writer<'sql> {
                     tally.changes = changes;
                     tally.ledger_state = state;
                 }
-                Write::HasQueue(has_queue) => self.metadata.tally_mut(room).has_queue = has_queue,
+                Write::HasQueue(has_queue) => {
+                    let tally = self.metadata.tally_mut(room);
+                    tally.has_queue = has_queue;
+                    if !has_queue {
+                        tally.dropped_queued_lines = 0;
+                    }
+                }
+                Write::LacksValues(lacks_values) => self.metadata.tally_mut(room).lacks_values = lacks_values,
                 Write::Deny(author) => self.deny(room, author)?,
                 Write::KeepConversation => self.metadata.tally_mut(room).keeps_conversation = true,
                 Write::Forget => {
@@ -88,6 +96,17 @@ impl<'sql> Writer<'sql> {
             }
         }
         Ok(())
+    }
+
+    /// Applies the ledger's state before the messages that precede it in `writes`. The state tells their
+    /// evictions which messages wait for a receiver.
+    fn anticipate_ledger_state(&mut self, name: &Room, writes: &[Write]) {
+        for write in writes.iter().take_while(|write| !matches!(write, Write::Forget)) {
+            if let Write::Counts { state, .. } = write {
+                let room = self.metadata.find_or_add(name);
+                self.metadata.tally_mut(room).ledger_state.clone_from(state);
+            }
+        }
     }
 
     /// Returns the `seq` (the row's primary key) and the subject of a stored message. All values of the

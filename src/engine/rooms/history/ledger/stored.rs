@@ -62,9 +62,11 @@ struct State {
     undelivered: Option<Undelivered>,
 }
 
-/// The one field of [`State`] that the database reads itself.
+/// The fields of [`State`] that the database reads itself.
 #[derive(Clone, PartialEq, prost::Message)]
 struct UndeliveredOfState {
+    #[prost(sint64, optional, tag = "11")]
+    queued_since: Option<i64>,
     #[prost(message, required, tag = "14")]
     undelivered: Undelivered,
 }
@@ -129,6 +131,11 @@ impl Ledger {
     /// Returns the record of undelivered messages in a stored state.
     pub(crate) fn undelivered_of(state: &[u8]) -> Undelivered {
         UndeliveredOfState::decode(state).unwrap_or_default().undelivered
+    }
+
+    /// Returns [`Self::queued_since`] of a stored state.
+    pub(crate) fn queued_since_of(state: &[u8]) -> Option<Steady> {
+        UndeliveredOfState::decode(state).ok()?.queued_since
     }
 
     /// Whether a stored state is that of a public room.

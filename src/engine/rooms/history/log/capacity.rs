@@ -2,7 +2,7 @@
 //!
 //! A node refuses a value of its own that does not fit, and so never has to evict one. It cannot refuse the
 //! values of other members. If those do not fit, the largest room evicts the oldest values of its largest
-//! authors, who still have them.
+//! authors, who still have them. Readers of retained values then get a gap.
 //!
 //! Without a disk, the values have to fit into `--keep-bytes`. With a disk, only their index has to, since
 //! envelopes can be [shed](super::shedding).
@@ -14,6 +14,7 @@ use crate::{
     base::model::{
         Room,
         cursor::Author,
+        post::Origin,
         space::{Cost, Space, UNLIMITED},
     },
     engine::rooms::{
@@ -40,6 +41,14 @@ pub(crate) enum Storage {
     /// The disk works, and has this many bytes for them.
     Disk(u64),
     FailedDisk,
+}
+
+/// Which retained values of a room this node has dropped for lack of space.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct DroppedValues {
+    pub(crate) has_any: bool,
+    /// Whether one of them came from a history, so that not even a reader who followed the room has got it.
+    pub(crate) has_fetched: bool,
 }
 
 /// A retained value that has yet to be accepted.
@@ -133,6 +142,15 @@ impl History {
         (self.total_cost() + pending).fits(self.limit().divided_by(2))
     }
 
+    pub(crate) fn dropped_values(&self, room: &Room) -> DroppedValues {
+        self.retained.get(room).map(|log| log.dropped_values).unwrap_or_default()
+    }
+
+    /// Records that a room lacks a value for which this node had no space.
+    pub(crate) fn on_value_dropped(&mut self, room: &Room) {
+        self.retained.get_or_insert(room.clone(), Log::default()).dropped_values.has_any = true;
+    }
+
     /// Evicts values until the rest fit: first deletions, and then the values of other members.
     pub(super) fn evict_values(&mut self) {
         let mut limit = self.limit();
@@ -167,6 +185,7 @@ impl History {
             return false;
         };
         let before = log.entries.len();
+        let fetched_before = log.fetched_count();
         // Evict a fraction of the room at once, since each eviction scans all its values.
         log.evict(measure, log.cost() - log.cost().div_ceil(EVICTION_DIVISOR));
         log.prune_subjects(room, &mut self.released);
@@ -174,6 +193,8 @@ impl History {
         if measure != Measure::Deletions {
             self.evicted += count;
             self.has_evicted_values = true;
+            log.dropped_values.has_any |= count > 0;
+            log.dropped_values.has_fetched |= log.fetched_count() < fetched_before;
         }
         count > 0
     }
@@ -204,6 +225,14 @@ impl Entry {
 }
 
 impl Log {
+    /// Returns the number of values that have not reached this node as new messages.
+    fn fetched_count(&self) -> usize {
+        self.entries
+            .iter()
+            .filter(|entry| entry.offset.is_none_or(|(_, origin)| origin == Origin::Earlier))
+            .count()
+    }
+
     /// Returns the cost of the values and deletions in a log of retained values.
     fn total_cost(&self) -> Cost {
         Cost::of_values(self.entries.len(), self.bytes, self.large_bytes)

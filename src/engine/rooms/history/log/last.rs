@@ -9,7 +9,7 @@
 
 use std::collections::vec_deque::Iter;
 
-use super::{Entry, History, Log};
+use super::{DroppedValues, Entry, History, Log};
 use crate::{
     base::model::{MessageId, Room, Timestamp, post::Standing, space::Cost},
     engine::{
@@ -131,6 +131,7 @@ impl History {
         self.retained.retain(|room, log| {
             if has_space {
                 // There is space again, so evicted values may come back.
+                log.dropped_values = DroppedValues::default();
                 for share in log.authors.values_mut() {
                     share.evicted_until = Timestamp::default();
                 }
@@ -139,7 +140,7 @@ impl History {
                 log.expire(since);
                 log.prune_subjects(room, &mut self.released);
             }
-            !log.entries.is_empty()
+            !log.entries.is_empty() || log.dropped_values.has_any
         });
     }
 }

@@ -111,17 +111,18 @@ pub(super) fn give_retained(
         }
         !queue.is_filled()
     };
-    let Step { walk, query, unreadable_count } =
+    let Step { mut walk, query, unreadable_count } =
         continue_walk(room, previous_walk, (&loaded, max_bytes), &mut give, shared);
     if unreadable_count > 0 {
-        let gap = Event::Gap {
-            room: room.clone(),
-            peer: None,
-            nick: None,
-            count: unreadable_count,
-            is_of_leaf: false,
-        };
-        queue.push_at(Arc::new(gap), None);
+        push_gap(room, unreadable_count, queue);
+    }
+    // After its first pass, the reader gets new values as they arrive, whether or not the node keeps them.
+    let dropped = history.dropped_values(room);
+    let has_missed_values = if previous_walk.from.is_none() { dropped.has_any } else { dropped.has_fetched };
+    if has_missed_values && walk.bookmark.is_none() && !walk.has_got_gap {
+        walk.has_got_gap = true;
+        let unknown_count = 0;
+        push_gap(room, unknown_count, queue);
     }
     match query {
         Some(query) if !feed.is_waiting_for_page => {
@@ -133,6 +134,12 @@ pub(super) fn give_retained(
     }
     feed.on_walked(walk, queue);
     walk.bookmark.is_none()
+}
+
+/// Notifies a reader that it does not get `count` retained values.
+fn push_gap(room: &Room, count: u32, queue: &mut Queue) {
+    let gap = Event::Gap { room: room.clone(), peer: None, nick: None, count, is_of_leaf: false };
+    queue.push_at(Arc::new(gap), None);
 }
 
 impl ValueRequest {

@@ -73,7 +73,7 @@ impl RoomLog {
 
     /// Sends the result of [`Self::check_queued_lines_kept`]. `has_all_lines` is set if no line was dropped.
     pub(crate) fn answer_input_check(&self, has_all_lines: bool, answer: &Sender<Result<Answer, Refusal>>) {
-        let bound = if self.has_disk() { "--keep-disk, or make room on its disk" } else { "--keep-bytes" };
+        let bound = if self.has_disk() { "--keep-disk" } else { "--keep-bytes" };
         let why = format!(
             "the node has dropped the first of these messages, which no member has; raise its {bound}"
         );
@@ -95,7 +95,7 @@ impl RoomLog {
         let stored = self.store().and_then(|store| store.archive.extent(room));
         let ledger =
             self.rooms.get(room).map(|state| &state.order.ledger).or_else(|| self.parked_ledger(room));
-        let queued = ledger.map_or(0, |ledger| ledger.queued);
+        let queued = ledger.map_or(0, |ledger| self.remaining_queued(room, ledger.queued));
         HistoryExtent {
             queued,
             is_on_disk: self.store().is_some(),

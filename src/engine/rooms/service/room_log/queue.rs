@@ -1,24 +1,32 @@
-//! Remembers where each client's input begins among this node's *queued* lines, which no other member has
-//! yet. `RoomLog::check_queued_lines_kept` uses that to find out whether the history has dropped any of the
-//! input.
+//! Guards this node's *queued* lines, which no other member has yet. It tells whether the disk has space for
+//! another, and remembers where each client's input begins. `RoomLog::check_queued_lines_kept` uses that to find
+//! out whether the history has dropped any of the input.
 //!
 //! A *line* is one message, and a client's *input* is all the lines that it has queued. A *body* is the
 //! payload of a large value, which is stored separately.
 
+use std::time::Instant;
+
+use super::RoomLog;
 use crate::{
     base::{
+        faults::{Kind, faults},
         features,
         model::{
-            Timestamp,
-            cursor::{Author, SequenceNumber},
+            Room, Timestamp,
+            cursor::{Author, SequenceNumber, author_of},
             dating::Steady,
             large::BodyId,
         },
     },
     engine::rooms::{
         envelope::Body,
-        history::query::{Query, Want},
+        history::{
+            archive::QueueSpace,
+            query::{Query, Want},
+        },
         limits,
+        service::clocks::Clocks,
     },
 };
 
@@ -33,6 +41,48 @@ pub(super) struct Input {
     client: u32,
     line: SequenceNumber,
     pub(super) body: Option<BodyId>,
+}
+
+impl RoomLog {
+    /// Checks whether the disk has space to queue an envelope of `bytes` bytes, which a client has given at the
+    /// time `given_at`.
+    pub(crate) fn queue_space(&mut self, bytes: usize, given_at: Instant) -> QueueSpace {
+        self.store_mut().map_or(QueueSpace::Enough, |store| store.archive.queue_space(bytes, given_at))
+    }
+
+    /// Returns `true` once after [`QueueSpace::Measuring`], when it is time to ask again.
+    pub(crate) fn take_queue_measured(&mut self) -> bool {
+        self.store_mut().is_some_and(|store| store.archive.take_measured())
+    }
+
+    /// While the queue is full, reports that as a fault, and looks from time to time whether there is space.
+    pub(super) fn poll_full_queue(&mut self, clocks: &Clocks) {
+        let due = self.store().and_then(|store| store.archive.next_measurement());
+        if due.is_none_or(|due| clocks.now() < due) {
+            return;
+        }
+        let message =
+            "the disk has no space for further queued messages, so they are refused; make room on it";
+        faults!(self.faults, Kind::OverBudget).report_intermittent(&"queue", message.to_owned());
+        // The disk has to learn of the latest deliveries, since delivered messages make space.
+        self.review_undelivered(Steady::MIN, clocks);
+        if let Some(store) = self.store_mut() {
+            store.archive.measure();
+        }
+    }
+
+    /// Returns how many of the `queued` lines that a room's ledger counts are still in the history.
+    pub(super) fn remaining_queued(&self, room: &Room, queued: u64) -> u64 {
+        if let Some(store) = self.store() {
+            return store.archive.remaining_queued(room, queued);
+        }
+        if queued == 0 || self.history.reach(room).whole_since_ms.is_none() {
+            return queued;
+        }
+        let local = author_of(&self.local);
+        let own = self.history.entries(room, Timestamp::default()).filter(|entry| entry.author() == local);
+        queued.min(own.map(|entry| u64::from(entry.lines)).sum())
+    }
 }
 
 impl Inputs {

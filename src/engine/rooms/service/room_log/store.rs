@@ -47,7 +47,7 @@ use crate::{
             service::{
                 Context, Requester,
                 clocks::Clocks,
-                privacy::{Privacy, decode_post, decode_post_with_header},
+                privacy::{Privacy, decode_post},
             },
         },
     },
@@ -76,6 +76,8 @@ pub(super) struct Store {
     denied: Vec<PeerId>,
     /// The rooms whose chat does not expire.
     pub(super) rooms_keeping_chat: Vec<Room>,
+    /// The rooms of which the disk knows that they lack retained values.
+    pub(super) rooms_lacking_values: Vec<Room>,
     /// When messages first expire after this start of the node, or `None` once that has happened.
     first_expiry_at: Option<Instant>,
     /// New versions of lines that are not committed yet. The lines themselves may not be in memory.
@@ -138,6 +140,7 @@ impl Store {
             decode_for_import(privacy, room, data, &mut |data| imported.push((room.clone(), data.to_vec())))
         };
         let mut opener = Opener::new(dir, settings.disk_file.clone(), settings.disk, &settings.faults);
+        opener.jobs_dir.clone_from(&settings.jobs_dir);
         let (database, opened) =
             match opener.open_at_start(time, &mut import, &|data| room_and_author(privacy, data)) {
                 Ok((database, opened)) => (Ok(database), opened),
@@ -163,6 +166,7 @@ impl Store {
             rooms_to_restore: Vec::new(),
             denied: settings.deny.into(),
             rooms_keeping_chat: Vec::new(),
+            rooms_lacking_values: Vec::new(),
             first_expiry_at: Some(now + FIRST_EXPIRY),
             uncommitted_replacements: Vec::new(),
             imported_replacements: imported,
@@ -201,11 +205,22 @@ impl Store {
             ledger.append(&later);
         }
         self.load_retained(&room, stored.retained, privacy, history);
+        self.set_lacks_values(&room, stored.extent.lacks_values);
+        if stored.extent.lacks_values {
+            history.on_value_dropped(&room);
+        }
         self.parked_ledgers.insert(room.clone(), ledger);
         self.unjoined_entries.insert(room.clone(), UnjoinedEntries { without_offset, large: stored.large });
         self.rooms_keeping_chat.retain(|other| *other != room);
         if stored.keeps_conversation {
             self.rooms_keeping_chat.push(room);
+        }
+    }
+
+    pub(super) fn set_lacks_values(&mut self, room: &Room, lacks_values: bool) {
+        self.rooms_lacking_values.retain(|other| other != room);
+        if lacks_values {
+            self.rooms_lacking_values.push(room.clone());
         }
     }
 
@@ -307,6 +322,7 @@ impl Store {
         self.keyless_values.remove(room);
         self.uncommitted_replacements.retain(|(other, _)| other != room);
         self.rooms_keeping_chat.retain(|other| other != room);
+        self.set_lacks_values(room, false);
         self.archive.write(room, Write::Forget, now);
     }
 
@@ -314,6 +330,7 @@ impl Store {
         [
             (!self.rooms_to_restore.is_empty()).then_some(now),
             self.archive.next_timeout(now),
+            self.archive.next_measurement(),
             self.first_expiry_at,
         ]
         .into_iter()
@@ -409,6 +426,8 @@ impl RoomLog {
         }
         self.handle_archive_events(Some(cx.mesh));
         self.shed_values();
+        self.store_lacking_rooms(clocks.now());
+        self.poll_full_queue(clocks);
         let is_shutdown = false;
         self.commit(is_shutdown, clocks);
         cx.mesh.set_busy(self.is_disk_behind());
@@ -522,16 +541,7 @@ impl RoomLog {
                 }
             }
         }
-        for entry in waiting {
-            if let Some((post, header)) =
-                decode_post_with_header(&privacy.private_rooms, room, &entry, Origin::Earlier)
-            {
-                // The first line of a run may have waited for the end of the previous run.
-                self.push_goodbyes(room, &post, &header.endings, clocks);
-                let is_new = true;
-                self.push(room, post, is_new, clocks);
-            }
-        }
+        self.push_stored(room, &waiting, privacy, clocks);
         let imported = self.store_mut()?.imported_replacements.extract_if(.., |(other, _)| other == room);
         restored.replacements = imported.map(|(_, data)| data).collect();
         Some((room.clone(), restored))
@@ -602,7 +612,8 @@ impl RoomLog {
                 let values = values.filter(is_new).cloned().map(Write::Retain);
                 let rule = store.rooms_keeping_chat.contains(&room).then_some(Write::KeepConversation);
                 let denials = store.denied.iter().map(|author| Write::Deny(author_of(author)));
-                for write in messages.chain(values).chain(rule).chain(denials) {
+                let lack = store.rooms_lacking_values.contains(&room).then_some(Write::LacksValues(true));
+                for write in messages.chain(values).chain(rule).chain(denials).chain(lack) {
                     archive.write(&room, write, now);
                 }
             }

@@ -1,5 +1,7 @@
 //! The part of `RoomLog` that limits the retained values, and moves their envelopes between memory and disk.
 
+use std::time::Instant;
+
 use super::RoomLog;
 use crate::{
     base::model::{
@@ -7,7 +9,7 @@ use crate::{
         space::{BrokerStorage, Space},
     },
     engine::rooms::{
-        history::{log::Storage, query::Found},
+        history::{log::Storage, query::Found, record::Write},
         service::Requester,
     },
 };
@@ -25,7 +27,8 @@ impl RoomLog {
 
     /// Returns what the MQTT server of a room has to know before it accepts a message.
     pub(crate) fn broker_storage(&self, room: &Room) -> BrokerStorage {
-        let has_failed = self.stores_before_acknowledging() && self.has_failed();
+        let is_queue_full = self.store().is_some_and(|store| store.archive.is_queue_full());
+        let has_failed = is_queue_full || (self.stores_before_acknowledging() && self.has_failed());
         BrokerStorage { space: self.retained_space(room), has_failed }
     }
 
@@ -39,6 +42,24 @@ impl RoomLog {
                 self.history.shed(store.archive.committed_until, self.keep().retained_bytes() / divisor);
             }
             _ => self.history.set_storage(Storage::FailedDisk),
+        }
+    }
+
+    /// Records that this node had no space to retain a value of a room.
+    pub(crate) fn on_value_dropped(&mut self, room: &Room) {
+        self.history.on_value_dropped(room);
+    }
+
+    /// Tells the disk which rooms have begun or ceased to lack retained values, so that their readers also get
+    /// a gap after a restart.
+    pub(super) fn store_lacking_rooms(&mut self, now: Instant) {
+        let Some(Some(store)) = self.store.get_mut() else { return };
+        for room in self.rooms.keys() {
+            let lacks_values = self.history.dropped_values(room).has_any;
+            if lacks_values != store.rooms_lacking_values.contains(room) {
+                store.set_lacks_values(room, lacks_values);
+                store.archive.write(room, Write::LacksValues(lacks_values), now);
+            }
         }
     }
 
