@@ -29,6 +29,14 @@ use crate::{
 /// The first line of the file.
 pub(super) const HEADER: &str = "# warren room names 1\n";
 
+/// What the file says of a name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum NameKind {
+    Private,
+    Public,
+    Deleted,
+}
+
 /// The known room names, and the file that stores them.
 #[derive(Default)]
 pub(super) struct KnownNames {
@@ -51,28 +59,30 @@ impl KnownNames {
             file = StateFile::default();
         }
         let bytes = bytes.unwrap_or_default();
-        let text = text_input::decode(&bytes);
-        let (mut names, is_intact) = parse(&text);
-        let deleted = take_deleted(&mut names, &text);
+        let (entries, is_intact) = parse(&text_input::decode(&bytes));
         let is_changed = !is_intact && !bytes.is_empty();
         if is_changed {
             file.set_damaged();
         }
-        KnownNames { names, deleted, file, is_changed }
+        let mut known = KnownNames { file, is_changed, ..KnownNames::default() };
+        for (name, kind) in entries {
+            match kind {
+                NameKind::Deleted => known.deleted.push(name),
+                _ => known.names.push((name, kind == NameKind::Private)),
+            }
+        }
+        known
     }
 
     /// Merges in the names of the file, if it was unreadable at the start and has become readable.
     pub(super) fn take_recovered(&mut self) {
         let Some(bytes) = self.file.take_recovered() else { return };
-        let bytes = bytes.unwrap_or_default();
-        let text = text_input::decode(&bytes);
-        let (mut names, _) = parse(&text);
-        let deleted = take_deleted(&mut names, &text);
-        self.deleted
-            .extend(deleted.into_iter().filter(|name| !self.names.iter().any(|(other, _)| other == name)));
-        for (name, is_private) in names {
-            if self.is_private(&name).is_none() {
-                self.note(&name, is_private);
+        let (entries, _) = parse(&text_input::decode(&bytes.unwrap_or_default()));
+        for (name, kind) in entries {
+            match kind {
+                _ if self.is_private(&name).is_some() => {}
+                NameKind::Deleted => self.deleted.push(name),
+                _ => self.note(&name, kind == NameKind::Private),
             }
         }
         self.is_changed = true;
@@ -174,27 +184,21 @@ pub(crate) fn refuse_new_public(room: &Room, names: &[(Room, bool)]) -> Result<(
     Err(Refusal::NewPublicRoom { room: room.clone(), meant: is_likely.then(|| closest.clone()) })
 }
 
-/// Parses the file. Returns each name with whether it is private, and whether the whole text was valid.
-/// A deleted name counts as private. A line without a newline is invalid, since a truncated name would be another name.
-pub(super) fn parse(text: &str) -> (Vec<(Room, bool)>, bool) {
+/// Parses the file. Returns each name with its kind, and whether the whole text was valid.
+/// A line without a newline is invalid, since a truncated name would be another name.
+pub(super) fn parse(text: &str) -> (Vec<(Room, NameKind)>, bool) {
     let mut names = Vec::new();
     let mut is_intact = text.starts_with(HEADER);
     for line in text.split_inclusive('\n').skip(1) {
         let words = line.strip_suffix('\n').and_then(|line| line.split_once(' '));
         match words.map(|(kind, name)| (kind, name.parse())) {
-            Some((kind @ ("private" | "public" | "deleted"), Ok(name))) => {
-                names.push((name, kind != "public"))
-            }
+            Some(("private", Ok(name))) => names.push((name, NameKind::Private)),
+            Some(("public", Ok(name))) => names.push((name, NameKind::Public)),
+            Some(("deleted", Ok(name))) => names.push((name, NameKind::Deleted)),
             _ => is_intact = false,
         }
     }
     (names, is_intact)
-}
-
-/// Takes the deleted names out of `names`, which [`parse`] has read from `text`.
-fn take_deleted(names: &mut Vec<(Room, bool)>, text: &str) -> Vec<Room> {
-    let deleted = names.extract_if(.., |(name, _)| text.contains(&format!("\ndeleted {name}\n")));
-    deleted.map(|(name, _)| name).collect()
 }
 
 #[cfg(test)]
@@ -251,10 +255,15 @@ mod tests {
 
     #[test]
     fn a_cut_makes_no_other_name_public() {
-        let text = format!("{HEADER}public family-fair\nprivate family\n");
+        let text = format!("{HEADER}public family-fair\nprivate family\ndeleted cellar\n");
         for length in 0..text.len() {
-            assert!(!parse(&text[..length]).0.contains(&(room("family"), false)), "{length}");
+            assert!(!parse(&text[..length]).0.contains(&(room("family"), NameKind::Public)), "{length}");
         }
-        assert_eq!(parse(&text), (vec![(room("family-fair"), false), (room("family"), true)], true));
+        let names = vec![
+            (room("family-fair"), NameKind::Public),
+            (room("family"), NameKind::Private),
+            (room("cellar"), NameKind::Deleted),
+        ];
+        assert_eq!(parse(&text), (names, true));
     }
 }

@@ -14,7 +14,7 @@ use std::{
 };
 
 use super::{
-    known_names::{HEADER, parse},
+    known_names::{HEADER, NameKind, parse},
     limits,
 };
 use crate::{
@@ -134,8 +134,10 @@ pub(crate) fn is_private(path: &Path, room: &Room) -> io::Result<Option<bool>> {
 }
 
 /// Reads a file of names. Returns each name with whether it is private, and whether the file was intact.
+/// A deleted name counts as private.
 pub(crate) fn read(path: &Path) -> io::Result<(Vec<(Room, bool)>, bool)> {
-    store::read(path, limits::ROOM_NAMES_FILE_BYTES).map(|bytes| parse(&text_input::decode(&bytes)))
+    let (names, is_intact) = parse(&text_input::decode(&store::read(path, limits::ROOM_NAMES_FILE_BYTES)?));
+    Ok((names.into_iter().map(|(name, kind)| (name, kind != NameKind::Public)).collect(), is_intact))
 }
 
 /// Formats a note that lists `names` as private.

@@ -12,7 +12,8 @@ pub(crate) fn list(input: &[u8]) -> bool {
     let text = text_input::decode(input);
     let (names, is_whole) = known_names::parse(&text);
     assert!(
-        names.iter().all(|(name, is_private)| *is_private || text.contains(&format!("\npublic {name}\n")))
+        names.iter().all(|(name, kind)| *kind != known_names::NameKind::Public
+            || text.contains(&format!("\npublic {name}\n")))
     );
     let (peers, damaged) = muted::parse(&text);
     assert!(peers.len() + damaged.len() <= text_input::entries(&text).count());
