@@ -124,35 +124,39 @@ fn a_line_that_wakes_a_node_is_not_sent_before_a_peer_has_proven_the_key() {
 }
 
 /// A peer serves two questions at once, and ends a connection on which streams are opened too fast.
+///
+/// The keys and rosters of so many rooms take ten seconds of CPU time, which no real deadline allows for on a busy machine.
 #[test]
 fn a_node_joins_as_many_private_rooms_as_it_may_at_once_and_comes_back_into_all() {
-    let dir = Arc::new(Dir::new());
-    let mut ada = node(&dir, "ada", &[]);
-    // One is the lobby.
-    let names: Vec<String> = (1..limits::ROOMS).map(|number| format!("r{number}")).collect();
-    let invite = |name: &String| ada.done("invite", &[("room", name), ("role", "member")]);
-    let lines: Vec<String> =
-        names.iter().map(invite).map(|answer| answer.text("invitation").into()).collect();
-    for ways in [&lines, &names] {
-        let mut options = vec!["--bootstrap", &ada.addr];
-        options.extend(ways.iter().flat_map(|way| ["--room", way]));
-        let mut bob = node(&dir, "bob", &options);
-        for node in [&mut bob, &mut ada] {
-            until("a member in each room", || {
-                let rooms = node.done("rooms", &[]).list("rooms");
-                (rooms.iter().filter(|room| !room.list("members").is_empty()).count() == names.len())
-                    .then_some(())
-            });
+    in_virtual_time(|| {
+        let dir = Arc::new(Dir::new());
+        let mut ada = node(&dir, "ada", &[]);
+        // One is the lobby.
+        let names: Vec<String> = (1..limits::ROOMS).map(|number| format!("r{number}")).collect();
+        let invite = |name: &String| ada.done("invite", &[("room", name), ("role", "member")]);
+        let lines: Vec<String> =
+            names.iter().map(invite).map(|answer| answer.text("invitation").into()).collect();
+        for ways in [&lines, &names] {
+            let mut options = vec!["--bootstrap", &ada.addr];
+            options.extend(ways.iter().flat_map(|way| ["--room", way]));
+            let mut bob = node(&dir, "bob", &options);
+            for node in [&mut bob, &mut ada] {
+                until("a member in each room", || {
+                    let rooms = node.done("rooms", &[]).list("rooms");
+                    (rooms.iter().filter(|room| !room.list("members").is_empty()).count() == names.len())
+                        .then_some(())
+                });
+            }
+            for name in &names {
+                bob.done("send", &[("room", name), ("text", name)]);
+                assert_eq!(ada.hear(name).text("room"), name);
+            }
+            bob.done("quit", &[]);
+            let events = std::iter::from_fn(|| bob.next_event());
+            let connections = events.filter(|event| event.text("event") == "peer_connected").count();
+            assert_eq!(connections, 1, "one of them has opened streams too fast");
         }
-        for name in &names {
-            bob.done("send", &[("room", name), ("text", name)]);
-            assert_eq!(ada.hear(name).text("room"), name);
-        }
-        bob.done("quit", &[]);
-        let events = std::iter::from_fn(|| bob.next_event());
-        let connections = events.filter(|event| event.text("event") == "peer_connected").count();
-        assert_eq!(connections, 1, "one of them has opened streams too fast");
-    }
+    });
 }
 
 #[test]
