@@ -164,3 +164,26 @@ fn a_removed_member_reads_searches_and_exports_what_it_has() {
         }
     }
 }
+
+#[test]
+fn a_room_that_was_left_is_read_searched_and_exported_without_a_return() {
+    for options in [&[][..], &["--remember"]] {
+        let (mut ada, mut bob) = family(options);
+        run(&bob, &["pub", "family", "before"]);
+        ada.hear("before");
+        attach(&bob);
+        bob.done("leave", &FAMILY);
+        for folder in ["running", "restarted"] {
+            assert_eq!(texts(&mut bob), ["before"]);
+            assert!(run(&bob, &["search", "--room", "family", "BEF"]).contains("before"));
+            let summary = run(&bob, &["export", "--room", "family", &bob.dir.path(folder)]);
+            assert!(summary.contains("messages 2, attachments 1, missing 0"), "{summary}");
+            assert_eq!(bob.done("whoami", &[]).texts("rooms"), ["lobby"]);
+            if !options.is_empty() {
+                bob = Node::at_home(&stop(bob), "bob", options);
+            }
+        }
+        run(&bob, &["leave", "--delete", "family"]);
+        assert_eq!(bob.ask("history", &FAMILY).text("error"), "not_in_room");
+    }
+}

@@ -86,10 +86,10 @@ pub(super) fn export(job: &Job<'_>) -> Result<(), CtlError> {
     let mut client = job.node.connect()?;
     let first_page = ask(&mut client, &page_request().maybe("room", room.as_ref()))?.value;
     // `mesh` is the number of peers in the room's gossipsub mesh, which also counts keepers.
-    let is_alone = client.ask(&Object::command("rooms"))?.value.list("rooms").iter().any(|room| {
-        room.text("room") == first_page.text("room")
-            && room.list("members").is_empty()
-            && room.number("mesh") == Some(0.0)
+    // A room that was left is not listed.
+    let is_alone = client.ask(&Object::command("rooms"))?.value.list("rooms").iter().all(|room| {
+        room.text("room") != first_page.text("room")
+            || (room.list("members").is_empty() && room.number("mesh") == Some(0.0))
     });
     // Extend the timeout for answers, since the node may have to fetch an attachment from a peer.
     client.answer_timeout += BODY_PATIENCE_MOST;

@@ -260,7 +260,7 @@ impl Rooms {
         wanted: (&Earlier, Paging),
         answer: Sender<Result<Answer, Refusal>>,
     ) {
-        match self.membership().resolve_room(room.clone()) {
+        match self.shared.resolve_readable_room(room.clone(), wanted.0) {
             Ok(room) if self.log().has_disk() => {
                 listing::list_stored(&room, before, limit, wanted, answer, &mut self.shared);
             }
@@ -276,7 +276,7 @@ impl Rooms {
         limit: usize,
         wanted: (&Earlier, Paging),
     ) -> Result<Answer, Refusal> {
-        let room = self.membership().resolve_room(room)?;
+        let room = self.shared.resolve_readable_room(room, wanted.0)?;
         self.shared.want_history(&room);
         let messages = listing::latest_in_memory(&room, before, limit, wanted, &self.shared);
         Ok(Answer::History(room, messages))

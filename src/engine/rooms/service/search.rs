@@ -27,7 +27,7 @@ use crate::{
 /// Queries the next page of the history. The page arrives later at `Rooms`, which passes it to `scan_page`
 /// and then answers the client.
 pub(super) fn scan(mut search: Box<Search>, answer: Sender<Result<Answer, Refusal>>, shared: &mut Shared) {
-    let room = match shared.membership.resolve_room(search.room.take()) {
+    let room = match shared.resolve_readable_room(search.room.take(), &Earlier::Conversation) {
         // This node cannot read a private room that it only stores for others, or whose key it lacks.
         Ok(room)
             if shared.membership.privacy().is_keeper_of(&room)

@@ -18,9 +18,12 @@ use crate::{
         logs,
         model::{Room, leaf, post::Post},
     },
-    engine::rooms::{
-        history::{Class, Entry, Exchanges, Key, service::delay},
-        replay::Echoes,
+    engine::{
+        api::{Earlier, Refusal},
+        rooms::{
+            history::{Class, Entry, Exchanges, Key, service::delay},
+            replay::Echoes,
+        },
     },
     net::gossip::Router,
 };
@@ -111,6 +114,19 @@ impl Shared {
             self.compare_from_start(room);
         }
         is_new
+    }
+
+    /// Returns the room whose history a command reads: a joined one, or one that was left with its history.
+    /// Retained messages need a joined room, since they have to be current.
+    pub(super) fn resolve_readable_room(
+        &self,
+        room: Option<Room>,
+        wanted: &Earlier,
+    ) -> Result<Room, Refusal> {
+        match room {
+            Some(room) if self.log.has_left(&room) && !matches!(wanted, Earlier::Last(_)) => Ok(room),
+            room => self.membership.resolve_room(room),
+        }
     }
 
     /// Compares a room with all neighbours from the beginning, because this node wants messages that it has
