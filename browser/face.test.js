@@ -157,11 +157,11 @@ test("a page that was cut off asks everybody when it is back", (t) => {
 });
 
 test("a link joins only after a yes, and asks for a name once", (t) => {
-  const { client } = page(t), offer = new Offer(client, "warren:shed");
+  const { client } = page(t), offer = new Offer(client, "warren:shed?n");
   assert.throws(() => offer.accept(" "), /no name/);
   assert.deepEqual([client.rooms.has("shed"), offer.name], [false, undefined]);
   offer.accept(" bob ");
-  assert.deepEqual([client.rooms.has("shed"), new Offer(client, "warren:attic").name], [true, "bob"]);
+  assert.deepEqual([client.rooms.has("shed"), new Offer(client, "warren:attic?n").name], [true, "bob"]);
   assert.throws(() => new Offer(client, "warren:shed?p#cut"), /damaged/);
 });
 

@@ -59,7 +59,7 @@ test("an invitation that is written as a URL is the clean one", () => {
 });
 
 test("an invitation that is cut short leads to no public room", () => {
-  for (const text of ["warren:family?", "warren:family?p.", "warren://family/?p=", "warren:family%3Fp"]) {
+  for (const text of ["warren:family", "warren:fam", "warren:family?", "warren:family?p.", "warren://family/?p=", "warren:family%3Fp"]) {
     assert.throws(() => readInvitation(findInvitation(text)), /damaged/, text);
   }
 });

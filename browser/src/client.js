@@ -104,12 +104,7 @@ export class Client {
     ensure(isInvitation(line) || !hasSecret(line), "the invitation is damaged; it begins with 'warren:'");
     const { name, addrs = [], secret, lifetimeMs } = isInvitation(line) ? readInvitation(line) : { name: line };
     ensure(isRoomName(name), `'${name}' is no room name: use up to ${limits.ROOM_NAME_BYTES} bytes without spaces`);
-    if (!secret && !this.rooms.has(name)) {
-      // An invitation that has only a name may be what is left of a private room's.
-      const mayBeCut = isInvitation(line) && addrs.length === 0 && [...this.rooms.values()].some((room) => room.access);
-      ensure(!mayBeCut, `the invitation to '${name}' ends with the room's name, and would lead to a public room; copy the whole line again`);
-      this.checkPublic(name);
-    }
+    if (!secret && !this.rooms.has(name)) this.checkPublic(name);
     const room = secret ? this.#accept(name, secret, lifetimeMs) : (this.rooms.get(name) ?? this.#add(name));
     this.swarm.book.learn(addrs, room.name);
     this.onChange();

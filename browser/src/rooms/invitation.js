@@ -15,7 +15,8 @@ export const hasSecret = (text) => [...text.matchAll(/(?:#|%23)([\w-]{72})/g)].s
 export function readInvitation(line) {
   const [, room, query = "", word] = /^warren:([^?#]*)(?:\?(.*?))?(?:(?:#|%23)(.*))?$/is.exec(line);
   const parameters = new URLSearchParams(query), name = attempt(() => decodeURIComponent(room));
-  ensure(name && (word || !/[?&]p\b|^[^?]*\?$/.test(line)), DAMAGED);
+  // A line without a parameter may be what is left of a private room's invitation.
+  ensure(name && (word || (/[a-z\d]/i.test(query) && !/[?&]p\b/.test(line))), DAMAGED);
   const encoded = parameters.getAll("a").slice(0, limits.INVITATION_ADDRESSES);
   const addrs = encoded.flatMap((addr) => attempt(() => address.decode(fromBase64url(addr))) ?? []);
   const lifetimeMs = Number(parameters.get("t")) * 1000 || limits.INVITATION_AGE;
@@ -32,5 +33,5 @@ export function readSecret(word) {
 
 export function writeInvitation(name, addrs) {
   const parameters = addrs.slice(0, limits.INVITATION_ADDRESSES).map((addr) => "a=" + base64url(address.encode(addr)));
-  return `warren:${encodeURIComponent(name)}${parameters.length ? "?" : ""}${parameters.join("&")}`;
+  return `warren:${encodeURIComponent(name)}?${parameters.join("&") || "n"}`;
 }

@@ -44,8 +44,6 @@ impl ReadOptions {
             file: given.config.as_deref().map(os_text::decode),
             is_reloadable: given.config.is_some() || (given.mqtt.is_some() && has_mqtt_files),
             has_explicit_rooms: !all.room.is_empty() || all.room_file.is_some(),
-            // The caller has these from the check of the options, which reads the room file.
-            bare_invitations: Vec::new(),
             forbids_public_rooms: all.no_public_rooms,
             empty_file,
             skipped: all.skipped.clone(),

@@ -143,8 +143,8 @@ mod tests {
 
     #[test]
     fn only_a_terminal_joins_by_an_invitation_without_an_address() {
-        assert!(matches!(parsed("warren:den", true), Ok(Command::Accept(_))));
-        for line in ["warren:den", "warren:two words", "warren:pump?a=1"] {
+        assert!(matches!(parsed("warren:den?n", true), Ok(Command::Accept(_))));
+        for line in ["warren:den", "warren:den?n", "warren:two words", "warren:pump?a=1"] {
             assert!(matches!(parsed(line, false), Ok(Command::Send { .. })), "{line}");
         }
     }
