@@ -370,7 +370,7 @@ fn run_node(
     }
     let stop = handle_signals(signals, handle.clone(), deadline);
     let stop_handle = handle.clone();
-    let pipe = Arc::new(Pipe::new(ReadOptions::of(&config.source).all.piped_commands));
+    let pipe = Arc::new(Pipe::new(ReadOptions::of(&config.source).all.piped_commands, config.publish.len()));
     let frontend = async {
         if features::PAIRING.is_built
             && let Some(prelude) = prelude
@@ -412,10 +412,7 @@ fn check_all_sent(texts: &[String], pipe: &Pipe, node: &Handle) -> Result<(), Fa
     let mut failures = Vec::from_iter(pipe.failure());
     let unsent = texts.len().saturating_sub(node.configured_texts_sent());
     if unsent > 0 {
-        failures.push(format!(
-            "not sent: {unsent} of {} texts of --publish; 'warren pub' waits for a member",
-            texts.len()
-        ));
+        failures.push(format!("not sent: {unsent} of {} texts of --publish", texts.len()));
     }
     if failures.is_empty() { Ok(()) } else { Err(Fault::Ctl { code: 1, why: failures.join("; ") }) }
 }

@@ -7,6 +7,7 @@ use std::{
     process::Output,
     sync::Arc,
     thread,
+    time::{Duration, Instant},
 };
 
 use libp2p::PeerId;
@@ -15,6 +16,7 @@ use warren_sim::in_virtual_time;
 
 use crate::{
     faults::Machine,
+    home::RUN,
     leaves::{ok, run, start},
     net::{Dir, Json, LOOPBACK, Node, PATIENCE, Program, finish, free_port, until, warren},
 };
@@ -214,33 +216,67 @@ fn a_node_that_stops_says_that_a_waiting_message_is_unsent() {
 
 #[test]
 fn run_fails_unless_it_has_sent_the_texts_of_publish() {
-    let alone = finish(&Dir::new(), &["run", "--listen", LOOPBACK, "--room", "den", "--publish", "alarm"]);
-    assert!(alone.code == Some(1) && alone.stderr.contains("1 of 1 texts of --publish"), "{alone:?}");
+    in_virtual_time(|| {
+        let words = ["run", "--listen", LOOPBACK, "--room", "den", "--publish", "alarm"];
+        let alone = finish(&Dir::new(), &words);
+        assert!(alone.code == Some(1) && alone.stderr.contains("1 of 1 texts of --publish"), "{alone:?}");
 
-    let dir = Dir::new();
-    let mut bob = Node::start("bob", &["--room", "den"]);
-    let mut chat = piped_chat(&dir, &bob, "den", &["--publish", "alarm"]);
-    bob.hear("alarm");
-    chat.close_input();
-    assert_eq!(chat.ends_within(PATIENCE), Some(0));
+        let mut bob = Node::start("bob", &["--room", "den"]);
+        let ended = finish(&Dir::new(), &[&words[..], &["--bootstrap", &bob.addr]].concat());
+        assert_eq!(ended.code, Some(0), "{ended:?}");
+        bob.hear("alarm");
+    });
 }
 
 #[test]
 fn run_fails_and_names_the_piped_lines_that_it_could_not_send() {
-    let dir = Dir::new();
-    let words = ["run", "--listen", LOOPBACK, "--no-mdns", "--no-portmap", "--room", "den"];
-    let (code, shown, said) = with_input(&dir, &words, "\none\ntwo");
-    assert!(code == Some(1) && said.contains("2 lines of standard input, first line 2"), "{said}");
-    assert!(shown.contains("not sent (line 2)") && shown.contains("not sent (line 3)"), "{shown}");
+    in_virtual_time(|| {
+        let dir = Dir::new();
+        let words = ["run", "--listen", LOOPBACK, "--no-mdns", "--no-portmap", "--room", "den"];
+        let began = Instant::now();
+        let (code, shown, said) = with_input(&dir, &words, "\none\ntwo");
+        assert!(code == Some(1) && said.contains("2 lines of standard input, first line 2"), "{said}");
+        assert!(shown.contains("not sent (line 2)") && shown.contains("not sent (line 3)"), "{shown}");
+        assert_eq!(began.elapsed().as_secs() / 30, 1, "only the first line waits for a member");
+    });
 }
 
 #[test]
-fn piped_commands_and_invitations_stay_text() {
+fn piped_lines_wait_for_a_member_and_keep_their_order() {
+    let mut bob = Node::start("bob", &["--room", "den"]);
+    let invitation = bob.invitation("family");
+    for (option, room) in [("den", "den"), (invitation.as_str(), "family")] {
+        let lines: Vec<String> = (0..300).map(|number| format!("{room} {number}")).collect();
+        let words = [&RUN[..], &["--bootstrap", &bob.addr, "--room", option]].concat();
+        let (code, shown, said) = with_input(&Dir::new(), &words, &lines.join("\n"));
+        assert_eq!(code, Some(0), "{shown} {said}");
+        for line in &lines {
+            let message = bob.event("message");
+            assert_eq!((message.text("room"), message.text("text")), (room, line.as_str()));
+        }
+    }
+}
+
+#[test]
+fn run_fails_if_it_is_stopped_while_a_line_waits() {
+    in_virtual_time(|| {
+        let dir = Dir::new();
+        let mut chat = Program::start("chat", &dir, &RUN);
+        chat.line_with("listening on ");
+        chat.write("alarm\n");
+        thread::sleep(Duration::from_millis(5050));
+        chat.signal(Signal::TERM);
+        assert_eq!(chat.ends_within(PATIENCE), Some(1));
+        assert!(chat.log().contains("not sent: line 1 of standard input"), "{}", chat.log());
+    });
+}
+
+#[test]
+fn piped_commands_stay_text() {
     let dir = Dir::new();
-    let mut bob = Node::start("bob", &["--room", "den", "--room", "square"]);
-    let invitation = bob.done("invite", &[("room", "square")]).text("invitation").to_owned();
+    let mut bob = Node::start("bob", &["--room", "den"]);
     let mut chat = piped_chat(&dir, &bob, "den", &[]);
-    let lines = ["/join square", "/etc/passwd is missing", "// a comment", &invitation, "/quit", "the end"];
+    let lines = ["/nick eve", "/etc/passwd is missing", "// a comment", "warren:started", "/quit", "the end"];
     chat.write(lines.join("\n") + "\n");
     chat.close_input();
     for line in lines {
@@ -252,19 +288,25 @@ fn piped_commands_and_invitations_stay_text() {
 }
 
 #[test]
-fn piped_lines_for_other_readers_do_not_reach_strangers() {
-    let mut stranger = Node::start("stranger", &[]);
-    let invitation = stranger.invitation("family");
-    for line in ["/join family", "/private family", &invitation] {
-        let dir = Dir::new();
-        let mut chat = piped_chat(&dir, &stranger, "lobby", &[]);
-        chat.write(format!("/msg bob the PIN\nfor all\n{line}\nthe PIN\n"));
-        assert_eq!(chat.ends_within(PATIENCE), Some(1));
-        assert_eq!(stranger.event("message").text("text"), "for all");
+fn piped_lines_for_other_readers_reach_no_room() {
+    let mut bob = Node::start("bob", &["--room", "lobby", "--room", "den", "--room", "square"]);
+    let public = bob.done("invite", &[("room", "square")]).text("invitation").to_owned();
+    let private = bob.invitation("family");
+    let work = bob.invitation("work");
+    let quoted_start = format!("> {}", &private[..30]);
+    let choices = ["/join square", "/private family", "/leave", &public, &private, &quoted_start];
+    for (option, room) in [("lobby", "lobby"), ("den", "den"), (work.as_str(), "work")] {
+        for choice in choices {
+            let words = [&RUN[..], &["--bootstrap", &bob.addr, "--room", option]].concat();
+            let input = format!("/msg bob the PIN\nfor all\n{choice}\nthe PIN\n");
+            let (code, _, said) = with_input(&Dir::new(), &words, &input);
+            let failure = "2 lines of standard input, first line 1; the rest of the input was not read";
+            assert!(code == Some(1) && said.contains(failure), "{choice} in {room}: {said}");
+            let message = bob.event("message");
+            assert_eq!((message.text("room"), message.text("text")), (room, "for all"));
+        }
     }
-    let history = until("all three", || {
-        let messages = stranger.done("history", &[("room", "lobby")]).list("messages");
-        (messages.len() >= 3).then_some(messages)
-    });
-    assert!(history.iter().all(|message| message.text("text") == "for all"), "{history:?}");
+    for (room, count) in [("lobby", 6), ("den", 6), ("work", 6), ("square", 0), ("family", 0)] {
+        assert_eq!(bob.done("history", &[("room", room)]).list("messages").len(), count, "{room}");
+    }
 }

@@ -14,6 +14,7 @@ pub(super) mod parse;
 mod pipe;
 mod question;
 mod render;
+mod sends;
 
 use std::{
     io,
@@ -33,6 +34,7 @@ use self::{
     parse::ParsedLine,
     question::{Occasion, Question},
     render::render,
+    sends::Sends,
 };
 pub(crate) use self::{
     interactive::{Attached, forget_withdrawn, history_file, serve_attached},
@@ -53,7 +55,6 @@ use crate::{
     },
     engine::api::{
         Answer, ClientTask, Command, EventReader, FileCommand, Handle, Item, MailCommand, Refusal,
-        limits::SENDS,
     },
 };
 
@@ -191,8 +192,6 @@ fn wants_colour() -> bool {
 /// input the node stops, unless the terminal is `attached` from another process.
 ///
 /// `current` is the room that typed lines go to. `None` means the node's first room.
-///
-/// Messages (`Command::Send`) are pipelined: the next line is read without waiting for the node's answer.
 async fn read(
     style: Style<'_>,
     source: Source,
@@ -206,14 +205,12 @@ async fn read(
     let mut input = Input::new(source);
     let mut current = attached().and_then(|attached| attached.room.clone());
     let mut updates = Vec::new();
-    let mut pending_sends = Vec::new();
+    let mut sends = Sends::default();
     // The reason, if any, to raise the *question*: whether the node may use BitTorrent's DHT to find peers.
     // It is set at the start, and after a successful command that may need the DHT.
     let mut occasion_to_ask = Some(Occasion::Join);
     loop {
-        if pending_sends.len() >= SENDS || !input.is_ready() {
-            await_sent(&mut pending_sends, &input, handle, &mut updates).await;
-        }
+        sends.settle_if_due(&input, handle, &mut updates).await;
         if Question::IS_BUILT
             && let Some(occasion) = occasion_to_ask.take()
         {
@@ -238,7 +235,7 @@ async fn read(
         let parsed = match repeated {
             Some(user_command) => ParsedLine::UserCommand(user_command),
             None => {
-                let Some((parsed, line)) = input.next(current.as_ref(), handle).await? else { break };
+                let Some((parsed, line)) = input.next(current.as_ref()).await? else { break };
                 let parsed =
                     refuse_if_misdirected(question.close(parsed, &line), &input, handle, current.as_ref());
                 if may_save_line(&parsed, handle.room(current.as_ref())) && style.is_terminal {
@@ -249,10 +246,10 @@ async fn read(
             }
         };
         if let ParsedLine::UserCommand(UserCommand { command: command @ Command::Send { .. }, .. }) = parsed {
-            pending_sends.extend(enqueue_message(command, &input, handle).await);
+            sends.send(command, &input, handle, &mut updates).await;
             continue;
         }
-        await_sent(&mut pending_sends, &input, handle, &mut updates).await;
+        sends.settle(&input, handle, &mut updates).await;
         let before = current.clone();
         updates.push(ScreenUpdate::Text(match parsed {
             ParsedLine::Nothing => continue,
@@ -271,6 +268,7 @@ async fn read(
             updates.push(ScreenUpdate::Room(current.clone()));
         }
     }
+    sends.wait_for_configured_texts(&input, handle).await;
     finish_input(handle, attached().and(Some(&screen))).await
 }
 
@@ -378,34 +376,6 @@ fn refuse_if_misdirected(
         );
     }
     parsed
-}
-
-/// The number of a line of input, and the channel for the answer to its message.
-type PendingSend = (usize, Receiver<Result<Answer, Refusal>>);
-
-/// Gives the node the message of the latest line. Returns `None` if the node has stopped.
-async fn enqueue_message(command: Command, input: &Input, handle: &Handle) -> Option<PendingSend> {
-    let answer = handle.enqueue(input.with_send_mode(command)).await.ok()?;
-    Some((input.line_number(), answer))
-}
-
-/// Waits for the answers to pipelined messages, and adds any refusals to `updates`.
-async fn await_sent(
-    pending_sends: &mut Vec<PendingSend>,
-    input: &Input,
-    handle: &Handle,
-    updates: &mut Vec<ScreenUpdate>,
-) {
-    for (line_number, answer) in pending_sends.drain(..) {
-        let Ok(Err(refusal)) = answer.recv().await else { continue };
-        let advice = if matches!(refusal, Refusal::NoPeers(_)) { advice(handle).await } else { None };
-        let advice = advice.map(|advice| format!("\n* {advice}"));
-        let mut text = input.on_refused(line_number, &refusal);
-        if let Refusal::NotStored(_) = refusal {
-            text += "; the message was sent, so do not send it again";
-        }
-        updates.push(ScreenUpdate::Text(text + &advice.unwrap_or_default()));
-    }
 }
 
 /// Whether a line may be saved in the history file. That excludes pairing commands, direct messages, and all

@@ -22,5 +22,15 @@ pub async fn run(
     // The terminal also shows events about addresses and connections.
     let is_quiet = false;
     let has_commands = true;
-    serve(handle, events, input, output, history, is_quiet, Arc::new(Pipe::new(has_commands))).await
+    let configured_texts = 0;
+    serve(
+        handle,
+        events,
+        input,
+        output,
+        history,
+        is_quiet,
+        Arc::new(Pipe::new(has_commands, configured_texts)),
+    )
+    .await
 }

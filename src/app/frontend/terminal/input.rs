@@ -27,7 +27,7 @@ use crate::{
         text_input::NOT_TEXT,
         timeout::timeout,
     },
-    engine::api::{Command, Handle, Refusal},
+    engine::api::{Command, Refusal},
 };
 
 /// Lines that arrive less than this far apart count as one paste. Each typed line is delayed by this much.
@@ -105,7 +105,8 @@ impl Input {
         }
     }
 
-    fn pipe(&self) -> Option<&Pipe> {
+    /// Returns the rules of the input, if a program or a file provides it.
+    pub(super) fn pipe(&self) -> Option<&Pipe> {
         match &self.source {
             Source::Stdin(_, pipe) if !self.is_typed => Some(pipe),
             _ => None,
@@ -113,7 +114,7 @@ impl Input {
     }
 
     /// Lets a message from the line editor wait in the outbox, where the node keeps it until another member
-    /// has it. A message from standard input instead fails at once if no other member is there.
+    /// has it. A message from standard input is instead refused if no other member is there.
     pub(super) fn with_send_mode(&self, command: Command) -> Command {
         if features::OUTBOX.is_built && matches!(self.source, Source::Editor(_)) {
             command.via_outbox()
@@ -129,11 +130,7 @@ impl Input {
 
     /// Returns the next parsed line and its text, or `None` at the end of the input. The text is empty for an
     /// invitation or an unreadable line. `current` is the room that typed lines go to.
-    pub(super) async fn next(
-        &mut self,
-        current: Option<&Room>,
-        node: &Handle,
-    ) -> io::Result<Option<(ParsedLine, String)>> {
+    pub(super) async fn next(&mut self, current: Option<&Room>) -> io::Result<Option<(ParsedLine, String)>> {
         loop {
             if let Some(line) = self.pasted_lines.pop() {
                 return Ok(Some((parse(&line, current, self.is_typed), line)));
@@ -145,7 +142,7 @@ impl Input {
             if let Some(Line::Text(line)) = &line
                 && let Some(pipe) = self.pipe().filter(|pipe| !pipe.has_commands)
             {
-                return Ok(Some((pipe.message(line, node.room(None)), String::new())));
+                return Ok(Some((pipe.message(line), String::new())));
             }
             let parsed = match line {
                 None => return Ok(None),

@@ -1,7 +1,8 @@
 //! The rules for chat input that comes from a program or a file instead of a terminal.
 //!
 //! Such input may contain what strangers have written, as a log does. So each line is a message, unless the
-//! user has given `--piped-commands`.
+//! user has given `--piped-commands`. Nothing tells such data from a script that lacks that option, so a line that
+//! is meant for other readers is neither obeyed nor sent, and the program fails.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
@@ -9,37 +10,46 @@ use super::parse::ParsedLine;
 use crate::{
     app::frontend::commands::{UserCommand, chat},
     base::{
-        model::{Content, Invitation, Room},
+        model::{Content, Invitation, is_filler},
         standard_streams::print_error,
     },
-    engine::{api::Command, settings::is_lobby},
+    engine::api::Command,
 };
 
-const NO_DIRECT_MESSAGE: &str = "not sent: this room is public, and /msg needs --piped-commands";
+const NOT_FOR_THE_ROOM: &str = "not sent: this line seems not to be meant for the room; --piped-commands obeys it, 'warren pub' sends it as text";
 
 const NO_OTHER_ROOM: &str = "neither this line nor any later one was sent, since they seem to be meant for another \
-    room, and strangers read the lobby; give --room, or --piped-commands";
+    room; --piped-commands obeys such a line, 'warren pub' sends it as text";
 
 /// How piped lines are read, and which of them have failed.
 #[derive(Default)]
 pub(crate) struct Pipe {
     /// Whether slash commands and invitations are obeyed, as at a terminal.
     pub(super) has_commands: bool,
+    /// The number of texts of `--publish`, for which the end of the input waits.
+    pub(super) configured_texts: usize,
     /// Whether the user has been notified that a command was sent as text.
     has_explained: AtomicBool,
     /// Whether the rest of the input must not be read.
     is_abandoned: AtomicBool,
+    /// The number of the line that waits for a member, or 0.
+    waiting_line: AtomicUsize,
     failed_lines: AtomicUsize,
     first_failed_line: AtomicUsize,
 }
 
 impl Pipe {
-    pub(crate) fn new(has_commands: bool) -> Self {
-        Pipe { has_commands, ..Pipe::default() }
+    pub(crate) fn new(has_commands: bool, configured_texts: usize) -> Self {
+        Pipe { has_commands, configured_texts, ..Pipe::default() }
     }
 
-    /// Describes the lines that have failed, if there are any.
+    /// Describes the lines that have failed, if there are any. Call it when the node has stopped.
     pub(crate) fn failure(&self) -> Option<String> {
+        let waiting_line = self.waiting_line.swap(0, Relaxed);
+        if waiting_line > 0 {
+            self.on_failed(waiting_line);
+            self.is_abandoned.store(true, Relaxed);
+        }
         let first = self.first_failed_line.load(Relaxed);
         let fate = if self.has_commands { "failed" } else { "not sent" };
         let rest = if self.is_abandoned() { "; the rest of the input was not read" } else { "" };
@@ -60,34 +70,39 @@ impl Pipe {
         self.is_abandoned.load(Relaxed)
     }
 
-    /// Turns a line into a message for the node's first room. `room` is that room, and whether it is private.
-    ///
-    /// A user who has forgotten `--piped-commands` must not publish what is meant for others. So a public
-    /// room gets no direct message, and the lobby nothing that follows the choice of another room.
-    pub(super) fn message(&self, line: &str, room: Option<(Room, bool)>) -> ParsedLine {
+    /// Records which line waits for a member, and so is not sent if the node stops now.
+    pub(super) fn set_waiting(&self, line_number: Option<usize>) {
+        self.waiting_line.store(line_number.unwrap_or(0), Relaxed);
+    }
+
+    /// Turns a line into a message for the node's first room.
+    pub(super) fn message(&self, line: &str) -> ParsedLine {
         let line = line.trim_end();
-        let Some(word) = line.split_whitespace().next() else { return ParsedLine::Nothing };
-        let is_invitation = || {
-            let invitation = line.parse::<Invitation>();
-            invitation.is_ok_and(|invitation| invitation.secret.is_some() || !invitation.addrs.is_empty())
-        };
-        let chooses_room =
-            matches!(word, "/join" | "/private") || (Invitation::begins(line) && is_invitation());
-        if let Some((room, false)) = room {
-            if word == "/msg" {
-                return ParsedLine::Bad(NO_DIRECT_MESSAGE.into());
-            }
-            if chooses_room && is_lobby(&room) {
-                self.is_abandoned.store(true, Relaxed);
-                return ParsedLine::Bad(NO_OTHER_ROOM.into());
-            }
+        if line.is_empty() {
+            return ParsedLine::Nothing;
+        }
+        let word = line.split(char::is_whitespace).next().unwrap_or_default();
+        let invites_to_other_room = word == "/invite" && line != word;
+        if matches!(word, "/join" | "/private" | "/leave") || invites_to_other_room || is_invitation(line) {
+            self.is_abandoned.store(true, Relaxed);
+            return ParsedLine::Bad(NO_OTHER_ROOM.into());
+        }
+        if matches!(word, "/msg" | "/pair") {
+            return ParsedLine::Bad(NOT_FOR_THE_ROOM.into());
         }
         let is_command = || word.starts_with('/') && chat::names().iter().any(|name| name.trim_end() == word);
-        if !self.has_explained.load(Relaxed) && (chooses_room || is_command()) {
+        if !self.has_explained.load(Relaxed) && is_command() {
             self.has_explained.store(true, Relaxed);
-            print_error("piped commands and invitations are sent as text; --piped-commands obeys them");
+            print_error("piped commands are sent as text; --piped-commands obeys them");
         }
         let content = Content::Text(line.into());
         ParsedLine::UserCommand(UserCommand::of(Command::Send { room: None, content }))
     }
+}
+
+/// Whether a line is an invitation with an address, or the beginning of a private one. `warren:started` is neither.
+fn is_invitation(line: &str) -> bool {
+    let line = line.trim_start_matches(is_filler);
+    let has_address = || line.parse::<Invitation>().is_ok_and(|invitation| !invitation.addrs.is_empty());
+    Invitation::begins(line) && (Invitation::private_room(line).is_some() || has_address())
 }
