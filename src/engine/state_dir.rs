@@ -85,7 +85,9 @@ pub(crate) fn open_directory(
             }
             return Ok((key, lock));
         }
-        Ok((_, Err(InUse))) if is_explicit => return Err(NoKey::InUse(path.display().to_string())),
+        Ok((_, Err(InUse))) if is_explicit || must_remember(config) => {
+            return Err(NoKey::InUse(path.display().to_string()));
+        }
         Ok((_, Err(InUse))) => report_temporary(
             &config.faults,
             format!(
@@ -109,6 +111,12 @@ pub(crate) fn open_directory(
     }
     config.kept = None;
     Ok((identity::generate(), None))
+}
+
+/// Whether the user expects this very node to remember, which a temporary identity cannot. The user's default file
+/// describes the node that holds the key, so its `remember` does not bind a pipe or a program beside that node.
+fn must_remember(config: &Config) -> bool {
+    config.remembers && !(config.source.inherits_remember && config.stdin)
 }
 
 /// Fails if the key seems to be on a disk that is not mounted, where a new key would hide the real one.

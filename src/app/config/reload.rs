@@ -56,6 +56,7 @@ impl ReadOptions {
                 Vec::new()
             },
             forbids_remembering: all.no_remember,
+            inherits_remember: *is_default_file && all.remember && !given.remember,
             // The temporary node of a command has the same options as a service, so the options do not tell
             // them apart. Only the code that starts a node can set this.
             is_service: false,

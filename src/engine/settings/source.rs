@@ -39,6 +39,8 @@ pub struct ConfigSource {
     pub(crate) ipv4_grants: Vec<(Service, Grantee)>,
     /// Whether the node remembers nothing for its next start, even at a terminal.
     pub(crate) forbids_remembering: bool,
+    /// Whether only the user's default configuration file asks the node to remember.
+    pub(crate) inherits_remember: bool,
     /// Whether the node runs until a signal stops it, and rejoins the rooms that it has joined by pairing.
     pub(crate) is_service: bool,
     /// Whether the user's default configuration file decides where the state is, since the command line does
