@@ -178,6 +178,8 @@ def invite(luci: Luci, laptop: Laptop, pictures: str) -> None:
     laptop.warren("ctl", "join", luci.text(".modal pre")).check_returncode()
     laptop.router.until(lambda: laptop.id in laptop.router.sh("warren ctl --json members family"), "the member")
     luci.press("Close")
+    luci.shows(".modal", "Write this down")
+    luci.press("Close")
 
 
 def only_read(luci: Luci) -> None:
@@ -215,7 +217,6 @@ def main(warren: str, root: str, pictures: str) -> None:
                 luci.press("Remove", "Remove", "Close")
                 assert "uid=0" not in laptop.ssh("id")
                 router.until(lambda: laptop.id[-6:] not in luci.text("#view .cbi-section"), "a list without the laptop")
-            luci.press("Recovery code for family", "Close")
             luci.press("Invite to a room", "Show the invitation", "Close", "Revoke")
             router.until(lambda: '"invitations":[]' in router.sh("warren ctl --json members"), "no invitation")
             before = router.pid()

@@ -218,6 +218,10 @@ async function invitation() {
 		assert.deepStrictEqual(user.codes, codes, 'a QR code is a link that a phone opens');
 		assert.match(words(user.find('pre').at(-1)), /^warren:family\?\S+#\S+$/);
 		assert.strictEqual(/no link for a phone/.test(words(user.modal)), !change);
+		assert.doesNotMatch(words(user.modal), /Write this down/, 'the guest may see this dialog');
+		await user.press('Close');
+		assert.deepStrictEqual(user.find('pre').map((code) => words(code).match(/\w{4}/g).length), change ? [] : [ 14 ],
+			'only a new room gets a recovery code');
 	}
 }
 

@@ -180,11 +180,14 @@ function invite(status) {
 	const [ room, name ] = [ status.privateRooms?.[0] || 'family', '' ].map((value) => E('input', { 'type': 'text', value }, []));
 	const fields = [ field(_('Private room, which is made if it is new'), room), field(_('Name of the guest'), name) ];
 	dialog(_('Invite to a room'), fields, button(_('Show the invitation'), async function() {
-		const done = await run('invite', room.value.trim(), name.value.trim());
+		const roomName = room.value.trim();
+		const done = await run('invite', roomName, name.value.trim());
 		const answer = JSON.parse(done.stdout);
-		dialog(_('Invite to a room'), [ paragraph(_('This admits one device within seven days. Show it only to your guest.')),
+		/* The code of a new room follows the invitation, since a guest may look at that. */
+		const close = button(_('Close'), () => answer.existing ? ui.hideModal() : showRecoveryCode(roomName));
+		ui.showModal([ _('Invite to a room') ], [ paragraph(_('This admits one device within seven days. Show it only to your guest.')),
 			...await showForPhone(answer), paragraph(_('On a computer, give this invitation to "warren up".')), copyable(answer.invitation),
-			...reachWarnings(answer.localOnly), ...(answer.notes || []).map(paragraph), paragraph(done.stderr || '') ]);
+			...reachWarnings(answer.localOnly), ...(answer.notes || []).map(paragraph), paragraph(done.stderr || ''), bar(close) ]);
 	}, 'positive'));
 }
 
@@ -330,14 +333,16 @@ function invitationRows(roster) {
 		[ isOwner(roster) && button(_('Revoke'), () => run('revoke', roster.room, invitationId)) ]));
 }
 
-/** @type {(roster: Answer) => Element} */
-function recoveryButton({ room }) {
-	const title = _('Recovery code for %s').format(room);
-	return button(title, async () => dialog(title, [
+/** @type {(room: string) => Promise<void>} */
+async function showRecoveryCode(room) {
+	dialog(_('Recovery code for %s').format(room), [
 		paragraph(_('Write this down and keep it secret. It is shown once, and gives you the room back if this router is lost.')),
 		copyable((await run('recovery-code', room)).stdout)
-	]));
+	]);
 }
+
+/** @type {(roster: Answer) => Element} */
+const recoveryButton = ({ room }) => button(_('Recovery code for %s').format(room), () => showRecoveryCode(room));
 
 /** @type {(answers: Answer) => Element} */
 function showAccess(answers) {
@@ -345,7 +350,7 @@ function showAccess(answers) {
 	const rows = [ ...everybody(answers).map(holderRow), ...rosters.flatMap(invitationRows) ];
 	return section(_('Who has access'),
 		bar(button(_('Pair a device'), () => pair(status), 'positive'), button(_('Invite to a room'), () => invite(status), 'positive'),
-			...rosters.filter((roster) => isOwner(roster) && !roster.hasRecoveryCode).map(recoveryButton)),
+			...rosters.filter((roster) => isOwner(roster) && (!roster.hasRecoveryCode || roster.recoveryCodeWaits)).map(recoveryButton)),
 		...(rows.length ? rows : [ paragraph(_('Nobody has access yet.')) ]));
 }
 
