@@ -311,9 +311,11 @@ fn node(mut config: Config, trim: Option<fn()>, prelude: Option<Prelude>) -> Res
     }
     // `config.kept` has the paths of the node's state files.
     let kept = if features::HAS_BACKUPS { config.kept.as_ref() } else { None };
-    // Record the paths of the key and the history for `warren backup`.
-    let _places =
-        kept.and_then(|kept| places::note(kept, &config.identity, config.history.as_deref(), &config.faults));
+    // Record the paths of the node's files for `warren backup`.
+    let _places = kept.and_then(|kept| {
+        let option_files = ReadOptions::of(&config.source).files_to_record();
+        places::note(kept, &config.identity, config.history.as_deref(), &option_files, &config.faults)
+    });
     if let Some(path) = &config.identity_out {
         identity::save(&host.key, path)?;
     }

@@ -245,7 +245,13 @@ impl Builder {
             && let Some(kept) = &config.kept
         {
             // Record the path of the history for `warren backup`.
-            places::note(kept, &config.identity, config.history.as_deref(), &config.faults);
+            places::note(
+                kept,
+                &config.identity,
+                config.history.as_deref(),
+                &Default::default(),
+                &config.faults,
+            );
         }
         let started = host.start(&config).and_then(|(node, handle)| {
             let mut node = Box::new(node);

@@ -4,6 +4,7 @@
 //! may be running during a backup. All functions block. `taking` and `restoring` do the work, and `format`
 //! defines the stream.
 
+mod configuration;
 mod contents;
 mod format;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -20,6 +21,7 @@ use std::{io, path::Path};
 pub(crate) use self::{
     contents::Contents,
     locating::{has_state, key_of, state_of_key},
+    names::CONFIGURATION,
     restoring::{Destination, examine, restore},
     taking::{Source, take},
 };

@@ -17,7 +17,7 @@ use sha2::{Digest, Sha256};
 
 use crate::{
     home::stop,
-    net::{Dir, Ended, Json, Node, finish_command, until, warren},
+    net::{Dir, Ended, Json, Node, finish_command, free_port, until, warren},
     pty::terminal,
 };
 
@@ -60,7 +60,7 @@ fn a_summary_warns_of_the_secret_and_lists_no_room_that_was_left() {
     stop(ada);
     for line in ["backup all", "restore --show all", "restore --state-dir new all"] {
         let summary = done(&dir, line);
-        for part in ["family (private)", "den", "the configuration file", "not encrypted"] {
+        for part in ["family (private)", "den", "not encrypted"] {
             assert!(summary.contains(part), "{line}: {summary}");
         }
         assert!(!summary.contains("attic") && !summary.contains("cellar"), "{line}: {summary}");
@@ -72,7 +72,50 @@ fn a_summary_warns_of_the_secret_and_lists_no_room_that_was_left() {
     assert_eq!(rooms, expected.map(|(name, is_left)| (name.to_owned(), is_left)));
     let piped = command(&dir, "backup").output().expect("it runs");
     let warning = String::from_utf8_lossy(&piped.stderr);
-    assert!(warning.contains("configuration file") && warning.contains("not encrypted"), "{warning}");
+    assert!(warning.contains("not encrypted"), "{warning}");
+}
+
+#[test]
+fn the_configuration_and_the_files_that_it_names_come_back() {
+    let dir = Arc::new(Dir::new());
+    let acl = "topic readwrite #\n";
+    let rooms = dir.file("rooms", "den\n", 0o600);
+    let config = format!("room-file {rooms}\nmqtt 127.0.0.1:{}\nmqtt-room den\nmqtt-public\n", free_port());
+    dir.configure(&config);
+    stop(Node::at_home(&dir, "ada", &["--mqtt-acl", &dir.file("acl", acl, 0o600)]));
+    // A start without an option does not take its file out of the backups.
+    stop(Node::at_home(&dir, "ada", &[]));
+    assert!(done(&dir, "backup first").contains("the files of --config, --room-file, --mqtt-acl\n"));
+    assert!(done(&dir, "restore --state-dir new first").contains("new/restored-configuration"));
+    // The restored copies may be the only ones.
+    fs::remove_file(&rooms).expect("removed");
+    assert!(done(&dir, "backup --json --state-dir new second").contains(r#""configuration":true"#));
+    done(&dir, "restore --state-dir newer second");
+    for (option, text) in [("config", config.as_str()), ("room-file", "den\n"), ("mqtt-acl", acl)] {
+        let path = dir.path(&format!("newer/restored-configuration/{option}"));
+        assert_eq!(fs::read_to_string(&path).expect(option), text);
+        assert_eq!(fs::metadata(path).expect(option).mode() & 0o777, 0o600);
+    }
+    dir.file("rooms", "den\n", 0o600);
+    fs::remove_file(dir.path("acl")).expect("removed");
+    refused(&dir, "backup first", "--mqtt-acl");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn root_takes_only_the_configuration_that_the_service_can_read() {
+    let dir = Arc::new(Dir::new());
+    let config = dir.file("service.conf", "nick pi\n", 0o600);
+    stop(Node::at_home(&dir, "pi", &["--config", &config, "--state-dir", &dir.path("service")]));
+    for path in [dir.path(""), dir.path("service")] {
+        chown(path, Some(4711), Some(4711)).expect("root");
+    }
+    let has_config = |file| {
+        done(&dir, &format!("backup --json --state-dir service {file}")).contains(r#""configuration":true"#)
+    };
+    assert!(!has_config("first"));
+    chown(&config, Some(4711), None).expect("root");
+    assert!(has_config("second"));
 }
 
 /// Everything below a folder, but for what restores have put aside. A folder has no bytes.

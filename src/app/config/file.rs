@@ -21,7 +21,10 @@ use crate::{
         standard_streams::print_error,
         text_input::{self, entries, without_comment},
     },
-    engine::settings::{ConfigError, rooms::named_rooms},
+    engine::{
+        backup::places::OptionFiles,
+        settings::{ConfigError, rooms::named_rooms},
+    },
 };
 
 /// The path and text of a configuration file. The default value stands for no file.
@@ -106,6 +109,23 @@ pub(in crate::app) fn forbids_public_rooms(text: &str) -> bool {
         line.add(Mode::Run, &mut values, &|_| Ok(())).is_err_and(|why| why.contains("public-room"))
     });
     is_misspelt || NodeOptions::given(Mode::Run, &values).no_public_rooms
+}
+
+/// Returns the paths of the files that options name.
+pub(super) fn named_files(options: &NodeOptions) -> OptionFiles {
+    let NodeOptions { config, room_file, mqtt_users, mqtt_acl, mqtt_cert, mqtt_key, .. } = options;
+    [config, room_file, mqtt_users, mqtt_acl, mqtt_cert, mqtt_key]
+        .map(|path| path.as_deref().map(crate::base::files::os_text::decode))
+}
+
+/// Like [`named_files`], for the text of a configuration file.
+pub(in crate::app) fn files_named_in(text: &str) -> OptionFiles {
+    let mut values = Values::new();
+    for (_, line) in option_lines(text) {
+        // An invalid line must not hide the files of the others.
+        let _ = line.add(Mode::Run, &mut values, &|_| Ok(()));
+    }
+    named_files(&NodeOptions::given(Mode::Run, &values))
 }
 
 /// Returns the names of the options in a file, as the user has written them.

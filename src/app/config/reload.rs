@@ -3,13 +3,16 @@
 
 use std::{any::Any, borrow::Cow, fs, sync::Arc};
 
-use super::names;
+use super::{file, names};
 use crate::{
     app::cli::{Needs, NodeOptions},
     base::{features, files::os_text},
-    engine::settings::{
-        Config, ConfigError, ConfigSource, Grantee, OptionChanges, Service, contacts::ContactList,
-        grantee::rule_parts, source::Options,
+    engine::{
+        backup::places::OptionFiles,
+        settings::{
+            Config, ConfigError, ConfigSource, Grantee, OptionChanges, Service, contacts::ContactList,
+            grantee::rule_parts, source::Options,
+        },
     },
 };
 
@@ -32,6 +35,22 @@ impl ReadOptions {
     pub(crate) fn of(source: &ConfigSource) -> Cow<'_, Self> {
         let options = source.options.as_deref().and_then(|options| (options as &dyn Any).downcast_ref());
         options.map(Cow::Borrowed).unwrap_or_default()
+    }
+
+    /// Returns the paths that a node records for `warren backup`. An absolute path of the configuration file is recorded
+    /// as empty, since a reload can change it, and the backup finds the current one in that file.
+    pub(crate) fn files_to_record(&self) -> OptionFiles {
+        let mut paths = file::named_files(&self.all);
+        for (path, given) in paths.iter_mut().zip(file::named_files(&self.given)) {
+            if given.is_some() {
+                *path = given;
+            } else if let Some(path) = path
+                && path.is_absolute()
+            {
+                path.clear();
+            }
+        }
+        paths
     }
 
     /// Converts the options to the source of a [`Config`]. `empty_file` is the path of a file that should

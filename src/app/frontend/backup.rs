@@ -9,7 +9,7 @@ use super::json::Object;
 use crate::{
     base::logs,
     engine::{
-        backup::Contents,
+        backup::{CONFIGURATION, Contents},
         settings::{Grantee, contacts::Grant},
     },
 };
@@ -37,15 +37,26 @@ pub(crate) fn text(contents: &Contents, dir: Option<&Path>, replaced: &[PathBuf]
         if contents.has_history { "with" } else { "without" },
     );
     text += &permission_lines(contents);
+    let options = contents.option_files.join(", --");
+    if !options.is_empty() {
+        text += &format!("includes  the files of --{options}\n");
+    }
     text += "lacks     ";
     text += if contents.has_received { "" } else { "received files, " };
-    text += "transfers, typed lines that wait, the configuration file\n";
+    text += "transfers, typed lines that wait\n";
     text += &format!("secret    the backup {SECRET}\n");
     if !contents.damaged.is_empty() {
         text += &format!("damaged   {}\n", contents.damaged.join(", "));
     }
     if let Some(dir) = dir {
         text += &format!("restored into '{}'\n", dir.display());
+        if !options.is_empty() {
+            let folder = dir.join(CONFIGURATION);
+            text += &format!(
+                "before you start the node, copy the files in '{}' to their places\n",
+                folder.display()
+            );
+        }
     }
     for folder in replaced {
         text += &format!("the earlier files are in '{}'\n", folder.display());
@@ -74,7 +85,11 @@ pub(crate) fn json(contents: &Contents, dir: Option<&Path>, replaced: &[PathBuf]
         .flag("webToken", contents.has_web_token)
         .number("size", contents.bytes)
         .flag("history", contents.has_history)
-        .flag("configuration", false)
+        .flag("configuration", contents.option_files.contains(&"config"))
+        .array(
+            "optionFiles",
+            contents.option_files.iter().map(|option| Object::new().text("option", option).line()),
+        )
         .flag("encrypted", false)
         .maybe("path", dir.map(Path::display).as_ref())
         .array(

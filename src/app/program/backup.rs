@@ -18,7 +18,7 @@ use super::Fault;
 use crate::{
     app::{
         cli::{self, NodeOptions},
-        config::reload::ReadOptions,
+        config::{file, reload::ReadOptions},
         frontend::{
             backup::{SECRET, json, text},
             ctl,
@@ -66,6 +66,8 @@ pub(crate) fn take(mut args: cli::Backup) -> Result<(), Fault> {
         kept,
         key,
         history: path("history", args.history)?,
+        default_config: if uses_default_paths { settings::user_file().map(os_text::decode) } else { None },
+        files_named_in: file::files_named_in,
         with_history: !args.no_history,
         with_received: !args.no_files,
         // For each of these state files, a function that returns whether its bytes are undamaged.
@@ -92,7 +94,7 @@ pub(crate) fn take(mut args: cli::Backup) -> Result<(), Fault> {
     }
     if file.is_none() {
         // Standard output has the backup itself, so there is no summary.
-        print_error(&format!("the backup lacks the configuration file, and is a secret. It {SECRET}"));
+        print_error(&format!("the backup is a secret. It {SECRET}"));
         return Ok(());
     }
     let summary = if args.json { json } else { text };
@@ -256,6 +258,9 @@ fn possible_loss(earlier: &File, new: &Contents, source: &Source) -> Option<Stri
     }
     if source.with_received && old.has_received && !source.kept.files.exists() {
         return Some("the earlier backup has received files, and the node has lost their folder".into());
+    }
+    if let Some(option) = old.option_files.iter().find(|option| !new.option_files.contains(option)) {
+        return Some(format!("the earlier backup has the file of --{option}, and the node has lost it"));
     }
     let is_lost = |name: &&str| {
         let is_left_out_on_purpose = !source.with_history && *name == "history.db";

@@ -17,7 +17,7 @@ const CLOCK_FILE_PREFIX: &[u8] = b"# warren clock ";
 
 /// The entries of a state directory that have secrets or messages. A name may go on after a dot, as in
 /// `contacts.damaged`. `transfers` would also be modified by its own transfer.
-const STATE_NAMES: [&str; 13] = [
+const STATE_NAMES: [&str; 14] = [
     "contacts",
     "conversation",
     "history",
@@ -29,6 +29,7 @@ const STATE_NAMES: [&str; 13] = [
     "outbox",
     "paired-rooms",
     "private-rooms",
+    "restored-configuration",
     "transfers",
     "web-token",
 ];

@@ -57,6 +57,8 @@ pub(crate) struct Contents {
     pub(crate) has_history: bool,
     /// Whether the backup includes files that were received from peers.
     pub(crate) has_received: bool,
+    /// The options, such as `config`, whose files the backup includes.
+    pub(crate) option_files: Vec<&'static str>,
     /// The [`PERMANENT_FILES`] that the backup includes.
     pub(crate) permanent_files: Vec<&'static str>,
     /// The names of damaged files, including the copies that the node has set aside.
@@ -92,6 +94,12 @@ impl Contents {
             {
                 self.permanent_files.push(file);
             }
+        }
+        if Path::new(&text).parent() == Some(&Path::new(names::STATE).join(names::CONFIGURATION))
+            && let Some(option) = names::OPTION_FILES.into_iter().find(|option| *option == name)
+            && !self.option_files.contains(&option)
+        {
+            self.option_files.push(option);
         }
         match path {
             b"state/identity.key" => {

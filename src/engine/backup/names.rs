@@ -8,7 +8,7 @@ pub(super) const STATE: &str = "state";
 pub(super) const HISTORY: &str = "history";
 
 pub(super) const KEY: &str = "identity.key";
-/// Records where the key and the history are, if they are outside the state directory.
+/// Records where the node's files outside the state directory are.
 pub(super) const PLACES: &str = "places";
 /// The end of the name of a file beside a key, which records where the state directory is.
 pub(super) const STATE_DIR_SUFFIX: &str = ".state-dir";
@@ -16,6 +16,11 @@ pub(super) const STATE_DIR_SUFFIX: &str = ".state-dir";
 pub(super) const RUNS: &str = "runs";
 /// The folder of the files that were received from peers.
 pub(super) const RECEIVED: &str = "files";
+/// The folder of the node's [`OPTION_FILES`], in a backup and after a restore. No node reads it unless its options say so.
+pub(crate) const CONFIGURATION: &str = "restored-configuration";
+/// The options that name a file which the node reads. In [`CONFIGURATION`], each file has the name of its option.
+pub(crate) const OPTION_FILES: [&str; 6] =
+    ["config", "room-file", "mqtt-users", "mqtt-acl", "mqtt-cert", "mqtt-key"];
 pub(super) const DATABASE: &str = "history.db";
 /// SQLite's write-ahead log for the history's database.
 pub(super) const WAL: &str = "history.db-wal";

@@ -1,11 +1,12 @@
 //! The file `places`, which records where a node's key and history are if they are outside its state
-//! directory.
+//! directory, and where the files of its options are.
 //!
 //! The node writes the file at its start, so that `warren backup` works without the node's options. A
 //! [`Kept`] holds the paths of the node's state files.
 //!
 //! ```text
-//! the file `places` = "warren places 1\n", the key's path, NUL, the history's path     either may be empty
+//! the file `places` = "warren places 1\n", the key's path, NUL, the history's path, and perhaps
+//!                     NUL and a path for each of the `OptionFiles`     any path may be empty
 //! ```
 //!
 //! In the other direction, the file `KEY.state-dir` beside such a key has the path of the state directory.
@@ -13,7 +14,7 @@
 use std::{
     ffi::OsStr,
     fs,
-    os::unix::ffi::OsStrExt,
+    os::unix::ffi::{OsStrExt, OsStringExt},
     path::{self, Path, PathBuf},
 };
 
@@ -29,26 +30,33 @@ use crate::{
     engine::settings::{IdentitySource, Kept},
 };
 
-/// Maximum size of the file `places`: its first line and two paths.
-const PLACES_FILE_BYTES: u64 = 3 * crate::base::limits::FILE_PATH_BYTES as u64;
+/// Maximum size of the file `places`: its first line and its paths.
+const PLACES_FILE_BYTES: u64 =
+    ((3 + names::OPTION_FILES.len()) * crate::base::limits::FILE_PATH_BYTES) as u64;
 
 const FIRST_LINE: &[u8] = b"warren places 1\n";
+
+/// The paths that the options [`names::OPTION_FILES`] give, in that order.
+pub(crate) type OptionFiles = [Option<PathBuf>; names::OPTION_FILES.len()];
 
 /// The contents of the file `places`. A path is `None` if it is with the node's other files.
 #[derive(Default, PartialEq)]
 pub(super) struct ExternalPaths {
     pub(super) key: Option<PathBuf>,
     pub(super) history: Option<PathBuf>,
+    pub(super) option_files: OptionFiles,
 }
 
 /// Updates the file `places`, and returns its handle if the content had to change. A failed write is retried
 /// until that handle is dropped.
 ///
 /// A start without a history, such as that of a single command, keeps the recorded path of the history.
+/// The same holds for each of the `option_files`, unless it is an empty path, which clears the record.
 pub(crate) fn note(
     kept: &Kept,
     identity: &IdentitySource,
     history: Option<&Path>,
+    option_files: &OptionFiles,
     faults: &FaultList,
 ) -> Option<StateFile> {
     let (IdentitySource::File(key) | IdentitySource::State(key)) = identity else { return None };
@@ -59,16 +67,26 @@ pub(crate) fn note(
     let has_usual_key = *key == kept.named(names::KEY) || store::with_suffix(key, ".peers") == kept.peers;
     record_state_dir(key, if has_usual_key { None } else { path::absolute(directory(kept).0).ok() });
     let old = ExternalPaths::read(kept);
+    let given_or_recorded = |index: usize| match &option_files[index] {
+        Some(path) => path::absolute(path).ok(),
+        None => old.option_files[index].clone(),
+    };
     let new = ExternalPaths {
+        option_files: std::array::from_fn(given_or_recorded),
         key: if has_usual_key { None } else { path::absolute(key).ok() },
         history: history.map_or(old.history.clone(), if_external),
     };
     if new == old {
         return None;
     }
-    let [key, history] = [new.key, new.history].map(|path| path.unwrap_or_default().into_os_string());
+    let mut paths = vec![new.key, new.history];
+    if new.option_files.iter().any(Option::is_some) {
+        paths.extend(new.option_files);
+    }
+    let paths: Vec<_> =
+        paths.into_iter().map(|path| path.unwrap_or_default().into_os_string().into_vec()).collect();
     let (file, _) = StateFile::open_cache(Some(&kept.named(names::PLACES)), PLACES_FILE_BYTES, faults);
-    file.write_now([FIRST_LINE, key.as_bytes(), b"\0", history.as_bytes()].concat());
+    file.write_now([FIRST_LINE, &paths.join(&0u8)].concat());
     Some(file)
 }
 
@@ -112,7 +130,7 @@ impl ExternalPaths {
         let mut paths = bytes.strip_prefix(FIRST_LINE).unwrap_or_default().split(|byte| *byte == 0);
         let mut next =
             || paths.next().filter(|path| !path.is_empty()).map(|path| OsStr::from_bytes(path).into());
-        ExternalPaths { key: next(), history: next() }
+        ExternalPaths { key: next(), history: next(), option_files: std::array::from_fn(|_| next()) }
     }
 }
 

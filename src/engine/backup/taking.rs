@@ -20,7 +20,7 @@ use libp2p::identity::Keypair;
 use rustix::fs::FlockOperation;
 
 use super::{
-    Contents, Result, cannot,
+    Contents, Result, cannot, configuration,
     format::Writer,
     locating, names,
     places::{self, ExternalPaths},
@@ -74,6 +74,10 @@ pub(crate) struct Source {
     pub(crate) kept: Kept,
     pub(crate) key: Option<PathBuf>,
     pub(crate) history: Option<PathBuf>,
+    /// The configuration file to take if the node has recorded none.
+    pub(crate) default_config: Option<PathBuf>,
+    /// Returns the files that the text of a configuration file names.
+    pub(crate) files_named_in: fn(&str) -> places::OptionFiles,
     pub(crate) with_history: bool,
     /// Whether to include the files that were received from peers.
     pub(crate) with_received: bool,
@@ -105,6 +109,7 @@ pub(crate) fn take(source: &Source, output: &mut dyn Write) -> Result<Contents> 
         job.add_history(&dir, names::HISTORY.as_bytes())?;
     }
     job.add_state()?;
+    job.add_configuration()?;
     let path = join(names::STATE.as_bytes(), names::KEY.as_bytes());
     job.writer.add(&path, FileMetadata::default(), encoded.len() as u64, &mut &encoded[..])?;
     job.writer.finish()
@@ -162,6 +167,17 @@ impl BackupJob<'_> {
         Ok(())
     }
 
+    /// Adds the files that the node's options name.
+    fn add_configuration(&mut self) -> Result<()> {
+        let folder = join(names::STATE.as_bytes(), names::CONFIGURATION.as_bytes());
+        let Source { kept, default_config, files_named_in, .. } = self.source;
+        for (option, mut file) in configuration::open_all(kept, default_config.as_deref(), *files_named_in)? {
+            let size = file.metadata().map_err(|e| cannot("read", Path::new(option), e))?.len();
+            self.writer.add(&join(&folder, option.as_bytes()), FileMetadata::default(), size, &mut file)?;
+        }
+        Ok(())
+    }
+
     /// Opens either the folders or the files of the state directory, as they all were at one moment. Returns
     /// each with its path in the backup.
     fn open_state(&self, is_folder: bool) -> Result<Vec<(Vec<u8>, Snapshot)>> {
@@ -209,10 +225,11 @@ impl BackupJob<'_> {
         Err(too_busy(dir))
     }
 
-    /// Whether the entry with this name is backed up as state. The key and the history are added separately.
+    /// Whether the entry with this name is backed up as state. The key, the history and the configuration
+    /// are added separately.
     fn is_state(&self, name: &str) -> bool {
         match name {
-            "" | names::KEY => false,
+            "" | names::KEY | names::CONFIGURATION => false,
             names::RECEIVED => self.source.with_received,
             _ => !names::is_foreign(name) && !names::is_transient(name) && !names::belongs_to_history(name),
         }
