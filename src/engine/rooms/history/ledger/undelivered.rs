@@ -130,7 +130,12 @@ impl Undelivered {
 
     /// Whether a message may be a command that a leaf lacks.
     pub(crate) fn is_command(&self, line: &StoredLine) -> bool {
-        self.commands.iter().any(|span| span.overlaps(&line.offsets))
+        self.has_command_at(&line.offsets)
+    }
+
+    /// Whether the log may have a command at these offsets that a leaf lacks.
+    pub(crate) fn has_command_at(&self, offsets: &Range<u64>) -> bool {
+        self.commands.iter().any(|span| span.overlaps(offsets))
     }
 
     pub(crate) fn has_commands(&self) -> bool {

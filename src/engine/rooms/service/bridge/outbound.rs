@@ -28,7 +28,7 @@ use crate::{
             Entry,
             ledger::{
                 Ledger,
-                link_progress::{LeafLinkStates, LinkProgress, scope_hash},
+                link_progress::{LinkProgress, scope_hash},
             },
             limits::{QUERY_BYTES, QUERY_ENTRIES},
             query::{Found, Query},
@@ -140,7 +140,7 @@ impl Outbound {
                 has_command = true;
             }
             if has_command && !data.is_retained {
-                note_lateness(&mut ledger.leaf_links, appended, offset);
+                note_lateness(ledger, appended, offset);
             }
         }
         note_undelivered(ledger, appended, offset);
@@ -246,7 +246,9 @@ impl Outbound {
             // a gap instead. The hub's own late commands need no gap: either they were never acknowledged, or
             // the gap for the hub's crash or restore stands for them.
             let is_own = entry.author() == author_of(&shared.membership.local());
-            if !is_own && entry_lines.iter().any(BridgedLine::is_queued_command) {
+            let late = shared.log.leaf_links(&far.room).and_then(|links| links.late.as_ref());
+            let needs_gap = !is_own || late.is_some_and(|late| late.may_be_timely(entry.offsets().start));
+            if needs_gap && entry_lines.iter().any(BridgedLine::is_queued_command) {
                 lines.push_back(BridgedLine::gap(0, late_end));
                 return late_end;
             }
@@ -455,12 +457,17 @@ fn note_undelivered(ledger: &mut Ledger, appended: &Appended, offset: u64) {
 }
 
 /// Records whether a post with unretained commands has arrived after later messages of its author.
-fn note_lateness(leaf_links: &mut LeafLinkStates, appended: &Appended, offset: u64) {
+fn note_lateness(ledger: &mut Ledger, appended: &Appended, offset: u64) {
+    let Ledger { leaf_links, undelivered, .. } = ledger;
     let post = &appended.post;
     // Version 0.2 does not number its lines, so their order is not promised.
     let is_numbered = post.place.run != 0;
     if appended.is_late && is_numbered {
-        leaf_links.late.get_or_insert_default().on_late(offset, offset + u64::from(post.lines));
+        let end = offset + u64::from(post.lines);
+        leaf_links
+            .late
+            .get_or_insert_default()
+            .on_late(offset, end, &|offsets| undelivered.has_command_at(&offsets));
     } else if let Some(late) = &mut leaf_links.late {
         late.on_timely();
     }

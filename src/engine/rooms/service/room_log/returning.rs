@@ -148,7 +148,8 @@ fn note_late_commands<'a>(stored: &mut Ledger, in_memory: &Ledger, entries: impl
     late.on_timely();
     for entry in entries {
         if advance(entry.author(), entry.place, entry.lines) {
-            late.on_late(entry.offsets().start, entry.offsets().end);
+            // The hub has yet to find out which of these messages are commands.
+            late.on_late(entry.offsets().start, entry.offsets().end, &|_| true);
         } else {
             late.on_timely();
         }
