@@ -88,7 +88,7 @@ test("waiting lines outlast a reload, and arrive once and in order", async (t) =
   assert.equal(new Set(told.map(({ messageId }) => messageId)).size, 1);
 });
 
-for (const [hasArrived, days] of [[false, 0], [true, 0], [false, 14]]) {
+for (const [hasArrived, days] of [[false, 0], [true, 0], [false, 14], [true, 14], [false, 400], [true, 400]]) {
   test(`a line that ${hasArrived ? "passed" : "was lost with"} a dying connection is there once after ${days} days`, async (t) => {
     const { phone, other, settle, timers } = begin(t);
     phone.meet(other);
@@ -176,6 +176,6 @@ test("a comparison of recent messages names its window, and a whole one does not
   const { phone } = begin(t), windows = [];
   const stream = { send: (_, { window }) => windows.push(Buffer.from(window)), receive: () => Promise.reject(new Error("closed")) };
   for (const since of [START, 0]) await assert.rejects(history.ask(stream, {}, phone.room, since), /closed/);
-  assert.deepEqual(windows.map(({ length }) => length), [64, 0]);
+  assert.deepEqual(windows.map(({ length }) => length), [72, 0]);
   assert.deepEqual([0, 8].map((at) => windows[0].readBigUInt64BE(at)), [BigInt(START) << 16n, 2n ** 64n - 1n]);
 });

@@ -16,17 +16,18 @@ const UNLIMITED = 2n ** 64n - 1n;
 
 /**
  * All messages from a time on: src/engine/rooms/history/window.rs. Without a window, a node reads its whole history, and
- * concludes afterwards that the page has nothing more for it.
+ * concludes afterwards that the page has nothing more for it. `waiting` asks the peer to accept messages of that age.
  */
 function windowFrom(ms) {
-  const words = { from: BigInt(ms) << 16n, until: UNLIMITED, needed: 0, budget: UNLIMITED, bytes: 0, flags: 0, run: 0, numbers: 0 };
+  const from = BigInt(ms) << 16n;
+  const words = { from, until: UNLIMITED, needed: 0, budget: UNLIMITED, bytes: 0, flags: 0, run: 0, numbers: 0, waiting: from };
   return concat(...Object.values(words).map((word) => bigEndian(word, 8)));
 }
 
 const hello = (room, peer, since = 0) => ({
   topic: room.topic,
   nonce: random(16),
-  since: BigInt(Math.max(since, room.log.since(Date.now()))),
+  since: BigInt(since || room.log.since(Date.now())),
   proof: room.access?.proof(peer),
   window: since ? windowFrom(since) : EMPTY,
 });
@@ -98,8 +99,9 @@ export async function ask(stream, connection, room, since) {
       need.splice(0, step.handled);
       ranges = step.ranges.length ? reconcile(side.items, step.ranges, { have, need }) : EMPTY;
     }
-    // The peer may yet refuse what it was sent just now.
-    if (!ranges.length) room.outbox.confirm(side.except([...have, ...pushed]));
+    // The peer may yet refuse what it was sent just now. But it never lists a line that has expired there after it arrived.
+    const expired = since ? side.items.filter(({ ms }) => ms < Date.now() - limits.HISTORY_AGE).map(({ id }) => hex(id)) : [];
+    if (!ranges.length) room.outbox.confirm(side.except([...have, ...pushed.filter((id) => !expired.includes(hex(id)))]));
     return !ranges.length && !need.length && !have.length;
   } finally {
     stream.close();
@@ -111,7 +113,10 @@ export async function answer(stream, connection, rooms) {
   const other = await stream.receive(Hello);
   const room = rooms.find(({ topic }) => topic === other.topic);
   if (!room || !mayRead(room, connection.peer, other)) return;
-  const own = hello(room, connection.peer), side = new Side(room.log, other, own);
+  const own = hello(room, connection.peer);
+  // Another page asks for the sake of its outbox, whose lines may be older than this page's history.
+  if (other.since < own.since && equal(other.window, windowFrom(other.since))) own.since = other.since;
+  const side = new Side(room.log, other, own);
   stream.send(Hello, { ...own, digest: side.digest });
   try {
     while (await stream.hasMore()) {
@@ -119,6 +124,6 @@ export async function answer(stream, connection, rooms) {
       stream.send(Step, { ranges: ranges.length ? reconcile(side.items, ranges) : EMPTY, ...side.pack([...chunks(wanted, 32)]) });
     }
   } finally {
-    await room.recover(side.received, connection);
+    await room.recover(side.received, connection, Number(own.since));
   }
 }

@@ -46,12 +46,6 @@ export class Log {
     return this.reach.since(now);
   }
 
-  /** Removes a message by its hexadecimal ID. It stays known, so no neighbour brings it back. */
-  drop(messageId) {
-    const entry = this.entries.find(({ id }) => hex(id) === messageId);
-    if (entry) this.#remove(entry);
-  }
-
   has(data) {
     return this.#known.has(hex(hash(data)));
   }

@@ -111,22 +111,19 @@ export class Outbox {
   }
 
   /**
-   * A comparison has ended. A line that has become too old for nodes to take is signed anew; returns the former IDs of those.
+   * A comparison has ended. A line is never signed anew, since a member that is offline may have it.
    * @param {Signed[]} unconfirmed As it was when the comparison began.
-   * @param {number} now
-   * @returns {string[]}
    */
-  onCompared(unconfirmed, now) {
-    return this.lines.flatMap((line) => {
-      const { signed } = line;
-      if (!signed || !unconfirmed.includes(signed)) return [];
-      const misses = (this.#misses.get(signed) ?? 0) + 1;
-      this.#misses.set(signed, misses);
-      if (misses < limits.OUTBOX_COMPARISONS || now - signed.ms < limits.HISTORY_AGE) return [];
-      line.signed = undefined;
-      this.#tell(line, "waiting");
-      return signed.messageId;
-    });
+  onCompared(unconfirmed) {
+    for (const signed of unconfirmed) this.#misses.set(signed, (this.#misses.get(signed) ?? 0) + 1);
+  }
+
+  /**
+   * Whether a message is one of the signed lines.
+   * @param {Uint8Array} data
+   */
+  holds(data) {
+    return this.unconfirmed.some((signed) => signed.data === base64url(data));
   }
 
   /**

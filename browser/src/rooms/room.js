@@ -221,11 +221,7 @@ export class Room {
     await connection.check(limits.PING_TIMEOUT);
     if (!connection.isOpen) return;
     this.outbox.onPassed(unconfirmed, connection);
-    this.#onCompared(unconfirmed);
-  }
-
-  #onCompared(unconfirmed) {
-    for (const messageId of this.outbox.onCompared(unconfirmed, Date.now())) this.log.drop(messageId);
+    this.outbox.onCompared(unconfirmed);
   }
 
   #mustBeOpen() {
@@ -427,20 +423,21 @@ export class Room {
     return msOf(time) >= since && msOf(time) <= now + limits.CLOCK_AHEAD;
   }
 
-  /** Takes messages that the browser remembers, or a neighbour: then the others may lack them, too. */
-  recover(all, from) {
+  /** Takes messages that the browser remembers, or a neighbour: then the others may lack them, too. `since` overrides the log's. */
+  recover(all, from, since) {
     if (!from || !all.length) return this.#recover(all, from);
     // In turn, or the same messages from two exchanges would be verified twice.
-    return (this.#recovering = this.#recovering.catch(debug).then(() => this.#recover(all, from)));
+    return (this.#recovering = this.#recovering.catch(debug).then(() => this.#recover(all, from, since)));
   }
 
-  async #recover(all, from) {
+  async #recover(all, from, since) {
     const opened = [];
     let checked = 0;
     for (const data of all) {
       if (this.log.has(data)) continue;
       const message = attempt(() => this.#open(data));
-      if (message && isSaid(message.kind) && this.#isTimely(message, Date.now())) opened.push([message, data], ...this.#carried(message));
+      const isWanted = message && (this.#isTimely(message, Date.now(), since) || this.outbox.holds(data));
+      if (isWanted && isSaid(message.kind)) opened.push([message, data], ...this.#carried(message));
       if (from && ++checked % limits.VALIDATED_PER_TURN === 0) await pause(0);
     }
     // All at once, so that no text is shown whose deletion is among them.
@@ -458,6 +455,8 @@ export class Room {
       if (!connection.isPage) this.log.reach.onCaughtUp(began);
     }
     this.#comparing.delete(connection);
+    // This neighbour may accept a line that was too old for the others.
+    if (this.outbox.unconfirmed.length > this.outbox.inDoubt.length) await this.#inquireByHistory(connection);
   }
 
   /** Compares the messages from the time `since` on until both sides have the same. Returns when that try began, or 0. */
@@ -469,7 +468,7 @@ export class Room {
       if (await connection.ask(history.PROTOCOL, exchange, limits.HISTORY_TIMEOUT).catch(debug)) agreed = began;
       else await pause(limits.HISTORY_RETRY);
     }
-    if (connection.isOpen) this.#onCompared(unconfirmed);
+    if (connection.isOpen) this.outbox.onCompared(unconfirmed);
     return agreed;
   }
 
