@@ -98,7 +98,7 @@ fn a_line_that_has_left_before_a_crash_arrives_once() {
 }
 
 #[test]
-fn a_line_that_no_exchange_can_bring_is_signed_again() {
+fn a_line_that_may_have_arrived_is_not_signed_again_for_a_member_without_a_history() {
     let mut bob = Node::called("bob", &[]);
     let mut ada = bob.joined_by(Node::called, "ada", &[]);
     bob.program.signal(Signal::STOP);
@@ -107,8 +107,14 @@ fn a_line_that_no_exchange_can_bring_is_signed_again() {
     let (mut ada, mut eve) =
         (Node::at_home(&kill(ada), "ada", &[]), Node::called("eve", &["--keep-bytes", "0"]));
     ada.done("connect", &[("addr", &eve.addr)]);
-    assert_ne!(eve.hear("one").text("messageId"), sent.text("messageId"));
-    delivered(&mut ada, "one");
+    ada.wait("the warning", |event| {
+        event.has("reason") && event.text("reason") == "no member has confirmed it yet"
+    });
+    write(&mut ada, "lobby", "two");
+    eve.hear("two");
+    assert!(eve.other_messages().is_empty());
+    let _cy = Node::beside(&ada, "cy", &[]);
+    assert_eq!(delivered(&mut ada, "one").text("messageId"), sent.text("messageId"));
 }
 
 #[test]

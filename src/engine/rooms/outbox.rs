@@ -6,9 +6,8 @@
 //! the part of the node that signs and sends messages.
 //!
 //! A line is signed only when a member is online. So it is encrypted with the room's latest key, which a
-//! device that was removed meanwhile lacks, and it is never too old for a history. Its envelope is stored
-//! before it is sent. After a crash the same envelope is sent again, and a member that already has it drops
-//! the copy.
+//! device that was removed meanwhile lacks. Its envelope is stored before it is sent. After a crash the same
+//! envelope is sent again, and a member that already has it drops the copy.
 
 mod file;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -426,11 +425,10 @@ impl Line {
         self.client.is_none() || self.is_stored.load(Ordering::Relaxed)
     }
 
-    /// Whether the line may be signed and sent again as a new line if its envelope reaches nobody. That makes
-    /// no sense for an edit, a deletion, or a line that has been deleted meanwhile.
-    pub(super) fn can_be_repeated(&self) -> bool {
+    /// Whether the user has deleted the line since it was signed.
+    pub(super) fn is_deleted(&self) -> bool {
         let (text, _is_action) = self.content.text();
-        self.corrects.is_none() && text != DELETED_TEXT
+        self.corrects.is_none() && text == DELETED_TEXT
     }
 
     /// Replaces the line by another version of itself.

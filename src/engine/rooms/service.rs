@@ -327,7 +327,7 @@ impl Rooms {
                 Requester::Listing(listing, answer) => {
                     listing::on_listing_page(room, listing, &found, answer, &mut self.shared)
                 }
-                Requester::ExchangeValues(response) => response.send(&found),
+                Requester::ExchangeValues(response) => response.send(&found, &self.shared),
                 Requester::ReaderValues(reader) => self.readers.on_values(room, reader, found, &self.shared),
                 Requester::BrokerValues(request) => request.answer(room, &found.entries, &mut self.shared),
                 Requester::BridgeValues => self.outbound.with(|outbound| outbound.on_values(found)),
@@ -403,6 +403,12 @@ impl Rooms {
         }
         self.confirmations.on_progress(&ended, &self.sending, &self.shared);
         self.confirmations.acknowledge_by_exchange(&ended, &mut self.shared, cx);
+        for keys in ended.lent_keys.iter() {
+            self.shared.membership.privacy_mut().private_rooms.borrow_keys(&ended.room, keys);
+        }
+        if ended.sweep.is_some() && ended.by_numbers.is_none() {
+            recovery::reach_back_for(&ended.room, &ended.window, &mut self.shared);
+        }
         let fetched = Fetched::new(ended, &self.shared);
         if fetched.is_done() {
             self.on_validated(&fetched);
@@ -584,7 +590,7 @@ impl Rooms {
             self.shared.membership.event_bus().rewind(room, offset);
         }
         for data in restored.replacements.iter().rev() {
-            recovered::accept_version(room, data, &mut self.shared, cx);
+            recovered::accept_version(room, data, None, &mut self.shared, cx);
         }
     }
 

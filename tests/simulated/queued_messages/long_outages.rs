@@ -1,5 +1,8 @@
 //! Outages that last longer than `--keep`, and clocks that only pretend to such an outage.
 
+mod by_time;
+mod old_keys;
+
 use std::time::Duration;
 
 use warren_sim::{Follower, MqttMessage, World, serde_json::json};
@@ -52,6 +55,10 @@ fn set_clocks_ahead(world: &mut World, members: &[&Member], ahead: Duration) {
     for member in members {
         world.set_wall_clock(member.machine, world.true_time() + ahead);
     }
+}
+
+fn connect(world: &mut World, from: &Member, to: &Member) {
+    world.ok(from.machine, json!({"cmd": "connect", "addr": world.address(to.machine)}));
 }
 
 /// Starts a node that joins by an invitation with this role.
@@ -165,6 +172,29 @@ fn a_keeper_does_not_end_the_wait_for_a_member() {
         collector.start(world);
         let follower = collector.follow(world);
         assert_reads(world, &follower, &READINGS);
+    });
+}
+
+#[test]
+fn a_third_member_that_was_away_beyond_keep_gets_a_gap_of_the_right_size() {
+    simulate(|world| {
+        let [_collector, sensor, absent] = private_room(world, [SHORT_ON_DISK; 3]);
+        let mut follower = absent.follow(world);
+        world.run_for(seconds(10));
+        world.stop(absent.machine);
+        for text in READINGS {
+            sensor.publish(world, text);
+        }
+        world.run_for(3 * EXPIRY_ROUND);
+        assert_eq!(figure(world, &sensor, "messages"), 0);
+        absent.start(world);
+        follower.resume(world);
+        world.wait_until("the loss is reported", |world| !follower.gaps(world).is_empty());
+        sensor.publish(world, "4");
+        world.wait_until("the next reading arrives", |world| !follower.texts(world).is_empty());
+        assert_eq!(follower.texts(world), ["4"]);
+        let sizes = Vec::from_iter(follower.gaps(world).iter().map(|gap| gap["count"].as_u64()));
+        assert_eq!(sizes, [Some(3)]);
     });
 }
 
@@ -291,6 +321,35 @@ fn a_full_memory_drops_a_queued_message_only_after_all_others_and_reports_it() {
         world.wait_until("it reports the loss", |world| {
             world.has_logged(sensor.machine, "queued messages of 'den' were dropped")
         });
+    });
+}
+
+#[test]
+fn a_line_of_the_outbox_that_a_full_memory_has_dropped_arrives_under_its_first_id() {
+    simulate(|world| {
+        let [ada, bob] = public_room(world, [DISK, &["--keep-bytes", "64K"]]);
+        world.run_for(seconds(10));
+        world.cut_power(ada.machine);
+        world.ok(bob.machine, json!({"cmd": "send", "room": ROOM, "text": "first", "outbox": true}));
+        world.run_for(seconds(1));
+        let id = world.ok(bob.machine, json!({"cmd": "outbox"})).list("lines")[0]["messageId"].clone();
+        let chat = |world: &mut World, member: &Member| {
+            let history = world.ok(member.machine, json!({"cmd": "history", "room": ROOM}));
+            let first = history.list("messages").iter().filter(|message| message["text"] == "first");
+            Vec::from_iter(first.map(|message| message["messageId"].clone()))
+        };
+        world.run_for(seconds(60));
+        while !chat(world, &bob).is_empty() {
+            world.ok(
+                bob.machine,
+                json!({"cmd": "send", "room": ROOM, "text": "x".repeat(2000), "queue": true}),
+            );
+        }
+        ada.start(world);
+        world.poll_until("the line is confirmed", |world| {
+            world.ok(bob.machine, json!({"cmd": "outbox"})).list("lines").is_empty()
+        });
+        assert_eq!(chat(world, &ada), [id]);
     });
 }
 

@@ -17,11 +17,11 @@ use libp2p::PeerId;
 
 use super::{
     Entry, limits,
-    link::{Link, Need},
+    link::{DataResponse, Link, Need},
     log::Remembered,
     pass::Pass,
     sweep::Sweep,
-    sync::{Hello, Initiator, Responder, Violation},
+    sync::{Hello, Initiator, Responder, Step, Violation},
     window::Window,
 };
 use crate::{
@@ -72,6 +72,28 @@ pub struct Ended {
     pub(crate) wants_retained: bool,
     /// The outcome of the comparison by numbers. `None` if the sides have compared by time only.
     pub(crate) by_numbers: Option<by_numbers::ByNumbers>,
+    /// The timestamp from which on this exchange and the earlier ones of its sweep have compared the messages by
+    /// time. `None` if no such comparison has begun.
+    pub(crate) compared_since: Option<Timestamp>,
+    pub(crate) lent_keys: LentKeys,
+}
+
+/// The encoded keys that the peer has sent for its envelopes: once for the comparison by numbers, and once for
+/// that by time.
+#[derive(Default)]
+pub(crate) struct LentKeys([Vec<u8>; 2]);
+
+impl LentKeys {
+    /// Moves the keys of a step here, unless the peer has sent keys too often.
+    fn take_from(&mut self, step: &mut Step) {
+        if let Some(free) = self.0.iter_mut().find(|keys| keys.is_empty()) {
+            *free = std::mem::take(&mut step.keys);
+        }
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Vec<u8>> {
+        self.0.iter().filter(|keys| !keys.is_empty())
+    }
 }
 
 impl Ended {
@@ -89,6 +111,8 @@ impl Ended {
             has_reached_send_limit: false,
             wants_retained: false,
             by_numbers: None,
+            compared_since: None,
+            lent_keys: LentKeys::default(),
         }
     }
 
@@ -130,6 +154,7 @@ pub(super) async fn ask(
     let mut has_retained = own.has_last;
     // The IDs of the retained values that were sent by numbers. `Some` once that comparison is over.
     let mut sent_retained_ids: Option<Vec<MessageId>> = None;
+    let mut keys = Vec::new();
     let (hello, answer) = loop {
         let only_unnumbered = sent_retained_ids.is_some();
         // The window's messages are not needed for a greeting that is known to lead to a comparison by
@@ -139,7 +164,7 @@ pub(super) async fn ask(
         {
             let max_window_bytes = link.max_window_bytes;
             let need = Need::Window { window, max_window_bytes, has_retained, only_unnumbered };
-            own = link.get(&ended.room, ended.peer, need).await?.selection;
+            DataResponse { selection: own, keys, .. } = link.get(&ended.room, ended.peer, need).await?;
         }
         let mut hello = Hello::new(&topic, since, has_retained, &pass).with_selection(&own);
         // Only the first greeting requests a comparison by numbers.
@@ -180,8 +205,9 @@ pub(super) async fn ask(
     {
         own.leave_out_sent(&sent_retained_ids, link.began);
     }
-    let has_compared_by_numbers = ended.by_numbers.is_some();
-    if sweep.is_first_exchange() && !has_compared_by_numbers && would_select_differently(&own, &ended.window)
+    if sweep.is_first_exchange()
+        && ended.by_numbers.is_none()
+        && would_select_differently(&own, since, &ended.window)
     {
         // The next exchange repeats this window on the peer's terms.
         ended.until = sweep.from;
@@ -192,7 +218,7 @@ pub(super) async fn ask(
         if sweep.only_fetches || ended.has_reached_send_limit {
             side.push_nothing();
         }
-        run_steps(&mut stream, &mut side, ended).await?;
+        run_steps(&mut stream, &mut side, keys, ended).await?;
     }
     stream.close().await
 }
@@ -203,14 +229,21 @@ fn entries_to_compare(mut own: Remembered, hello: &Hello, answer: &Hello, ended:
     own.leave_out_evicted(&answer.evicted);
     let kept_by_both_since = hello.common(answer);
     let both_want_retained = hello.wants_last(answer);
+    let selected_since = own.window.terms.map(|terms| terms.since).unwrap_or_default();
+    let earlier_since = ended.sweep.and_then(|sweep| sweep.compared_since);
+    ended.compared_since = earlier_since.or(Some(kept_by_both_since.max(selected_since)));
     // Without retained values, there is nothing to compare before `kept_by_both_since`.
     ended.until =
         if both_want_retained { own.window.until } else { own.window.until.max(kept_by_both_since) };
     own.since(kept_by_both_since, both_want_retained)
 }
 
-/// Whether a peer that has greeted with `peer_window` would select other messages than `own` has.
-fn would_select_differently(own: &Remembered, peer_window: &Window) -> bool {
+/// Whether a peer that has greeted with `peer_window` would select other messages than `own` has, which
+/// begins at `since`.
+fn would_select_differently(own: &Remembered, since: Timestamp, peer_window: &Window) -> bool {
+    if peer_window.waiting_from.is_some_and(|waiting_from| waiting_from < since) {
+        return true;
+    }
     match peer_window.terms {
         // A peer without terms runs warren 0.2, and compares all its messages at once.
         None => !own.matches_v0_2,
@@ -220,14 +253,17 @@ fn would_select_differently(own: &Remembered, peer_window: &Window) -> bool {
 }
 
 /// Sends the initiator's steps of a comparison by time, and adds the envelopes of the responses to `ended`.
+/// The `keys` go with the first step, which has no envelopes and so has space for them.
 async fn run_steps(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     side: &mut Initiator,
+    mut keys: Vec<u8>,
     ended: &mut Ended,
 ) -> io::Result<()> {
     while let Some(step) = side.next_step() {
-        write(stream, step).await?;
-        let response = read_with_timeout(stream).await?;
+        write(stream, Step { keys: std::mem::take(&mut keys), ..step }).await?;
+        let mut response = read_with_timeout(stream).await?;
+        ended.lent_keys.take_from(&mut response);
         ended.envelopes.extend(side.receive(response)?);
     }
     ended.has_reached_send_limit |= side.has_reached_push_limit();
@@ -247,6 +283,7 @@ pub(super) async fn respond(
     let has_retained = own.has_last;
     ended.window = hello.window();
     ended.wants_retained = hello.wants_retained;
+    let mut keys = Vec::new();
     if let Some(link) = link {
         let compares_by_numbers = !hello.request.is_empty() && !link.request.is_empty();
         let mut sent_retained_ids = Vec::new();
@@ -272,7 +309,7 @@ pub(super) async fn respond(
             has_retained: has_retained && hello.wants_retained,
             only_unnumbered: compares_by_numbers,
         };
-        own = link.get(&ended.room, ended.peer, need).await?.selection;
+        DataResponse { selection: own, keys, .. } = link.get(&ended.room, ended.peer, need).await?;
         own.window.terms = own_terms;
         if compares_by_numbers {
             own.leave_out_sent(&sent_retained_ids, link.began);
@@ -281,6 +318,7 @@ pub(super) async fn respond(
     let hello = &hello;
     let mut answer = Hello::new(&topic, since, has_retained, &pass).with_selection(&own);
     let kept_by_both_since = hello.common(&answer);
+    ended.compared_since = Some(kept_by_both_since);
     ended.window = hello.window();
     let spans_all_time = ended.window.from == Timestamp::default()
         && own.window.until == Timestamp::END
@@ -295,10 +333,11 @@ pub(super) async fn respond(
     let mut side = Responder::new(&mut answer, hello, entries)?;
     write(&mut stream, answer).await?;
     // The initiator ends the exchange by closing the stream.
-    while let Ok(step) = read_with_timeout(&mut stream).await {
+    while let Ok(mut step) = read_with_timeout(&mut stream).await {
+        ended.lent_keys.take_from(&mut step);
         let (response, envelopes) = side.respond(step)?;
         ended.envelopes.extend(envelopes);
-        write(&mut stream, response).await?;
+        write(&mut stream, Step { keys: std::mem::take(&mut keys), ..response }).await?;
     }
     stream.close().await
 }

@@ -172,6 +172,14 @@ impl Ledger {
         self.run_of(post).add(entry, changes);
     }
 
+    /// Counts a change of a run, so that neighbours look at the run again.
+    pub(crate) fn mark_changed(&mut self, id: RunId) {
+        if let Some(run) = self.runs.get_mut(&id) {
+            self.counts.changes += 1;
+            run.last_change = self.counts.changes;
+        }
+    }
+
     /// Merges a run that was read from the disk into the runs in memory.
     pub(crate) fn merge(&mut self, run: Run) {
         match self.runs.get_mut(&run.id()) {

@@ -40,6 +40,8 @@ pub(crate) struct DataResponse {
     pub(crate) found: Found,
     /// This node's stored messages in the window.
     pub(crate) selection: Remembered,
+    /// The encoded keys that the peer may lack for the messages in `found` or `selection`.
+    pub(crate) keys: Vec<u8>,
     /// When the answer was made.
     pub(crate) now: Steady,
 }

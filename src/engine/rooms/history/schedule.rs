@@ -326,6 +326,7 @@ fn plan_next_window(
     let next_sweep = Sweep {
         from,
         terms: Some(ended.window.terms),
+        compared_since: ended.compared_since,
         only_fetches: sweep.only_fetches || ended.has_reached_send_limit,
         halvings: sweep.halvings.saturating_sub(u8::from(was_quick)),
         is_fetching: has_new_messages,

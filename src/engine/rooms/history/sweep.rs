@@ -21,6 +21,8 @@ pub(crate) struct Sweep {
     /// The neighbour's terms, which say how much history it can keep. `None` until it has answered, and
     /// `Some(None)` if it runs warren 0.2, which has no terms.
     pub(crate) terms: Option<Option<Terms>>,
+    /// The timestamp from which on the earlier exchanges have compared the messages by time, if any has.
+    pub(super) compared_since: Option<Timestamp>,
     /// Whether this node sends no more messages unasked, so that the neighbour has to fetch what it lacks.
     /// That is so once the neighbour was sent as much as it accepts unasked, or if the link is slow.
     pub(crate) only_fetches: bool,
@@ -50,6 +52,7 @@ impl Sweep {
             from,
             needed_after: Timestamp::END,
             terms: None,
+            compared_since: None,
             only_fetches: false,
             halvings: 0,
             is_optional: false,
@@ -75,10 +78,12 @@ impl Sweep {
         let halvings = self.halvings.max(other.halvings);
         // On a slow link this node sends nothing unasked.
         let is_link_slow = halvings > 0;
+        let is_same_progress = self.from == other.from && self.compared_since == other.compared_since;
         Sweep {
             from: self.from.min(other.from),
             needed_after: self.needed_after.min(other.needed_after),
             terms: self.terms.or(other.terms),
+            compared_since: if is_same_progress { self.compared_since } else { None },
             only_fetches: (self.only_fetches && other.only_fetches) || is_link_slow,
             halvings,
             is_optional: self.is_optional && other.is_optional,

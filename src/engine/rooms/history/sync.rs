@@ -14,7 +14,7 @@
 //!
 //!   message Hello { string room = 1; bytes nonce = 2; fixed64 since = 3; bytes digest = 4; bool last = 5; bytes proof = 6;
 //!                   bytes window = 7; bytes evicted = 8; bytes request = 9; }
-//!   message Step  { bytes ranges = 1; bytes wanted = 2; bytes envelopes = 3; uint32 handled = 4; }
+//!   message Step  { bytes ranges = 1; bytes wanted = 2; bytes envelopes = 3; uint32 handled = 4; bytes keys = 5; }
 //! ```
 //! In `envelopes`, each envelope follows its length in two bytes.
 //!
@@ -100,6 +100,9 @@ pub struct Step {
     /// meaning.
     #[prost(uint32, tag = "4")]
     pub(super) handled: u32,
+    /// In a private room: the keys that the peer may lack for the envelopes of this step and of later ones.
+    #[prost(bytes = "vec", tag = "5")]
+    pub(super) keys: Vec<u8>,
 }
 
 /// The peer does not follow the protocol, or the exchange is longer than honest peers need.
@@ -315,7 +318,7 @@ impl Initiator {
         let wanted: Vec<u8> = self.wanted.iter().take(limits::HISTORY_WANTED).flatten().copied().collect();
         let ranges = std::mem::take(&mut self.ranges);
         let has_work_left = !ranges.is_empty() || !wanted.is_empty() || !envelopes.is_empty();
-        has_work_left.then_some(Step { ranges, wanted, envelopes, handled: 0 })
+        has_work_left.then_some(Step { ranges, wanted, envelopes, ..Step::default() })
     }
 
     /// Handles the response to the last step, and returns its envelopes.
@@ -386,7 +389,7 @@ impl Responder {
                 response.map_err(|_| Violation("malformed ranges"))?
             }
         };
-        Ok((Step { ranges, wanted: Vec::new(), envelopes, handled: answered_ids }, received_envelopes))
+        Ok((Step { ranges, envelopes, handled: answered_ids, ..Step::default() }, received_envelopes))
     }
 }
 

@@ -7,7 +7,8 @@
 //! (the bytes of messages that it can keep):
 //!
 //! ```text
-//! Hello::window = from, until, needed_after, budget, bytes, flags, run, next << 32 | gap_end   8 bytes each, big-endian
+//! Hello::window = from, until, needed_after, budget, bytes, flags, run, next << 32 | gap_end,
+//!                 and optionally waiting_from        8 bytes each, big-endian
 //! flags         = 1 the side is a keeper, 2 it is still fetching from others, 4 it sends no messages,
 //!                 8 it waits for messages of a neighbour, 16 its disk has failed, halvings << 8
 //! ```
@@ -54,6 +55,9 @@ pub(crate) struct Window {
     pub(crate) has_disk_failed: bool,
     /// How far the side has got in the messages that the other side has written.
     pub(crate) progress: Progress,
+    /// The timestamp from which on the side has messages that wait for a receiver. The other side compares and
+    /// accepts those even if they are older than its history.
+    pub(crate) waiting_from: Option<Timestamp>,
 }
 
 /// How much of a room's history a member can keep.
@@ -99,13 +103,13 @@ impl Window {
         let needed_after = self.needed_after.bits();
         let numbers = u64::from(next.number) << 32 | u64::from(gap_end);
         let words = [from, until, needed_after, budget as u64, self.bytes as u64, flags, next.run, numbers];
-        words.map(u64::to_be_bytes).as_flattened().to_vec()
+        words.into_iter().chain(self.waiting_from.map(Timestamp::bits)).flat_map(u64::to_be_bytes).collect()
     }
 
     /// Decodes a window, and ignores words that later versions may add. Too few bytes give the unlimited
     /// window of 0.2.
     pub(super) fn decode(bytes: &[u8], since: Timestamp) -> Window {
-        let Some(words) = bytes.as_chunks().0.first_chunk() else {
+        let Some((words, optional_words)) = bytes.as_chunks().0.split_first_chunk() else {
             return Window { until: Timestamp::END, needed_after: Timestamp::END, ..Window::default() };
         };
         let [from, until, needed_after, budget, bytes, flags, run, numbers] = words.map(u64::from_be_bytes);
@@ -127,6 +131,7 @@ impl Window {
                 next: SequenceNumber { run, number: (numbers >> 32) as u32 },
                 gap_end: numbers as u32,
             },
+            waiting_from: optional_words.first().map(|word| Timestamp::from_bits(u64::from_be_bytes(*word))),
         }
     }
 }

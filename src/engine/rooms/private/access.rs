@@ -12,6 +12,7 @@ mod amendment;
 mod applications;
 mod forks;
 mod keeper_list;
+mod lending;
 mod membership;
 pub(super) mod relations;
 mod roster;
@@ -464,7 +465,7 @@ impl Access {
                     new.list = std::mem::take(&mut old.list);
                 } else {
                     new.past_topics.insert(0, old.topic.clone());
-                    new.past_topics.truncate(limits::PRIVATE_EPOCHS);
+                    new.past_topics.truncate(limits::KEPT_EPOCHS);
                 }
             }
             _ => {}
@@ -522,13 +523,13 @@ impl Access {
         if is_on_wrong_topic {
             return Err(FrameError::Unknown);
         }
-        let epoch = view.ring.iter().find(|epoch| epoch.is_claimed_by(&frame)).ok_or(FrameError::Unknown)?;
-        let frame = if source == Source::Memory { frame } else { epoch.verify(frame)? };
-        let time = frame.time();
-        let plaintext = epoch.open(frame)?;
-        let FramePlaintext { envelope, admission } =
-            FramePlaintext::decode(&*plaintext).map_err(|_| FrameError::Sealed)?;
-        Ok(Opened { topic: epoch.topic().clone(), time, envelope, admission })
+        let epoch = view.ring.iter().find(|epoch| epoch.is_claimed_by(&frame));
+        if source == Source::Memory {
+            let epoch = epoch.or_else(|| view.ring.borrowed_for(&frame)).ok_or(FrameError::Unknown)?;
+            return open_frame(epoch, frame);
+        }
+        let epoch = epoch.ok_or(FrameError::Unknown)?;
+        open_frame(epoch, epoch.verify(frame)?)
     }
 
     /// Verifies that a member made a frame, which needs no secret.
@@ -609,6 +610,15 @@ impl Access {
     fn pass_message(&self, from: &PeerId, to: &PeerId) -> Vec<u8> {
         [b"warren-pass:", self.topic().as_str().as_bytes(), &from.to_bytes(), &to.to_bytes()].concat()
     }
+}
+
+/// Decrypts a frame that was verified, now or before it was stored.
+fn open_frame(epoch: &Epoch, frame: Frame) -> Result<Opened, FrameError> {
+    let time = frame.time();
+    let plaintext = epoch.open(frame)?;
+    let FramePlaintext { envelope, admission } =
+        FramePlaintext::decode(&*plaintext).map_err(|_| FrameError::Sealed)?;
+    Ok(Opened { topic: epoch.topic().clone(), time, envelope, admission })
 }
 
 /// Whether the access that a spare invitation gives is better than the `current` one.

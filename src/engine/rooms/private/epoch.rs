@@ -53,6 +53,11 @@ impl Epoch {
         &self.topic
     }
 
+    /// Returns the value by which frames name this epoch.
+    pub(super) fn key_id(&self) -> u32 {
+        self.key_id
+    }
+
     /// Whether a frame claims to belong to this epoch.
     pub(super) fn is_claimed_by(&self, frame: &Frame) -> bool {
         frame.epoch() == self.key_id
@@ -128,6 +133,15 @@ impl Epoch {
 
     pub(super) fn open_state(&self, sender: &[u8], sealed: &[u8]) -> Result<Vec<u8>, FrameError> {
         decrypt(&self.keys.cipher(b"state", sender)?, sealed.to_vec())
+    }
+
+    /// Encrypts the secrets of earlier epochs for another member. `salt` must be random.
+    pub(super) fn seal_secrets(&self, salt: &[u8], secrets: Vec<u8>) -> Result<Vec<u8>, FrameError> {
+        encrypt(&self.keys.cipher(b"secrets", salt)?, secrets)
+    }
+
+    pub(super) fn open_secrets(&self, salt: &[u8], sealed: &[u8]) -> Result<Vec<u8>, FrameError> {
+        decrypt(&self.keys.cipher(b"secrets", salt)?, sealed.to_vec())
     }
 }
 

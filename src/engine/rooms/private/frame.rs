@@ -187,6 +187,18 @@ impl Frame {
     }
 }
 
+/// The field of [`Wire`] that names the epoch.
+#[derive(Clone, PartialEq, prost::Message)]
+struct WireEpoch {
+    #[prost(fixed32, tag = "5")]
+    epoch: u32,
+}
+
+/// Returns the field `epoch` of an encoded frame, without copying the rest.
+pub(super) fn claimed_epoch(data: &[u8]) -> Option<u32> {
+    Some(WireEpoch::decode(data).ok()?.epoch)
+}
+
 /// Decodes the public key that a topic consists of.
 pub(super) fn public_key(topic: &Room) -> Option<PublicKey> {
     verifier(&base64::decode_url(topic.as_str())?)

@@ -1,20 +1,22 @@
 //! The keys with which a member reads a private room. An *epoch* is the period in which one key is in use.
 //!
 //! The room's *notice*, the signed record that distributes its keys, lists only the latest epochs. The key
-//! ring also keeps older ones, so that the history stays readable.
+//! ring also keeps older ones, so that the history stays readable, and those that neighbours have lent.
 
-use super::{epoch::Epoch, limits};
+use super::{Frame, epoch::Epoch, limits};
 
 /// The keys of the current epoch and of earlier ones.
 pub(super) struct KeyRing {
     current: Epoch,
     /// The earlier epochs, latest first.
     past: Vec<Epoch>,
+    /// The epochs that only a neighbour has vouched for. `access/lending.rs` says what they may be used for.
+    borrowed: Vec<Epoch>,
 }
 
 impl KeyRing {
     pub(super) fn new(current: Epoch, past: Vec<Epoch>) -> Self {
-        KeyRing { current, past }
+        KeyRing { current, past, borrowed: Vec::new() }
     }
 
     /// Returns the epoch in which members write now.
@@ -22,7 +24,7 @@ impl KeyRing {
         &self.current
     }
 
-    /// Returns all epochs, the current one first.
+    /// Returns the epochs that an owner has signed, the current one first.
     pub(super) fn iter(&self) -> impl Iterator<Item = &Epoch> {
         [&self.current].into_iter().chain(&self.past)
     }
@@ -31,9 +33,32 @@ impl KeyRing {
         self.iter().any(|epoch| epoch.secret() == secret)
     }
 
-    /// Whether the room has had so many epochs that notices may have dropped the oldest.
-    pub(super) fn may_lack_old_epochs(&self) -> bool {
-        self.past.len() >= limits::PRIVATE_EPOCHS
+    /// Returns all epochs except the current one, including the borrowed ones.
+    pub(super) fn earlier(&self) -> impl Iterator<Item = &Epoch> {
+        self.past.iter().chain(&self.borrowed)
+    }
+
+    /// Returns the borrowed epoch to which a frame claims to belong.
+    pub(super) fn borrowed_for(&self, frame: &Frame) -> Option<&Epoch> {
+        self.borrowed.iter().find(|epoch| epoch.is_claimed_by(frame))
+    }
+
+    /// Adds the unknown ones of some concatenated secrets as borrowed, up to [`limits::KEPT_EPOCHS`] of them.
+    /// Returns whether it has added any.
+    pub(super) fn borrow(&mut self, secrets: &[u8]) -> bool {
+        let count_before = self.borrowed.len();
+        for secret in secrets.as_chunks::<32>().0 {
+            let is_known = self.has(secret) || self.borrowed.iter().any(|epoch| epoch.secret() == secret);
+            if !is_known && self.borrowed.len() < limits::KEPT_EPOCHS {
+                self.borrowed.extend(Epoch::new(secret).ok());
+            }
+        }
+        self.borrowed.len() > count_before
+    }
+
+    /// Returns the concatenated secrets of the borrowed epochs.
+    pub(super) fn encode_borrowed(&self) -> Vec<u8> {
+        self.borrowed.iter().flat_map(Epoch::secret).copied().collect()
     }
 
     /// Appends the unknown `epochs` as the oldest ones, until the ring is full. `epochs` must have no
@@ -48,6 +73,7 @@ impl KeyRing {
     pub(super) fn inherit(&mut self, old: &mut KeyRing) {
         self.keep(Epoch::new(old.current.secret()).into_iter().collect());
         self.keep(std::mem::take(&mut old.past));
+        self.borrowed = std::mem::take(&mut old.borrowed);
     }
 
     /// Returns the concatenated secrets of the earlier epochs, latest first, except the secrets in `listed`.

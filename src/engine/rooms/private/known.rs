@@ -400,4 +400,7 @@ pub(super) struct StoredRoom {
     pub(super) keeper_list: Vec<u8>,
     #[prost(bool, tag = "20")]
     pub(super) has_had_board: bool,
+    /// See [`Access::borrowed_secrets`].
+    #[prost(bytes = "vec", tag = "21")]
+    pub(super) borrowed_secrets: Vec<u8>,
 }

@@ -176,6 +176,21 @@ impl PrivateRooms {
         Ok(access.ok_or(OpenError::Unreadable)?.read(Frame::read(data)?, source)?)
     }
 
+    /// Decrypts a message under a key that a neighbour has lent. See [`Access::read_borrowed`].
+    pub(crate) fn read_borrowed(&self, room: &Room, data: &[u8]) -> Result<Opened, OpenError> {
+        Ok(self.get(room).ok_or(OpenError::Unreadable)?.read_borrowed(Frame::read(data)?)?)
+    }
+
+    /// Adopts the keys that a neighbour has lent along with its messages.
+    pub(crate) fn borrow_keys(&mut self, room: &Room, encoded: &[u8]) {
+        if features::PRIVATE.is_built
+            && let Some(KnownRoom { status: RoomStatus::Open(access), .. }) = self.rooms.get_mut(room)
+            && access.borrow_keys(encoded)
+        {
+            self.file.on_change();
+        }
+    }
+
     /// Verifies that a member made a message, without decrypting it. Returns its time, and whether to store
     /// it. This serves a *keeper*, a node that stores a room's messages but cannot read them.
     pub fn check_kept(

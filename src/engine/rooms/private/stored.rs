@@ -35,7 +35,7 @@ pub(super) const FILE_BYTES: u64 = (limits::PRIVATE_ROOMS
     * ((2 + limits::FORKS) * (limits::NOTICE_BYTES + 64)
         + limits::LINEAGE_BYTES
         + 100 * limits::SIGHTINGS
-        + 32 * limits::KEPT_EPOCHS
+        + 2 * 32 * limits::KEPT_EPOCHS
         + 512)) as u64;
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -136,6 +136,7 @@ fn restore_access(room: &StoredRoom, own: &Identity) -> Option<Box<Access>> {
     access.expiries = Expiries::decode(&room.expired);
     access.restore_keeper_list(&room.keeper_list);
     access.restore_secrets(&room.old_secrets);
+    access.restore_borrowed(&room.borrowed_secrets);
     access.restore(Lineage::read(&room.lineage), &room.forks, own);
     Some(Box::new(access))
 }
@@ -154,6 +155,7 @@ pub(super) fn encode(rooms: &KnownRooms) -> Vec<u8> {
         if let Some(access) = known.last_access() {
             room.notice = access.notice().to_vec();
             room.old_secrets = access.old_secrets();
+            room.borrowed_secrets = access.borrowed_secrets();
             room.lineage = access.lineage.encode_under(access.owner());
             room.forks = access.encode_forks();
             room.keeper_list = access.encode_keeper_list();

@@ -387,7 +387,7 @@ fn validate_as_keeper(
         return Err(Validation::Known);
     }
     let now = shared.clocks.time();
-    if time < shared.log.history().since(now) || time > now.ahead(limits::CLOCK_AHEAD) {
+    if time < shared.log.compared_since(room, &shared.clocks) || time > now.ahead(limits::CLOCK_AHEAD) {
         return Err(Validation::Stale);
     }
     if should_store {

@@ -32,7 +32,7 @@ use crate::{
             history::Entry,
             known_names::{self, KnownNames},
             noted_names::NotedNames,
-            private::{Access, Admission, FrameError, PrivateEvent, PrivateRooms, Source},
+            private::{Access, Admission, FrameError, Opened, PrivateEvent, PrivateRooms, Source},
         },
         settings::is_lobby,
     },
@@ -381,6 +381,21 @@ impl Privacy {
         read(&self.private_rooms, room, data, source)
     }
 
+    /// Like [`Self::read`], for a message from a neighbour's history. A key that was only lent counts if the
+    /// `supplier` of the message is its author or an owner.
+    pub(super) fn read_fetched(
+        &self,
+        room: &Room,
+        data: &[u8],
+        supplier: Option<&PeerId>,
+    ) -> Result<(Unverified, Option<Admission>), OpenError> {
+        let result = self.read(room, data, Source::Neighbour);
+        let (Err(OpenError::Unreadable), Some(supplier)) = (&result, supplier) else { return result };
+        let (message, admission) = read_opened(room, self.private_rooms.read_borrowed(room, data)?)?;
+        let is_owner = self.private_rooms.get(room).is_some_and(|access| access.is_other_owner(supplier));
+        if is_owner || message.author() == *supplier { Ok((message, admission)) } else { result }
+    }
+
     /// Returns the error to report for a bad signature. In a private room the message counts as merely
     /// unreadable, since a keeper that forwards it cannot see the signature.
     pub(super) fn signature_error(&self, room: &Room, error: OpenError) -> OpenError {
@@ -427,7 +442,11 @@ fn read(
     if !private_rooms.has(room) {
         return Ok((envelope::read(data)?.of_room(room, room)?, None));
     }
-    let opened = private_rooms.read(room, data, source)?;
+    read_opened(room, private_rooms.read(room, data, source)?)
+}
+
+/// Decodes the envelope of a decrypted message.
+fn read_opened(room: &Room, opened: Opened) -> Result<(Unverified, Option<Admission>), OpenError> {
     let message = envelope::read(&opened.envelope).and_then(|message| message.of_room(&opened.topic, room));
     // A mismatch counts as unreadable and not as invalid, since a keeper that forwards the message sees
     // neither the inner room nor the inner time.

@@ -11,6 +11,8 @@
 
 use std::time::Duration;
 
+use libp2p::PeerId;
+
 use super::{Context, shared::Shared};
 use crate::{
     base::{
@@ -27,7 +29,6 @@ use crate::{
         rooms::{
             envelope::Header,
             history::{Entry, limits::BORROWED_TIME_LAG},
-            private::Source,
         },
     },
     net::gossip::message_id,
@@ -89,19 +90,21 @@ pub(super) fn accept_recovered(
 /// Applies the replacements that a valid correction carries.
 pub(super) fn accept_replacements(room: &Room, header: &Header, shared: &mut Shared, cx: &mut Context<'_>) {
     for data in header.replacements() {
-        accept_version(room, data, shared, cx);
+        accept_version(room, data, None, shared, cx);
     }
 }
 
 /// Validates and applies a version of a line. Returns `None` if the version is ignored. An invalid version is
-/// no error, because older nodes pass it on unchecked.
+/// no error, because older nodes pass it on unchecked. Without a `supplier` that vouches for the version, a
+/// borrowed key does not open it.
 pub(super) fn accept_version(
     room: &Room,
     data: &[u8],
+    supplier: Option<&PeerId>,
     shared: &mut Shared,
     cx: &mut Context<'_>,
 ) -> Option<()> {
-    let (message, admission) = shared.membership.privacy().read(room, data, Source::Neighbour).ok()?;
+    let (message, admission) = shared.membership.privacy().read_fetched(room, data, supplier).ok()?;
     let id = message_id(data);
     let author = message.author();
     let time = message.time();

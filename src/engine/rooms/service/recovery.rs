@@ -281,6 +281,9 @@ impl Recovery {
                 self.withhold(WithheldExchange { room, peer, greeting: Mutex::new(event) }, shared);
                 return None;
             }
+            if hello.request.is_empty() || shared.membership.privacy().is_keeper_of(&room) {
+                reach_back_for(&room, &hello.window(), shared);
+            }
             offer = self.offer_for(&caller.peer, hello, room, pass, shared, cx);
         }
         let (offer, link) = offer.map(|(room, offer, link)| ((room, offer), link)).unzip();
@@ -343,9 +346,11 @@ impl Recovery {
         shared: &Shared,
     ) -> Option<Offer> {
         let state = shared.log.logged(room)?;
-        let history = shared.log.history();
         let time = shared.clocks.time();
-        let mut since = history.since(time).max(state.wanted_since(time, shared.clocks.now()));
+        let mut since = shared
+            .log
+            .compared_since(room, &shared.clocks)
+            .max(state.wanted_since(time, shared.clocks.now()));
         // Members with warren 0.4 ignore budgets when they compare unnumbered messages. The offer leaves out
         // the period that this history has dropped for lack of space, or they would send those messages
         // again.
@@ -362,6 +367,11 @@ impl Recovery {
         window.awaits_neighbour = state.order.awaits_neighbour(&|author| members.is_neighbour(author));
         window.has_disk_failed = shared.log.is_disk_away() || shared.log.has_failed();
         window.progress = state.order.progress(peer);
+        window.waiting_from = if shared.membership.privacy().is_keeper_of(room) {
+            state.order.ledger.undelivered.reach(shared.clocks.steady())
+        } else {
+            state.waiting_from()
+        };
         Some(Offer {
             topic: shared.membership.privacy().topic(room)?,
             since,
@@ -426,6 +436,12 @@ impl Recovery {
             |order| update_order(order, fetched, is_sweep_finished, now),
             &shared.clocks,
         );
+        // A keeper's sweep of several windows does not show that it has the queue, but a sweep of this node does.
+        let is_keeper = ended.window.terms.is_some_and(|terms| terms.is_keeper);
+        let is_last_window = ended.sweep.is_none() && ended.window.until == Timestamp::END;
+        if is_keeper && is_last_window && shared.log.logged(room)?.order.ledger.queued > 0 {
+            shared.exchanges.sweep(room, ended.peer, now + HISTORY_SECOND, Sweep::ALL);
+        }
         if has_news {
             // These sweeps are at least `HISTORY_FIRST` apart, so that frequent new messages do not keep the
             // members comparing all the time. If the messages are so recent that gossip may still be
@@ -441,6 +457,16 @@ impl Recovery {
             }
         }
         Some(has_sent_all_wanted)
+    }
+}
+
+/// Makes the comparisons by time reach back to the messages that wait at a neighbour, whose greeting had this
+/// window. Two keepers would prolong each other's reach for ever, so a keeper does that only for members.
+pub(super) fn reach_back_for(room: &Room, window: &Window, shared: &mut Shared) {
+    let are_both_keepers =
+        shared.membership.privacy().is_keeper_of(room) && window.terms.is_some_and(|terms| terms.is_keeper);
+    if !are_both_keepers && let Some(waiting_from) = window.waiting_from {
+        shared.log.reach_back(room, waiting_from, &shared.clocks);
     }
 }
 

@@ -11,7 +11,7 @@ use std::io;
 
 use futures::{AsyncRead, AsyncWrite};
 
-use super::{Ended, read_with_timeout, write};
+use super::{Ended, LentKeys, read_with_timeout, write};
 use crate::{
     base::{
         model::MessageId,
@@ -99,8 +99,10 @@ pub(super) async fn compare(
             send(stream, &lines).await?;
             continue;
         }
+        let max_bytes = max_bytes(!is_initiator);
         let has_more_lines =
-            receive(stream, max_bytes(!is_initiator), &mut ended.envelopes, &mut outcome.datings).await?;
+            receive(stream, max_bytes, &mut ended.envelopes, &mut outcome.datings, &mut ended.lent_keys)
+                .await?;
         let has_more_runs = peer_header.is_some_and(|(_, has_more_runs)| has_more_runs);
         outcome.has_more = has_more_lines || has_more_runs;
         outcome.checkpoint =
@@ -126,8 +128,9 @@ async fn trade_ranges(
 /// Sends the wanted lines, in as many steps as they need.
 async fn send(stream: &mut (impl AsyncWrite + Unpin), lines: &DataResponse) -> io::Result<()> {
     let mut entries = lines.found.entries.iter();
+    let mut keys = lines.keys.clone();
     loop {
-        let mut step = Step::default();
+        let mut step = Step { keys: std::mem::take(&mut keys), ..Step::default() };
         while step.envelopes.len() < LINES_STEP_BYTES
             && let Some(entry) = entries.next()
         {
@@ -154,9 +157,11 @@ async fn receive(
     mut bytes_left: usize,
     envelopes: &mut Vec<Vec<u8>>,
     datings: &mut Vec<u64>,
+    lent_keys: &mut LentKeys,
 ) -> io::Result<bool> {
     for _ in 0..limits::HISTORY_STEPS {
-        let step: Step = read_with_timeout(stream).await?;
+        let mut step: Step = read_with_timeout(stream).await?;
+        lent_keys.take_from(&mut step);
         let mut ages = &step.ranges[..];
         for envelope in step.split_envelopes(limits::HISTORY_ENTRIES - envelopes.len())? {
             bytes_left = bytes_left.checked_sub(envelope.len()).ok_or(Violation("it sends too much"))?;

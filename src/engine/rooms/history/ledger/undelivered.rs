@@ -1,7 +1,8 @@
 //! Records which stored messages of a room have yet to reach their receivers, so that age does not delete
-//! them. There are three kinds:
+//! them. There are four kinds:
 //!
 //! - A member's own messages, until another member has fetched them.
+//! - The messages in the outbox, until they are confirmed.
 //! - A leaf's messages, until its hub has stored them.
 //! - At a hub, the commands that a leaf has not acknowledged.
 //!
@@ -16,6 +17,7 @@ use super::{
 };
 use crate::{
     base::model::{
+        Timestamp,
         cursor::Author,
         dating::{LONGEST, Steady},
     },
@@ -28,6 +30,10 @@ const MAX_COMMAND_SPANS: usize = 128;
 
 /// Number of new ranges after which the acknowledged ones are dropped. That takes a pass over all leaves.
 const SPANS_PER_REVIEW: usize = 16;
+
+/// Maximum number of [`Reach`]es: one for each member that has lately returned from a long outage. Beyond this
+/// number the oldest two are merged.
+const MAX_REACHES: usize = 8;
 
 /// The messages of one room that are exempt from expiry.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -54,6 +60,23 @@ pub(crate) struct Undelivered {
     /// When the first of the [queued](Ledger::queued) messages was written, in milliseconds since 1970.
     #[prost(uint64, tag = "7")]
     pub(crate) first_queued_ms: u64,
+    /// While the outbox has signed messages: a time before the first of them was written.
+    #[prost(sint64, optional, tag = "8")]
+    pub(crate) outbox_since: Option<Steady>,
+    /// How far comparisons by time reach back for the sake of other members' messages, the oldest record first.
+    #[prost(message, repeated, tag = "9")]
+    reaches: Vec<Reach>,
+}
+
+/// An extension of the comparisons by time to messages that have waited long at a neighbour.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+struct Reach {
+    /// The timestamp of the first of those messages, in milliseconds since 1970.
+    #[prost(uint64, tag = "1")]
+    from_ms: u64,
+    /// When the extension ends.
+    #[prost(sint64, tag = "2")]
+    until: Steady,
 }
 
 /// The fields of a stored message that decide whether it is undelivered.
@@ -117,6 +140,7 @@ impl Undelivered {
     /// Whether a message of this node with this time of writing is exempt from expiry.
     pub(crate) fn keeps_own(&self, written_at: Steady) -> bool {
         self.periods().any(|period| period.contains(written_at))
+            || self.outbox_since.is_some_and(|since| written_at >= since)
     }
 
     /// Whether a message certainly still waits for its receiver. Without a [queue](Ledger::queued), gossip
@@ -150,7 +174,23 @@ impl Undelivered {
 
     /// Returns when this node wrote the first message that it keeps for other members.
     pub(crate) fn kept_since(&self) -> Option<Steady> {
-        self.periods().map(|period| period.first).min()
+        self.periods().map(|period| period.first).chain(self.outbox_since).min()
+    }
+
+    /// Returns the timestamp to which comparisons by time reach back for other members' messages.
+    pub(crate) fn reach(&self, now: Steady) -> Option<Timestamp> {
+        let current = self.reaches.iter().filter(|reach| now < reach.until);
+        current.map(|reach| Timestamp::from_ms(reach.from_ms)).min()
+    }
+
+    /// Makes comparisons by time reach back to the timestamp `from`, for a duration in milliseconds.
+    pub(crate) fn reach_back(&mut self, from: Timestamp, now: Steady, duration: Steady) {
+        self.reaches.retain(|reach| now < reach.until && reach.from_ms < from.ms());
+        self.reaches.push(Reach { from_ms: from.ms(), until: now.saturating_add(duration) });
+        if self.reaches.len() > MAX_REACHES {
+            let oldest = self.reaches.remove(0);
+            self.reaches[0].from_ms = oldest.from_ms;
+        }
     }
 
     /// Records a message that this node has written for other members.
@@ -233,6 +273,7 @@ impl Undelivered {
             self.add_for_hub(length + offset);
         }
         self.has_met_member |= later.has_met_member;
+        self.outbox_since = self.outbox_since.or(later.outbox_since);
     }
 
     /// Converts the times to a steady clock that is `by` milliseconds ahead.
@@ -241,6 +282,10 @@ impl Undelivered {
             period.first += by;
             period.last += by;
             period.delivered_at += by;
+        }
+        self.outbox_since = self.outbox_since.map(|since| since + by);
+        for reach in &mut self.reaches {
+            reach.until = reach.until.saturating_add(by);
         }
     }
 

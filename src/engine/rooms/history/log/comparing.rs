@@ -268,6 +268,11 @@ impl Remembered {
         messages
     }
 
+    /// Returns the messages and the retained values. A value may occur twice.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = &Entry> {
+        self.messages.iter().chain(&self.retained)
+    }
+
     /// Returns the query for the envelopes that only the disk has, if there are any. A value that is among
     /// the messages is compared as one of those.
     pub(crate) fn query_for_shed(&self) -> Option<Query> {

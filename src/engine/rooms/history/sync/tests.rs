@@ -155,8 +155,7 @@ fn a_peer_that_does_not_follow_the_protocol_is_left() {
     let step = |ranges: &[u8], wanted: usize| Step {
         ranges: ranges.to_vec(),
         wanted: vec![7; wanted],
-        envelopes: vec![],
-        handled: 0,
+        ..Step::default()
     };
     assert!(responder.respond(step(&[0x61, 0, 0, 9], 0)).is_err());
     assert!(responder.respond(step(&[], 33)).is_err());
@@ -209,7 +208,7 @@ proptest! {
         let entries = history.entries(&den(), Timestamp::default());
         let (hello, mut answer) = (Hello::new(&den(), Timestamp::default(), true, &Pass::default()), Hello::new(&den(), Timestamp::default(), true, &Pass::default()));
         let mut responder = Responder::new(&mut answer, &hello, entries.clone().cloned().collect()).expect("valid");
-        let step = Step { ranges, wanted, envelopes: vec![], handled: 0 };
+        let step = Step { ranges, wanted, ..Step::default() };
         let _ = responder.respond(step.clone());
         answer.digest.clear();
         let mut initiator = Initiator::new(&hello, &answer, entries.clone().cloned().collect()).expect("valid").expect("not equal");

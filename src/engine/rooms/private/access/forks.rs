@@ -9,14 +9,14 @@
 //! The *lineage* is the chain of the owners' keys, and a *head* is a key that has not been replaced. A
 //! *rival* is a notice by another head. `docs/design/succession.md` has the rules.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use libp2p::PeerId;
 use zeroize::Zeroizing;
 
 use super::{Access, Denied, MemberView, Update, View, is_secret_of};
 use crate::{
-    base::{flat::FlatMap, hash::sha256, model::Timestamp},
+    base::{flat::FlatMap, hash::sha256},
     engine::rooms::private::{
         Frame,
         boxes::BoxContent,
@@ -27,10 +27,6 @@ use crate::{
         notice::{Member, Notice, State},
     },
 };
-
-/// How long a message with an unknown key is requested again. Owners may have been out of contact for as long
-/// as a long holiday.
-const FORK_AGE: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
 /// A notice that has lost against the current one, but has something that the current one lacks.
 pub(super) struct Fork {
@@ -81,14 +77,11 @@ impl Access {
         !self.forks().is_empty()
     }
 
-    /// Whether the frame (encrypted message) in `data` has an unknown key that a merge may yet bring. If this
-    /// node may lack old keys, which notices no longer list, only a frame younger than [`FORK_AGE`] counts.
-    pub(crate) fn may_be_of_fork(&self, data: &[u8], now: Timestamp) -> bool {
+    /// Whether the frame (encrypted message) in `data` has a key that no notice has brought. A merge may yet bring
+    /// that key, or the frame's author may lend it.
+    pub(crate) fn has_unknown_key(&self, data: &[u8]) -> bool {
         let (Some(view), Ok(frame)) = (self.member_view(), Frame::read(data)) else { return false };
-        if view.ring.iter().any(|epoch| frame.is_for(epoch.topic())) {
-            return false;
-        }
-        !view.ring.may_lack_old_epochs() || frame.time() > now.back(FORK_AGE)
+        !view.ring.iter().any(|epoch| epoch.is_claimed_by(&frame))
     }
 
     /// Returns the notice of a fork that the current owners' key has signed, to pass to an owner for merging.

@@ -370,6 +370,26 @@ fn relations_outlast_a_restart_and_a_new_key_but_no_removal() {
 }
 
 #[test]
+fn a_lent_key_opens_stored_frames_but_none_that_just_any_peer_sends() {
+    let (owner, mut access) = found();
+    let data = access.seal(TIME, true, b"old".to_vec()).expect("seals");
+    for _ in 0..=limits::PRIVATE_EPOCHS {
+        let secret = access.invitation(Role::Member, TIME).expect("an owner");
+        change(&owner, &mut access, &Change::Invite(secret));
+        change(&owner, &mut access, &Change::Revoke { keepers: false });
+    }
+    let mut member = invite(&owner, &mut access, Role::Member).1;
+    let lend = |lender: &Access, is_own: bool| lender.lend_keys(&mut [(&data[..], is_own)].into_iter());
+    let frame = || Frame::read(&data).expect("valid");
+    assert!(!found().1.borrow_keys(&lend(&access, true)), "a stranger cannot decrypt the keys");
+    assert!(member.borrow_keys(&lend(&access, false)));
+    let sources = [Source::Memory, Source::Neighbour, Source::FormerTopic, Source::Topic];
+    assert_eq!(sources.map(|source| member.read(frame(), source).is_ok()), [true, false, false, false]);
+    assert_eq!(member.read_borrowed(frame()).expect("readable").envelope, b"old");
+    assert_eq!([true, false].map(|is_own| lend(&member, is_own).is_empty()), [false, true]);
+}
+
+#[test]
 fn a_member_keeps_more_keys_than_a_notice_has_also_over_a_restart() {
     use crate::engine::rooms::private::{
         known::{KnownRoom, RoomStatus},
@@ -437,10 +457,10 @@ fn a_line_from_before_a_removal_counts_although_its_timestamp_is_hours_ahead() {
 }
 
 #[test]
-fn only_a_frame_with_an_unknown_key_may_be_of_a_fork() {
+fn only_a_valid_frame_of_another_epoch_has_an_unknown_key() {
     let (own, other) = (found().1, found().1);
     let [known, unknown] = [&own, &other].map(|access| access.seal(TIME, true, Vec::new()).expect("seals"));
-    assert_eq!([known, unknown, vec![1]].map(|data| own.may_be_of_fork(&data, TIME)), [false, true, false]);
+    assert_eq!([known, unknown, vec![1]].map(|data| own.has_unknown_key(&data)), [false, true, false]);
 }
 
 #[test]

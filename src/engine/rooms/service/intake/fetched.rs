@@ -31,7 +31,7 @@ use crate::{
             private::Source,
             service::{
                 Context,
-                recovered::{Fetch, accept_recovered, accept_replacements, accept_version},
+                recovered::{Fetch, accept_recovered, accept_version},
                 retaining,
                 room_log::RoomLog,
                 shared::Shared,
@@ -199,7 +199,7 @@ impl Intake {
 
         let has_age = reported_dating.is_some();
         let Verified { envelope, header, is_retained_only } =
-            match open_fetched(room, (id, data), has_age, shared, cx) {
+            match open_fetched(room, (id, data), peer, has_age, shared, cx) {
                 Ok(Some(verified)) if verified.envelope.body.is_said() => verified,
                 // The message is known or out of range, or has no lines.
                 Ok(_) => return Ok(false),
@@ -217,8 +217,8 @@ impl Intake {
         if retaining::is_refused_to_sender(&envelope, data.len(), shared) {
             return Ok(false);
         }
-        accept_replacements(room, &header, shared, cx);
         let author = &envelope.author;
+        accept_carried(room, &header, author, shared, cx);
         let time = envelope.time;
         let is_within_rate = *author == shared.membership.local()
             || shared.membership.moderation().admit_fetched(
@@ -282,13 +282,14 @@ impl Intake {
 fn open_fetched(
     room: &Room,
     (id, data): (MessageId, &[u8]),
+    peer: &PeerId,
     has_age: bool,
     shared: &mut Shared,
     cx: &mut Context<'_>,
 ) -> Result<Option<Verified>, OpenError> {
     let privacy = shared.membership.privacy();
     let history = shared.log.history();
-    let (message, admission) = privacy.read(room, data, Source::Neighbour)?;
+    let (message, admission) = privacy.read_fetched(room, data, Some(peer))?;
     let author = message.author();
     let time = message.time();
     let header = message.header();
@@ -298,12 +299,17 @@ fn open_fetched(
         let is_dropped_value = message.is_retained() && !history.is_retained_value(room, time, &id);
         if !is_dropped_value {
             if message.may_have_versions() && (!has_age || header.revision() > 0) {
-                accept_version(room, data, shared, cx);
+                accept_version(room, data, Some(peer), shared, cx);
             }
             return Ok(None);
         }
     }
-    let is_old = !has_age && time < history.since(shared.clocks.time());
+    // Only its number shows whether a line that is older than the history has arrived before.
+    let since = match header.place.run {
+        0 => history.since(shared.clocks.time()),
+        _ => shared.log.compared_since(room, &shared.clocks),
+    };
+    let is_old = !has_age && time < since;
     let is_too_old = is_old && !message.is_retained();
     // A `run` of 0 means that the line has no number. Only such a line is dropped for a time in the future.
     let is_too_new = header.place.run == 0 && shared.clocks.is_future(time);
@@ -322,6 +328,13 @@ fn open_fetched(
     }
     let envelope = message.verify_signature().map_err(|error| privacy.signature_error(room, error))?;
     Ok(Some(Verified { envelope, header, is_retained_only: is_old || was_known }))
+}
+
+/// Applies the replacements that a fetched correction carries. Its author vouches for them, whoever has sent it.
+fn accept_carried(room: &Room, header: &Header, author: &PeerId, shared: &mut Shared, cx: &mut Context<'_>) {
+    for replacement in header.replacements() {
+        accept_version(room, replacement, Some(author), shared, cx);
+    }
 }
 
 /// Counts a fetched message that is forged or malformed.
@@ -344,10 +357,10 @@ fn notify_gossip(fetched: &Fetched, shared: &Shared, cx: &mut Context<'_>) {
 }
 
 /// Stores only the ID of an unreadable message, so that the neighbour does not send it again. A message whose
-/// key may yet arrive, through a merge of the owners' concurrent changes, is not recorded.
+/// key may yet arrive is not recorded.
 fn store_unreadable_id(room: &Room, data: &[u8], from: &PeerId, shared: &mut Shared) {
     let private_rooms = &shared.membership.privacy().private_rooms;
-    if private_rooms.get(room).is_some_and(|access| !access.may_be_of_fork(data, shared.clocks.time()))
+    if private_rooms.get(room).is_some_and(|access| !access.has_unknown_key(data))
         && let Some(time) = private_rooms.time_of(room, data)
         && !shared.clocks.is_future(time)
     {
@@ -399,7 +412,7 @@ fn accept_previewed(fetched: &mut Fetched, shared: &mut Shared, cx: &mut Context
     // The ledger counts its changes, which shows whether the replacement was new.
     let changes = |log: &RoomLog| log.logged(room).map(|state| state.order.ledger.counts.changes);
     let before = changes(&shared.log);
-    accept_version(room, &data, shared, cx);
+    accept_version(room, &data, None, shared, cx);
     fetched.has_news |= changes(&shared.log) != before;
     true
 }

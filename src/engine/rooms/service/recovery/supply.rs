@@ -94,7 +94,7 @@ pub(crate) fn run_errand(errand: DataRequest, shared: &mut Shared) -> Option<()>
         Need::Lines(ref wants, most) => Some(numbers::decode_wants(wants, most, now)?),
         // A comparison by numbers leaves out the messages without a number.
         Need::Window { mut window, max_window_bytes, only_unnumbered, .. } if has_disk || only_unnumbered => {
-            let since = shared.log.history().since(shared.clocks.time());
+            let since = shared.log.compared_since(room, &shared.clocks);
             if let Some(terms) = &mut window.terms {
                 terms.since = terms.since.max(since);
             }
@@ -180,23 +180,32 @@ pub(crate) fn supply(
         }
     }
     let query = response.selection.query_for_shed();
-    let pending = PendingResponse { response, answer };
+    let pending = PendingResponse { room: room.clone(), response, answer };
     match query {
         Some(query) => shared.log.query(&room, query, Requester::ExchangeValues(Box::new(pending))),
-        None => pending.send(&Found::default()),
+        None => pending.send(&Found::default(), shared),
     }
 }
 
 /// The answer to an errand, while the disk reads the envelopes of its shed retained values.
 pub(crate) struct PendingResponse {
+    room: Room,
     response: DataResponse,
     answer: oneshot::Sender<DataResponse>,
 }
 
 impl PendingResponse {
-    /// Adds the envelopes that were `found`, and sends the answer.
-    pub(crate) fn send(mut self, found: &Found) {
+    /// Adds the envelopes that were `found` and the keys that the peer may lack, and sends the answer.
+    pub(crate) fn send(mut self, found: &Found, shared: &Shared) {
         self.response.selection.add_envelopes(&found.entries);
+        if let Some(access) = shared.membership.private().get(&self.room) {
+            let own = author_of(&shared.membership.local());
+            let entries = self.response.found.entries.iter().chain(self.response.selection.entries());
+            let keys = access.lend_keys(
+                &mut entries.filter_map(|entry| Some((entry.data.as_deref()?, entry.author() == own))),
+            );
+            self.response.keys = keys;
+        }
         // The exchange may have ended.
         let _ = self.answer.send(self.response);
     }

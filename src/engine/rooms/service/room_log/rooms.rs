@@ -28,6 +28,7 @@ use crate::{
                 runs::End,
                 service::Ended,
             },
+            limits::GOSSIP_SPREAD_TIME,
             order::Order,
             service::clocks::Clocks,
         },
@@ -60,6 +61,8 @@ pub(crate) struct LoggedRoom {
     last_queued_at: Instant,
     /// The latest clients that have queued lines, until a member has fetched those.
     pub(super) inputs: Inputs,
+    /// The timestamp of the oldest signed line in the room's outbox.
+    pub(super) outbox_from: Option<Timestamp>,
 }
 
 impl LoggedRoom {
@@ -67,6 +70,16 @@ impl LoggedRoom {
     /// clock.
     pub(crate) fn wanted_since(&self, time: Timestamp, now: Instant) -> Timestamp {
         if self.wants_history { Timestamp::default() } else { time.back(now - self.joined_at) }
+    }
+
+    /// Returns a timestamp at or before the oldest line that waits in the queue or in the outbox.
+    pub(crate) fn waiting_from(&self) -> Option<Timestamp> {
+        let ledger = &self.order.ledger;
+        let first_queued_ms = ledger.undelivered.first_queued_ms;
+        // A line gets its timestamp a moment before it is queued.
+        let queue_from = (ledger.queued > 0 && first_queued_ms > 0)
+            .then(|| Timestamp::from_ms(first_queued_ms).back(GOSSIP_SPREAD_TIME));
+        queue_from.into_iter().chain(self.outbox_from).min()
     }
 }
 
@@ -121,6 +134,7 @@ impl RoomLog {
             rewound_at: now,
             last_queued_at: now,
             inputs: Inputs::default(),
+            outbox_from: None,
         };
         self.rooms.insert(room.clone(), Box::new(state));
     }
@@ -280,7 +294,7 @@ impl RoomLog {
         clocks: &Clocks,
     ) -> bool {
         let is_readable = self.store().is_none_or(|store| !store.archive.was_unreachable);
-        let has_compared_queue = ended.by_numbers.is_some() || self.has_compared_queue(ended, clocks);
+        let has_compared_queue = ended.by_numbers.is_some() || self.has_compared_queue(ended);
         let Some(state) = self.rooms.get_mut(&ended.room) else { return false };
         let ledger = &mut state.order.ledger;
         // `None` if the two sides have compared their histories by time only, and not by the lines' numbers.

@@ -11,12 +11,16 @@ use crate::{
             dating::{Steady, millis},
         },
     },
-    engine::rooms::{
-        history::{
-            ledger::{Ledger, undelivered::Undelivered},
-            service::Ended,
+    engine::{
+        limits::HISTORY_YOUNG,
+        rooms::{
+            history::{
+                Entry,
+                ledger::{Ledger, undelivered::Undelivered},
+                service::Ended,
+            },
+            service::{clocks::Clocks, membership::Membership},
         },
-        service::{clocks::Clocks, membership::Membership},
     },
 };
 
@@ -76,19 +80,70 @@ impl RoomLog {
         }
     }
 
-    /// Whether an exchange by time has covered all queued messages of its room. Such an exchange leaves out
-    /// the messages that seem older than the history of either side.
-    pub(super) fn has_compared_queue(&self, ended: &Ended, clocks: &Clocks) -> bool {
-        let peer_since = ended.window.terms.map(|terms| terms.since).unwrap_or_default();
-        let since = self.history.since(clocks.time()).max(peer_since);
-        self.ledger_of(&ended.room)
-            .is_some_and(|ledger| Timestamp::from_ms(ledger.undelivered.first_queued_ms) >= since)
+    /// Whether an exchange by time has covered all queued messages of its room.
+    pub(super) fn has_compared_queue(&self, ended: &Ended) -> bool {
+        let Some(ledger) = self.ledger_of(&ended.room) else { return false };
+        ended
+            .compared_since
+            .is_some_and(|since| Timestamp::from_ms(ledger.undelivered.first_queued_ms) >= since)
+    }
+
+    /// Returns the timestamp from which on this node compares a room's messages by time. That is the beginning of
+    /// its history, unless older messages wait here or at a neighbour.
+    pub(crate) fn compared_since(&self, room: &Room, clocks: &Clocks) -> Timestamp {
+        let since = self.history.since(clocks.time());
+        let Some(state) = self.logged(room) else { return since };
+        let reach = state.order.ledger.undelivered.reach(clocks.steady());
+        reach.into_iter().chain(state.waiting_from()).fold(since, Timestamp::min)
+    }
+
+    /// Extends the comparisons by time to a neighbour's waiting messages, if those have used up half of `--keep`.
+    /// The extension lasts for as long as this node stores them.
+    pub(crate) fn reach_back(&mut self, room: &Room, waiting_from: Timestamp, clocks: &Clocks) {
+        let age_limit = self.keep().age;
+        if waiting_from < clocks.time().back(age_limit / 2)
+            && let Some(ledger) = self.ledger_mut(room)
+        {
+            ledger.undelivered.reach_back(waiting_from, clocks.steady(), millis(age_limit));
+            ledger.has_unsaved_deliveries = true;
+        }
+    }
+
+    /// Records the timestamp of the oldest signed message in a room's outbox, and exempts those messages from
+    /// expiry.
+    pub(crate) fn set_outbox_from(&mut self, room: &Room, oldest: Option<Timestamp>, clocks: &Clocks) {
+        let Some(state) = self.rooms.get_mut(room).filter(|state| state.outbox_from != oldest) else {
+            return;
+        };
+        state.outbox_from = oldest;
+        let ledger = &mut state.order.ledger;
+        let written_at = |time: Timestamp| clocks.date_by_time(time.ms()).at - millis(HISTORY_YOUNG);
+        let since = ledger.undelivered.outbox_since;
+        ledger.undelivered.outbox_since = oldest.map(|time| since.unwrap_or(written_at(time)));
+        ledger.has_unsaved_deliveries = true;
+    }
+
+    /// Stores a message of the outbox again that a full memory has evicted, and offers it to the neighbours anew.
+    /// Local readers do not get it a second time.
+    pub(crate) fn store_again(&mut self, room: &Room, entry: Entry) {
+        if !self.has_disk()
+            && !self.history.has(room, entry.time, &entry.id)
+            && let Some(state) = self.rooms.get_mut(room)
+        {
+            state.order.ledger.mark_changed(entry.run());
+            self.history.put(room, entry);
+        }
     }
 
     /// Ends the exemptions that are over, and passes the changes on to the disk, which expires by its own
     /// copy of the record. `cutoff` is the time before which messages have expired.
     pub(super) fn review_undelivered(&mut self, cutoff: Steady, clocks: &Clocks) {
         let author = author_of(&self.local);
+        // A crash may have left the exemption of an outbox that is empty.
+        for state in self.rooms.values_mut().filter(|state| state.outbox_from.is_none()) {
+            let ledger = &mut state.order.ledger;
+            ledger.has_unsaved_deliveries |= ledger.undelivered.outbox_since.take().is_some();
+        }
         let mut changed_rooms = Vec::new();
         let joined = self.rooms.iter_mut().map(|(room, state)| (room, &mut state.order.ledger));
         let store = self.store.get_mut().and_then(Option::as_mut);

@@ -13,7 +13,7 @@ use crate::{
     base::{
         logs,
         model::{
-            Content, Room,
+            Content, Room, Timestamp,
             cursor::author_of,
             links::edited_text,
             post::{Origin, Post},
@@ -177,6 +177,10 @@ impl Sending {
     /// Sends the lines that can be sent, and reports to the frontends why the others wait.
     pub(super) fn poll_outbox(&mut self, shared: &mut Shared, cx: &mut Context<'_>) {
         let Some(outbox) = self.outbox.get_mut() else { return };
+        for tray in &outbox.trays {
+            let oldest = oldest_signed(&outbox.trays, &tray.to.room, shared);
+            shared.log.set_outbox_from(&tray.to.room, oldest, &shared.clocks);
+        }
         outbox.trays.retain(|tray| !tray.lines.is_empty());
         let count = outbox.trays.len();
         // The line that is being sent (`current`) waits until the outbox's file has its envelope. It is
@@ -357,13 +361,17 @@ impl Sending {
         let id = message_id(data);
         let header = message.header();
         let envelope = message.trust();
-        let entry = Entry::of(&envelope, &header, id, data);
+        let mut entry = Entry::of(&envelope, &header, id, data);
         let sent = Sent { at: shared.clocks.now(), place: header.place, time: envelope.time, misses: 0 };
         // A neighbour reports each run (an author's sequence of numbered lines) only once, and the crash may
         // have come just after that. So this node reads its neighbours' records of runs again.
         shared.log.with_ordering_stage(room, |order| order.ledger.rewind_checkpoints(), &shared.clocks);
-        if !shared.log.logged(room)?.order.ledger.has(author_of(&shared.membership.local()), header.place) {
-            let said = shared.clocks.date_by_time(entry.shown_ms());
+        let said = shared.clocks.date_by_time(entry.shown_ms());
+        if shared.log.logged(room)?.order.ledger.has(author_of(&shared.membership.local()), header.place) {
+            entry.said = said;
+            entry.arrived = shared.clocks.steady();
+            shared.log.store_again(room, entry);
+        } else {
             let post = Post { written: said, ..Post::new(envelope, &header, id, Origin::Earlier) };
             accept_replacements(room, &header, shared, cx);
             self.endings.extend(post.place.after(post.lines));
@@ -378,6 +386,15 @@ impl Sending {
     fn tray(&mut self, at: usize) -> Option<&mut RoomQueue> {
         self.outbox.get_mut()?.trays.get_mut(at)
     }
+}
+
+/// Returns the timestamp of the oldest signed line for a room.
+fn oldest_signed(trays: &[RoomQueue], room: &Room, shared: &Shared) -> Option<Timestamp> {
+    let time_of = |line: &Line| match line.sent {
+        Some(sent) => Some(sent.time),
+        None => shared.membership.private().time_of(room, line.envelope()?),
+    };
+    trays.iter().filter(|tray| tray.to.room == *room).flat_map(|tray| &tray.lines).filter_map(time_of).min()
 }
 
 /// Identifies the room that a name currently means, so that a line never goes to another room of that name.

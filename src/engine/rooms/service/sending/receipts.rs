@@ -6,6 +6,9 @@
 //! compares by these numbers lists the lines that it has accepted. Keepers (nodes that store a private room
 //! without reading it), members in a browser and older nodes compare by time instead. They count as having a
 //! line when an exchange that covers the line's time is complete.
+//!
+//! A line that has left this node is never signed again, since a member that is offline may have it. It waits
+//! for a neighbour that can accept it.
 
 use std::io::ErrorKind;
 
@@ -13,10 +16,7 @@ use libp2p::PeerId;
 
 use super::{Sending, dispatch::finish_line};
 use crate::{
-    base::{
-        limits::HISTORY_AGE,
-        model::{Room, Timestamp, cursor::author_of, spans::Span},
-    },
+    base::model::{Room, Timestamp, cursor::author_of, spans::Span},
     engine::{
         api::{EventBus, LineState},
         rooms::{
@@ -34,8 +34,10 @@ enum Finding {
     Nothing,
     /// The neighbour has the line.
     Received,
-    /// The neighbour lacks the line, and no exchange will deliver it.
-    Lost,
+    /// The history in memory has evicted the line, so no exchange can deliver it.
+    Evicted,
+    /// Several exchanges have left the line out.
+    NotCovered,
 }
 
 impl Sending {
@@ -95,7 +97,7 @@ impl Sending {
         Some(())
     }
 
-    /// Works out from a finished exchange which outbox lines are delivered or lost. `has_sent_all_wanted` is
+    /// Works out from a finished exchange which outbox lines are delivered. `has_sent_all_wanted` is
     /// set if this node has sent the neighbour all that it wants.
     pub(crate) fn apply_exchange_as_receipt(
         &mut self,
@@ -132,35 +134,27 @@ impl Sending {
             return None;
         }
         let history = shared.log.history();
-        let time = shared.clocks.time();
-        // The earliest timestamp that both sides keep, and that the exchange has therefore compared.
-        let since = history.since(time).max(terms.map_or(time.back(HISTORY_AGE), |terms| terms.since));
-        // A comparison by numbers covers undelivered lines of any age.
-        let covers_any_age = ended.by_numbers.is_some()
-            && shared.log.undelivered(room).is_some_and(|undelivered| undelivered.kept_since().is_some());
         apply_findings(outbox, room, shared.membership.event_bus(), &|sent, envelope| {
             if sent.at > ended.began {
                 return Finding::Nothing;
             }
-            let is_remembered = shared.log.has_disk() || history.has(room, sent.time, &message_id(envelope));
-            // Whether the exchange could vouch for this line. Without a history, the neighbour has it only if
-            // it was sent while a member was reachable. Otherwise it has to be in the compared history.
+            sent.misses += 1;
+            // Without a history, the neighbour has the line only if it was sent while a member was reachable.
+            // Otherwise the line has to be in the compared history.
             let is_covered = if has_no_history {
                 sent.at >= reachable_since
+            } else if !shared.log.has_disk() && !history.has(room, sent.time, &message_id(envelope)) {
+                return Finding::Evicted;
+            } else if ended.by_numbers.is_some() {
+                // Such a neighbour confirms lines in `confirm_listed_lines` instead.
+                return Finding::Nothing;
             } else {
-                is_remembered && (covers_any_age || sent.time >= since)
+                ended.compared_since.is_some_and(|since| sent.time >= since)
             };
-            sent.misses += 1;
-            // A neighbour that compares by numbers confirms lines in `confirm_listed_lines` instead.
-            if is_covered && ended.by_numbers.is_none() {
+            if is_covered {
                 Finding::Received
-            } else if !is_covered
-                && sent.misses >= limits::EXCHANGES_WITHOUT_RECEIPT
-                && sent.at <= reachable_since
-            {
-                // A lost line is signed and sent again. Its `sent.at` is then after `reachable_since`, so
-                // this happens at most once while a member is online, whatever that member claims.
-                Finding::Lost
+            } else if sent.misses >= limits::EXCHANGES_WITHOUT_RECEIPT {
+                Finding::NotCovered
             } else {
                 Finding::Nothing
             }
@@ -183,20 +177,26 @@ fn apply_findings(
             let mut sent = line.sent;
             let finding = sent.as_mut().zip(line.envelope()).map(|(sent, envelope)| examine(sent, envelope));
             match finding.unwrap_or(Finding::Nothing) {
-                Finding::Nothing => {
+                Finding::Received => drop(finish_line(tray, at, LineState::Delivered, event_bus)),
+                Finding::NotCovered if line.is_deleted() => {
+                    finish_line(tray, at, LineState::Dropped, event_bus);
+                }
+                Finding::Nothing | Finding::NotCovered => {
                     line.sent = sent;
                     at += 1;
                     continue;
                 }
-                Finding::Received => drop(finish_line(tray, at, LineState::Delivered, event_bus)),
-                // Without an envelope (its signed form), the line is signed and sent again.
-                Finding::Lost if line.can_be_repeated() => line.set_envelope(&[]),
-                Finding::Lost => drop(finish_line(tray, at, LineState::Dropped, event_bus)),
+                // `restore_lines` puts the envelope into the history again.
+                Finding::Evicted => {
+                    line.sent = None;
+                    at += 1;
+                    continue;
+                }
             }
             has_changed = true;
             tray.questions_asked = 0;
         }
-        if tray.lines.iter().all(|line| line.sent.is_none()) {
+        if tray.lines.iter().all(|line| line.envelope().is_none()) {
             tray.next_question_at = None;
             tray.paused_until = None;
         }
