@@ -367,6 +367,51 @@ fn made_up_authors_behind_a_mailbox_have_one_share() {
     assert_eq!((0..10).filter(is_taken).count(), 8);
 }
 
+#[cfg(feature = "private")]
+#[test]
+fn only_present_members_of_private_rooms_write_through_a_mailbox() {
+    let [pi, key, member, former, answered, made_up] = [(); 6].map(|()| Keypair::generate_ed25519());
+    let start = |nick, key: &Keypair, options: &[&str]| {
+        let home = Home::new(nick);
+        let identity = home.0.file("key", key.to_protobuf_encoding().expect("encoded"), 0o600);
+        home.start(&[&["--identity", &identity], options].concat())
+    };
+    let id = |key: &Keypair| key.public().to_peer_id().to_string();
+    let mailbox = format!("/ip4/127.0.0.1/tcp/1/p2p/{}", id(&pi));
+    let mut bob = start("bob", &key, &["--mailbox", &mailbox]);
+    let invitation = bob.invitation("family");
+    bob.done("leave", &[("room", "lobby")]);
+    for key in [&member, &former, &answered] {
+        let mut guest = start("guest", key, &["--room", &invitation]);
+        bob.event_of("member_joined", &id(key));
+        guest.done("quit", &[]);
+        bob.event_of("member_left", &id(key));
+    }
+    write(&mut bob, &id(&answered), "are you there?");
+    for key in [&former, &answered] {
+        bob.done("remove", &[("room", "family"), ("nick", &id(key))]);
+    }
+
+    let mut eve = Eve(pi.clone(), smol::block_on(Silent::dial_as(&pi, &bob.addr)));
+    let mut hand_over = |author: &Keypair, text| {
+        eve.0 = author.clone();
+        let letter = eve.letter(&id(&key), text).letter;
+        let card = Card::new(&key, &mailbox.parse().expect("an address")).expect("a card");
+        let request = card.deposit(&pi, &key.public().to_peer_id(), &letter).expect("sealed");
+        assert_eq!(eve.ask(&request), Some(Verdict::Taken), "the mailbox must not keep '{text}'");
+    };
+    for (author, text) in
+        [(&former, "former"), (&answered, "answered"), (&made_up, "made up"), (&member, "member")]
+    {
+        hand_over(author, text);
+    }
+    assert_eq!(next_text(&mut bob), "member");
+    bob.done("join", &[("room", "lobby")]);
+    hand_over(&former, "former");
+    hand_over(&made_up, "of the lobby");
+    assert_eq!(next_text(&mut bob), "of the lobby");
+}
+
 #[test]
 fn a_service_prints_no_text() {
     let (mut ada, dir) = (Node::start("ada", &["--nick", "ada"]), Dir::new());

@@ -157,12 +157,18 @@ impl Node {
     }
 
     /// Drops the direct messages that wait for a removed device. They were written to a person, and must not
-    /// reach whoever has the device now.
+    /// reach whoever has the device now. The device also loses the permission to answer earlier messages.
     pub(super) fn drop_mail_for_removed(&mut self) {
         let Some(mail) = self.mail.get_mut() else { return };
         let rooms = &self.rooms;
         let is_removed = |peer: &PeerId| rooms.membership().is_removed_device(peer);
         mail.expire_letters_to(&is_removed, &Directory::new(rooms, &self.leaves, &mut self.seen));
+        let addressed = self.seen.all.iter().filter(|known| known.is_addressed).map(|known| known.peer);
+        for peer in Vec::from_iter(addressed) {
+            if rooms.membership().is_former_member(&peer) {
+                self.seen.unaddress(&peer);
+            }
+        }
     }
 
     /// Carries out a command, and returns the resulting roster with a description of the change.
@@ -261,7 +267,7 @@ impl Node {
 /// Resolves the room of a command about a roster.
 ///
 /// The default is the first private room, because the first of all rooms is often the public lobby.
-fn private_room(rooms: &Rooms, room: Option<Room>) -> Result<Room, Refusal> {
+pub(super) fn private_room(rooms: &Rooms, room: Option<Room>) -> Result<Room, Refusal> {
     let membership = rooms.membership();
     let first_private = || membership.room_names().iter().find(|room| membership.is_private(room)).cloned();
     membership.resolve_room(room.or_else(first_private))

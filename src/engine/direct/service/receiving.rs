@@ -153,8 +153,8 @@ impl Mail {
         }
     }
 
-    /// Handles a letter that this node's mailbox hands over. Its sender showed the token to the mailbox, and
-    /// need not be a member at this moment.
+    /// Handles a letter that this node's mailbox hands over. The token that its sender has shown there proves
+    /// no membership, because former members have it too.
     fn on_handed_over(
         &mut self,
         mailbox: &PeerId,
@@ -168,8 +168,10 @@ impl Mail {
         if let Some(data) = sealed::open(&self.key, sealed)
             && let Some(envelope) = wire::verify(&data, &self.store.local)
             && !directory.rooms.membership().is_silenced(&envelope.author)
+            && (directory.is_addressed(&envelope.author)
+                || directory.rooms.membership().may_have_member(&envelope.author))
         {
-            // Anyone with the token can make up authors, so all authors that are not addressed share one rate
+            // Anyone can make up members of a public room, so all authors that are not addressed share one rate
             // limit and one quota.
             let is_addressed = directory.is_addressed(&envelope.author);
             // The payer is the peer whose rate limit the letter counts against.
@@ -180,8 +182,9 @@ impl Mail {
             }
             return self.receive(envelope, data, origin, directory);
         }
-        // A refusal would leave the letter in the mailbox for ever.
-        logs::info!("dropped a message from the mailbox that is invalid, or of a muted peer");
+        // A refusal would leave the letter in the mailbox for ever. Its author keeps a copy, so a new member that
+        // this node has yet to learn of delivers the letter directly.
+        logs::info!("dropped a message from the mailbox that is invalid, or of a stranger or a muted peer");
         Verdict::Taken
     }
 

@@ -249,6 +249,11 @@ impl Access {
         self.member_view().is_some_and(|view| view.roster().current_member(peer).is_some())
     }
 
+    /// Whether the roster records that a peer was removed.
+    pub(crate) fn has_removed(&self, peer: &PeerId) -> bool {
+        self.member_view().and_then(|view| view.roster().entry_of(peer)).is_some_and(|entry| entry.is_removed)
+    }
+
     /// Whether a peer is listed, or is a newcomer that the next notice will list.
     pub(crate) fn is_lasting_member(&self, peer: &PeerId) -> bool {
         self.lists(peer)

@@ -56,6 +56,19 @@ impl Membership {
         self.privacy.lists(peer, self.room_names())
     }
 
+    /// Whether a peer was removed from a joined private room, and is a member of no other.
+    pub(crate) fn is_former_member(&self, peer: &PeerId) -> bool {
+        self.open_private_rooms().any(|access| access.has_removed(peer)) && !self.lists(peer)
+    }
+
+    /// Whether a peer may be a member of this node's rooms, although it may be offline. A public room has no
+    /// roster and admits anybody, so only a node whose rooms are all private can tell.
+    pub(crate) fn may_have_member(&self, peer: &PeerId) -> bool {
+        let is_public = |room| !self.is_private(room);
+        let admits_anybody = !self.has_private() || self.room_names().iter().any(is_public);
+        self.has_member(peer) || self.lists(peer) || (admits_anybody && !self.is_former_member(peer))
+    }
+
     /// Returns the keys and the state of each private room that this node is in and has access to.
     pub(crate) fn open_private_rooms(&self) -> impl Iterator<Item = &Access> {
         self.room_names().iter().filter_map(|room| self.privacy.private_rooms.get(room))
