@@ -25,14 +25,15 @@ function link(kind, from, to, number = 0, room = ROOM) {
 }
 
 /** It lists ada as an owner, bob and eve, and has a box for bob's invitation. */
-function noticeOf(owner, epoch, removed, past = [], invitations = EMPTY) {
+function noticeOf(owner, epoch, removed, past = [], invitations = EMPTY, placeholderKey = undefined) {
   const key = secretOf(owner, epoch), sender = agreement(hash(key)), invited = agreement(derive("warren-party", SEED, "seal")).key;
   const entry = (one) =>
     field(2, field(1, fromBase58(one.peer)), field(2, invited), [32, +(one === ada), 41], littleEndian(1, 8), [48, +(one === removed)]);
   const members = concat(...[ada, bob, eve].map(entry));
   const state = concat(members, invitations, ...past.map((epoch) => field(4, secretOf(owner, epoch))), field(5, sender.key));
   const box = derive("warren-box", sender.shared(invited), concat([0], sender.key, invited), 40);
-  const boxes = field(6, box.slice(0, 8), cipher(box.slice(8)).encrypt(key));
+  const placeholder = placeholderKey && derive("warren-placeholder", placeholderKey, sender.key, 56);
+  const boxes = field(6, placeholder ?? concat(box.slice(0, 8), cipher(box.slice(8)).encrypt(key)));
   const sealed = field(7, cipher(derive("warren-epoch", key, concat("state", sender.key))).encrypt(state));
   const unsigned = concat(field(1, ROOM), [16, epoch], field(4, owner.key), field(5, sender.key), boxes, sealed);
   return concat(unsigned, field(8, owner.sign(concat("warren-notice:", unsigned))));
@@ -228,4 +229,14 @@ test("the holder of an ephemeral invitation is no member once that has expired, 
   context.mock.timers.tick(60_000);
   assert.deepEqual(standing(), [false, false, false, false]);
   assert.ok(pod.access.sharesWith(member.peer, member.access.proof(pod.peer)), "a listed member still gets the history");
+});
+
+test("a guest that waits for an owner is refused only by a notice that lists placeholders", () => {
+  const room = new Client(bob.secret, () => {}).join(invitationBy(first));
+  const waitsAfter = (epoch, key) => {
+    room.onNews({ notice: noticeOf(first, epoch, undefined, [], EMPTY, key), lineage: EMPTY });
+    return room.access.awaitsOwner;
+  };
+  const own = signer(derive("warren-party", SEED, "sign")).key;
+  assert.deepEqual([waitsAfter(1, own), waitsAfter(2, thief.key), waitsAfter(3, first.key)], [true, true, false]);
 });

@@ -92,8 +92,8 @@ function openBox({ boxes, sender }, { seal }) {
 }
 
 // A placeholder stands for the box of an open invitation that needs an owner.
-function hasPlaceholder({ boxes, sender }, { signer }) {
-  const placeholder = derive("warren-placeholder", signer.key, sender, BOX_BYTES);
+function hasPlaceholder({ boxes, sender }, key) {
+  const placeholder = derive("warren-placeholder", key, sender, BOX_BYTES);
   return [...chunks(boxes, BOX_BYTES)].some((box) => equal(box, placeholder));
 }
 
@@ -320,7 +320,9 @@ export class Access {
     if (opened?.invited) this.secrets = [...new Set([opened.invited, ...this.secrets])];
     this.#present = opened;
     this.#epoch = opened?.epoch;
-    this.awaitsOwner = !opened && this.secrets.some(({ seed }) => hasPlaceholder(notice, party(seed)));
+    // Only a notice with a placeholder for the owners' key shows that an invitation is closed.
+    const isStillWaiting = this.awaitsOwner && !hasPlaceholder(notice, fromHex(notice.owner));
+    this.awaitsOwner = !opened && (isStillWaiting || this.secrets.some(({ seed }) => hasPlaceholder(notice, party(seed).signer.key)));
     this.#owner = notice.owner;
     this.notice = notice.data;
     this.revision = { epoch: notice.epoch, time: notice.time, sender: notice.sender };

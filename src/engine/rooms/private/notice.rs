@@ -236,6 +236,12 @@ impl Notice {
         placeholder(signing_key, &self.sender).is_ok_and(|own| self.boxes.as_chunks().0.contains(&own))
     }
 
+    /// Whether the notice lists placeholders, which it shows by one for the owners' key. Only then does a missing
+    /// placeholder mean that an invitation is closed.
+    pub(super) fn lists_placeholders(&self) -> bool {
+        self.has_placeholder(&self.owners_key)
+    }
+
     /// Decrypts the state. Malformed entries are dropped: the list of members that users see would not show
     /// them, so somebody who has stolen the owners' key could hide a reader in them.
     pub(super) fn state(&self, epoch: &Epoch) -> Option<State> {
@@ -275,6 +281,7 @@ impl Draft<'_> {
             boxes::seal(BoxContent::Topic, &topic, &outer_sender, &recipients(state.keepers()));
         let mut outer_boxes = [reader_boxes, keeper_boxes].concat();
         let sender = public_x25519(&outer_sender);
+        outer_boxes.push(placeholder(&public(&owners_keypair)?, &sender)?);
         for invitation in state.open_invitations().filter(|invitation| invitation.needs_owner()) {
             outer_boxes.push(placeholder(&invitation.signing_key, &sender)?);
         }

@@ -104,7 +104,8 @@ impl ClosedRoom {
         // A removed node may learn of its removal only after it has got a new invitation.
         if let Some(ticket) = access.spare_ticket.filter(|ticket| awaits_owner(ticket, notice)) {
             let issued = seconds(Timestamp::from_bits(notice.revision().time));
-            let secret = Secret::new(ticket.role, issued, *access.id(), ticket.seed, &notice.owners_key);
+            let mut secret = Secret::new(ticket.role, issued, *access.id(), ticket.seed, &notice.owners_key);
+            secret.needs_owner = true;
             return ClosedRoom {
                 owner_wait: OwnerWait::Begun,
                 ..ClosedRoom::new(secret, Revision::default())
@@ -215,10 +216,12 @@ impl ClosedRoom {
         let is_before_invitation = seconds(Timestamp::from_bits(revision.time)) < self.secret.issued;
         // The revisions of another key cannot be compared with the one that was refused.
         let is_incomparable = self.is_refused() && !self.secret.is_of(&notice.owners_key);
-        if is_before_invitation || is_incomparable {
+        // Such a notice does not show whether the invitation is open, so it neither refuses nor undoes a refusal.
+        let is_inconclusive = self.secret.needs_owner && !notice.lists_placeholders();
+        if is_before_invitation || is_incomparable || (is_inconclusive && self.is_refused()) {
             return Denied::Forged;
         }
-        if awaits_owner(&self.secret.ticket(), notice) {
+        if is_inconclusive || awaits_owner(&self.secret.ticket(), notice) {
             self.refused_revision = Revision::default();
             if self.owner_wait == OwnerWait::No {
                 self.owner_wait = OwnerWait::Begun;
