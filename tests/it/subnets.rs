@@ -337,6 +337,35 @@ fn the_proxy_serves_hasty_clients_while_others_are_silent_or_wrong() {
 
 #[test]
 #[ignore = "needs root and iproute2"]
+fn the_proxy_serves_other_users_only_on_request() {
+    let home = Home::start(&["192.168.1.0/24"]);
+    // A socket belongs to the user of the thread that has created it.
+    let send_as_nobody = |addr: &str, bytes: &[u8]| {
+        let mut stream = on(&home.laptop.host, || {
+            rustix::thread::set_thread_uid(rustix::process::Uid::from_raw(65_534)).expect("root may");
+            TcpStream::connect(addr).expect("connects")
+        });
+        stream.write_all(bytes).expect("writes");
+        stream
+    };
+    let reply_to_nobody = |addr| {
+        let stream = send_as_nobody(addr, &[&GREETING[..], &request("192.168.1.20:80")].concat());
+        assert_eq!(read(&stream), [5, 0]);
+        read_reply(&stream)
+    };
+    let proxy = home.proxy();
+    assert_eq!(reply_to_nobody(SOCKS), NOT_ALLOWED);
+    assert_eq!(read(&send_as_nobody(SOCKS, b"GET /proxy.pac HTTP/1.0\r\n\r\n")), *b"HTTP/1.0 403");
+    proxy.until_logged("--all-users");
+    home.assert_reaches("192.168.1.20:80", "192.168.1.20");
+
+    let mut shared = home.laptop.spawn("forward --all-users --socks 1081 router");
+    shared.line_with("SOCKS5");
+    assert_eq!(reply_to_nobody("127.0.0.1:1081"), SUCCEEDED);
+}
+
+#[test]
+#[ignore = "needs root and iproute2"]
 fn the_proxy_listens_on_loopback_and_serves_its_auto_configuration() {
     let home = Home::start(&["192.168.1.0/24"]);
     for addr in ["0.0.0.0:1080", "203.0.113.2:1080", "[::]:1080"] {

@@ -391,6 +391,9 @@ arguments! {
     /// revoke all earlier invitations to the room instead; with --keeper, have no node keep it any more. 'warren revoke' revokes a single one
     revoke: bool = switch().everyday();
 
+    /// with --revoke, do not ask if that ends this session
+    yes: bool = switch();
+
     /// socket of the node (default: as for `warren status`)
     control: Option<String> = value("path");
 
@@ -474,6 +477,9 @@ arguments_with_peers! {
 
     /// run a SOCKS5 proxy at this port of loopback, which leads into the peer's network: '--socks 1080 router'
     socks: Option<String> = value("port").everyday();
+
+    /// let every user of this machine use the proxy, and not only the node's user and root
+    all_users: bool = switch();
 
     ..PEER_OPTIONS;
 

@@ -16,6 +16,7 @@ mod proxy;
 pub(crate) mod runners;
 mod search;
 mod slots;
+mod tcp_user;
 mod upgraded;
 
 use std::{

@@ -8,6 +8,7 @@ use std::{future::poll_fn, io::Read, net::SocketAddr, sync::Arc, time::Duration}
 use libp2p::PeerId;
 use socket2::Socket;
 
+use super::tcp_user;
 use crate::{
     app::frontend::socks::{self, Code, Parsed, Rejection, autoconfig},
     base::timeout::timeout,
@@ -34,9 +35,34 @@ enum Request {
     Autoconfig,
 }
 
+impl Request {
+    /// Returns the rejection for a client of another user.
+    fn forbidden(&self) -> Rejection {
+        let why = "a client is refused, because the proxy serves only the node's user and root; --all-users \
+                   opens it to every user of this machine";
+        match self {
+            Request::Connect(_) => Code::NotAllowed.rejection(why.into()),
+            Request::Autoconfig => {
+                Rejection { reply: autoconfig::response("403 Forbidden", "text/plain", why), why: why.into() }
+            }
+        }
+    }
+}
+
+/// Whether a client runs as the node's user or as root. Only these two can open a proxy, by the control socket.
+fn is_own_client(socket: &Socket) -> bool {
+    tcp_user::of_client(socket).is_some_and(|user| user == 0 || user == rustix::process::geteuid().as_raw())
+}
+
 /// Serves one client until its channel is open. The error is for the user's terminal.
-pub(super) async fn serve(socket: Arc<Socket>, router: PeerId, handle: Handle) -> Result<(), Refusal> {
+pub(super) async fn serve(
+    socket: Arc<Socket>,
+    router: PeerId,
+    serves_all_users: bool,
+    handle: Handle,
+) -> Result<(), Refusal> {
     let result = match timeout(REQUEST_TIMEOUT, read_request(socket.clone())).await {
+        Some(Ok(request)) if !serves_all_users && !is_own_client(&socket) => Err(request.forbidden()),
         Some(Ok(Request::Connect(service))) => connect(socket.clone(), router, service, &handle).await,
         Some(Ok(Request::Autoconfig)) => send_autoconfig(&socket, router, &handle).await,
         Some(Err(Some(rejection))) => Err(rejection),

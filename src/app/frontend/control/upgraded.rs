@@ -35,8 +35,9 @@ use crate::{
 /// Serves a client until it is done or disconnects, or until a channel takes over its socket.
 pub(super) async fn serve(line: UpgradeLine, socket: OwnedFd, handle: Handle) {
     let passes_sockets = line.offers_sockets();
-    let mut client =
-        UpgradedClient { socket: Arc::new(socket.into()), handle, passes_sockets, peer_alias: None };
+    let serves_all_users = line.is_for_all_users();
+    let socket = Arc::new(socket.into());
+    let mut client = UpgradedClient { socket, handle, passes_sockets, serves_all_users, peer_alias: None };
     let result = match line.upgrade().and_then(|upgrade| Ok((upgrade, line.namings()?))) {
         Ok((upgrade, namings)) => client.run(upgrade, namings).await,
         Err(bad) => return client.write(json::error(Some("upgrade"), Some("0"), bad.code, &bad.message)),
@@ -51,6 +52,8 @@ struct UpgradedClient {
     handle: Handle,
     /// Whether the client passes its own sockets. See [`UpgradeLine::offers_sockets`].
     passes_sockets: bool,
+    /// See [`UpgradeLine::is_for_all_users`].
+    serves_all_users: bool,
     peer_alias: Option<PeerAlias>,
 }
 
@@ -150,7 +153,8 @@ impl UpgradedClient {
                     let (reply, answers) = async_channel::bounded(1);
                     Listener::add(&mut listeners, answers);
                     proxy_clients.push(async move {
-                        let result = proxy::serve(open.socket, peer, self.handle.clone()).await;
+                        let result =
+                            proxy::serve(open.socket, peer, self.serves_all_users, self.handle.clone()).await;
                         // The listener yields a refusal as an error. It never closes the queue.
                         let _ = reply.try_send(result.map(|()| Answer::Done));
                     });

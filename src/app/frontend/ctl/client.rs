@@ -228,7 +228,7 @@ impl ControlClient {
 
     /// Sends an upgrade and waits for its answer.
     pub(super) fn upgrade(&mut self, upgrade: &Upgrade) -> Result<ReceivedLine, CtlError> {
-        self.upgrade_with(upgrade, &[])
+        self.upgrade_with(upgrade, &[], false)
     }
 
     /// Returns the nodes of the fleet, which are the nodes that `--all` addresses. With `or_members`, the
@@ -266,14 +266,15 @@ impl ControlClient {
         &mut self,
         upgrade: &Upgrade,
         sockets: &[Socket],
+        is_for_all_users: bool,
     ) -> Result<ReceivedLine, CtlError> {
         // While this value lives, a long wait is reported at the terminal.
         let _waiting = waiting(&match upgrade {
             Upgrade::Open(peer, _) | Upgrade::Forward(peer, ..) => format!("a connection to {peer}"),
             _ => "the node".into(),
         });
-        let answer =
-            self.exchange(&(upgrade.object().flag_if("sockets", !sockets.is_empty()).line() + "\n"), 0)?;
+        let request = upgrade.object().flag_if("sockets", !sockets.is_empty());
+        let answer = self.exchange(&(request.flag_if("allUsers", is_for_all_users).line() + "\n"), 0)?;
         if answer.value.has("sockets") {
             passing::pass(self.stream.get_ref().as_fd(), b"\n", sockets)
                 .map_err(|e| connection_error(e, self.answer_timeout))?;

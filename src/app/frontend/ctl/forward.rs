@@ -128,12 +128,12 @@ pub(crate) fn forward_port(args: Forward, start: Start<'_>) -> Result<(), CtlErr
     // the node tries instead.
     let mut sockets = ports::bind(&mut listen, is_localhost).unwrap_or_default();
     let upgrade = Upgrade::Forward(peer, route.ends.service.clone(), listen);
-    let answer = match client.upgrade_with(&upgrade, &sockets) {
+    let answer = match client.upgrade_with(&upgrade, &sockets, args.all_users) {
         // A node of 0.2 binds the port itself.
         Err(CtlError::Refused(refusal)) if refusal.is("tunnel") && !sockets.is_empty() && !is_temporary => {
             sockets.clear();
             client = connect_to_node(start)?.0;
-            client.upgrade(&upgrade)
+            client.upgrade_with(&upgrade, &sockets, args.all_users)
         }
         answer => answer.map_err(explain_old_node),
     }?;
@@ -160,7 +160,7 @@ pub(crate) fn forward_port(args: Forward, start: Start<'_>) -> Result<(), CtlErr
                 // Start no temporary node, which would lock the key of the node that is restarting.
                 let mut attempt = || {
                     let mut client = connect_to_node(&|_| Err(String::new()))?.0;
-                    client.upgrade_with(&upgrade, &sockets).map(|_| client)
+                    client.upgrade_with(&upgrade, &sockets, args.all_users).map(|_| client)
                 };
                 client = reconnect(&mut attempt, &|| false).ok_or(CtlError::Gone)?;
             }
@@ -285,7 +285,7 @@ fn join_stdio(mut client: ControlClient, open: &Upgrade) -> Result<(), CtlError>
     let (ours, theirs) = UnixStream::pair().map_err(CtlError::Broken)?;
     client.answer_timeout = limits::TUNNEL_ANSWER;
     let node_took_socket =
-        client.upgrade_with(open, &[Socket::from(OwnedFd::from(theirs))])?.value.has("sockets");
+        client.upgrade_with(open, &[Socket::from(OwnedFd::from(theirs))], false)?.value.has("sockets");
     // A node of 0.2 uses the control connection as the channel, and cannot report how the channel ended.
     let (mut channel, client) = if node_took_socket {
         (BufReader::with_capacity(TUNNEL_READ_BYTES, ours), Some(client))

@@ -39,7 +39,7 @@ pub enum Upgrade {
 }
 
 /// The boolean fields of all upgrades.
-const SWITCHES: [&str; 4] = ["sockets", "list", "colour", "private"];
+const SWITCHES: [&str; 5] = ["sockets", "allUsers", "list", "colour", "private"];
 
 /// The fields of a line that asks for an upgrade.
 pub(crate) struct UpgradeLine {
@@ -100,7 +100,7 @@ impl UpgradeLine {
     fn check_types(&self) -> Result<(), BadLine> {
         let names: &[&str] = match self.fields.optional("upgrade")?.unwrap_or_default() {
             "open" => &["peer", "service", "sockets"],
-            "forward" => &["peer", "service", "listen", "sockets"],
+            "forward" => &["peer", "service", "listen", "sockets", "allUsers"],
             "serve" => &["service", "from", "namings"],
             "resolve" => &["peer"],
             "any" => &["service", "room", "peer", "tags", "except", "list"],
@@ -153,6 +153,11 @@ impl UpgradeLine {
     /// answers twice more: when the channel opens, and when it closes.
     pub(crate) fn offers_sockets(&self) -> bool {
         self.fields.value.has("sockets")
+    }
+
+    /// Whether the proxy that `forward` opens serves every user of this machine.
+    pub(crate) fn is_for_all_users(&self) -> bool {
+        self.fields.value.has("allUsers")
     }
 
     /// Parses the field `namings` of `serve`, which the client copies from the answer to `allow`. A naming
