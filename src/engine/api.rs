@@ -79,7 +79,7 @@ pub(crate) use self::{
     queue::Item,
     requests::{Line, Queued, Request},
     transfers::{Pace, UploadDetails, obstacle},
-    tunnels::{Calls, Failure, Reason},
+    tunnels::{Calls, Failure, Login, Reason, Session},
     values::line_id,
 };
 pub use self::{

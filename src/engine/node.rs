@@ -48,6 +48,7 @@ mod removal;
 mod review;
 mod roster;
 mod seclusion;
+mod session;
 pub(crate) mod settings;
 mod shutdown;
 #[cfg_attr(not(feature = "metrics"), path = "node/inert/snapshot.rs")]

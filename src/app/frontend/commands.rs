@@ -21,6 +21,7 @@ mod revising;
 pub(super) mod roster;
 mod row;
 mod search;
+mod session;
 mod table;
 mod usage;
 
@@ -85,7 +86,7 @@ pub(crate) fn parse_line(line: &str) -> Result<Parsed, BadLine> {
         };
     }
     let row = fields.text("cmd").and_then(named).map_err(|bad| BadLine { id: id.clone(), ..bad })?;
-    match row.command(&fields) {
+    match row.command(&fields).and_then(|command| session::attach(command, &fields)) {
         Ok(command) => Ok(Parsed { command, name: row.name, id, typed: None }),
         Err(bad) => Err(BadLine { name: Some(row.name), id, ..bad }),
     }

@@ -28,11 +28,11 @@ mod pairing;
 mod ping;
 pub(super) mod pubsub;
 mod recovery;
-mod removal;
 mod requests;
 mod room_guard;
 mod send;
 mod service;
+mod session;
 pub(crate) mod sockets;
 mod subscriber;
 mod transfers;
@@ -288,7 +288,7 @@ pub(crate) fn print_invitation(args: Invite) -> Result<(), CtlError> {
         if args.owner || is_private {
             return Err(CtlError::Invite);
         }
-        return revoke_all(&mut client, room, args.keeper, args.json);
+        return revoke_all(&mut client, room, args.keeper, args.yes, args.json);
     }
     if args.owner && args.keeper {
         return Err(CtlError::Invite);
@@ -330,9 +330,15 @@ fn revoke_all(
     client: &mut ControlClient,
     room: Option<Room>,
     keepers: bool,
+    is_confirmed: bool,
     is_json: bool,
 ) -> Result<(), CtlError> {
-    let answer = client.ask(&Object::command("revoke").maybe("room", room.as_ref()).flag("keepers", keepers));
+    let command_json = Object::command("revoke").maybe("room", room.as_ref()).flag("keepers", keepers);
+    let answer = if is_confirmed {
+        client.ask(&command_json)
+    } else {
+        session::ask_guarded(client, &command_json, is_json)
+    };
     if is_json {
         return print_json(answer);
     }

@@ -29,7 +29,7 @@ use super::{
     route::Pong,
     search::Search,
     transfers::{FileCommand, Pace, Transfer, UploadDetails},
-    tunnels::TunnelCommand,
+    tunnels::{Session, TunnelCommand},
 };
 use crate::{
     base::{
@@ -81,6 +81,8 @@ pub(crate) enum Command {
     SendLines { room: Option<Room>, lines: Vec<Content> },
     /// Send data of any size as a large payload. The media type and the file name may be empty.
     SendLarge { room: Option<Room>, data: Data, media_type: String, name: String },
+    /// A command that is refused if it would end the client's own session.
+    InSession(Box<Session>, Box<Command>),
     /// A sending command with a mode other than the default. The `Handle` unwraps it before queueing it.
     InMode(SendMode, Box<Command>),
     /// Reply to, edit or delete a chat message.
@@ -235,6 +237,27 @@ impl Command {
                 )
             }),
             _ => false,
+        }
+    }
+
+    /// Whether the command can take a peer's access away, and so end a [`Session`] that comes from that peer.
+    pub(crate) fn may_end_session(&self) -> bool {
+        match self {
+            Command::Contact(command) => matches!(
+                command,
+                ContactCommand::Disallow(..) | ContactCommand::Remove(_) | ContactCommand::Rename(..)
+            ),
+            Command::Accept(_) => self.changes_permissions(),
+            Command::Roster(_, command) => command.get().is_some_and(|command| {
+                matches!(
+                    **command,
+                    RosterCommand::Rename(..) | RosterCommand::Revoke(_) | RosterCommand::Approve { .. }
+                )
+            }),
+            _ => matches!(
+                self,
+                Command::Remove { .. } | Command::Revoke { .. } | Command::Leave(_) | Command::Forget(_)
+            ),
         }
     }
 

@@ -226,24 +226,6 @@ pub(crate) struct RemoveOptions {
     pub(crate) is_forced: bool,
     /// Whether the device is a leaf whose invitation stays open.
     pub(crate) keeps_invitation: bool,
-    /// The client's own session. A removal without a room is refused if it would end that session.
-    pub(crate) session: Session,
-}
-
-/// How the user of a local client has reached this machine.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Session {
-    pub(crate) login: Option<Login>,
-    /// The peer whose job or request has started the client.
-    pub(crate) caller: Option<PeerId>,
-}
-
-/// The TCP connection of a login, such as one by ssh.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Login {
-    /// `None` stands for any port.
-    pub(crate) client_port: Option<u16>,
-    pub(crate) server_port: u16,
 }
 
 /// What a removal without a room has ended, and what remains.

@@ -13,6 +13,22 @@ use crate::{
     engine::settings::{Grantee, Service},
 };
 
+/// How the user of a local client has reached this machine.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Session {
+    pub(crate) login: Option<Login>,
+    /// The peer whose job or request has started the client.
+    pub(crate) caller: Option<PeerId>,
+}
+
+/// The TCP connection of a login, such as one by ssh.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Login {
+    /// `None` stands for any port.
+    pub(crate) client_port: Option<u16>,
+    pub(crate) server_port: u16,
+}
+
 /// A channel that a peer has opened, as a Unix stream socket in blocking mode.
 pub struct Call {
     pub peer: PeerId,

@@ -97,6 +97,9 @@ impl Node {
             Command::Stats => Ok(self.stats_answer()),
             Command::Status => Ok(self.status_answer()),
             Command::Nat => Ok(Answer::Nat(self.connectivity().nat_info())),
+            Command::InSession(session, command) => {
+                return self.on_request_in_session(*session, Request { command: *command, ..request });
+            }
             Command::Reload => return self.reloads.begin(request.answer),
             // The event loop takes `Quit` before it calls this function.
             Command::Quit => Ok(Answer::Done),

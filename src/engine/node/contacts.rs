@@ -303,15 +303,17 @@ impl Contacts {
     }
 
     /// Names the hub of a room that this node has left, or none. Returns whether [`Self::apply`] is due.
-    ///
-    /// A hub that the user had paired with keeps its permissions, since it does not have them as a hub.
     pub(super) fn set_absent_hub(&mut self, mut hub: Option<PeerId>) -> bool {
-        let list = self.paired.list();
-        hub.take_if(|hub| {
-            let Ok(name) = leaf::HUB.parse() else { return true };
-            list.called(&name).map(|contact| contact.peer).or(list.peer_by_former_name(&name)) != Some(*hub)
-        });
+        hub.take_if(|hub| !self.is_only_hub(hub));
         std::mem::replace(&mut self.absent_hub, hub) != hub
+    }
+
+    /// Whether this node's hub has its permissions only as a hub, so that they end when the node leaves its room.
+    /// A hub that the user had paired with keeps its permissions.
+    pub(super) fn is_only_hub(&self, hub: &PeerId) -> bool {
+        let list = self.paired.list();
+        let Ok(name) = leaf::HUB.parse() else { return false };
+        list.called(&name).map(|contact| contact.peer).or(list.peer_by_former_name(&name)) == Some(*hub)
     }
 
     /// Returns the rooms whose members may run jobs here.
@@ -444,7 +446,11 @@ impl Contacts {
     ///
     /// The word can be a peer ID, a room, a contact, a name in a roster, or the name of a leaf. It cannot be
     /// a nickname, because a nickname proves nothing.
-    fn resolve_grantee(&self, word: &str, cx: &mut Context<'_>) -> Result<(Grantee, Vec<Naming>), Refusal> {
+    pub(super) fn resolve_grantee(
+        &self,
+        word: &str,
+        cx: &mut Context<'_>,
+    ) -> Result<(Grantee, Vec<Naming>), Refusal> {
         let list = self.paired.list();
         let contact = || {
             let name = contacts::name(word).ok()?;

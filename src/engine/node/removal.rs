@@ -16,7 +16,7 @@ use crate::{
             Answer, Refusal, Request, reply,
             roster::{
                 Device, LeafState, OtherRoom, Removal, RemoveOptions, Roster, RosterAnswer, RosterChange,
-                Session, if_private,
+                if_private,
             },
         },
         directory::Directory,
@@ -95,7 +95,7 @@ impl Node {
         if options.keeps_invitation && leaves.is_empty() {
             return Err(super::roster::no_leaf(name));
         }
-        self.check_removal(&peers, options.session, remover)?;
+        self.check_removal(&peers, remover)?;
         if remover == Remover::Local {
             for peer in &peers {
                 self.with_contacts(|contacts, cx| contacts.end_access(*peer, &mut removal, cx));
@@ -122,7 +122,7 @@ impl Node {
     }
 
     /// Makes the checks that must pass before anything is changed.
-    fn check_removal(&self, peers: &[PeerId], session: Session, remover: Remover) -> Result<(), Refusal> {
+    fn check_removal(&self, peers: &[PeerId], remover: Remover) -> Result<(), Refusal> {
         let local = self.rooms.membership().local();
         if peers.contains(&local) {
             return Err(Refusal::NotAMember(local));
@@ -135,18 +135,6 @@ impl Node {
             {
                 return Err(Refusal::OwnerFromAfar(owner.peer));
             }
-        }
-        let carries_session = |peer: &PeerId| {
-            let has_login =
-                |login| self.tunnels.get().is_some_and(|tunnels| tunnels.carries_login(peer, login));
-            session.caller == Some(*peer) || session.login.is_some_and(has_login)
-        };
-        if remover == Remover::Local && peers.iter().any(carries_session) {
-            return Err(Refusal::Tunnel(
-                "this session comes from that device, so the removal would end it; nothing was changed, and --yes \
-                 removes the device anyway"
-                    .into(),
-            ));
         }
         Ok(())
     }

@@ -36,7 +36,7 @@ use super::{
 use crate::{
     base::{faults::FaultList, features, logs, model::Nick, timeout::io_timeout},
     engine::{
-        api::{Answer, Calls, Failure, OpenChannel, Reason, Refusal, TunnelCommand, roster::Login},
+        api::{Answer, Calls, Failure, Login, OpenChannel, Reason, Refusal, TunnelCommand},
         directory::Directory,
         limits::TUNNEL_PLACES,
         rooms::Rooms,
@@ -188,14 +188,19 @@ impl Tunnels {
         self.sockets_of(peer).len()
     }
 
-    /// Whether a login at this machine is one of a peer's connections.
-    pub(crate) fn carries_login(&self, peer: &PeerId, login: Login) -> bool {
+    /// Returns the peers of whose connections a login at this machine may be one.
+    pub(crate) fn peers_with_login(&self, login: Login) -> Vec<PeerId> {
         let port = |addr: std::io::Result<SockAddr>| Some(addr.ok()?.as_socket()?.port());
         // This node is the client of the login's server.
-        self.sockets_of(peer).iter().any(|socket| {
+        let is_login = |socket: &Arc<Socket>| {
             port(socket.peer_addr()) == Some(login.server_port)
                 && login.client_port.is_none_or(|client_port| port(socket.local_addr()) == Some(client_port))
-        })
+        };
+        let carriers = self
+            .tunnels
+            .iter()
+            .filter(|tunnel| !tunnel.is_initiator && tunnel.accepted.open().iter().any(is_login));
+        carriers.map(|tunnel| tunnel.peer).collect()
     }
 
     fn sockets_of(&self, peer: &PeerId) -> Vec<Arc<Socket>> {

@@ -1,4 +1,4 @@
-//! `warren remove NAME` ends all that a device has at a node.
+//! `warren remove NAME` ends all that a device has at a node, and no command ends its own session unasked.
 
 use std::{
     io::{Read, Write},
@@ -156,20 +156,12 @@ fn a_name_that_means_other_devices_in_another_room_is_refused() {
 
 #[test]
 fn it_asks_before_it_ends_its_own_session() {
-    let server = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let port = server.local_addr().expect("an address").port();
+    let (server, port) = login_server();
     let mut pi = Node::called("pi", &[]);
     let [thief, laptop, desk] = ["thief", "laptop", "desk"].map(|nick| admit(&mut pi, nick, "--private"));
     pi.done("allow", &[("peer", "room family"), ("rights", &port.to_string())]);
-    // Returns what keeps a login open, and the variable that an ssh server would set.
-    let log_in = |from: &Node| {
-        let (forward, mut client) = connect(from, &pi, port);
-        let (mut served, address) = server.accept().expect("a login");
-        served.write_all(b"$").expect("a prompt");
-        client.read_exact(&mut [0]).expect("a prompt");
-        ((forward, client, served), format!("127.0.0.1 {} 127.0.0.1 {port}", address.port()))
-    };
-    let [(_thief, _), (_laptop, from_laptop), (_desk, from_desk)] = [&thief, &laptop, &desk].map(log_in);
+    let logins = [&thief, &laptop, &desk].map(|from| Login::new(from, &pi, &server));
+    let [_, from_laptop, from_desk] = logins.each_ref().map(|login| login.connection.clone());
     let in_login = |connection: &str, line: &str| {
         let mut command = warren(&pi.dir);
         command.args(line.split(' ')).env("SSH_CONNECTION", connection);
@@ -196,11 +188,116 @@ fn it_asks_before_it_ends_its_own_session() {
         let ended = finish_command(&pi.dir, command);
         assert!(ended.code == Some(1) && ended.stderr.contains("--yes"), "{ended:?}");
     }
-    for (answer, shown) in [("n\n", "nothing was removed"), ("y\n", "has a new key")] {
+    for (answer, shown) in [("n\n", "nothing was changed"), ("y\n", "has a new key")] {
         let mut screen = Pty::start(in_login(&from_laptop, "remove laptop"));
         screen.shows("[y/N]");
         screen.press(answer);
         screen.shows(shown);
     }
     assert_eq!(code(in_login(&from_desk, "remove --yes desk")), Some(0));
+}
+
+/// A login at a node, through a tunnel from another node.
+struct Login<'a> {
+    dir: &'a Dir,
+    /// The value that an ssh server would give `SSH_CONNECTION`.
+    connection: String,
+    _ends: (Program, TcpStream, TcpStream),
+}
+
+impl<'a> Login<'a> {
+    fn new(from: &Node, to: &'a Node, server: &TcpListener) -> Self {
+        let port = server.local_addr().expect("an address").port();
+        let (forward, mut client) = connect(from, to, port);
+        server.set_nonblocking(true).expect("a socket");
+        let (mut served, address) = until("the login", || server.accept().ok());
+        served.write_all(b"$").expect("a prompt");
+        client.read_exact(&mut [0]).expect("a prompt");
+        let connection = format!("127.0.0.1 {} 127.0.0.1 {port}", address.port());
+        Login { dir: &to.dir, connection, _ends: (forward, client, served) }
+    }
+
+    fn run(&self, line: &str) -> Ended {
+        let mut command = warren(self.dir);
+        command
+            .args(line.split(' ').map(|word| word.replace('+', " ")))
+            .env("SSH_CONNECTION", &self.connection);
+        finish_command(self.dir, command)
+    }
+
+    /// Runs commands that must succeed. In these and the following, `+` is a space within a word.
+    #[track_caller]
+    fn does(&self, lines: &[&str]) {
+        for line in lines {
+            let ended = self.run(line);
+            assert_eq!(ended.code, Some(0), "{line}: {ended:?}");
+        }
+    }
+
+    #[track_caller]
+    fn asks(&self, lines: &[&str]) {
+        for line in lines {
+            let ended = self.run(line);
+            assert!(ended.code == Some(1) && ended.stderr.contains("--yes"), "{line}: {ended:?}");
+        }
+    }
+}
+
+fn login_server() -> (TcpListener, u16) {
+    let server = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let port = server.local_addr().expect("an address").port();
+    (server, port)
+}
+
+#[test]
+fn every_command_asks_before_it_takes_the_last_permission_of_its_own_session() {
+    let (server, port) = login_server();
+    let mut pi = Node::called("pi", &[]);
+    let mut laptop = admit(&mut pi, "laptop", "--private --as ada");
+    let pod = Node::called("pod", &["--room", &output(&pi, "invite --ephemeral family")]);
+    listed(&mut pi, "devices", &pod.peer);
+    pair(&mut pi, &mut laptop, "thinkpad");
+    pi.done("allow", &[("peer", "room family"), ("rights", &port.to_string())]);
+    let open = pi.done("members", &[FAMILY]).list("invitations");
+    let ephemeral = open.iter().find(|invitation| invitation.has("ephemeral")).expect("an invitation");
+    let revoke = format!("revoke {}", ephemeral.text("invitationId"));
+    let [from_laptop, from_pod] = [&laptop, &pod].map(|from| Login::new(from, &pi, &server));
+
+    from_pod.asks(&[&revoke, "invite --revoke family"]);
+    from_laptop.does(&[
+        &revoke,
+        "rename ada/laptop ada/book",
+        "allow room+family 9",
+        "allow --undo room+family 9",
+    ]);
+    from_laptop.asks(&[
+        "allow --undo room+family",
+        &format!("allow --undo room+family {port}"),
+        "leave family",
+        "leave --delete family",
+        "remove --room family ada",
+        "contacts remove thinkpad",
+    ]);
+    from_laptop.does(&[&format!("allow ada/book {port}"), "allow --undo room+family"]);
+    from_laptop.asks(&["rename ada/book bob/book", "leave family", "allow --undo ada/book"]);
+    from_laptop.does(&["allow --undo --yes ada/book", &format!("allow thinkpad {port}")]);
+    let again = Login::new(&laptop, &pi, &server);
+    again.does(&["contacts rename thinkpad book", "leave family"]);
+    again.asks(&["allow --undo book"]);
+    again.does(&["contacts --yes remove book"]);
+}
+
+#[test]
+fn a_leaf_and_its_hub_ask_before_they_end_a_login_from_each_other() {
+    let (server, port) = login_server();
+    let [hub, other_hub] = ["office", "other"].map(|nick| Node::called(nick, &["--remember"]));
+    let [invitation, other] = [&hub, &other_hub].map(|hub| output(hub, "invite --leaf plant"));
+    let leaf = Node::called("cellar", &["--remember", "--room", &invitation]);
+    output(&leaf, "pub plant/cellar/t 1");
+    output(&leaf, &format!("allow hub {port}"));
+    output(&hub, &format!("allow cellar {port}"));
+    let from_hub = Login::new(&hub, &leaf, &server);
+    from_hub.asks(&["leave plant", &format!("join {other}")]);
+    Login::new(&leaf, &hub, &server).asks(&["rename cellar attic", "remove --room plant cellar"]);
+    from_hub.does(&["leave --yes plant"]);
 }

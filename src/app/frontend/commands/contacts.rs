@@ -11,7 +11,10 @@
 
 use std::time::Duration;
 
-use super::row::{Row, command, operand, option, switch, variant_of};
+use super::{
+    row::{Row, command, operand, option, switch, variant_of},
+    session::YES,
+};
 use crate::{
     app::{
         cli::{Group, Spec, Times},
@@ -46,6 +49,7 @@ const RIGHTS: Spec = operand(
 
 pub(super) const CONTACTS: Row = command("contacts", contacts)
     .takes(&[
+        YES,
         operand("action", "rename or remove (default: list the contacts)")
             .json_field("action")
             .times(Times::Optional),
@@ -67,6 +71,7 @@ pub(super) const ALLOW: Row = command("allow", allow)
     .takes(&[
         switch("undo", "revoke these permissions instead, or all of them"),
         option("for", "time", "let these permissions expire after this time, as 1d").json_field("validFor"),
+        YES,
         PEER,
         RIGHTS.times(Times::Many),
     ])

@@ -13,6 +13,7 @@
 use super::{
     roster,
     row::{Row, command, operand, option, switch, variant_of},
+    session::YES,
 };
 use crate::{
     app::{
@@ -44,6 +45,7 @@ pub(super) const REVOKE_ONE: Row = command("revoke_invitation", revoke_one)
     .takes(&[
         option("room", "name", "name of the room (default: the one that has the invitation)")
             .json_field("room"),
+        YES,
         operand("invitation", "its ID, as 'warren members' shows it, or its text").json_field("invitation"),
     ])
     .shell(

@@ -14,6 +14,7 @@ use tinyjson::JsonValue;
 use super::{
     roster::{change_of_leaves, entry, in_room},
     row::{Row, command, operand, option, switch},
+    session::YES,
 };
 use crate::{
     app::{
@@ -36,6 +37,7 @@ pub(super) const APPROVE: Row = command("approve", approve)
     .takes(&[
         option("room", "name", "name of the room (default: the one in which it waits)").json_field("room"),
         switch("force", "replace a leaf of the same name although it is online").json_field("force"),
+        YES,
         operand("peer", "name or peer ID of the device").json_field("nick"),
     ])
     .answer_lines(change_of_leaves)

@@ -12,7 +12,10 @@
 
 use tinyjson::JsonValue;
 
-use super::row::{Row, command, operand, option, switch};
+use super::{
+    row::{Row, command, operand, option, switch},
+    session::YES,
+};
 use crate::{
     app::{
         cli::{Group, Spec, Times},
@@ -28,7 +31,7 @@ use crate::{
     },
     engine::api::{
         Command,
-        roster::{Login, Recovery, RemoveOptions, RosterCommand, Session, if_private},
+        roster::{Recovery, RemoveOptions, RosterCommand, if_private},
     },
 };
 
@@ -42,7 +45,6 @@ pub(super) const MEMBER: Spec =
 const ROOM_HELP: &str = "name of the room (default: the node's first private one)";
 const PRIVATE_ROOM: Spec = option("room", "name", ROOM_HELP).json_field("room");
 pub(super) const ONLY_ROOM: Spec = option("room", "name", "only remove it from this room").json_field("room");
-pub(super) const YES: Spec = switch("yes", "do not ask if that ends this session");
 const OPTIONAL_ROOM: Spec = operand("room", ROOM_HELP).json_field("room").times(Times::Optional);
 
 pub(super) const MEMBERS: Row = command("members", |f| in_room(f, RosterCommand::List))
@@ -59,6 +61,7 @@ pub(super) const RENAME: Row =
     command("rename", |f| in_room(f, RosterCommand::Rename(f.peer()?, f.parsed("name")?)))
         .takes(&[
             PRIVATE_ROOM,
+            YES,
             MEMBER,
             operand("name", "a person, as ada, a device, as ada/phone, or a leaf's NAME or GROUP/NAME")
                 .json_field("name"),
@@ -132,22 +135,8 @@ pub(super) fn remove(fields: &Fields) -> Result<Command, BadLine> {
     if features::PRIVATE.is_built {
         options.is_forced = fields.flag("force")?;
         options.keeps_invitation = fields.flag("keepInvitation")?;
-        options.session = session(fields)?;
     }
     Ok(Command::Remove { room: fields.room()?, peer: fields.peer()?, options })
-}
-
-/// Reads the fields in which a client describes its own session.
-fn session(fields: &Fields) -> Result<Session, BadLine> {
-    let port = |name: &str| {
-        let no_port = |_| BadLine::new("bad_value", format!("'{name}' is no port"));
-        fields.number(name)?.map(u16::try_from).transpose().map_err(no_port)
-    };
-    let client_port = port("loginFrom")?;
-    Ok(Session {
-        login: port("loginTo")?.map(|server_port| Login { client_port, server_port }),
-        caller: fields.optional("caller")?.map(|peer| json::value("caller", peer)).transpose()?,
-    })
 }
 
 /// Formats the answer to `remove`. The result is empty if the row's template is to be used instead: scripts

@@ -18,6 +18,7 @@
 use super::{
     inviting, leaves, revising, roster,
     row::{Row, command, operand, option, switch, variant_of},
+    session::YES,
     usage::usage,
 };
 use crate::{
@@ -60,7 +61,7 @@ pub(super) const SEND: Row = command("send", |f| {
 
 /// Joins a room. An invitation that is pasted into a chat is this command, too.
 pub(super) const JOIN: Row = command("join", |f| f.join())
-    .takes(&[operand("room", "name of the room, or an invitation").json_field("room")])
+    .takes(&[YES, operand("room", "name of the room, or an invitation").json_field("room")])
     .shell(Group::Rooms, "join", "Join a room, by its name or by an invitation.")
     .answer_template("in {@room} now")
     .chat("join", "join a room and send to it")
@@ -138,6 +139,7 @@ pub(super) static TABLE: &[Row] = &[
     })
         .takes(&[
             switch("delete", "also delete the room's history, its undelivered messages and its key").json_field("delete").in_chat(),
+            YES,
             ROOM,
         ])
         .or_current_room()
@@ -271,7 +273,7 @@ pub(super) static TABLE: &[Row] = &[
     roster::RECOVERY_CODE.only_with(PRIVATE),
     roster::RECOVER.only_with(PRIVATE),
     command("remove", roster::remove)
-        .takes(const { if PRIVATE.is_built { &[roster::ONLY_ROOM, roster::FORCE, leaves::KEEP_INVITATION, roster::YES, roster::MEMBER] } else { &[ROOM_OPTION, PEER] } })
+        .takes(const { if PRIVATE.is_built { &[roster::ONLY_ROOM, roster::FORCE, leaves::KEEP_INVITATION, YES, roster::MEMBER] } else { &[ROOM_OPTION, PEER] } })
         .answer_lines(|view| if PRIVATE.is_built { roster::removal(view) } else { Vec::new() })
         .shell(Group::Rooms, "remove", "Shut a device or a person out of this node. It leaves the rooms that this node owns, which get new keys, and loses its contact, permissions and connections.")
         .answer_template(

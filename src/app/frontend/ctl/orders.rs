@@ -22,7 +22,7 @@ use super::{
     job::Job,
     limits, listing, mail, mainline,
     outcome::{self, Outcome},
-    ping, print, recovery, send, transfers,
+    ping, print, print_notes, recovery, send, session, transfers,
 };
 use crate::{
     app::{
@@ -81,9 +81,6 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
         "export" if features::HISTORY.is_built => return export::export(&job),
         "msg" if features::MAIL.is_built => return mail::send(&job),
         "send-file" if features::TRANSFERS.is_built => return transfers::send(&job),
-        "remove" if features::PRIVATE.is_built && job.node.is_local() && !job.node.is_all() => {
-            return super::removal::run(&job);
-        }
         "recover" if features::PRIVATE.is_built => return recovery::recover(&job),
         "recovery-code" if features::PRIVATE.is_built => return recovery::make_code(&job),
         _ => {}
@@ -100,12 +97,7 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
     let (mut client, is_temporary) =
         job.node.connect_for(need).inspect_err(|e| report_not_running(&job, e))?;
     let command_json = prepare(name, &command, command_json, &mut client)?;
-    let wait = waiting(&"the node's answer");
-    let answer = match name {
-        "history" => listing::history(&command_json, &mut |page| client.ask(page)),
-        _ => client.ask(&command_json),
-    };
-    drop(wait);
+    let answer = ask(&job, &command, &command_json, &mut client);
     if is_temporary && json_name == "allow" && job.has("permission") && answer.is_ok() {
         print_error(
             "no node runs here now; the permission is stored for the next one, as 'warren run --no-stdin &'",
@@ -139,6 +131,32 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
         offer_mainline(&mut client, job.is_json)?;
     }
     Ok(())
+}
+
+/// Sends a command to the node, and returns its answer.
+fn ask(
+    job: &Job<'_>,
+    command: &Command,
+    command_json: &Object,
+    client: &mut ControlClient,
+) -> Result<ReceivedLine, CtlError> {
+    let answer = if command.may_end_session() && job.node.is_local() && !job.has("yes") {
+        session::ask_guarded(client, command_json, job.is_json)
+    } else {
+        let _waiting = waiting(&"the node's answer");
+        match command {
+            Command::History { .. } => listing::history(command_json, &mut |page| client.ask(page)),
+            _ => client.ask(command_json),
+        }
+    };
+    // An incomplete removal also lists what it has ended.
+    if let (Command::Remove { .. }, Err(CtlError::Refused(refusal))) = (command, &answer)
+        && let Some(incomplete) = refusal.line.as_deref().and_then(json::read)
+        && !job.is_json
+    {
+        print_notes(&incomplete);
+    }
+    answer
 }
 
 /// Returns the name of the JSON command for the shell command `name`. Some options select another command

@@ -1,4 +1,4 @@
-//! Implements `warren remove` at the local node, which asks before it ends the session that it runs in.
+//! Asks before a command at the local node ends the session that it runs in.
 //!
 //! The command tells the node where its session comes from. The node knows which peer has opened that connection.
 
@@ -10,13 +10,13 @@ use std::{
 
 use libp2p::PeerId;
 
-use super::{CtlError, RefusedCommand, job::Job, print_notes};
+use super::{
+    CtlError,
+    client::{ControlClient, ReceivedLine},
+};
 use crate::{
-    app::frontend::{
-        json::{self, Object},
-        mainline,
-    },
-    base::error_stream::write_error,
+    app::frontend::{json::Object, mainline},
+    base::{error_stream::write_error, standard_streams::waiting},
 };
 
 /// The variable in which an ssh server names the client's address and port, and then its own.
@@ -26,35 +26,27 @@ const SSH_VARIABLE: &str = "SSH_CONNECTION";
 /// are reused during the search could form a loop.
 const MAX_ANCESTORS: usize = 64;
 
-pub(super) fn run(job: &Job<'_>) -> Result<(), CtlError> {
-    let (user_command, command_json) = job.build_command(job.row.name)?;
-    let mut client = job.node.connect()?;
-    let guarded = if job.has("yes") { command_json.clone() } else { with_session(command_json.clone()) };
-    let mut answer = client.ask(&guarded);
+/// Sends a command to the local node. If the node refuses it because it would end this session, the user is asked,
+/// unless the output `is_json` or there is no terminal.
+pub(super) fn ask_guarded(
+    client: &mut ControlClient,
+    command_json: &Object,
+    is_json: bool,
+) -> Result<ReceivedLine, CtlError> {
+    let wait = waiting(&"the node's answer");
+    let answer = client.ask(&with_session(command_json.clone()));
+    drop(wait);
     let would_end_session = matches!(&answer, Err(CtlError::Refused(refusal)) if refusal.is("tunnel"));
-    if would_end_session && !job.is_json && io::stdin().is_terminal() {
-        confirm()?;
-        answer = client.ask(&command_json);
+    if !would_end_session || is_json || !io::stdin().is_terminal() {
+        return answer;
     }
-    // An incomplete removal also lists what it has ended.
-    if let Err(CtlError::Refused(RefusedCommand { line: Some(line), .. })) = &answer
-        && let Some(incomplete) = json::read(line)
-        && !job.is_json
-    {
-        print_notes(&incomplete);
-    }
-    job.show(&user_command.answer_context, answer)
-}
-
-fn confirm() -> Result<(), CtlError> {
-    write_error("This session comes from that device, and will end. Remove the device? [y/N] ".into());
+    write_error("This session comes from a device that loses its access, and will end. Go on? [y/N] ".into());
     let mut line = String::new();
     io::stdin().read_line(&mut line).map_err(CtlError::Stdio)?;
-    if mainline::answer(&line) == Some(true) {
-        Ok(())
-    } else {
-        Err(CtlError::Failed("nothing was removed".into()))
+    if mainline::answer(&line) != Some(true) {
+        return Err(CtlError::Failed("nothing was changed".into()));
     }
+    client.ask(command_json)
 }
 
 /// Adds the fields that describe this process's ssh login, and the peer whose job or request has started it.
