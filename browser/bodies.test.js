@@ -143,3 +143,26 @@ test("the shelf drops the oldest bodies, but none that is being sent", async () 
   await shelf.dropRoom("garden");
   assert.ok(!names.some((name) => shelf.has(name)));
 });
+
+const box = (kind, ...parts) => {
+  const content = Buffer.concat(parts.map((part) => Buffer.from(part, "latin1")));
+  return Buffer.concat([bigEndian(content.length + 8, 4), Buffer.from(kind, "latin1"), content]);
+};
+const track = (kind, ...offsets) => box("trak", box("mdia", box("hdlr", Buffer.alloc(8), kind),
+  box("minf", box("stbl", box("stco", ...[0, offsets.length, ...offsets].map((number) => bigEndian(number, 4)))))));
+const video = (data, ...more) => Buffer.concat([box("ftyp", "isom"), box("mdat", data), box("moov", track("vide", 20, 32), ...more)]);
+
+test("a video loses its location, or is refused", async (t) => {
+  const { settle, link } = lab(t), ada = peer(), bob = peer();
+  await link(ada, bob);
+  const received = async (bytes, original) => {
+    await settle(ada.backend.upload(file({ blob: new Blob([bytes]), original }), () => {}));
+    return Buffer.from(await settle(bob.backend.download((await bob.attachments()).map((one) => ({ ...one, room: "garden" })).at(-1), () => {})));
+  };
+  const notes = [track("meta", 26, 38), box("udta", "\xa9xyz+48.13")], located = video("frame148.13Nframe211.57E", ...notes);
+  const free = notes.map(({ length }) => box("free", Buffer.alloc(length - 8)));
+  assert.deepEqual(await received(located), video("frame1\0\0\0\0\0\0frame2\0\0\0\0\0\0", ...free));
+  assert.deepEqual(await received(located, true), located);
+  const unclean = [video("frame148.13Nframe2", track("sbtl", 26)), video("frame1$GPRMC,"), located.subarray(0, 44), Buffer.from("RIFF\0\0\0\0AVI ")];
+  for (const bytes of unclean) await assert.rejects(received(bytes), ({ message }) => message.includes("send-file"));
+});

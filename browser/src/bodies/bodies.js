@@ -5,6 +5,7 @@ import { msOf } from "../rooms/envelope.js";
 import { hasSecret } from "../rooms/invitation.js";
 import { Refusal, debug, pause, refuseUnless } from "../tasks.js";
 import { Body, KEY_BYTES } from "./body.js";
+import { removeLocation } from "./location.js";
 import { Shelf, nameOf } from "./shelf.js";
 import * as wire from "./wire.js";
 
@@ -46,10 +47,10 @@ export class Bodies {
    * Publishes an attachment, and returns its line when the page may be closed: a node has the body, or another page if no
    * node is in the room. The progress reaches the size only then.
    * @param {Room} room
-   * @param {{ name: string, mediaType: string, blob: Blob }} file
+   * @param {{ name: string, mediaType: string, blob: Blob, original?: boolean }} file
    * @param {OnProgress} onProgress
    */
-  async send(room, { name, mediaType, blob }, onProgress) {
+  async send(room, { name, mediaType, blob, original }, onProgress) {
     const { size } = blob, isLabel = (/** @type {string} */ label) => utf8(label).length <= limits.LARGE_LABEL_BYTES;
     refuseUnless(size > 0, "empty", `'${name}' is empty`);
     refuseUnless(size <= limits.LARGE_BYTES, "too_long", `'${name}' has ${size} bytes; a room takes ${limits.LARGE_BYTES / MIB} MiB`);
@@ -58,6 +59,7 @@ export class Bodies {
     this.#sending += size;
     try {
       const bytes = new Uint8Array(await blob.arrayBuffer());
+      if (!original) removeLocation(bytes, name);
       const isLeak = !room.access && (hasSecret(name) || hasSecret(new TextDecoder().decode(bytes)));
       refuseUnless(!isLeak, "publish", `'${name}' has an invitation to a private room, and this room is public`);
       const key = room.access ? random(KEY_BYTES) : EMPTY, body = await Body.seal(bytes, key);

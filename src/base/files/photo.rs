@@ -17,7 +17,11 @@ pub(crate) enum Unclean {
     Unsupported,
 }
 
-const REMEDY: &str = "convert it to JPEG, or send it as it is with 'warren attach --original'";
+const REMEDY: &str = "convert it, or send it as it is: to one peer with 'warren send-file', or to the room with \
+                      'warren attach --original'";
+
+/// Signs of a location in a Matroska or WebM video: its tag, and the codecs of subtitles and of data tracks.
+const MATROSKA_MARKS: [&[u8]; 4] = [b"LOCATION", b"S_TEXT/", b"D_WEBVTT/", b"GPSLatitude"];
 
 /// The beginning of a JPEG segment with EXIF data.
 const EXIF_PREFIX: &[u8] = b"Exif\0\0";
@@ -49,6 +53,12 @@ pub(crate) fn remove_location(bytes: &mut Vec<u8>) -> Result<(), Unclean> {
             boxes::clean(bytes)
         }
         [b'G', b'I', b'F', b'8', ..] if contains(bytes, b"GPSLatitude") => Err(Unclean::Unsupported),
+        // Dashcams and camcorders put their positions among the frames of AVI files and MPEG transport streams.
+        [b'R', b'I', b'F', b'F', _, _, _, _, b'A', b'V', b'I', b' ', ..] => Err(Unclean::Unsupported),
+        _ if is_transport_stream(bytes) => Err(Unclean::Unsupported),
+        [0x1a, 0x45, 0xdf, 0xa3, ..] if MATROSKA_MARKS.iter().any(|mark| contains(bytes, mark)) => {
+            Err(Unclean::Unsupported)
+        }
         // TIFF, and the raw formats that are based on it. Olympus and Panasonic have their own magic numbers.
         [b'I', b'I', b'*' | b'U', 0, ..]
         | [b'M', b'M', 0, b'*', ..]
@@ -59,6 +69,15 @@ pub(crate) fn remove_location(bytes: &mut Vec<u8>) -> Result<(), Unclean> {
         }
         _ => Ok(()),
     }
+}
+
+/// Whether a file begins with the packets of an MPEG transport stream. AVCHD puts four bytes before each.
+fn is_transport_stream(bytes: &[u8]) -> bool {
+    const SYNC_BYTE: u8 = 0x47;
+    let has_packets =
+        |prefix: usize| (0..8).all(|n| bytes.get(prefix + n * (prefix + 188)) == Some(&SYNC_BYTE));
+    // A text can have a `G` at those places too, but has no zero bytes.
+    (has_packets(0) || has_packets(4)) && bytes.contains(&0)
 }
 
 /// Filters the segments of a JPEG file (ITU T.81, annex B).

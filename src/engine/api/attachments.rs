@@ -23,7 +23,7 @@ use super::{
 use crate::{
     base::{
         features,
-        files::{self, archive, durable, name, os_text, photo},
+        files::{self, archive, durable, name, os_text},
         model::{Data, Message, Room, large::ATTACHMENT},
         on_thread,
     },
@@ -128,9 +128,6 @@ fn attach(room: Option<Room>, path: &str, most: usize, is_original: bool) -> Res
     if read_bytes == 0 {
         return Err(refuse(&"it is empty"));
     }
-    if read_bytes <= most && !is_original {
-        photo::remove_location(&mut bytes).map_err(|why| refuse(&why))?;
-    }
     // Recognise images by the magic numbers of their formats.
     let media_type = match bytes[..] {
         [0xff, 0xd8, 0xff, ..] => "image/jpeg",
@@ -140,7 +137,13 @@ fn attach(room: Option<Room>, path: &str, most: usize, is_original: bool) -> Res
         _ => "",
     };
     let data = Data::new(ATTACHMENT.parse().map_err(|_| Refusal::Ended)?, bytes, false);
-    Ok(Command::SendLarge { room, data, media_type: media_type.into(), name: archive::name_of(path) })
+    Ok(Command::SendLarge {
+        room,
+        data,
+        media_type: media_type.into(),
+        name: archive::name_of(path),
+        is_original,
+    })
 }
 
 /// Writes a body to a new file, and returns the path. If the name is taken, a number is added.

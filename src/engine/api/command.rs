@@ -79,8 +79,9 @@ pub(crate) enum Command {
     /// Send messages that each fit an envelope, and stop at the first that is refused. The command also stops
     /// after [`SEND_LINES_TIME`](crate::engine::api::limits::SEND_LINES_TIME).
     SendLines { room: Option<Room>, lines: Vec<Content> },
-    /// Send data of any size as a large payload. The media type and the file name may be empty.
-    SendLarge { room: Option<Room>, data: Data, media_type: String, name: String },
+    /// Send data of any size as a large payload. The media type and the file name may be empty. Unless
+    /// `is_original`, an attachment loses its location.
+    SendLarge { room: Option<Room>, data: Data, media_type: String, name: String, is_original: bool },
     /// A command that is refused if it would end the client's own session.
     InSession(Box<Session>, Box<Command>),
     /// A sending command with a mode other than the default. The `Handle` unwraps it before queueing it.

@@ -18,10 +18,11 @@ use super::{
 use crate::{
     base::{
         features,
+        files::photo,
         hash::sha256,
         model::{
             Content, Data, Invitation, Room,
-            large::Large,
+            large::{ATTACHMENT, Large},
             limits::TEXT_BYTES,
             recovery_code::{CodeGuard, Scanner},
         },
@@ -133,11 +134,13 @@ impl Handle {
     /// what remains to be published. This runs in the client's own task, so that no other client waits for it.
     pub(super) fn hold_as_body(&self, command: Command) -> BoxFuture<'_, Result<Prepared, Refusal>> {
         Box::pin(async move {
-            let (room, mut data, media_type, name) = match command {
+            let (room, mut data, media_type, name, is_original) = match command {
                 Command::Send { room, content: Content::Data(data) } => {
-                    (room, data, String::new(), String::new())
+                    (room, data, String::new(), String::new(), false)
                 }
-                Command::SendLarge { room, data, media_type, name } => (room, data, media_type, name),
+                Command::SendLarge { room, data, media_type, name, is_original } => {
+                    (room, data, media_type, name, is_original)
+                }
                 other => return Ok(Prepared::Command(other)),
             };
             let size = data.bytes.len();
@@ -153,6 +156,10 @@ impl Handle {
             }
             if media_type.len().max(name.len()) > limits::LARGE_LABEL_BYTES {
                 return Err(Refusal::Publish("its media type or its name has more than 255 bytes".into()));
+            }
+            if data.subject.as_str() == ATTACHMENT && !is_original {
+                photo::remove_location(&mut data.bytes)
+                    .map_err(|why| Refusal::File(format!("cannot attach the file: {why}")))?;
             }
             // Wait for this client's earlier commands, which may join the room that is looked up below. The
             // node answers `WhoAmI` after them, and the answer itself is not needed.
@@ -185,7 +192,7 @@ impl Handle {
                 hashes.extend_from_slice(&sha256(piece));
                 future::yield_now().await;
             }
-            let large = Large { size, hash: sha256(&hashes), media_type, name, key };
+            let large = Large { size: bytes.len(), hash: sha256(&hashes), media_type, name, key };
             let body = Body { pieces: Arc::new(Pieces { id: large.id(), hashes, bytes, file: None }), key };
             let subject_hash = if data.is_retained { data.subject.hash() } else { 0 };
             data.bytes = large.to_bytes();

@@ -209,7 +209,13 @@ impl Pumps {
         let data = Data::new(line.subject.parse().map_err(|_| frame::malformed())?, bytes, line.is_retained);
         match self
             .node
-            .store_as_body(Command::SendLarge { room: Some(room.clone()), data, media_type, name })
+            .store_as_body(Command::SendLarge {
+                room: Some(room.clone()),
+                data,
+                media_type,
+                name,
+                is_original: true,
+            })
             .await
         {
             Ok(Some((body, data))) => {

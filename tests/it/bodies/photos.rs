@@ -1,10 +1,11 @@
-//! An attached photo does not tell where it was taken.
+//! An attached photo or video does not tell where it was taken.
 
-use std::fs;
+use std::{fs, net::TcpStream};
 
 use data_encoding::BASE64;
+use warren_lab::mqtt::Client;
 
-use crate::net::{Json, Node, finish};
+use crate::net::{Json, Node, finish, free_port, until};
 
 const START: &[u8] = b"\xff\xd8";
 const LOCATION: &[u8] = b"\xff\xe1\0\x12Exif\0\x0048.13N 11E";
@@ -59,6 +60,97 @@ fn a_photo_that_cannot_be_cleaned_is_sent_only_on_request() {
     for name in ["shell.dng", "parts.dng"] {
         assert_eq!(received(&mut bob, name), RAW, "{name}");
     }
+}
+
+fn boxed(kind: &[u8], parts: &[&[u8]]) -> Vec<u8> {
+    let content = parts.concat();
+    [&(content.len() as u32 + 8).to_be_bytes(), kind, &content].concat()
+}
+
+/// A track whose chunks begin at these offsets.
+fn track(kind: &[u8], offsets: [u8; 2]) -> Vec<u8> {
+    let table = boxed(b"stco", &[&[0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, offsets[0], 0, 0, 0, offsets[1]]]);
+    let tables = boxed(b"minf", &[&boxed(b"stbl", &[&table])]);
+    boxed(b"trak", &[&boxed(b"mdia", &[&boxed(b"hdlr", &[&[0; 8], kind]), &tables])])
+}
+
+/// A video whose `data` begins at the offset 20, and has frames there and at 32.
+fn video(data: &[u8], more: &[u8]) -> Vec<u8> {
+    let movie = boxed(b"moov", &[&track(b"vide", [20, 32]), more]);
+    [boxed(b"ftyp", &[b"isom"]), boxed(b"mdat", &[data]), movie].concat()
+}
+
+#[test]
+fn a_video_loses_its_route_or_is_refused() {
+    const DATA: &[u8] = b"frame148.13Nframe211.57E";
+    let mut ada = Node::start("ada", &[]);
+    let mut bob = Node::beside(&ada, "bob", &[]);
+    ada.meets(&bob);
+    let [route, sound, subtitles] = [b"meta", b"soun", b"sbtl"].map(|kind| track(kind, [26, 38]));
+    let erased =
+        video(b"frame1\0\0\0\0\0\0frame2\0\0\0\0\0\0", &boxed(b"free", &[&vec![0; route.len() - 8]]));
+    for (name, sent, expected) in
+        [("route.mp4", video(DATA, &route), erased), ("sound.mp4", video(DATA, &sound), video(DATA, &sound))]
+    {
+        ada.done("attach", &[("path", &ada.dir.file(name, sent, 0o600))]);
+        assert_eq!(received(&mut bob, name), expected, "{name}");
+    }
+    for (name, bytes) in [
+        ("drone.mp4", video(DATA, &subtitles)),
+        ("fragments.mp4", video(DATA, &[route.clone(), boxed(b"mvex", &[])].concat())),
+        ("outside.mp4", video(DATA, &track(b"meta", [26, 200]))),
+        ("unfinished.mp4", video(DATA, &route)[..44].to_vec()),
+        ("dashcam.mp4", video(b"frame1$GPRMC,4808.2,N", &[])),
+        ("dashcam.avi", b"RIFF\0\0\0\0AVI ".to_vec()),
+        ("dashcam.ts", [&b"G"[..], &[0; 187]].concat().repeat(8)),
+        ("tagged.mkv", b"\x1a\x45\xdf\xa3LOCATION+48.13".to_vec()),
+    ] {
+        let refusal = ada.ask("attach", &[("path", &ada.dir.file(name, bytes, 0o600))]);
+        assert!(refusal.text("message").contains("send-file"), "{name}: {refusal:?}");
+    }
+}
+
+#[test]
+fn programs_attach_without_the_location_and_publish_other_subjects_unchanged() {
+    let photo = |location: &[u8]| [START, location, b"\xff\xda\0\x02", &[7; 40_000], b"\xff\xd9"].concat();
+    let addr = format!("127.0.0.1:{}", free_port());
+    let mut ada = Node::start("ada", &["--mqtt", &addr, "--mqtt-room", "lobby", "--mqtt-public"]);
+    let mut bob = Node::beside(&ada, "bob", &[]);
+    ada.meets(&bob);
+    let bob_addr = bob.addr.clone();
+    let mut assert_arrives = |subject: &str, location: &[u8]| {
+        let event =
+            bob.wait(subject, |event| event.text("event") == "large" && event.text("subject") == subject);
+        let expected = photo(location);
+        let mut bytes = Vec::new();
+        while bytes.len() < event.number("size") as usize {
+            let (reference, offset) = (event.text("reference"), bytes.len());
+            let read =
+                format!(r#"{{"cmd":"read","room":"lobby","reference":"{reference}","offset":{offset}}}"#);
+            bob.program.write(read + "\n");
+            let part = bob.wait("a part", |event| event.text("cmd") == "read");
+            bytes.extend(BASE64.decode(part.text("bytes").as_bytes()).expect("base64"));
+        }
+        assert!(bytes == expected, "{subject}: {} bytes", bytes.len());
+    };
+    let subjects = [("attachment", &[][..]), ("camera", LOCATION)];
+
+    let socket = until("the server", || TcpStream::connect(&addr).ok());
+    let mut camera = Client::connect(socket, None).expect("a session");
+    for (subject, location) in subjects {
+        camera.publish(0, subject, &photo(LOCATION)).expect("a receipt");
+        assert_arrives(subject, location);
+    }
+
+    let builder = warren::Warren::builder().loopback().bootstrap(&bob_addr);
+    let program = smol::block_on(builder.spawn()).expect("a node");
+    let lobby = smol::block_on(program.join("lobby")).expect("a room");
+    for (subject, location) in subjects {
+        smol::block_on(lobby.publish(subject, photo(LOCATION))).expect("published");
+        assert_arrives(subject, location);
+    }
+    let refusal = smol::block_on(lobby.publish("attachment", [RAW, &[0; 40_000]].concat()));
+    assert!(refusal.is_err_and(|error| error.to_string().contains("send-file")));
 }
 
 #[test]

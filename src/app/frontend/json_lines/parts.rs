@@ -18,10 +18,10 @@ use super::{LineSource, QueuedAnswer, Step};
 use crate::{
     app::frontend::{
         commands::Parsed,
-        json::{self, Object, quote},
+        json::{self, Object},
         stdio::Line,
     },
-    base::{base64, features, files::photo, model::large::ATTACHMENT},
+    base::{base64, features},
     engine::api::{
         Answer, Body, ClientTask, Command, Handle, Part, Refusal, SendMode, Upload, limits::PART_BYTES,
     },
@@ -85,24 +85,9 @@ impl<'a> Parts<'a> {
         };
         match self.upload.take_if(|upload| upload.data.bytes.len() == upload.size) {
             Some(Upload {
-                room,
-                mut data,
-                media_type,
-                name: file,
-                is_queued,
-                is_impatient,
-                is_original,
-                ..
+                room, data, media_type, name: file, is_queued, is_impatient, is_original, ..
             }) => {
-                if features::HAS_LARGE
-                    && data.subject.as_str() == ATTACHMENT
-                    && !is_original
-                    && let Err(why) = photo::remove_location(&mut data.bytes)
-                {
-                    let refusal = Refusal::File(format!("cannot attach '{}': {why}", quote(&file)));
-                    return Step::Answer(json::answer_line(name, id.as_deref(), &Err(refusal)));
-                }
-                let command = Command::SendLarge { room, data, media_type, name: file };
+                let command = Command::SendLarge { room, data, media_type, name: file, is_original };
                 let command = SendMode { is_queued, is_impatient, ..SendMode::default() }.apply(command);
                 Step::Submit(Parsed { command, name, id, typed: None })
             }

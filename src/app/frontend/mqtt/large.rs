@@ -81,7 +81,10 @@ impl Bodies {
             let room = Some(room);
             let media_type = String::new();
             let name = String::new();
-            match node.store_as_body(Command::SendLarge { room, data, media_type, name }).await? {
+            match node
+                .store_as_body(Command::SendLarge { room, data, media_type, name, is_original: false })
+                .await?
+            {
                 Some((body, data)) => Ok((body, data.bytes)),
                 None => Err(Refusal::Ended),
             }

@@ -3,6 +3,8 @@
 //! Such a file consists of nested *boxes* (ISO/IEC 14496-12), which refer to data by its offset. So nothing
 //! may move. The orientation has its own boxes, which stay.
 
+mod tracks;
+
 use std::ops::Range;
 
 use super::{Unclean, check_unparsed, contains};
@@ -15,8 +17,14 @@ const EMPTY_EXIF: &[u8] = b"\0\0\0\0MM\0*\0\0\0\x08\0\0\0\0\0\0";
 
 const EMPTY_XMP: &[u8] = b"<x:xmpmeta xmlns:x=\"adobe:ns:meta/\"/>";
 
-/// What shows that a box of a video has a location, as Android, 3GPP, Apple, XMP and EXIF write it.
-const LOCATION_MARKS: [&[u8]; 5] = [b"\xa9xyz", b"loci", b"quicktime.location", b"ns.adobe.com", b"Exif"];
+/// Signs that a box of a video has a location, as Android, 3GPP, Apple, XMP, EXIF and GoPro write it.
+const LOCATION_MARKS: [&[u8]; 6] =
+    [b"\xa9xyz", b"loci", b"quicktime.location", b"ns.adobe.com", b"Exif", b"GPMF"];
+
+/// Signs of positions that a camera has put outside all tracks: NMEA sentences, the blocks of dashcams, the
+/// trailer of Insta360, and the camcorder data within H.264 frames.
+const STRAY_MARKS: [&[u8]; 6] =
+    [b"GPRMC,", b"GNRMC,", b"GPGGA,", b"freeGPS", b"8db42d694ccc4187", b"\x9a\x66MDPM"];
 
 /// The position of a box in the file.
 struct Found {
@@ -42,11 +50,20 @@ pub(super) fn clean(bytes: &mut [u8]) -> Result<(), Unclean> {
                 clean_items(bytes, after_version(&found.content)).ok_or(Unclean::Unsupported)?;
             }
             b"moov" => clean_movie(bytes, found.content, true),
-            b"meta" | b"udta" | b"uuid" => erase_if_located(bytes, &found),
-            // The video of a motion photo, and Samsung's notes.
-            b"mpvd" | b"sefd" => erase(bytes, &found),
+            b"meta" | b"udta" | b"uuid" | b"free" | b"skip" => erase_if_located(bytes, &found),
+            // The video of a motion photo, Samsung's notes, and the routes of dashcams.
+            b"mpvd" | b"sefd" | [b'g', b'p', b's', _] | b"GPS " => erase(bytes, &found),
             _ => {}
         }
+    }
+    if let Some(movie) = child(bytes, 0..bytes.len(), b"moov") {
+        tracks::erase_metadata(bytes, movie, is_photo).ok_or(Unclean::Unsupported)?;
+        if STRAY_MARKS.iter().any(|mark| contains(bytes, mark)) {
+            return Err(Unclean::Unsupported);
+        }
+    } else if !is_photo {
+        // The tracks of a recording that was cut short cannot be told apart.
+        return Err(Unclean::Damaged);
     }
     // The items of a photo that was cut short are overwritten already, or it has been refused.
     if is_photo && bytes.get(at + 4..at + 8) == Some(b"mdat") { Ok(()) } else { check_unparsed(&bytes[at..]) }

@@ -25,7 +25,7 @@ use crate::{
         },
     },
     base::model::Data,
-    engine::rooms::series::Value,
+    engine::{api::Refusal, rooms::series::Value},
 };
 
 /// How long a large packet waits for memory before it is refused. The large packets of all connections
@@ -193,6 +193,10 @@ impl Broker {
                         self.outbox.hold_body(body);
                     }
                     code
+                }
+                Err(Refusal::File(why)) => {
+                    self.report(format_args!("a message to '{}' is refused: {why}", message.topic));
+                    NOT_AUTHORIZED
                 }
                 Err(_) => self.refuse_too_large(&message),
             };

@@ -53,7 +53,7 @@ async function stage(room, chosen) {
   file.url = file.isPicture && urlOf(file.blob);
   file.bar = el("progress", { hidden: true, max: size, ariaLabel: "Sending " + name });
   file.drop = iconButton("close", () => unstage(room, file), "Remove " + name);
-  const about = el("span.soft", sized(size), file.isClean ? ", without location" : ", unchanged");
+  const about = el("span.soft", sized(size), file.isClean ? ", without location" : "");
   const thumb = file.url ? el("img", { src: file.url, alt: "" }) : icon("file");
   file.chip = el("li.file", thumb, el("span.lines", el("bdi", name), about, file.bar), file.drop);
   room.staged.push(file);
