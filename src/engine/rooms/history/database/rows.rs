@@ -6,7 +6,7 @@
 //! |---|---|
 //! | `seq` | The room, a [lane](LANES), and a count of arrivals. A lane expires in this order, without an index. |
 //! | `kind` | Flags that partition the index `by_time`, so that it also finds chat and unnumbered messages. |
-//! | `wall` | The arrival in milliseconds since 1970, if the message is [dated](Dating::is_shown_time_trusted). |
+//! | `wall` | Unused, and null in new rows. Dropping it would rewrite every stored history. |
 //! | `size` | Bytes of `data`, or null. |
 //! | `exact` | The start for which `said` is exact, or 0. A restart makes it inexact. |
 //! | `version` | The version of a retained value. For an edited or deleted line, the negative of its revision. |
@@ -57,10 +57,8 @@ pub(super) const KINDS: Range<i64> = 0..8;
 /// The mask of kind bits that every kind matches, so that `walk_kinds` visits all messages.
 pub(super) const ANY_KIND: i64 = 0;
 
-/// The bit of a lane that marks dated messages.
-const DATED: i64 = 2;
-/// All lanes. A *lane* is one combination of the bits `NOT_CHAT` and `DATED`. The messages of one lane expire
-/// by the same rules, and so in the order of their arrival.
+/// All lanes. The messages of one *lane* expire by the same rules, and so in the order of their arrival. New
+/// messages go to the lanes 0 and `NOT_CHAT`. Stored ones can be in the other two, which have the same rules.
 pub(super) const LANES: Range<i64> = 0..4;
 
 /// Bits of `seq` that count a room's arrivals: enough for 50 years at 10,000 a second.
@@ -131,7 +129,7 @@ pub(super) fn kind_of(entry: &Entry) -> i64 {
 }
 
 pub(super) fn lane_of(entry: &Entry) -> i64 {
-    i64::from(!entry.is_chat()) * NOT_CHAT + i64::from(entry.said.is_shown_time_trusted) * DATED
+    i64::from(!entry.is_chat()) * NOT_CHAT
 }
 
 pub(super) fn version_column(entry: &Entry) -> i64 {

@@ -165,16 +165,13 @@ impl<'sql> Writer<'sql> {
         let Entry { place, said, arrived, .. } = entry;
         let start = self.metadata.globals.start_number;
         let shown = signed(entry.shown_ms());
-        // The arrival by the wall clock is the time of writing, plus the message's age when it arrived.
-        let arrived_wall_ms =
-            said.is_shown_time_trusted.then(|| shown.saturating_add(arrived.saturating_sub(said.at)));
         // The values are in the order of the columns in `schema.sql`.
         let values = rusqlite::params![
             first_column,
             room,
             kind_of(entry),
             shown,
-            arrived_wall_ms,
+            rusqlite::types::Null,
             entry.data.as_ref().map(|data| data.len() as i64),
             time_column(entry.time),
             entry.id,
