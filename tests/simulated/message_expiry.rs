@@ -65,3 +65,31 @@ fn an_outage_ages_a_message_and_a_wrong_clock_does_not() {
         });
     }
 }
+
+#[test]
+fn a_retained_message_ages_while_its_lone_broker_is_off() {
+    for (seconds_off, expected_age) in [(4000, Some(4000)), (u64::from(EXPIRY_SECONDS), None)] {
+        simulate(|world| {
+            let [ada] =
+                public_room(world, [&["--mqtt", "127.0.0.1:1883", "--mqtt-room", ROOM, "--mqtt-public"]]);
+            let publisher = world.mqtt5_connect(ada.machine, "door").expect("the broker listens");
+            let message =
+                MqttMessage { topic: "door".into(), payload: "open".into(), qos: 1, is_retained: true };
+            let packet = world.mqtt_publish_expiring(publisher, &message, EXPIRY_SECONDS);
+            world.wait_until("it is stored", |world| world.mqtt_is_acknowledged(publisher, packet));
+            world.cut_power(ada.machine);
+            world.run_for(seconds(seconds_off));
+            ada.start(world);
+            let subscriber = world.mqtt5_connect(ada.machine, "alarm").expect("the broker listens");
+            world.mqtt_subscribe(subscriber, "door");
+            world.run_for(seconds(10));
+            match expected_age {
+                Some(expected) => {
+                    let (_, age) = receive(world, subscriber, 0);
+                    assert!(age.abs_diff(seconds(expected)) < seconds(5), "{age:?}");
+                }
+                None => assert!(world.mqtt_messages(subscriber).is_empty()),
+            }
+        });
+    }
+}

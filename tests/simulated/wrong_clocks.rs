@@ -297,3 +297,57 @@ fn the_ages_that_a_restored_member_reports_change_no_order() {
         assert_eq!(author.wait_for_reader(world, &newcomer), lines(0..2));
     });
 }
+
+#[test]
+fn messages_written_while_all_clocks_were_behind_stay_in_the_history_after_a_restart() {
+    simulate(|world| {
+        let members = public_room(world, [DISK; 2]);
+        for member in &members {
+            restart_with_clock(world, member, -30 * DAY);
+        }
+        world.run_for(seconds(60));
+        members[0].publish(world, "reading");
+        wait_until_stored(world, &members[1], 1);
+        for member in &members {
+            restart_with_clock(world, member, 0);
+        }
+        world.run_for(seconds(60));
+        for member in &members {
+            let history = world.ok(member.machine, json!({"cmd": "history", "subject": "log"}));
+            let texts: Vec<_> = history.list("messages").iter().map(|message| &message["text"]).collect();
+            assert_eq!(texts, ["reading"]);
+            let follower = member.follow(world);
+            world.run_for(seconds(1));
+            assert_eq!(follower.texts(world), ["reading"]);
+        }
+    });
+}
+
+#[test]
+fn only_the_time_off_and_the_running_time_count_towards_the_end_of_a_permission() {
+    simulate(|world| {
+        let [ada, bob] = public_room(world, [DISK; 2]);
+        let peer = world.peer_id(bob.machine).to_owned();
+        world.run_for(seconds(10));
+        world.ok(ada.machine, json!({"cmd": "allow", "peer": peer, "rights": "22", "validFor": "1h"}));
+        let minutes_left = |world: &mut World| {
+            let answer = world.ok(ada.machine, json!({"cmd": "allow"}));
+            let seconds = answer["peers"][0]["expiring"][0]["secondsLeft"].as_f64();
+            seconds.map(|seconds| (seconds / 60.0).round() as u64)
+        };
+        for (error, expected) in [(30 * DAY, 59), (0, 58), (DAY, 57)] {
+            set_clock(world, &ada, error);
+            set_clock(world, &bob, error);
+            world.run_for(seconds(60));
+            assert_eq!(minutes_left(world), Some(expected));
+        }
+        world.suspend(ada.machine);
+        world.run_for(seconds(600));
+        world.wake(ada.machine);
+        assert_eq!(minutes_left(world), Some(47));
+        restart_with_clock(world, &ada, DAY + 7 * MINUTE);
+        assert_eq!(minutes_left(world), Some(40));
+        restart_with_clock(world, &ada, DAY + HOUR);
+        assert_eq!(minutes_left(world), None);
+    });
+}

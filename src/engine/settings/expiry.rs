@@ -1,8 +1,8 @@
 //! The end of a permission that `warren allow --for` has given. This module does no I/O, and takes the time as
 //! an argument.
 //!
-//! A router may have no clock, or one that restarts in the past. So a permission ends when the clock reaches
-//! its end, or when the node has run for its whole duration, whichever comes first. The file stores the end and
+//! A router may have no clock, or one that restarts in the past or jumps. So a permission runs down with the
+//! node's running time, and the clock only tells for how long the node was off. The file stores the end and
 //! the running time that is left. That time is stored a little too low, and written again when it has run down
 //! to the stored value, so that no power cut extends a permission.
 
@@ -22,7 +22,7 @@ const MIN_SAVE_INTERVAL_MS: i64 = 1000;
 pub(crate) struct Reading {
     /// Milliseconds since 1970, as far as the node knows.
     pub(crate) time_ms: i64,
-    /// Whether NTP or a neighbour agrees with that time.
+    /// Whether NTP has set that time. A neighbour proves less: its clock may have stopped in the same power cut.
     pub(crate) is_confirmed: bool,
     pub(crate) steady: Steady,
 }
@@ -36,23 +36,29 @@ pub(crate) struct Expiry {
     /// The end in running time. It is `None` between loading the file and the first update.
     deadline: Option<Steady>,
     save_interval_ms: i64,
-    /// Whether `end_ms` is final. While the clock that it was taken from is unconfirmed, it moves with each step
-    /// of that clock. Otherwise setting a router's clock would end a permission that was just given.
-    is_end_final: bool,
+    /// Whether the node may have been off for longer than the clock has shown so far. A step of the clock then
+    /// counts as time off. Otherwise `end_ms` moves with each step.
+    is_time_off_unknown: bool,
 }
 
 impl Expiry {
     pub(crate) fn after(duration: Duration, now: Reading) -> Self {
         let left_ms = millis(duration);
         let mut expiry = Expiry::stored(now.time_ms.saturating_add(left_ms), left_ms);
-        expiry.is_end_final = false;
+        expiry.is_time_off_unknown = false;
         expiry.update(now);
         expiry
     }
 
     fn stored(end_ms: i64, left_ms: i64) -> Self {
         let save_interval_ms = (left_ms / SAVES).max(MIN_SAVE_INTERVAL_MS);
-        Expiry { end_ms, stored_left_ms: left_ms, deadline: None, save_interval_ms, is_end_final: true }
+        Expiry {
+            end_ms,
+            stored_left_ms: left_ms,
+            deadline: None,
+            save_interval_ms,
+            is_time_off_unknown: true,
+        }
     }
 
     /// Parses the two numbers that [`fmt::Display`] writes.
@@ -65,15 +71,15 @@ impl Expiry {
     pub(crate) fn update(&mut self, now: Reading) -> bool {
         let mut left_ms = self.left_ms(now.steady);
         let mut is_changed = false;
-        if self.is_end_final {
+        if self.is_time_off_unknown {
             left_ms = left_ms.min(self.end_ms.saturating_sub(now.time_ms));
+            self.is_time_off_unknown = !now.is_confirmed;
         } else {
             let end_ms = now.time_ms.saturating_add(left_ms);
             is_changed = (end_ms - self.end_ms).abs() > MIN_SAVE_INTERVAL_MS;
             if is_changed {
                 self.end_ms = end_ms;
             }
-            self.is_end_final = now.is_confirmed;
         }
         self.deadline = Some(now.steady.saturating_add(left_ms));
         if left_ms <= self.stored_left_ms {
@@ -172,6 +178,15 @@ mod tests {
         assert_eq!(seconds_left(&mut expiry.clone(), reading(9, TODAY + 2 * HOUR, true)), 0);
         assert_eq!(seconds_left(&mut expiry, reading(9, TODAY + 3000, true)), 600);
         assert_eq!(seconds_left(&mut expiry, reading(609, TODAY, true)), 0);
+    }
+
+    #[test]
+    fn a_jump_does_not_count_once_the_time_off_is_known() {
+        let mut expiry = for_an_hour(reading(0, TODAY, true));
+        expiry.stop(0);
+        let mut expiry = reloaded(&expiry.to_string());
+        assert_eq!(seconds_left(&mut expiry, reading(0, TODAY + 600, true)), 3000);
+        assert_eq!(seconds_left(&mut expiry, reading(100, TODAY + 9 * HOUR, true)), 2900);
     }
 
     #[test]

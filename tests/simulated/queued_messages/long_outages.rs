@@ -370,10 +370,8 @@ fn a_jump_of_both_clocks_deletes_nothing_even_with_a_restart() {
                 send(world, member, "other", "x");
             }
             world.run_for(EXPIRY_ROUND);
-            // After a restart, the nodes cannot tell the jump from 30 days off.
-            let shown = if restarts { &[][..] } else { &READINGS[..] };
             for member in [&ada, &bob] {
-                assert_eq!(listed(world, member), shown);
+                assert_eq!(listed(world, member), READINGS);
             }
             set_clocks_ahead(world, &[&ada, &bob], Duration::ZERO);
             for member in [&ada, &bob] {

@@ -25,7 +25,6 @@ use crate::{
         rooms::{
             clock::PersistentClock,
             envelope::{Envelope, Header},
-            history::Entry,
             limits,
         },
     },
@@ -147,14 +146,19 @@ impl Clocks {
         dating
     }
 
-    /// Returns for how many milliseconds this node has been off since a stored message arrived, as far as the
-    /// time of day shows that. A clock that has jumped while the node ran shows nothing.
-    pub(super) fn time_off_since(&self, entry: &Entry) -> Steady {
-        if entry.arrived > self.steady.steady_at_start || self.hybrid.has_been_set() {
-            return 0;
+    /// Returns the age of a retained message by the time of day, if a restart has hidden some of its age, and
+    /// otherwise zero. The clock need not be confirmed, since a broker may be alone, and decides at its start
+    /// what has expired. A clock that has jumped while the node ran shows nothing.
+    pub(super) fn age_of_retained(&self, post: &Post, is_own: bool) -> Duration {
+        let data = post.message.as_ref().and_then(|message| message.content.data());
+        let shown = Timestamp::from_ms(post.time.shown_ms(post.lead));
+        let is_dated = shown.is_plausible() && (is_own || post.written.is_shown_time_trusted);
+        let has_hidden_age = data.is_some_and(|data| data.is_retained) && !post.written.is_exact;
+        if has_hidden_age && is_dated && !self.hybrid.has_been_set() {
+            Duration::from_millis(self.time().ms().saturating_sub(shown.ms()))
+        } else {
+            Duration::ZERO
         }
-        let travel_ms = 0;
-        entry.said.at - self.date_by_age(entry.said, entry.shown_ms(), travel_ms).at
     }
 
     /// Whether a timestamp is too far ahead to be stored. Neighbours that compare by time would send such a

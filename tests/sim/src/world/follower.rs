@@ -45,16 +45,6 @@ impl Follower {
         request
     }
 
-    /// Creates another follower, which begins at the cursor that this one got first.
-    pub fn rewound(&self, world: &World) -> Option<Follower> {
-        let mut answers = self.connections.iter().filter_map(|(_, request)| world.answer(*request));
-        let cursor = answers.find_map(|answer| answer["cursor"].as_str())?;
-        Some(Follower::new(
-            self.machine,
-            json!({"room": self.command["room"], "cursor": cursor, "late": true}),
-        ))
-    }
-
     pub fn disconnect(&mut self, world: &mut World) {
         if let Some(client) = self.client() {
             world.disconnect(client);

@@ -150,14 +150,14 @@ impl RoomLog {
     }
 
     /// Whether a message has been stored for longer than the room's age limit, and waits for no receiver.
-    /// The time for which the node was off hides a message in this way, but never deletes it.
+    /// Only the running time counts, since a wrong clock looks the same as a long time off.
     pub(crate) fn is_expired(&self, room: &Room, entry: &Entry, clocks: &Clocks) -> bool {
         let cutoff = clocks.steady() - millis(self.max_age(room, entry.is_chat()));
         let is_waiting = |state: &LoggedRoom| {
             let ledger = &state.order.ledger;
             ledger.undelivered.is_waiting(&StoredLine::of(entry), ledger.queued > 0)
         };
-        entry.arrived - clocks.time_off_since(entry) < cutoff && !self.logged(room).is_some_and(is_waiting)
+        entry.arrived < cutoff && !self.logged(room).is_some_and(is_waiting)
     }
 
     /// Whether a message has arrived before. The ledger knows numbered lines, and the history knows the other
@@ -211,7 +211,8 @@ impl RoomLog {
         let age_by_author = if claimed_age < HISTORY_YOUNG { claimed_age } else { Duration::ZERO };
         let travel_ms = 0;
         let dating = clocks.date_by_age(post.written, post.time.shown_ms(post.lead), travel_ms);
-        dating.age(clocks.steady()).max(age_by_author)
+        let age_of_retained = clocks.age_of_retained(post, post.author == self.local);
+        dating.age(clocks.steady()).max(age_by_author).max(age_of_retained)
     }
 
     /// Loads the run of a post from the disk, if the ledger in memory may have dropped that run.

@@ -23,9 +23,6 @@ const MOST_UNANSWERED: usize = 40;
 /// The subjects of retained messages that several members write.
 const SHARED_SUBJECTS: [&str; 2] = ["state/door", "all/mode"];
 
-/// The time within which a node serves its whole history to a reader.
-const READING_TIME: Duration = Duration::from_secs(1);
-
 /// The memory of a router, which gives a node the lowest budget.
 const SMALL_MEMORY_BYTES: u64 = 64 << 20;
 
@@ -287,15 +284,6 @@ impl Device {
             history,
             ..self.record.clone()
         }
-    }
-
-    /// Reads the room once more from the reader's first cursor, and returns the texts. Time passes meanwhile.
-    pub(crate) fn read_again(&self, world: &mut World) -> Vec<String> {
-        let Some(mut follower) = self.follower.rewound(world) else { return Vec::new() };
-        follower.reconnect(world);
-        world.run_for(READING_TIME);
-        follower.disconnect(world);
-        follower.texts(world)
     }
 
     fn ask_for_retained(&self, world: &mut World) -> BTreeMap<String, String> {

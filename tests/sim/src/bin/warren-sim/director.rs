@@ -468,9 +468,6 @@ impl<'a> Director<'a> {
         for (index, device) in self.devices.iter_mut().enumerate() {
             let mut record = device.record(self.world);
             record.probe = self.probes[index];
-            if self.plan.faults.iter().any(|fault| fault.device == index && fault.kind.is_slow_clock()) {
-                record.read_again = device.read_again(self.world);
-            }
             devices.push(record);
         }
         for &(index, time, request) in &self.removals {

@@ -41,8 +41,6 @@ pub(crate) struct DeviceRecord {
     pub(crate) retained: BTreeMap<String, String>,
     /// The texts in its node's history at the end.
     pub(crate) history: BTreeSet<String>,
-    /// The texts that the reader's first cursor gets at the end. They are read only if the device's clock was behind.
-    pub(crate) read_again: Vec<String>,
 }
 
 /// One start of a node.

@@ -65,7 +65,6 @@ impl Oracle<'_> {
                 && !self.is_old(holder, id, record.end)
                 && self.has_to_hold(holder, id, received, record.end)
                 && !record.is_in_history(holder, id)
-                && !self.is_only_hidden(holder, id, received)
             {
                 erased.push(id);
             }
@@ -74,26 +73,6 @@ impl Oracle<'_> {
             return Ok(());
         }
         self.fail(Promise::HistoryStays, record.end, holder, "has erased from its history", &erased)
-    }
-
-    /// Returns whether a message is still stored, although `history` takes it for an old one after a restart.
-    ///
-    /// That happens if the slow clocks of its author and the holder have agreed on its date.
-    fn is_only_hidden(&self, holder: usize, id: MessageId, received: Duration) -> bool {
-        let record = self.record;
-        let was_slow = |device: usize, time: Duration| {
-            let mut faults = record.plan.faults.iter().filter(|fault| fault.device == device);
-            faults.any(|fault| fault.kind.is_slow_clock() && fault.time.contains(&time))
-        };
-        let device = &record.devices[holder];
-        let (publisher, published) = if self.is_leaf(id.author) {
-            (record.plan.hub, self.receipts[record.plan.hub].get(&id).copied().unwrap_or(received))
-        } else {
-            (id.author, record.message(id).time)
-        };
-        was_slow(publisher, published)
-            && device.runs.last().is_some_and(|run| run.started > received)
-            && device.read_again.iter().any(|text| record.identify(text) == Some(id))
     }
 
     fn has_arrived(&self, id: MessageId, reader: usize) -> bool {
