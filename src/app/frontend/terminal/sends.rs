@@ -9,7 +9,10 @@ use async_channel::Receiver;
 
 use super::{ScreenUpdate, advice, input::Input, pipe::Pipe};
 use crate::{
-    base::delay::Delay,
+    base::{
+        delay::Delay,
+        model::{Content, Room},
+    },
     embed::limits::{PUBLISH_RETRY, PUBLISH_WAIT},
     engine::api::{Answer, Command, Handle, Refusal, limits::SENDS},
 };
@@ -17,12 +20,24 @@ use crate::{
 /// The messages that the node has not answered yet.
 #[derive(Default)]
 pub(super) struct Sends {
-    /// The number of each line, and the channel for its answer.
-    pending: Vec<(usize, Receiver<Result<Answer, Refusal>>)>,
+    pending: Vec<(Line, Receiver<Result<Answer, Refusal>>)>,
     /// Whether the node has accepted all lines of this burst so far.
     is_flowing: bool,
     /// Whether a line has waited in vain, and none was sent since. Later lines then do not wait again.
     has_timed_out: bool,
+}
+
+/// A line of the input, with its message.
+struct Line {
+    number: usize,
+    room: Option<Room>,
+    content: Content,
+}
+
+impl Line {
+    fn command(&self) -> Command {
+        Command::Send { room: self.room.clone(), content: self.content.clone() }
+    }
 }
 
 impl Sends {
@@ -34,20 +49,18 @@ impl Sends {
         node: &Handle,
         updates: &mut Vec<ScreenUpdate>,
     ) {
-        let line_number = input.line_number();
-        let result = match (input.pipe(), command) {
-            (Some(pipe), Command::Send { room, content }) if !self.is_flowing => {
-                let command = || Command::Send { room: room.clone(), content: content.clone() };
-                self.send_alone(&command, line_number, pipe, node).await
-            }
-            (_, command) => match node.enqueue(input.with_send_mode(command)).await {
-                Ok(answer) => return self.pending.push((line_number, answer)),
+        let Command::Send { room, content } = command else { return };
+        let line = Line { number: input.line_number(), room, content };
+        let result = match input.pipe() {
+            Some(pipe) if !self.is_flowing => self.send_alone(&line, pipe, node).await,
+            _ => match node.enqueue(input.with_send_mode(line.command())).await {
+                Ok(answer) => return self.pending.push((line, answer)),
                 Err(_) => Err(Refusal::Stopping),
             },
         };
         self.is_flowing = result.is_ok();
         if let Err(refusal) = result {
-            updates.push(report(line_number, &refusal, input, node).await);
+            updates.push(report(line.number, &refusal, input, node).await);
         }
     }
 
@@ -81,23 +94,17 @@ impl Sends {
     }
 
     /// Sends one message, and retries for up to [`PUBLISH_WAIT`] while no member is reachable.
-    async fn send_alone(
-        &mut self,
-        command: &(impl Fn() -> Command + Sync),
-        line_number: usize,
-        pipe: &Pipe,
-        node: &Handle,
-    ) -> Result<(), Refusal> {
+    async fn send_alone(&mut self, line: &Line, pipe: &Pipe, node: &Handle) -> Result<(), Refusal> {
         let began = Instant::now();
         loop {
-            let answer = node.enqueue(command()).await.map_err(|_| Refusal::Stopping)?;
+            let answer = node.enqueue(line.command()).await.map_err(|_| Refusal::Stopping)?;
             let result = answer.recv().await.unwrap_or(Err(Refusal::Ended));
-            let is_alone = matches!(result, Err(Refusal::NoPeers(_) | Refusal::Closed(_)));
+            let is_alone = lacks_member(&result);
             if !is_alone || !self.may_wait(began) {
                 self.has_timed_out = is_alone;
                 return result.map(drop);
             }
-            pipe.set_waiting(Some(line_number));
+            pipe.set_waiting(Some(line.number));
             Delay::new(PUBLISH_RETRY).await;
             pipe.set_waiting(None);
         }
@@ -108,13 +115,29 @@ impl Sends {
     }
 
     async fn await_answers(&mut self, input: &Input, node: &Handle, updates: &mut Vec<ScreenUpdate>) {
-        for (line_number, answer) in self.pending.drain(..) {
-            if let Ok(Err(refusal)) = answer.recv().await {
+        let mut answered = Vec::new();
+        for (line, answer) in self.pending.drain(..) {
+            answered.push((line, answer.recv().await.unwrap_or(Err(Refusal::Ended))));
+        }
+        // If the last member has gone within a burst, the lines that none has overtaken wait for the next member.
+        let overtaken_count = answered.iter().rposition(|(_, result)| result.is_ok()).unwrap_or(0);
+        for (index, (line, result)) in answered.into_iter().enumerate() {
+            let result = match input.pipe() {
+                Some(pipe) if index >= overtaken_count && lacks_member(&result) => {
+                    self.send_alone(&line, pipe, node).await
+                }
+                _ => result.map(drop),
+            };
+            if let Err(refusal) = result {
                 self.is_flowing = false;
-                updates.push(report(line_number, &refusal, input, node).await);
+                updates.push(report(line.number, &refusal, input, node).await);
             }
         }
     }
+}
+
+fn lacks_member(result: &Result<Answer, Refusal>) -> bool {
+    matches!(result, Err(Refusal::NoPeers(_) | Refusal::Closed(_)))
 }
 
 /// Records that the node has refused a line, and returns the text to show.
