@@ -94,7 +94,7 @@ impl Room {
     }
 
     /// As an owner, creates the code with which `warren recover` regains the room. Whoever has the code can read the room
-    /// and take it over. **No node stores the code, and a second call fails.** It is therefore returned even if the state
+    /// and take it over. **No node stores the code afterwards, and a second call fails.** It is therefore returned even if the state
     /// directory cannot be written.
     pub async fn make_recovery_code(&self) -> Result<String> {
         match self.ask_roster(RosterCommand::MakeCode { is_repeatable: false }).await?.change {

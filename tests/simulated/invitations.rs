@@ -158,21 +158,3 @@ fn a_jump_of_the_clocks_closes_no_invitation() {
         });
     }
 }
-
-#[test]
-fn a_node_repeats_a_recovery_code_neither_after_an_hour_nor_after_a_restart() {
-    for restarts in [false, true] {
-        simulate(|world| {
-            let [owner] = private_room(world, [MEMORY]);
-            world.ok(owner.machine, json!({"cmd": "recovery_code", "room": ROOM, "repeatable": true}));
-            if restarts {
-                world.kill(owner.machine);
-                owner.start(world);
-            } else {
-                world.run_for(seconds(3601));
-            }
-            let answer = world.ask(owner.machine, json!({"cmd": "recovery_code", "room": ROOM}));
-            assert!(answer.text("message").contains("has a recovery code already"));
-        });
-    }
-}

@@ -28,6 +28,8 @@ pub(crate) struct Roster {
     pub(crate) invitations: Vec<OpenInvitation>,
     /// Whether the room has a *recovery code*: a secret, kept on paper, that makes any node an owner.
     pub(crate) has_recovery_code: bool,
+    /// Whether this node stores the recovery code, since no user has fetched it yet.
+    pub(crate) has_waiting_code: bool,
     pub(crate) recovery_key: Option<RecoveryKey>,
     /// Why this node currently does not write in the room.
     pub(crate) trouble: Option<String>,

@@ -203,6 +203,7 @@ mod tests {
             devices,
             invitations: Vec::new(),
             has_recovery_code: false,
+            has_waiting_code: false,
             recovery_key: None,
             trouble: None,
         }

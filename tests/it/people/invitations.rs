@@ -127,16 +127,24 @@ fn an_invitation_for_one_device_says_what_it_needs() {
 
 #[test]
 fn a_room_that_a_script_creates_has_a_recovery_code() {
-    let pi = Node::called("pi", &[]);
+    let mut pi = Node::called("pi", &[]);
     for (options, room) in
         [("--private", "a"), ("--private --json", "b"), ("--keeper", "c"), ("--ephemeral", "d")]
     {
         let ended = run(&pi, &format!("invite {options} {room}"));
         assert_eq!(ended.stdout.lines().count(), 1);
+        let restart = |pi| Node::at_home(&stop(pi), "pi", &["--room", room]);
+        pi = restart(pi);
         assert!(output(&pi, &format!("members --json {room}")).contains(r#""hasRecoveryCode":true"#));
+        let advice = format!("'warren recovery-code {room}'");
+        assert!(ended.stderr.contains(&advice), "{ended:?}");
+        assert!(output(&pi, &format!("members {room}")).contains(&advice));
         let code = output(&pi, &format!("recovery-code {room}"));
-        assert!(ended.stderr.contains(code.trim()) && !ended.stdout.contains(code.trim()), "{ended:?}");
+        assert!(!ended.stderr.contains(code.trim()) && !ended.stdout.contains(code.trim()), "{ended:?}");
+        pi = restart(pi);
         assert_eq!(run(&pi, &format!("recovery-code {room}")).code, Some(1));
+        assert!(!output(&pi, &format!("members {room}")).contains(&advice));
+        pi.done("recover", &[("room", room), ("code", code.trim())]);
     }
     output(&pi, "invite --private --no-recovery-code e");
     assert!(output(&pi, "members --json e").contains(r#""hasRecoveryCode":false"#));

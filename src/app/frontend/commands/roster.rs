@@ -258,6 +258,11 @@ fn members(view: &View<'_>) -> Vec<String> {
     if lacks_code && !answer.has("recoveryKey") {
         lines.push(format!("no recovery code yet; an owner makes one with 'warren recovery-code {room}'"));
     }
+    if answer.has("recoveryCodeWaits") {
+        lines.push(format!(
+            "the recovery code is still on this node; fetch it with 'warren recovery-code {room}'"
+        ));
+    }
     lines
 }
 

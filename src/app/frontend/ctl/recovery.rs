@@ -4,12 +4,7 @@
 //! private room, which is a member that may change the *roster*, the list of the room's members.
 
 use std::{
-    fs::File,
     io::{self, IsTerminal, Read, Write},
-    os::{
-        fd::{AsFd, BorrowedFd},
-        unix::fs::MetadataExt,
-    },
     thread,
     time::{Duration, Instant},
 };
@@ -43,10 +38,10 @@ use crate::{
 /// another terminal.
 const RECOVERY_WAIT: Duration = Duration::from_secs(120);
 
-/// Creates the recovery code of a new room, and writes it to standard error. Members accept only the first
-/// code, so a thief with an owner's device must not find a room without one.
+/// Creates the recovery code of a new room, and shows it at a terminal. Members accept only the first code, so a
+/// thief with an owner's device must not find a room without one.
 ///
-/// A script may discard standard error, so the node then also gives the code to the next `warren recovery-code`.
+/// A script's standard error may be a log that others read, so the node then stores the code for `warren recovery-code`.
 pub(super) fn show_first_code(client: &mut ControlClient, room: &str) -> Result<(), CtlError> {
     if !features::PRIVATE.is_built {
         return Ok(());
@@ -64,24 +59,10 @@ pub(super) fn show_first_code(client: &mut ControlClient, room: &str) -> Result<
     if !is_script {
         return write_unredacted(&(roster::code(&answer) + "\n"));
     }
-    // Output that has the invitation may be passed on to a guest.
-    if !is_stderr_merged() {
-        write_unredacted(&format!("the recovery code of {room} is {}\n", answer.text("code")))?;
-    }
     print_error(&format!(
-        "keep the recovery code of '{room}' apart from your devices; 'warren recovery-code {room}' prints it once, \
-         but only within an hour"
+        "'warren recovery-code {room}' prints the room's recovery code once; keep it apart from your devices"
     ));
     Ok(())
-}
-
-/// Whether standard error and standard output are the same file or pipe.
-fn is_stderr_merged() -> bool {
-    let identity = |stream: BorrowedFd<'_>| {
-        let metadata = File::from(stream.try_clone_to_owned().ok()?).metadata().ok()?;
-        Some((metadata.dev(), metadata.ino()))
-    };
-    identity(io::stdout().as_fd()) == identity(io::stderr().as_fd())
 }
 
 /// Implements `warren recovery-code`.

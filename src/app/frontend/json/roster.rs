@@ -76,6 +76,7 @@ pub(super) fn answer(ok: Object, answer: &IfPrivate<RosterAnswer>) -> Object {
         .array("waiting", leaves(&|one| one.state == LeafState::Waiting).into_iter())
         .array("invitations", roster.invitations.iter().map(invitation).chain(leaf_invitations))
         .flag("hasRecoveryCode", roster.has_recovery_code)
+        .flag_if("recoveryCodeWaits", roster.has_waiting_code)
         .maybe("recoveryKey", roster.recovery_key.as_ref().map(|reader| hex(&reader.key)).as_ref())
         .flag_if("recoveryKeyUnverified", roster.recovery_key.as_ref().is_some_and(|key| !key.is_verified))
         .maybe("trouble", roster.trouble.as_ref())

@@ -19,7 +19,7 @@ use super::{
 use crate::{
     base::{
         flat::FlatMap,
-        model::{Role, Room, Secret, invitation::secret::RoomId},
+        model::{Role, Room, Secret, invitation::secret::RoomId, recovery_code::RecoveryCode},
     },
     engine::api::roster::{Device, Roster},
 };
@@ -45,6 +45,8 @@ pub(super) struct KnownRoom {
     pub(super) is_left: bool,
     /// Whether this node has seen a test board in the room.
     pub(super) has_had_board: bool,
+    /// The recovery code of a room that a script has created, until a user fetches it.
+    pub(super) waiting_code: Option<RecoveryCode>,
     /// Whether a peer has confirmed that this node's key is current, since the node joined or was last alone.
     pub(super) is_confirmed: bool,
     /// Set while a peer has proved the same key, but this node still waits for others that may know a later
@@ -191,6 +193,7 @@ impl KnownRoom {
             is_given_up: false,
             is_left: false,
             has_had_board: false,
+            waiting_code: None,
             is_confirmed: false,
             proven: None,
             sightings: Sightings::default(),
@@ -403,4 +406,7 @@ pub(super) struct StoredRoom {
     /// See [`Access::borrowed_secrets`].
     #[prost(bytes = "vec", tag = "21")]
     pub(super) borrowed_secrets: Vec<u8>,
+    /// The seed of [`KnownRoom::waiting_code`].
+    #[prost(bytes = "vec", tag = "22")]
+    pub(super) waiting_code_seed: Vec<u8>,
 }

@@ -101,10 +101,6 @@ pub(crate) const SIGHTINGS: usize = PRIVATE_MEMBERS + PRIVATE_REMOVED + PRIVATE_
 /// owner checks a signature for each. Further ones get their turn when they ask again.
 pub(crate) const APPLICANTS: usize = 16;
 
-/// How long a node keeps the recovery code of a room that a script has created, so that the script can fetch
-/// it. A thief who gets the running node within that time can fetch it too.
-pub(crate) const CODE_KEPT: Duration = Duration::from_secs(60 * 60);
-
 /// Maximum bytes of a request for a notice.
 pub const NOTICE_ASK_BYTES: usize = 512;
 

@@ -48,7 +48,7 @@ use crate::{
         base64, features, logs,
         model::{
             InvitationError, Nick, Role, Room, Secret, Timestamp, invitation::secret::RoomId,
-            recovery_code::RecoveryCode, relation::Relation,
+            relation::Relation,
         },
         store::StateFile,
     },
@@ -87,9 +87,6 @@ pub struct PrivateRooms {
     has_invitation_ended: bool,
     /// See [`Self::take_audience_changed`].
     has_audience_changed: bool,
-    /// The recovery codes that may be fetched once more, each with the time until which it is kept. A room has
-    /// at most one. They are never stored.
-    kept_codes: Vec<(RecoveryCode, Instant)>,
     events: VecDeque<(Room, PrivateEvent)>,
     /// Changes of owners that have not been reported to the user yet.
     ownership_changes: VecDeque<(Room, OwnershipChange)>,
@@ -129,7 +126,6 @@ impl PrivateRooms {
             next_expiry: None,
             has_invitation_ended: false,
             has_audience_changed: false,
-            kept_codes: Vec::new(),
             events: VecDeque::new(),
             ownership_changes: VecDeque::new(),
             polled_at_seconds: 0,
@@ -261,7 +257,9 @@ impl PrivateRooms {
     /// Returns the last roster (list of members) that this node could read. Only this node and connected
     /// keepers are marked as online.
     pub(crate) fn roster(&self, name: &Room) -> Option<Roster> {
-        Some(self.with_presence(self.known(name)?.roster(name, self.own.peer)?))
+        let known = self.known(name)?;
+        let roster = self.with_presence(known.roster(name, self.own.peer)?);
+        Some(Roster { has_waiting_code: known.waiting_code.is_some(), ..roster })
     }
 
     /// Returns the rosters of all rooms that this node can read, including those that it is not in now.
@@ -507,8 +505,6 @@ impl PrivateRooms {
         if !features::PRIVATE.is_built {
             return;
         }
-        // The time asleep may not count, and a laptop is usually stolen asleep.
-        self.kept_codes.clear();
         for name in &self.rooms.names_of(&|known| known.is_joined) {
             self.on_alone(name, now);
         }
@@ -594,7 +590,6 @@ impl PrivateRooms {
         }
         self.close_ended_invitations(time);
         self.polled_at_seconds = seconds(time);
-        self.kept_codes.retain(|(_, until)| now < *until);
         self.file.poll(now);
         if self.retry_at.take_if(|retry| *retry <= now).is_some() {
             self.ask_again(now);

@@ -22,6 +22,7 @@ use crate::base::{
     model::{
         Role, Room,
         invitation::secret::{Seed, Ticket},
+        recovery_code::RecoveryCode,
     },
 };
 
@@ -80,14 +81,15 @@ pub(super) fn decode(bytes: &[u8], own: &Identity) -> DecodedFile {
         let sightings = Sightings::decode(&room.sightings);
         let is_left = room.is_left;
         let has_had_board = room.has_had_board;
+        let code_seed = <[u8; 16]>::try_from(&room.waiting_code_seed[..]).ok();
         let status = restore_status(&room, own).unwrap_or_else(|| {
             logs::info!("the file of private rooms has no key of this node for the room '{name}'");
             RoomStatus::Closed(ClosedRoom::lost(room))
         });
-        rooms.insert(
-            name,
-            KnownRoom { is_given_up, is_left, has_had_board, sightings, ..KnownRoom::new(status) },
-        );
+        let mut known =
+            KnownRoom { is_given_up, is_left, has_had_board, sightings, ..KnownRoom::new(status) };
+        known.waiting_code = code_seed.map(|seed| RecoveryCode { room: *known.id(), seed: seed.into() });
+        rooms.insert(name, known);
     }
     DecodedFile { rooms, is_intact, truncated_room }
 }
@@ -184,6 +186,8 @@ pub(super) fn encode(rooms: &KnownRooms) -> Vec<u8> {
         }
         room.is_left = known.is_left;
         room.has_had_board = known.has_had_board;
+        room.waiting_code_seed =
+            known.waiting_code.as_ref().map(|code| code.seed.to_vec()).unwrap_or_default();
         room
     };
     let mut bytes = MAGIC.to_vec();

@@ -87,5 +87,6 @@ on("invited", ({ room, isFounded }) => {
 });
 on("draw", () => {
   const mayOwn = app.room?.isOwner && app.mayGrant;
-  reveal({ "invite-person": mayOwn, "make-recovery": mayOwn && app.room?.roster?.hasRecoveryCode === false });
+  const lacksCode = app.room?.roster?.hasRecoveryCode === false || Boolean(app.room?.roster?.recoveryCodeWaits);
+  reveal({ "invite-person": mayOwn, "make-recovery": mayOwn && lacksCode });
 });

@@ -107,6 +107,7 @@ impl Access {
             devices,
             invitations: invitations.collect(),
             has_recovery_code,
+            has_waiting_code: false,
             recovery_key: self.recovery_key(),
             trouble: None,
         }

@@ -1,8 +1,6 @@
 //! The methods of [`PrivateRooms`] for owners, who change a room by issuing a new signed notice, and for the
 //! holder of the room's *recovery code*, a secret that makes any node an owner.
 
-use std::time::Instant;
-
 use libp2p::PeerId;
 
 use super::PrivateRooms;
@@ -45,16 +43,19 @@ impl PrivateRooms {
         self.issue(name, time, edit)
     }
 
-    /// Keeps a recovery code in memory for [`limits::CODE_KEPT`], or until [`Self::take_kept_code`] returns it.
-    pub(crate) fn keep_code(&mut self, code: RecoveryCode, now: Instant) {
-        self.kept_codes.push((code, now + limits::CODE_KEPT));
+    /// Stores a recovery code with the room's keys, until [`Self::take_waiting_code`] returns it. A thief of this node
+    /// gains nothing by that, since it could make the first code of a room that has none.
+    pub(crate) fn keep_code(&mut self, name: &Room, code: RecoveryCode) {
+        if let Some(known) = self.rooms.get_mut(name) {
+            known.waiting_code = Some(code);
+            self.file.on_change();
+        }
     }
 
-    /// Takes the code of [`Self::keep_code`], if it is still the room's current one.
-    pub(crate) fn take_kept_code(&mut self, name: &Room, now: Instant) -> Option<RecoveryCode> {
-        let id = self.owner_access(name).ok()?.id();
-        let at = self.kept_codes.iter().position(|(code, until)| code.room == *id && now < *until)?;
-        let (code, _) = self.kept_codes.remove(at);
+    /// Takes the code of [`Self::keep_code`] out of the stored state. Returns it if it is still the room's current one.
+    pub(crate) fn take_waiting_code(&mut self, name: &Room) -> Option<RecoveryCode> {
+        let code = self.rooms.get_mut(name)?.waiting_code.take()?;
+        self.file.on_change();
         self.check_code(name, &code).is_ok().then_some(code)
     }
 

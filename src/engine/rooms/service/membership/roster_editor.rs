@@ -151,7 +151,7 @@ impl<'a> RosterEditor<'a> {
     }
 
     /// Gives a room its first recovery code, with which its holder can later become an owner. If the code
-    /// `is_repeatable`, the next call returns it once more.
+    /// `is_repeatable`, it is stored until the next call returns it once more.
     pub(crate) fn make_recovery_code(
         &mut self,
         room: &Room,
@@ -160,12 +160,12 @@ impl<'a> RosterEditor<'a> {
         // This call only checks that the room has a roster.
         self.membership.roster(room, self.clocks)?;
         let private_rooms = &mut self.membership.privacy.private_rooms;
-        if let Some(code) = private_rooms.take_kept_code(room, self.clocks.now()) {
+        if let Some(code) = private_rooms.take_waiting_code(room) {
             return Ok(code);
         }
         let code = private_rooms.make_code(room, self.clocks.tick())?;
         if is_repeatable {
-            private_rooms.keep_code(code.clone(), self.clocks.now());
+            private_rooms.keep_code(room, code.clone());
         }
         Ok(code)
     }
