@@ -82,7 +82,7 @@ impl Context<'_> {
         let clocks = self.rooms.clocks();
         Reading {
             time_ms: clocks.time().ms().cast_signed(),
-            is_confirmed: clocks.is_confirmed(),
+            is_confirmed: clocks.is_set_by_ntp(),
             steady: clocks.steady(),
         }
     }

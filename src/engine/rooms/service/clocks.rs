@@ -77,9 +77,8 @@ impl Clocks {
         self.hybrid.time()
     }
 
-    /// Whether NTP or a neighbour agrees with the system clock.
-    pub(crate) fn is_confirmed(&self) -> bool {
-        self.hybrid.is_confirmed()
+    pub(crate) fn is_set_by_ntp(&self) -> bool {
+        self.hybrid.is_set_by_ntp()
     }
 
     pub(super) fn hybrid(&self) -> &PersistentClock {
