@@ -16,7 +16,7 @@ mod spec;
 mod subcommands;
 mod table;
 
-pub(crate) use self::subcommands::{Backup, Down, Exec, Logs, Pair, Restart, Restore, Runner, Up};
+pub(crate) use self::subcommands::{Backup, Down, Exec, Hold, Logs, Pair, Restart, Restore, Runner, Up};
 pub use self::{
     completions::NoCompletions,
     spec::{Mode, Needs},
@@ -48,7 +48,12 @@ pub enum Exit {
 pub(crate) fn split(args: &[String]) -> Vec<String> {
     let (args, for_program) = match args.first() {
         Some(name) if name == "ssh" && crate::base::features::CONTROL.is_built => split_ssh_args(args),
-        Some(name) if name == "exec" && crate::base::features::EXEC.is_built => split_exec_args(args),
+        Some(name) if name == "exec" && crate::base::features::EXEC.is_built => {
+            split_exec_args(args, Exec::GRAMMAR)
+        }
+        Some(name) if name == "hold" && crate::base::features::EXEC.is_built => {
+            split_exec_args(args, Hold::GRAMMAR)
+        }
         _ => (args.to_vec(), Vec::new()),
     };
     let mut words = Vec::with_capacity(args.len());
@@ -101,14 +106,14 @@ fn split_ssh_args(args: &[String]) -> (Vec<String>, Vec<String>) {
     (for_warren, if for_ssh.len() > 1 { for_ssh } else { Vec::new() })
 }
 
-/// Splits the arguments of `warren exec` into those of warren, and the program with its arguments after a `--`.
-fn split_exec_args(args: &[String]) -> (Vec<String>, Vec<String>) {
+/// Splits the arguments of `warren exec` or `warren hold` into those of warren, and the program with its arguments after a `--`.
+fn split_exec_args(args: &[String], grammar: Grammar) -> (Vec<String>, Vec<String>) {
     let mut at = 1;
     while let Some(word) = args.get(at).filter(|word| word.starts_with('-')) {
         if word == "--" {
             return (args.to_vec(), Vec::new());
         }
-        let has_value = Exec::GRAMMAR.specs.iter().any(|spec| spec.matches(word) && !spec.is_switch());
+        let has_value = grammar.specs.iter().any(|spec| spec.matches(word) && !spec.is_switch());
         at += 1 + usize::from(has_value);
     }
     match args.split_at_checked(at) {

@@ -8,6 +8,7 @@
 //! is a peer that this node has paired with, and whose name can stand for its peer ID.
 
 pub(super) mod file;
+mod jobs;
 pub(crate) mod mainline;
 mod mqtt;
 pub(super) mod names;
@@ -35,7 +36,9 @@ use crate::{
             Config, ConfigSource, DEFAULT_ROOM, IdentitySource, access, at_most,
             common::CommonSettings,
             error::ConfigError,
-            file_rule, keep,
+            file_rule,
+            jobs::BoardSettings,
+            keep,
             mainline::MainlineConfig,
             path,
             rooms::{NamedRooms, named_rooms},
@@ -267,8 +270,9 @@ fn check_node(
         mqtt_files,
         mqtt_late: options.mqtt_late,
         mqtt_site: options.mqtt_site,
-        tags: tags(&options.tag)?,
         no_runner: options.no_runner,
+        unconfined_jobs: options.unconfined_jobs,
+        board: BoardSettings { tags: tags(&options.tag)?, limits: jobs::time_limits(&options)? },
         log: LogConfig { verbosity: options.verbose, format: log_format(options.log_format.take())? },
         ..common
     })

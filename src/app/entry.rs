@@ -149,6 +149,7 @@ static SUBCOMMANDS: &[(Grammar, Run)] = &[
     (Serve::GRAMMAR, |given, process| clients::serve(Serve::new(&given.own), process.spawn)),
     (Ask::GRAMMAR, |given, process| clients::ask(Ask::new(&process.allow_shared_node(given).own))),
     (cli::Exec::GRAMMAR, |given, _| clients::exec(cli::Exec::new(&given.own))),
+    (cli::Hold::GRAMMAR, |given, _| clients::hold(cli::Hold::new(&given.own))),
     (cli::Runner::GRAMMAR, |given, process| {
         clients::client(features::EXEC, || jobs::run_jobs(cli::Runner::new(&given.own), process.start_job))
     }),

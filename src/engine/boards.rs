@@ -1,28 +1,45 @@
-//! Keeps this node's profile up to date. This module takes the time as an argument.
+//! What a node knows of test boards, and of itself as one. This module takes the time as an argument.
 //!
 //! A *board* is a node that runs the jobs of `warren exec`, in a separate process, its *runner*. A *profile*
 //! has a node's tags, and says whether it is a board and whether it is busy. Profiles are shown to users, and
 //! tell a caller which devices to ask first. They may be outdated, so each device has the last word itself.
+//!
+//! - `availability`: whether this board is held or drained.
+//! - `known`: the other boards, also those that are offline.
+//! - `failures`: the devices on which this node's jobs or requests fail at once.
 
 mod architectures;
+mod availability;
+mod failures;
+mod known;
 
 use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 
-use crate::{base::model::profile::Profile, engine::api::boards::BoardEvent};
+use self::{availability::Availability, failures::Failures, known::KnownBoards};
+use crate::{
+    base::{faults::FaultList, model::profile::Profile},
+    engine::{
+        api::boards::BoardEvent,
+        settings::{Kept, jobs::TimeLimits},
+    },
+};
 
 /// How long a board still counts as busy after a job. nextest starts a job for each test, and the gaps between
 /// them should not each cost two announcements.
 const BUSY_LINGER: Duration = Duration::from_millis(500);
 
-const SHARED_USER_WARNING: &str = "jobs can read this node's key, and so can act as the node even after their \
+const SHARED_USER_WARNING: &str = "jobs are not confined, so jobs can read this node's key, and act as the node even after their \
     permission has ended; 'warren runner --help' shows how to run them as another user";
 
 const NO_RUNNER_WARNING: &str = "this node starts no runner for jobs, and none is attached; start 'warren runner', \
     or with Debian's package: sudo systemctl enable --now warren-runner";
 
 pub(crate) struct Boards {
+    pub(crate) availability: Availability,
+    pub(crate) known: KnownBoards,
+    pub(crate) failures: Failures,
     /// This node's profile as it was last returned by [`Self::poll`]. `None` before the first call.
     own: Option<Profile>,
     configured_tags: Vec<String>,
@@ -37,18 +54,29 @@ pub(crate) struct Boards {
 }
 
 impl Boards {
-    pub(crate) fn new(tags: &[String], has_own_runner: bool) -> Self {
+    /// `shares_key` is whether the jobs of the node's own runner can read its key, or `None` without that runner.
+    pub(crate) fn open(
+        kept: Option<&Kept>,
+        shares_key: Option<bool>,
+        faults: &FaultList,
+        now: Instant,
+    ) -> Self {
+        let path = |name| kept.map(|kept| kept.named(name));
         Boards {
+            availability: Availability::open(path("board").as_deref(), faults, now),
+            known: KnownBoards::open(path("known-boards").as_deref(), faults),
+            failures: Failures::default(),
             own: None,
-            configured_tags: tags.to_vec(),
+            configured_tags: Vec::new(),
             has_new_tags: true,
             caller: None,
             idle_at: None,
-            shares_key: has_own_runner.then_some(true),
+            shares_key,
         }
     }
 
-    pub(crate) fn set_tags(&mut self, tags: &[String]) {
+    pub(crate) fn configure(&mut self, tags: &[String], limits: TimeLimits) {
+        self.availability.set_limits(limits);
         self.configured_tags = tags.to_vec();
         self.has_new_tags = true;
     }
@@ -60,30 +88,49 @@ impl Boards {
                 self.idle_at = None;
             }
             BoardEvent::JobEnded => self.idle_at = Some(now + BUSY_LINGER),
+            BoardEvent::HoldTaken(hold) => self.availability.take(hold, now),
+            BoardEvent::HoldResumed(hold, age) => self.availability.renew(hold, age, now),
+            BoardEvent::HoldRenewed(hold) => self.availability.renew(hold, Duration::ZERO, now),
+            BoardEvent::HoldReleased(hold) => self.availability.release(hold),
+            BoardEvent::WorkGiven(service, peer) => self.failures.on_given(service, peer, now),
+            BoardEvent::WorkEnded { service, peer, has_failed_at_once } => {
+                self.failures.on_ended(&service, peer, has_failed_at_once);
+            }
             BoardEvent::RunnerAttached { shares_key } => self.shares_key = Some(shares_key),
             BoardEvent::RunnerDetached => self.shares_key = None,
         }
     }
 
     /// Updates this node's profile, and returns it if it has changed.
-    pub(crate) fn poll(&mut self, is_board: bool, now: Instant) -> Option<&Profile> {
+    pub(crate) fn poll(&mut self, permits_jobs: bool, has_runner: bool, now: Instant) -> Option<&Profile> {
         if self.idle_at.take_if(|idle_at| *idle_at <= now).is_some() {
             self.caller = None;
         }
-        let is_current = |own: &Profile| own.is_board == is_board && own.caller == self.caller;
+        self.availability.poll(now);
+        let holder = self.availability.hold().map(|hold| hold.holder);
+        let caller = holder.or(self.caller);
+        let mut profile = Profile {
+            is_board: permits_jobs && has_runner,
+            lacks_runner: permits_jobs && !has_runner,
+            is_busy: caller.is_some(),
+            is_held: holder.is_some(),
+            is_drained: self.availability.is_drained(),
+            caller,
+            ..Profile::default()
+        };
+        let is_current = |own: &Profile| Profile { tags: Vec::new(), ..*own } == profile;
         if !std::mem::take(&mut self.has_new_tags) && self.own.as_ref().is_some_and(is_current) {
             return None;
         }
-        let mut tags = self.configured_tags.clone();
+        profile.tags.clone_from(&self.configured_tags);
         // A node that nobody selects has no reason to reveal its hardware.
-        if is_board || !tags.is_empty() {
+        if permits_jobs || !profile.tags.is_empty() {
             for architecture in architectures::of_this_machine() {
-                if !tags.contains(&architecture) {
-                    tags.push(architecture);
+                if !profile.tags.contains(&architecture) {
+                    profile.tags.push(architecture);
                 }
             }
         }
-        let profile = Profile { tags, is_board, is_busy: self.caller.is_some(), caller: self.caller };
         if self.own.as_ref() == Some(&profile) {
             return None;
         }
@@ -91,7 +138,13 @@ impl Boards {
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
-        self.idle_at
+        self.idle_at.into_iter().chain(self.availability.next_timeout()).min()
+    }
+
+    /// Waits until the state files are written.
+    pub(crate) async fn flush(&self) {
+        self.availability.file().flush().await;
+        self.known.file().flush().await;
     }
 
     /// Returns this node's tags, including its architectures.
@@ -117,27 +170,27 @@ mod tests {
     fn consecutive_jobs_of_one_caller_are_announced_once() {
         let now = Instant::now();
         let caller = PeerId::random();
-        let mut boards = Boards::new(&[], true);
-        assert!(boards.poll(true, now).is_some_and(|profile| !profile.is_busy));
+        let mut boards = Boards::open(None, Some(true), &FaultList::default(), now);
+        assert!(boards.poll(true, true, now).is_some_and(|profile| !profile.is_busy));
         boards.on_event(BoardEvent::JobStarted(caller), now);
-        assert_eq!(boards.poll(true, now).and_then(|profile| profile.caller), Some(caller));
+        assert_eq!(boards.poll(true, true, now).and_then(|profile| profile.caller), Some(caller));
         for event in [BoardEvent::JobEnded, BoardEvent::JobStarted(caller), BoardEvent::JobEnded] {
             boards.on_event(event, now);
-            assert_eq!(boards.poll(true, now), None);
+            assert_eq!(boards.poll(true, true, now), None);
         }
         assert_eq!(boards.next_timeout(), Some(now + BUSY_LINGER));
-        assert!(boards.poll(true, now + BUSY_LINGER).is_some_and(|profile| !profile.is_busy));
+        assert!(boards.poll(true, true, now + BUSY_LINGER).is_some_and(|profile| !profile.is_busy));
     }
 
     #[test]
     fn only_a_board_or_a_tagged_node_reveals_its_architecture() {
         let now = Instant::now();
-        let mut boards = Boards::new(&[], true);
-        assert_eq!(boards.poll(false, now), Some(&Profile::default()));
-        boards.set_tags(&["camera".into()]);
-        let tags = boards.poll(false, now).expect("a change").tags.clone();
+        let mut boards = Boards::open(None, Some(true), &FaultList::default(), now);
+        assert_eq!(boards.poll(false, true, now), Some(&Profile::default()));
+        boards.configure(&["camera".into()], TimeLimits::default());
+        let tags = boards.poll(false, true, now).expect("a change").tags.clone();
         assert!(tags.len() > 1 && tags[0] == "camera", "{tags:?}");
-        boards.set_tags(&["camera".into()]);
-        assert_eq!(boards.poll(false, now), None);
+        boards.configure(&["camera".into()], TimeLimits::default());
+        assert_eq!(boards.poll(false, true, now), None);
     }
 }

@@ -312,7 +312,7 @@ impl Node {
             relaying: Relaying::new(&streams, config),
             throttling: Optional::new(|| Throttling::new(&streams)),
             tunnels,
-            boards: Optional::new(|| Boards::new(&config.tags, !config.no_runner)),
+            boards: Optional::new(|| boards::open(config, now)),
             reloads: Reloads::new(config),
             choices: Choices::new(remembered, config),
             exposure: Exposure::new(config),

@@ -12,6 +12,7 @@ pub(crate) mod error;
 pub(crate) mod expiry;
 pub(crate) mod file_rule;
 pub(crate) mod grantee;
+pub(crate) mod jobs;
 pub(crate) mod keep;
 pub(crate) mod lan_service;
 pub(crate) mod limits;
@@ -238,10 +239,12 @@ pub(crate) struct Config {
     /// Whether a leaf publishes each topic of its MQTT clients as `NAME/topic`, where `NAME` is its own name.
     /// A *leaf* is a node that is no member of a room, and exchanges its messages with one member.
     pub(crate) mqtt_site: bool,
-    /// The labels by which `warren exec` and `warren ask --any` select this node.
-    pub(crate) tags: Vec<String>,
     /// Whether the node leaves it to the user to start the process that runs jobs.
     pub(crate) no_runner: bool,
+    /// Whether jobs can see and do all that their user can.
+    pub(crate) unconfined_jobs: bool,
+    /// The node's tags, and its limits for jobs and holds.
+    pub(crate) board: jobs::BoardSettings,
     /// The proxy for outgoing connections. Only the program sets one, from its environment.
     pub(crate) proxy: Proxy,
     /// The node's *faults*, the problems that it reports until their cause is gone. They can be reported

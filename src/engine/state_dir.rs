@@ -166,4 +166,8 @@ fn remove_leftovers(kept: &Kept) {
     if features::PAIRING.is_built {
         files::remove_leftovers(&kept.contacts());
     }
+    if features::EXEC.is_built {
+        files::remove_leftovers(&kept.named("board"));
+        files::remove_leftovers(&kept.named("known-boards"));
+    }
 }

@@ -1,9 +1,13 @@
 //! `warren exec`, `warren runner` and `warren ask --any`, in a private room on loopback.
 
+mod absence;
 mod any;
+mod choice;
 mod disks;
 mod endings;
 mod files;
+mod holders;
+mod holds;
 mod permissions;
 
 use std::{
@@ -26,7 +30,7 @@ struct Machine {
 
 impl Machine {
     fn start(name: &str, options: &[&str]) -> Self {
-        Machine { node: Node::lasting(&Dir::new().into(), name, options) }
+        Machine { node: Node::lasting(&Dir::new().into(), name, &[&["--unconfined-jobs"], options].concat()) }
     }
 
     /// Starts the owner of the room `lab`.
@@ -133,7 +137,10 @@ fn arguments_streams_and_the_exit_code_pass_unchanged() {
     let mut command = dev.job_command(&[], "printf '<%s>' \"$@\"; echo; echo oops >&2; exit 101");
     command.args(["--help", "--on=x", "-vv", "--", "", "-", "~", "a b"]);
     let ended = finish_command(&dev.node.dir, command);
-    assert_eq!((ended.code, &*ended.stderr), (Some(101), "oops\n"));
+    assert_eq!(
+        (ended.code, &*ended.stderr),
+        (Some(101), "oops\nwarren: the program on pi has exited with 101\n")
+    );
     assert_eq!(ended.stdout, "<--help><--on=x><-vv><--><><-><~><a b>\n");
     pi.node.program.until_logged(&format!("a job of {} has started: job-", dev.node.peer));
     pi.node.program.until_logged("has ended with status 101");

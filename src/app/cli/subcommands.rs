@@ -609,6 +609,9 @@ arguments! {
     /// use only a board with this tag; may be repeated
     tag: Vec<String> = value("tag").everyday();
 
+    /// do not use this board; may be repeated
+    except: Vec<String> = value("peer").everyday();
+
     /// run it on every board that matches, without input
     all: bool = switch().everyday();
 
@@ -627,8 +630,11 @@ arguments! {
     /// kill the program after this time (default: never)
     timeout: Option<String> = value("seconds").everyday();
 
-    /// how long to wait while all boards are busy (default: no limit)
+    /// how long to wait for a board that is busy, drained or offline (default: no limit, but only for busy ones)
     wait: Option<String> = value("seconds");
+
+    /// write warren's own messages and the program's exit code to this file, as JSON lines
+    report: Option<String> = value("path");
 
     /// the node's socket (default: as for `warren status`)
     control: Option<String> = value("path");
@@ -638,6 +644,36 @@ arguments! {
 
     /// the file of the program or script, and its arguments
     program: Vec<String> = operand().greedy();
+}
+
+arguments! {
+    /// Keep one board while a command runs on this machine. Each 'warren exec' inside uses that board, also after its
+    /// reboot. The exit code is the command's, or 124 or 125 if the hold ends first.
+    struct Hold = subcommand("hold").in_group(Group::Machines).needs(features::EXEC);
+
+    /// hold this board
+    on: Option<String> = value("peer").everyday();
+
+    /// hold only a board with this tag; may be repeated
+    tag: Vec<String> = value("tag").everyday();
+
+    /// do not hold this board; may be repeated
+    except: Vec<String> = value("peer").everyday();
+
+    /// the private room of the boards (default: the devices of --fleet, or the only private room)
+    room: Option<String> = value("name").everyday();
+
+    /// how long to wait for a board that is busy, drained or offline (default: no limit, but only for busy ones)
+    wait: Option<String> = value("seconds");
+
+    /// the node's socket (default: as for `warren status`)
+    control: Option<String> = value("path");
+
+    /// the state directory of the node that is meant
+    state_dir: Option<String> = value("dir");
+
+    /// the command and its arguments
+    command: Vec<String> = operand().greedy();
 }
 
 arguments! {

@@ -177,6 +177,15 @@ options! {
     /// do not run those programs as the node's user; they run only while `warren runner` does
     no_runner: bool = switch().needs(features::EXEC);
 
+    /// let jobs see and do all that their user can, also use sudo and read the node's key (default: jobs are confined)
+    unconfined_jobs: bool = switch().needs(features::EXEC);
+
+    /// kill a job after this time, which includes its upload, or off (default: 6h)
+    max_job_time: Option<String> = value("time").reloads().needs(features::EXEC);
+
+    /// end a `warren hold` of this machine after this time, or off (default: 12h)
+    max_hold_time: Option<String> = value("time").reloads().needs(features::EXEC);
+
     /// site whose pages may connect by WebSocket, as `https://example.org`; may be repeated (default: only pages from
     /// localhost, private addresses and the node's own; with --mqtt-users, any for MQTT)
     allow_origin: Vec<String> = value("origin").needs(features::WEBSOCKET);

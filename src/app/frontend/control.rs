@@ -10,7 +10,7 @@
 //! this node. A `Handle` is the means by which a client's commands reach the node.
 
 mod clients;
-mod dispatch;
+pub(super) mod dispatch;
 pub(super) mod passing;
 mod proxy;
 pub(crate) mod runners;

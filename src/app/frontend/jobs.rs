@@ -5,17 +5,21 @@
 //! bytes between the *caller* and the runner.
 //!
 //! - `caller`: describes the job, uploads its files, and streams its input and outputs.
+//! - `hold`: keeps one board while a local command runs several jobs.
 //! - `runner`: caches the files, starts and kills the processes, and returns the results.
 //! - `wire`: the protocol between the two.
 //! - `executable`: the architecture and the loader of a program.
 
 mod caller;
 mod executable;
+mod hold;
 mod runner;
 mod wire;
 
 pub use self::runner::{Account, StartJob};
-pub(crate) use self::{
-    caller::{run_program, signals::was_interrupted},
-    runner::run_jobs,
-};
+pub(crate) use self::{caller::run_program, hold::hold_board, runner::run_jobs};
+
+/// Whether `warren exec` or `warren hold` has caught SIGINT.
+pub(crate) fn was_interrupted() -> bool {
+    caller::signals::was_interrupted() || hold::was_interrupted()
+}

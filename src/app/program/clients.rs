@@ -170,6 +170,13 @@ pub(crate) fn exec(args: cli::Exec) -> Result<(), Fault> {
     if code == 0 { Ok(()) } else { Err(Fault::Program(code)) }
 }
 
+/// Implements `warren hold`.
+pub(crate) fn hold(args: cli::Hold) -> Result<(), Fault> {
+    let mut code = 0;
+    client(features::EXEC, || jobs::hold_board(args).map(|exit_code| code = exit_code))?;
+    if code == 0 { Ok(()) } else { Err(Fault::Program(code)) }
+}
+
 /// Runs a client, or fails if its feature is not built. Inlined so that such a build does not link `run`.
 #[inline(always)]
 pub(crate) fn client(feature: Feature, run: impl FnOnce() -> Result<(), CtlError>) -> Result<(), Fault> {

@@ -25,9 +25,18 @@ pub(crate) struct Profile {
     pub(crate) tags: Vec<String>,
     /// Whether the node runs jobs for at least one peer.
     pub(crate) is_board: bool,
+    /// Whether the node permits jobs but has no runner, as for a moment after a reboot.
+    pub(crate) lacks_runner: bool,
+    /// Whether the board runs a job, or is held.
     pub(crate) is_busy: bool,
-    /// The peer whose job is running. Only the rooms of that peer learn who it is.
+    /// Whether `warren hold` keeps the board for `caller`.
+    pub(crate) is_held: bool,
+    /// Whether the board accepts no new callers, after `warren drain`.
+    pub(crate) is_drained: bool,
+    /// The peer whose job is running, or that holds the board. Only the rooms of that peer learn who it is.
     pub(crate) caller: Option<PeerId>,
+    /// Whether the node has ever learned of a board in the room that it announces this profile to.
+    pub(crate) knows_board: bool,
 }
 
 #[derive(Message)]
@@ -42,20 +51,38 @@ struct Encoded {
     is_busy: bool,
     #[prost(bytes = "vec", tag = "4")]
     caller: Vec<u8>,
+    #[prost(bool, tag = "5")]
+    lacks_runner: bool,
+    #[prost(bool, tag = "6")]
+    is_held: bool,
+    #[prost(bool, tag = "7")]
+    is_drained: bool,
+    #[prost(bool, tag = "8")]
+    knows_board: bool,
 }
 
 impl Profile {
+    /// Whether the node is meant to be a board, whether or not it has a runner now.
+    pub(crate) fn permits_jobs(&self) -> bool {
+        self.is_board || self.lacks_runner
+    }
+
     /// Encodes the profile. The caller is left out unless `may_name` accepts it.
     pub(crate) fn encode(&self, may_name: &dyn Fn(&PeerId) -> bool) -> Vec<u8> {
         let caller = self.caller.filter(may_name).map(PeerId::to_bytes).unwrap_or_default();
-        Encoded { tags: self.tags.join(" "), is_board: self.is_board, is_busy: self.is_busy, caller }
+        let Profile { is_board, lacks_runner, is_busy, is_held, is_drained, knows_board, .. } = *self;
+        let tags = self.tags.join(" ");
+        Encoded { tags, is_board, is_busy, caller, lacks_runner, is_held, is_drained, knows_board }
             .encode_to_vec()
     }
 
     /// Decodes a peer's profile. Anything invalid in it is ignored.
     pub(crate) fn decode(bytes: &[u8]) -> Self {
-        let Encoded { tags, is_board, is_busy, caller } = Encoded::decode(bytes).unwrap_or_default();
-        Profile { tags: split_tags(&tags), is_board, is_busy, caller: PeerId::from_bytes(&caller).ok() }
+        let Encoded { tags, is_board, is_busy, caller, lacks_runner, is_held, is_drained, knows_board } =
+            Encoded::decode(bytes).unwrap_or_default();
+        let tags = split_tags(&tags);
+        let caller = PeerId::from_bytes(&caller).ok();
+        Profile { tags, is_board, lacks_runner, is_busy, is_held, is_drained, caller, knows_board }
     }
 }
 
@@ -90,7 +117,13 @@ mod tests {
     #[test]
     fn the_caller_is_named_only_where_that_is_allowed() {
         let caller = Some(PeerId::random());
-        let profile = Profile { tags: vec!["camera".into()], is_board: true, is_busy: true, caller };
+        let profile = Profile {
+            tags: vec!["camera".into()],
+            is_board: true,
+            is_busy: true,
+            caller,
+            ..Profile::default()
+        };
         assert_eq!(Profile::decode(&profile.encode(&|_| true)), profile);
         assert_eq!(Profile::decode(&profile.encode(&|_| false)), Profile { caller: None, ..profile });
     }

@@ -169,7 +169,7 @@ twins! {
         mdns_interfaces: Vec::new(), invitation_addrs: Vec::new(), web_hosts: Vec::new(),
         inviters: Vec::new(), remembers: false, is_interactive: false, mqtt_files: Default::default(),
         mqtt_late: false, mqtt_site: false, proxy: Default::default(), faults: Default::default(),
-        tags: Vec::new(), no_runner: false,
+        no_runner: false, unconfined_jobs: false, board: Default::default(),
         forwards: Vec::new(), batch_texts: Vec::new(), mesh_sizes: MESH,
     }
 }

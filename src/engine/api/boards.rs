@@ -1,14 +1,65 @@
 //! The data with which `warren exec` and `warren ask --any` find a device, and with which a board's frontend
 //! reports its jobs. A *board* is a node that runs jobs, in a separate process, its *runner*.
 
+use std::time::Duration;
+
+use futures::channel::oneshot;
 use libp2p::PeerId;
 
-use crate::base::model::{PeerName, Room, profile::Profile};
+use crate::{
+    base::{
+        model::{PeerName, Room, profile::Profile},
+        store::Written,
+    },
+    engine::settings::{Service, jobs::TimeLimits},
+};
 
-#[derive(Clone, Copy, Debug)]
+/// A reservation of a board by `warren hold`. While it lasts, the board runs only the jobs that name it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Hold {
+    pub(crate) holder: PeerId,
+    /// A random number that tells the holds of one peer apart.
+    pub(crate) id: u64,
+}
+
+/// Whose jobs this board runs, and for how long.
+#[derive(Debug)]
+pub(crate) struct Terms {
+    pub(crate) hold: Option<Hold>,
+    /// Whether the board accepts no new callers.
+    pub(crate) is_drained: bool,
+    pub(crate) limits: TimeLimits,
+    /// Completes when these terms would outlast a power cut.
+    pub(crate) stored: Written,
+    /// Completes when these terms are outdated, or the node has ended.
+    pub(crate) outdated: oneshot::Receiver<()>,
+}
+
+/// A device whose latest job or request from this node has failed at once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Suspect {
+    pub(crate) peer: PeerId,
+    /// The time since the device got its latest work, if it should not get more yet.
+    pub(crate) resting_for: Option<Duration>,
+}
+
+#[derive(Clone, Debug)]
 pub(crate) enum BoardEvent {
     JobStarted(PeerId),
     JobEnded,
+    HoldTaken(Hold),
+    /// The holder has connected again. It also reports the hold's age, which a rebooted board cannot know.
+    HoldResumed(Hold, Duration),
+    /// The holder has shown that it is alive.
+    HoldRenewed(Hold),
+    HoldReleased(Hold),
+    /// This node has given a job or a request to a device.
+    WorkGiven(Service, PeerId),
+    WorkEnded {
+        service: Service,
+        peer: PeerId,
+        has_failed_at_once: bool,
+    },
     /// A runner that the user has started is connected. `shares_key` is whether its jobs can read the node's key.
     RunnerAttached {
         shares_key: bool,
@@ -23,6 +74,10 @@ pub(crate) struct Scope {
     pub(crate) room: Option<Room>,
     /// The one device to use.
     pub(crate) device: Option<PeerName>,
+    /// The devices that must not be used.
+    pub(crate) except: Vec<PeerName>,
+    /// Whether the work is a job, which an ephemeral member gets only as `device`.
+    pub(crate) is_exec: bool,
 }
 
 #[derive(Debug, Default)]
@@ -39,6 +94,18 @@ pub(crate) struct Candidate {
     pub(crate) name: String,
     pub(crate) presence: Presence,
     pub(crate) announced: Announced,
+    /// Whether the device has announced that it works for another caller than this node.
+    pub(crate) is_busy_for_other: bool,
+    pub(crate) exclusion: Option<Exclusion>,
+}
+
+/// Why a device in the scope must not be used.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Exclusion {
+    /// The caller has excluded the device.
+    Excepted,
+    /// Whoever has a CI system's secret can be an ephemeral member, and would get the programs of all others.
+    Ephemeral,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +118,7 @@ pub(crate) enum Presence {
     Unreachable,
 }
 
-/// A device's latest announcement since this node has started.
+/// A device's latest announcement.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Announced {
     #[default]

@@ -176,6 +176,8 @@ pub(crate) enum Command {
     Rooms,
     /// List the members and leaves of one room, or of all, with their state.
     Devices(Option<Room>),
+    /// Set whether this test board refuses new jobs and holds.
+    Drain(bool),
     /// Return the latest messages of a room, or of the first room joined. `before` is in milliseconds since 1970.
     History { room: Option<Room>, before: Option<u64>, limit: usize, wanted: Earlier, page: Paging },
     /// Receive the messages and *gaps* (reports of lost messages) of a room, or of the first room joined, as
@@ -307,6 +309,7 @@ impl Command {
                 | Command::Peers
                 | Command::Rooms
                 | Command::Devices(_)
+                | Command::Drain(_)
                 | Command::History { .. }
                 | Command::Follow { .. }
                 | Command::Confirm { .. }

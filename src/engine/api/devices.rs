@@ -21,6 +21,8 @@ pub(crate) struct DeviceStatus {
     pub(crate) group: Option<Nick>,
     /// Whether the device is this node itself.
     pub(crate) is_local: bool,
+    /// Whether the device is a member only while it runs, and is never listed.
+    pub(crate) is_ephemeral: bool,
     pub(crate) is_online: bool,
     /// When the device was last online, in seconds since 1970.
     pub(crate) last_seen: Option<u32>,
@@ -38,7 +40,7 @@ pub(crate) struct DeviceStatus {
     pub(crate) faults: Vec<DeviceFault>,
     /// The device's tags and jobs.
     pub(crate) announced: Announced,
-    /// The name of the peer whose job the device is running.
+    /// The name of the peer whose job the device is running, or that holds it.
     pub(crate) caller_name: Option<Nick>,
 }
 

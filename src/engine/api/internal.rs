@@ -14,7 +14,7 @@ use futures::channel::oneshot;
 
 use super::{
     Answer, AnswerSender, Handle, Refusal, SendMode,
-    boards::{BoardEvent, Candidates, Scope},
+    boards::{BoardEvent, Candidates, Scope, Suspect, Terms},
     body::BodyCommand,
     mail::Direct,
     monitoring::Monitoring,
@@ -64,6 +64,8 @@ pub(crate) enum InternalRequest {
 pub(crate) enum BoardRequest {
     Candidates(Scope, Responder<Candidates>),
     OwnTags(Responder<Vec<String>>),
+    Terms(Responder<Terms>),
+    Suspects(Service, Responder<Vec<Suspect>>),
     Report(BoardEvent),
 }
 
@@ -194,7 +196,18 @@ impl Handle {
         self.call(|responder| InternalRequest::Board(Box::new(BoardRequest::OwnTags(responder)))).await
     }
 
-    /// Notifies the node of a change to its runner or its job.
+    /// Returns whose jobs this node runs. Only one client at a time can watch these terms.
+    pub(crate) async fn board_terms(&self) -> Result<Terms, Refusal> {
+        self.call(|responder| InternalRequest::Board(Box::new(BoardRequest::Terms(responder)))).await
+    }
+
+    /// Lists the devices whose latest work for a service has failed at once.
+    pub(crate) async fn suspects(&self, service: Service) -> Result<Vec<Suspect>, Refusal> {
+        self.call(|responder| InternalRequest::Board(Box::new(BoardRequest::Suspects(service, responder))))
+            .await
+    }
+
+    /// Notifies the node of a change to its runner, its job or its hold, or to the work that it gives to others.
     pub(crate) async fn report_board_event(&self, event: BoardEvent) {
         let request = InternalRequest::Board(Box::new(BoardRequest::Report(event)));
         // The node may have ended.

@@ -28,6 +28,7 @@ use super::{
 use crate::{
     base::{
         faults::{FaultList, Kind, faults},
+        features,
         flat::{FlatMap, FlatSet},
         logs,
         model::{
@@ -102,6 +103,8 @@ pub(crate) struct Links {
     own_profile: Vec<u8>,
     /// The tags and jobs of each leaf that has reported any.
     leaf_profiles: FlatMap<PeerId, Profile>,
+    /// The profiles that have arrived since the last call of [`Self::take_new_profiles`].
+    new_profiles: FlatMap<PeerId, Profile>,
 }
 
 /// How far a room's log could be sent at the latest poll.
@@ -151,6 +154,7 @@ impl Links {
             leaf_faults: FlatMap::default(),
             own_profile: Vec::new(),
             leaf_profiles: FlatMap::default(),
+            new_profiles: FlatMap::default(),
         }
     }
 
@@ -170,6 +174,11 @@ impl Links {
     /// Returns the tags and jobs that a leaf has last reported.
     pub(crate) fn profile_of(&self, leaf: &PeerId) -> Profile {
         self.leaf_profiles.get(leaf).cloned().unwrap_or_default()
+    }
+
+    /// Returns the profiles that leaves have reported since the last call.
+    pub(crate) fn take_new_profiles(&mut self) -> FlatMap<PeerId, Profile> {
+        std::mem::take(&mut self.new_profiles)
     }
 
     /// Sets this node's tags and jobs, and schedules a report to its hub if it has one.
@@ -306,7 +315,11 @@ impl Links {
             None => {}
         }
         if let Some(profile) = frame.as_ref().and_then(|(frame, _)| frame.profile.as_ref()) {
-            self.leaf_profiles.insert(peer, Profile::decode(profile));
+            let profile = Profile::decode(profile);
+            if features::EXEC.is_built {
+                self.new_profiles.insert(peer, profile.clone());
+            }
+            self.leaf_profiles.insert(peer, profile);
         }
         // The link ends with its stream, or if the far end violates the protocol.
         let is_alive = frame.is_some_and(|(frame, bodies)| link.on_frame(frame, bodies, bridge).is_some());

@@ -13,18 +13,21 @@ use super::{
 };
 use crate::{
     base::{
+        features,
         flat::FlatMap,
         model::{PeerName, Role, Room, label},
     },
     engine::{
         api::{
-            Command, Refusal,
-            boards::{Announced, Candidate, Candidates, Presence, Scope},
+            Answer, AnswerSender, Command, Refusal,
+            boards::{Announced, Candidate, Candidates, Exclusion, Presence, Scope},
             devices::{DeviceRole, DeviceStatus},
             internal::BoardRequest,
+            reply, reply_when_stored,
         },
+        boards::Boards,
         rooms::limits::PRESENCE_INTERVAL,
-        settings::Grantee,
+        settings::{Config, Grantee},
         tunnels::Tunnels,
     },
 };
@@ -33,12 +36,26 @@ use crate::{
 /// announcement within this time.
 const INTRODUCTION_TIME: Duration = PRESENCE_INTERVAL;
 
+pub(super) fn open(config: &Config, now: Instant) -> Boards {
+    let shares_key = if config.no_runner { None } else { Some(config.unconfined_jobs) };
+    let mut boards = Boards::open(config.kept.as_ref(), shares_key, &config.faults, now);
+    boards.configure(&config.board.tags, config.board.limits);
+    boards
+}
+
 impl Node {
-    /// Announces this node's profile if it has changed.
+    /// Records the profiles of other devices, and announces this node's profile if it has changed.
     pub(super) fn poll_boards(&mut self, now: Instant) {
         let Some(boards) = self.boards.get_mut() else { return };
-        let is_board = self.tunnels.get().is_some_and(Tunnels::accepts_jobs);
-        let Some(profile) = boards.poll(is_board, now) else { return };
+        let of_members = self.rooms.membership_mut().take_new_profiles();
+        let of_leaves =
+            self.leaves.get_mut().map(|leaves| leaves.links.take_new_profiles()).unwrap_or_default();
+        for (peer, profile) in of_members.iter().chain(of_leaves.iter()) {
+            boards.known.note(*peer, profile);
+        }
+        let permits_jobs = self.tunnels.get().is_some_and(Tunnels::permits_jobs);
+        let has_runner = self.tunnels.get().is_some_and(Tunnels::accepts_jobs);
+        let Some(profile) = boards.poll(permits_jobs, has_runner, now) else { return };
         self.rooms.membership_mut().set_profile(profile, now);
         if let Some(leaves) = self.leaves.get_mut() {
             leaves.leaf.report_profile(profile, &mut leaves.links, now);
@@ -50,8 +67,21 @@ impl Node {
         match request {
             BoardRequest::Candidates(scope, responder) => responder.send(self.candidates(&scope)),
             BoardRequest::OwnTags(responder) => responder.send(Ok(boards.tags())),
+            BoardRequest::Terms(responder) => responder.send(Ok(boards.availability.terms())),
+            BoardRequest::Suspects(service, responder) => {
+                responder.send(Ok(boards.failures.suspects(&service, Instant::now())));
+            }
             BoardRequest::Report(event) => boards.on_event(event, Instant::now()),
         }
+    }
+
+    /// Handles [`Command::Drain`].
+    pub(super) fn drain_board(&mut self, is_drained: bool, answer: AnswerSender) {
+        let Some(boards) = self.boards.get_mut() else {
+            return reply(&answer, Err(Refusal::NotBuilt(features::EXEC.noun)));
+        };
+        boards.availability.set_drained(is_drained);
+        reply_when_stored(answer, Answer::Done, boards.availability.file());
     }
 
     /// Returns why a page or an operator must not give a command, or `None` if they may.
@@ -71,7 +101,8 @@ impl Node {
         let mut private_rooms = self.rooms.membership().room_names().to_vec();
         private_rooms.retain(|room| self.rooms.membership().is_private(room));
         for device in self.devices().list(&private_rooms) {
-            if !device.is_local && matches!(device.announced, Announced::Profile(profile) if profile.is_board)
+            let announced = self.announced_or_stored(&device.peer, device.announced, device.is_online);
+            if !device.is_local && matches!(announced, Announced::Profile(profile) if profile.permits_jobs())
             {
                 rooms.push(device.room);
             }
@@ -95,7 +126,9 @@ impl Node {
             if device.is_local {
                 is_owner |= matches!(device.role, DeviceRole::Member(Role::Owner));
             } else if is_usable {
-                devices.push(candidate_of(device));
+                let is_barred = device.is_ephemeral && scope.is_exec && scope.device.is_none();
+                let exclusion = is_barred.then_some(Exclusion::Ephemeral);
+                devices.push(Candidate { exclusion, ..self.candidate_of(device) });
             }
         }
         if let Some(name) = &scope.device {
@@ -112,6 +145,12 @@ impl Node {
         // A device may be in several rooms, and in the fleet by its peer ID too.
         let mut seen = FlatMap::default();
         devices.retain(|device| std::mem::replace(seen.get_or_insert(device.peer, true), false));
+        for name in &scope.except {
+            let peers = self.directory().recipients(name)?;
+            for device in devices.iter_mut().filter(|device| peers.contains(&device.peer)) {
+                device.exclusion = Some(Exclusion::Excepted);
+            }
+        }
         let is_new = !rooms.is_empty() && !is_owner && self.api.started.elapsed() < INTRODUCTION_TIME;
         Ok(Candidates { devices, is_joining: is_new || self.rooms.membership().is_newcomer() })
     }
@@ -176,18 +215,38 @@ impl Node {
             peer,
             name: name.map_or_else(|| label::short(&peer), |name| label::name(name.as_str())),
             presence: Presence::Expected,
-            announced: self.rooms.membership().announced_by(&peer),
+            announced: self.announced_or_stored(&peer, self.rooms.membership().announced_by(&peer), true),
+            is_busy_for_other: false,
+            exclusion: None,
         }
     }
-}
 
-fn candidate_of(device: DeviceStatus) -> Candidate {
-    let DeviceStatus { peer, name, role, is_online, announced, .. } = device;
-    let presence = match role {
-        _ if is_online => Presence::Expected,
-        DeviceRole::Leaf => Presence::Unreachable,
-        DeviceRole::Member(_) => Presence::Offline,
-    };
-    let name = name.map_or_else(|| label::short(&peer), |name| label::name(name.as_str()));
-    Candidate { peer, name, presence, announced }
+    fn candidate_of(&self, device: DeviceStatus) -> Candidate {
+        let DeviceStatus { peer, name, role, is_online, announced, .. } = device;
+        let presence = match role {
+            _ if is_online => Presence::Expected,
+            DeviceRole::Leaf => Presence::Unreachable,
+            DeviceRole::Member(_) => Presence::Offline,
+        };
+        let name = name.map_or_else(|| label::short(&peer), |name| label::name(name.as_str()));
+        let announced = self.announced_or_stored(&peer, announced, is_online);
+        let local = Some(self.rooms.membership().local());
+        let is_busy_for_other =
+            matches!(&announced, Announced::Profile(it) if it.is_busy && it.caller != local);
+        Candidate { peer, name, presence, announced, is_busy_for_other, exclusion: None }
+    }
+
+    /// Completes a device's announcement by the stored list of boards. The announcement is missing after this
+    /// node's restart, and that of a leaf is empty while the leaf is offline.
+    fn announced_or_stored(&self, peer: &PeerId, announced: Announced, is_online: bool) -> Announced {
+        let is_missing = match &announced {
+            Announced::Nothing => true,
+            Announced::NoProfile => false,
+            Announced::Profile(profile) => !is_online && !profile.permits_jobs(),
+        };
+        match self.boards.get().and_then(|boards| boards.known.profile_of(peer)) {
+            Some(stored) if is_missing => Announced::Profile(stored),
+            _ => announced,
+        }
+    }
 }

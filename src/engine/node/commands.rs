@@ -93,6 +93,7 @@ impl Node {
             }
             Command::Peers => Ok(self.peers_answer()),
             Command::Devices(room) => self.list_devices(room),
+            Command::Drain(is_drained) => return self.drain_board(is_drained, request.answer),
             Command::WhoAmI => Ok(Answer::WhoAmI(self.who_am_i())),
             Command::Stats => Ok(self.stats_answer()),
             Command::Status => Ok(self.status_answer()),

@@ -98,8 +98,8 @@ impl<'a> DeviceView<'a> {
             _ => membership.announced_by(&device.peer),
         };
         let Announced::Profile(profile) = &mut device.announced else { return };
-        // A job ends when its board loses the caller.
-        if !device.is_online {
+        // A job ends when its board loses the caller, but a hold outlasts a reboot.
+        if !device.is_online && !profile.is_held {
             profile.is_busy = false;
             profile.caller = None;
         }
@@ -127,6 +127,7 @@ impl<'a> DeviceView<'a> {
             device.last_seen = device.last_seen.or(member.last_seen);
             device.version.clone_from(&member.version);
             device.backlog = member.backlog;
+            device.is_ephemeral = member.is_ephemeral;
             devices.push(device);
         }
         for leaf in fleet.leaves {
@@ -161,6 +162,7 @@ impl<'a> DeviceView<'a> {
             role,
             group: None,
             is_local: false,
+            is_ephemeral: false,
             is_online,
             last_seen: is_online.then(|| self.unix_seconds()),
             is_relayed: table.has(&peer).then(|| table.is_relayed(&peer)),

@@ -243,7 +243,7 @@ impl Node {
         }
         self.change_rooms(&room_changes, &new);
         self.change_peers(&new, now);
-        self.boards.with(|boards| boards.set_tags(&new.tags));
+        self.boards.with(|boards| boards.configure(&new.board.tags, new.board.limits));
         self.swarm.behaviour_mut().set_relay_limits(&new);
         self.reloads.replace(new, &mut changes);
         if features::MODERATION.is_built {

@@ -96,6 +96,7 @@ impl Node {
         self.contacts.flush(&self.rooms).await;
         // `choices` has the user's choices for the next start.
         self.choices.flush().await;
+        self.boards.run(|boards| boards.flush()).await;
         self.api.shutdown.saved().get_or_init(|| ());
         if let Some(time) = self.api.shutdown.delivery_time()
             && self.rooms.has_just_sent()

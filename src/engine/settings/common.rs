@@ -69,9 +69,10 @@ impl CommonSettings {
     ) -> Result<Config, ConfigError> {
         let mail = MailConfig::new(self.mailbox.as_slice(), &self.mailbox_for, self.no_typing)?;
         let (listen, is_listen_named) = self.listen_addresses(transports, default_listen)?;
-        let is_on_network = is_on_network(&listen);
         let (bootstrap, invitation_addrs) = self.bootstrap_addresses(invitation_addrs, &mail)?;
         Ok(Config {
+            mdns: !self.no_mdns && !self.no_discovery && is_on_network(&listen),
+            portmap: !self.no_portmap && is_on_network(&listen),
             listen,
             is_listen_named,
             transports,
@@ -82,8 +83,6 @@ impl CommonSettings {
             batch_texts: named_rooms(&self.batch_texts, &[])?.rooms,
             nick: self.nick.as_deref().map(str::parse).transpose()?,
             mail,
-            mdns: !self.no_mdns && !self.no_discovery && is_on_network,
-            portmap: !self.no_portmap && is_on_network,
             dht: (!self.no_discovery).then_some(DhtNetwork::Private),
             no_discovery: self.no_discovery,
             is_metered: self.metered,
@@ -136,8 +135,9 @@ impl CommonSettings {
             mqtt_files: Default::default(),
             mqtt_late: false,
             mqtt_site: false,
-            tags: Vec::new(),
             no_runner: false,
+            unconfined_jobs: false,
+            board: Default::default(),
         })
     }
 

@@ -170,6 +170,11 @@ impl Tunnels {
             || self.served.iter().any(|served| served.calls.is_used() && served.from.contains(grantee))
     }
 
+    /// Whether any peer may run jobs.
+    pub(crate) fn permits_jobs(&self) -> bool {
+        self.has_exec_grant
+    }
+
     /// Whether any peer may run jobs, and a frontend takes them.
     pub(crate) fn accepts_jobs(&self) -> bool {
         self.has_exec_grant

@@ -1,6 +1,6 @@
-//! The command `devices`, and the table that it prints.
+//! The command `devices` with the table that it prints, and the command `drain`.
 //!
-//! It lists the members of rooms and the *leaves*, which are devices that take part in a room through one
+//! `devices` lists the members of rooms and the *leaves*, which are devices that take part in a room through one
 //! member. A *fault* is a current problem that a device reports, and its *backlog* is the number of messages
 //! that it had yet to deliver at its last report. A leaf is *overdue* after more than 15 minutes offline.
 //!
@@ -11,7 +11,7 @@
 
 use tinyjson::JsonValue;
 
-use super::row::{Row, command, operand};
+use super::row::{Row, command, operand, switch};
 use crate::{
     app::{
         cli::{Group, Times},
@@ -35,6 +35,26 @@ pub(super) const DEVICES: Row = command("devices", |f| Ok(Command::Devices(f.roo
     )
     .answer_template("{@lines}|in no room")
     .chat("devices", "list members and leaves with their state");
+
+pub(super) const DRAIN: Row = command("drain", |f| Ok(Command::Drain(!f.flag("undo")?)))
+    .takes(&[switch("undo", "accept jobs again").json_field("undo")])
+    .answer_lines(|view| {
+        let is_undo = json::value::field(view.command_fields, "undo") == Some(&JsonValue::Boolean(true));
+        vec![
+            if is_undo {
+                "the board is not drained"
+            } else {
+                "the board is drained; a running job or hold goes on"
+            }
+            .into(),
+        ]
+    })
+    .shell(
+        Group::Machines,
+        "drain",
+        "Let this test board finish its job or hold, and accept no new ones, also after a restart.",
+    )
+    .answer_template("{@lines}");
 
 /// Number of columns in the table of devices.
 const COLUMNS: usize = 8;
@@ -105,12 +125,16 @@ fn presence(device: &JsonValue) -> String {
 fn remarks(device: &JsonValue) -> String {
     let mut remarks = Vec::new();
     if features::EXEC.is_built {
+        let (state, preposition) = if device.has("held") { ("held", "by") } else { ("busy", "for") };
         if device.has("caller") {
-            remarks.push(format!("busy for {}", text::name(device.text("caller"))));
+            remarks.push(format!("{state} {preposition} {}", text::name(device.text("caller"))));
         } else if device.has("busy") {
-            remarks.push("busy".to_owned());
-        } else if device.has("board") && is_online(device) {
+            remarks.push(state.to_owned());
+        } else if device.has("board") && is_online(device) && !device.has("drained") {
             remarks.push("free".to_owned());
+        }
+        if device.has("drained") {
+            remarks.push("drained".to_owned());
         }
         if device.has("tags") {
             remarks.push(format!("tags {}", device.texts("tags").join(" ")));

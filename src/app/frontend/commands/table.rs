@@ -267,6 +267,7 @@ pub(super) static TABLE: &[Row] = &[
     inviting::REVOKE_ONE.only_with(PRIVATE),
     roster::MEMBERS.only_with(PRIVATE),
     super::devices::DEVICES.only_with(PRIVATE),
+    super::devices::DRAIN.only_with(features::EXEC),
     roster::RENAME.only_with(PRIVATE),
     leaves::APPROVE.only_with(LEAVES),
     leaves::ROLLOUT.only_with(LEAVES),

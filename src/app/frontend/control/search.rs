@@ -1,14 +1,21 @@
-//! Finds a free device for `warren exec` or `warren ask --any`, on behalf of a client of the control socket.
+//! Finds a free device for `warren exec`, `warren hold` or `warren ask --any`, on behalf of a client of the control
+//! socket.
 //!
 //! The node opens a call at each promising device, and claims the first worker that one of them offers.
-//! `dispatch/pooled.rs` describes that exchange. `pool` decides whom to ask and when to give up.
-//! docs/reference/json.md describes the client's side, the upgrade `any`.
+//! `dispatch/exchange.rs` has that protocol, and docs/reference/json.md the client's side, the upgrade `any`.
+//!
+//! - `pool`: decides whom to ask and when to give up.
+//! - `call`: opens one call.
+//! - `holder`: keeps a board that was claimed for a hold.
 
+mod call;
+mod holder;
 mod pool;
 
 use std::{
     future::poll_fn,
     io::Read,
+    net::Shutdown,
     os::fd::{AsFd, OwnedFd},
     pin::Pin,
     sync::Arc,
@@ -17,22 +24,30 @@ use std::{
 };
 
 use libp2p::PeerId;
-use smol::future::{Boxed, FutureExt};
+use smol::future::{Boxed, FutureExt, or};
 use tinyjson::JsonValue;
 
-use self::pool::{Outcome, Pool, Progress};
+use self::{
+    call::{OpenCall, read_byte},
+    holder::{Holder, Loss},
+    pool::{Goal, Pool, Progress, Wanted},
+};
 use super::{
-    dispatch::pooled::{CLAIM, OFFER},
+    dispatch::exchange::{OFFER, Request},
     passing,
 };
 use crate::{
-    app::frontend::json::{self, Object, Reading},
+    app::frontend::json::{self, Object, Reading, value::string},
     base::{
         delay::Delay,
-        model::{Room, profile},
+        model::{PeerName, Room, profile},
+        timeout::timeout,
     },
     engine::{
-        api::{Failure, Handle, OpenChannel, Reason, Refusal, boards::Scope},
+        api::{
+            Handle, Reason, Refusal,
+            boards::{BoardEvent, Scope},
+        },
         settings::Service,
     },
     net::transport::readiness::PolledSocket,
@@ -41,11 +56,17 @@ use crate::{
 /// Interval at which a search looks for new devices, and tells its client that it still waits.
 const REFRESH: Duration = Duration::from_millis(500);
 
+/// How long a client can report that its work has failed. A device that takes longer to fail attracts little
+/// work, and the client keeps its place at the control socket meanwhile.
+const FAILURE_WINDOW: Duration = Duration::from_secs(30);
+
 struct Search {
     client: PolledSocket,
     handle: Handle,
     service: Service,
     scope: Scope,
+    /// The board and the ID of the hold that the client is inside.
+    hold: Option<(PeerId, u64)>,
     pool: Pool,
     /// The open calls. Dropping one closes it.
     attempts: Vec<(PeerId, Boxed<Step>)>,
@@ -53,10 +74,9 @@ struct Search {
 
 /// The result of waiting for a device's next word.
 enum Step {
-    /// The device has sent its tags.
-    Greeted(PolledSocket, Vec<String>),
+    Greeted(OpenCall),
     /// The device has an idle worker.
-    Offered(PolledSocket),
+    Offered(OpenCall),
     Failed(Reason),
 }
 
@@ -66,40 +86,67 @@ enum Event {
     ClientLeft,
 }
 
-/// Serves the upgrade `any`, until the client has a device's socket or disconnects.
+/// Serves the upgrade `any`, until the client has finished with its device or disconnects.
 pub(super) async fn serve(upgrade: JsonValue, socket: OwnedFd, handle: Handle) {
     let Ok(client) = PolledSocket::new(Arc::new(socket.into())) else { return };
-    let (service, scope, pool) = match parse(&upgrade) {
+    let Parsed { service, scope, hold, wanted } = match parse(&upgrade) {
         Ok(parsed) => parsed,
         Err(why) => return write(&client, json::error(Some("upgrade"), Some("0"), "bad_value", &why)),
     };
-    let mut search = Search { client, handle, service, scope, pool, attempts: Vec::new() };
+    let pool = Pool::new(wanted, Instant::now());
+    let mut search = Search { client, handle, service, scope, hold, pool, attempts: Vec::new() };
     if let Err(refusal) = search.run().await {
         write(&search.client, json::answer_line("upgrade", Some("0"), &Err(refusal)));
     }
 }
 
-fn parse(upgrade: &JsonValue) -> Result<(Service, Scope, Pool), String> {
+struct Parsed {
+    service: Service,
+    scope: Scope,
+    hold: Option<(PeerId, u64)>,
+    wanted: Wanted,
+}
+
+fn parse(upgrade: &JsonValue) -> Result<Parsed, String> {
     let name = upgrade.text("service");
     let service = Service::pooled(name)?;
-    let mut scope = Scope::default();
+    let parse_peer = |word: &str| word.parse::<PeerName>().map_err(|e| e.to_string());
+    let mut scope = Scope { is_exec: service.is_exec(), ..Scope::default() };
     if upgrade.has("room") {
         scope.room = Some(Room::read(upgrade.text("room")).map_err(|e| e.to_string())?);
     }
+    let mut hold = None;
+    if upgrade.has("inside") {
+        let token = upgrade.text("inside");
+        let (board, id) = parse_hold(token).ok_or_else(|| format!("'{token}' does not name a hold"))?;
+        hold = Some((board, id));
+        scope.device = Some(parse_peer(&board.to_base58())?);
+    }
     if upgrade.has("peer") {
-        scope.device = Some(upgrade.text("peer").parse().map_err(|e| format!("{e}"))?);
+        scope.device = Some(parse_peer(upgrade.text("peer"))?);
     }
-    let mut pool = Pool::new(name, Instant::now());
-    for tag in upgrade.texts("tags") {
-        pool.require_tag(profile::parse_tag(tag)?);
-    }
-    for peer in upgrade.texts("except") {
-        pool.exclude(peer.parse().map_err(|_| format!("'{peer}' in 'except' is not a peer ID"))?);
-    }
-    if upgrade.has("list") {
-        pool.list_only();
-    }
-    Ok((service, scope, pool))
+    scope.except = upgrade.texts("except").into_iter().map(parse_peer).collect::<Result<_, _>>()?;
+    let goal = match (upgrade.has("list"), upgrade.has("hold")) {
+        (false, false) => Goal::Worker,
+        (true, false) => Goal::List,
+        (false, true) if scope.is_exec && hold.is_none() => Goal::Hold,
+        (_, true) => return Err("only a board can be held, and neither by 'list' nor inside a hold".into()),
+    };
+    let wanted = Wanted {
+        service: name.into(),
+        tags: upgrade.texts("tags").into_iter().map(profile::parse_tag).collect::<Result<_, _>>()?,
+        goal,
+        is_named: scope.device.is_some(),
+        hold: hold.map(|(_, id)| id),
+        wait: upgrade.number("waitMs").map(|ms| Duration::from_millis(ms as u64)),
+    };
+    Ok(Parsed { service, scope, hold, wanted })
+}
+
+/// Parses the text by which a client names a hold: the board's peer ID and the hold's ID.
+fn parse_hold(token: &str) -> Option<(PeerId, u64)> {
+    let (board, id) = token.split_once(':')?;
+    Some((board.parse().ok()?, id.parse().ok()?))
 }
 
 impl Search {
@@ -110,41 +157,58 @@ impl Search {
         loop {
             match event {
                 Event::Refresh => {
-                    let candidates = self.handle.candidates(self.scope.clone()).await?;
-                    self.pool.refresh(candidates, Instant::now());
-                    timer.set(Some(Instant::now() + REFRESH));
                     if !std::mem::take(&mut is_first) {
                         write(&self.client, answer().text("waiting", &self.pool.describe_wait()).line());
                     }
+                    self.refresh().await?;
+                    timer.set(Some(Instant::now() + REFRESH));
                 }
-                Event::Step(peer, Step::Offered(socket)) => {
-                    self.hand_over(peer, socket).await;
-                    return Ok(());
-                }
-                Event::Step(peer, Step::Greeted(socket, tags)) => {
-                    if self.pool.on_outcome(peer, Outcome::Tags(tags)) {
-                        self.attempts.push((peer, Box::pin(await_offer(socket))));
+                Event::Step(peer, Step::Offered(call)) => {
+                    if self.on_offer(peer, call).await? {
+                        return Ok(());
                     }
                 }
-                Event::Step(peer, Step::Failed(reason)) => {
-                    _ = self.pool.on_outcome(peer, Outcome::Failed(reason))
+                Event::Step(peer, Step::Greeted(call)) => {
+                    if self.pool.on_greeting(peer, &call.greeting) {
+                        if let Some((_, id)) = self.hold {
+                            call.request(Request::Join(id));
+                        }
+                        self.attempts.push((peer, Box::pin(await_offer(call))));
+                    }
                 }
+                Event::Step(peer, Step::Failed(reason)) => self.pool.on_failure(peer, reason, Instant::now()),
                 Event::ClientLeft => return Ok(()),
             }
             while let Some(peer) = self.pool.next_to_ask(Instant::now()) {
-                self.attempts.push((peer, Box::pin(call(self.handle.clone(), peer, self.service.clone()))));
+                self.attempts
+                    .push((peer, Box::pin(await_greeting(self.handle.clone(), peer, self.service.clone()))));
             }
             self.attempts.retain(|(peer, _)| self.pool.is_awaited(peer));
             match self.pool.progress(Instant::now()) {
                 Progress::Pending => event = self.next_event(&mut timer).await,
                 Progress::Listed(devices) => {
                     let devices = devices.iter().map(|peer| self.describe(Object::new(), peer).line());
-                    write(&self.client, answer().array("devices", devices).line());
+                    let unknown = self.pool.unknown_names().map(string);
+                    write(&self.client, answer().array("devices", devices).array("unknown", unknown).line());
                     return Ok(());
                 }
                 Progress::Hopeless(why) => return Err(Refusal::Tunnel(why)),
             }
         }
+    }
+
+    async fn refresh(&mut self) -> Result<(), Refusal> {
+        let candidates = self.handle.candidates(self.scope.clone()).await?;
+        if let Some((board, _)) = self.hold
+            && let Some(other) = candidates.devices.iter().find(|device| device.peer != board)
+        {
+            let why =
+                format!("{} is not the board of this 'warren hold'; unset WARREN_HOLD to use it", other.name);
+            return Err(Refusal::Tunnel(why));
+        }
+        self.pool.set_suspects(self.handle.suspects(self.service.clone()).await?);
+        self.pool.refresh(candidates, Instant::now());
+        Ok(())
     }
 
     async fn next_event(&mut self, timer: &mut Delay) -> Event {
@@ -162,16 +226,63 @@ impl Search {
         .await
     }
 
-    /// Claims a device's worker, and passes the call's socket to the client when it asks for it with one byte.
-    async fn hand_over(&mut self, peer: PeerId, socket: PolledSocket) -> Option<()> {
+    /// Uses a device that has an idle worker, unless it is resting. Returns whether the search is over.
+    async fn on_offer(&mut self, peer: PeerId, call: OpenCall) -> Result<bool, Refusal> {
+        // The worker may be idle because the work of another client has just failed.
+        self.pool.set_suspects(self.handle.suspects(self.service.clone()).await?);
+        if !self.pool.accepts_offer(peer, Instant::now()) {
+            return Ok(false);
+        }
+        if self.pool.goal() != Goal::Hold {
+            self.hand_over(peer, call).await;
+        } else if let Some(holder) = Holder::take(self.handle.clone(), peer, call).await {
+            self.hold(peer, holder).await;
+        } else {
+            self.pool.on_failure(peer, Reason::Busy, Instant::now());
+            return Ok(false);
+        }
+        Ok(true)
+    }
+
+    /// Claims a device's worker, and passes the call's socket to the client when it asks for it with one byte. With
+    /// a further byte, the client reports that the work has failed.
+    async fn hand_over(&mut self, peer: PeerId, call: OpenCall) -> Option<()> {
         self.attempts.clear();
-        // If the call has failed just now, the client finds it closed.
-        let _ = socket.get_ref().send(&[CLAIM]);
-        let socket = Arc::into_inner(socket.into_inner().ok()?)?;
+        call.request(Request::Claim);
+        self.handle.report_board_event(BoardEvent::WorkGiven(self.service.clone(), peer)).await;
+        let socket = Arc::into_inner(call.socket.into_inner().ok()?)?;
         socket.set_nonblocking(false).ok()?;
-        write(&self.client, self.describe(answer(), &peer).line());
+        let limit_ms =
+            call.greeting.limits.and_then(|limits| limits.job).map(|limit| limit.as_millis() as f64);
+        write(&self.client, self.describe(answer(), &peer).maybe_number("limitMs", limit_ms).line());
         read_byte(&self.client).await?;
-        passing::pass(self.client.get_ref().as_fd(), b"\n", &[socket]).ok()
+        passing::pass(self.client.get_ref().as_fd(), b"\n", &[socket]).ok()?;
+        let has_failed_at_once = timeout(FAILURE_WINDOW, read_byte(&self.client)).await.flatten().is_some();
+        let service = self.service.clone();
+        self.handle.report_board_event(BoardEvent::WorkEnded { service, peer, has_failed_at_once }).await;
+        Some(())
+    }
+
+    /// Keeps a board until the client closes its side of the connection, or the hold is lost.
+    async fn hold(&mut self, board: PeerId, mut holder: Holder) {
+        self.attempts.clear();
+        let token = format!("{board}:{}", holder.id());
+        write(&self.client, self.describe(answer(), &board).text("hold", &token).line());
+        let client_left = async {
+            read_byte(&self.client).await;
+            None
+        };
+        if let Some(loss) = or(client_left, async { Some(holder.keep().await) }).await {
+            let is_timed_out = matches!(loss, Loss::TimeLimit(_));
+            return write(
+                &self.client,
+                answer().text("lost", &loss.explain()).flag_if("timedOut", is_timed_out).line(),
+            );
+        }
+        holder.release().await;
+        // The client waits for this, and may be gone.
+        let _ = self.client.get_ref().shutdown(Shutdown::Both);
+        holder.release_on_return().await;
     }
 
     fn describe(&self, object: Object, peer: &PeerId) -> Object {
@@ -179,41 +290,18 @@ impl Search {
     }
 }
 
-/// Opens a call, and reads the device's tags.
-async fn call(handle: Handle, peer: PeerId, service: Service) -> Step {
-    let failure = Arc::new(Failure::default());
-    let Ok((open, socket)) = OpenChannel::with_socket_pair(peer, service) else {
-        return Step::Failed(Reason::Busy);
-    };
-    let Ok(socket) = PolledSocket::new(Arc::new(socket)) else { return Step::Failed(Reason::Busy) };
-    if handle.open_stream(open, failure.clone()).await.is_err() {
-        // Without a reason, this node has refused the call itself, because it has too many.
-        return Step::Failed(failure.get().unwrap_or(Reason::Busy));
-    }
-    let mut line = String::new();
-    while let Some(byte) = read_byte(&socket).await {
-        match byte {
-            b'\n' => return Step::Greeted(socket, profile::split_tags(&line)),
-            _ if line.len() < profile::ALL_TAGS_BYTES => line.push(byte.into()),
-            _ => return Step::Failed(Reason::Unsupported),
-        }
-    }
-    Step::Failed(failure.get().unwrap_or(Reason::Lost))
+async fn await_greeting(handle: Handle, peer: PeerId, service: Service) -> Step {
+    OpenCall::open(&handle, peer, service).await.map_or_else(Step::Failed, Step::Greeted)
 }
 
-async fn await_offer(socket: PolledSocket) -> Step {
-    match read_byte(&socket).await {
-        Some(OFFER) => Step::Offered(socket),
+async fn await_offer(call: OpenCall) -> Step {
+    match read_byte(&call.socket).await {
+        Some(OFFER) => Step::Offered(call),
         Some(_) => Step::Failed(Reason::Unsupported),
-        // The device's queue is full, or it has restarted, or it has revoked the permission. Another call tells.
+        // The device's queue is full, or it has restarted, or its terms or permissions have changed. Another call
+        // tells.
         None => Step::Failed(Reason::Busy),
     }
-}
-
-async fn read_byte(socket: &PolledSocket) -> Option<u8> {
-    let mut byte = [0];
-    let read = poll_fn(|cx| socket.poll_read(cx, |socket| socket.as_ref().read(&mut byte))).await;
-    matches!(read, Ok(1)).then_some(byte[0])
 }
 
 fn answer() -> Object {

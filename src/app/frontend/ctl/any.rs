@@ -1,8 +1,8 @@
-//! Asks the local node for a free device, for `warren exec` and `warren ask --any`. The node's side is
+//! Asks the local node for a free device, for `warren exec`, `warren hold` and `warren ask --any`. The node's side is
 //! `control::search`.
 
 use std::{
-    io::{self, Write},
+    io::{self, BufReader, Write},
     os::{
         fd::{AsFd, OwnedFd},
         unix::net::UnixStream,
@@ -15,13 +15,10 @@ use tinyjson::JsonValue;
 use super::{CtlError, client::ControlClient, connect};
 use crate::{
     app::frontend::{
-        control::passing,
+        control::{dispatch::exchange, passing},
         json::{Object, Reading, value::string},
     },
-    base::{
-        model::{Room, profile},
-        standard_streams::print_error,
-    },
+    base::model::{PeerName, Room, profile},
 };
 
 /// Describes the devices that may serve a call.
@@ -34,8 +31,10 @@ pub(in crate::app::frontend) struct Query {
     pub(in crate::app::frontend) tags: Vec<String>,
     /// The name or peer ID of the one device to use.
     pub(in crate::app::frontend) device: Option<String>,
-    /// The peer IDs of devices that must not be used.
+    /// The names or peer IDs of devices that must not be used.
     pub(in crate::app::frontend) except: Vec<String>,
+    /// The token of the hold whose board must be used.
+    pub(in crate::app::frontend) hold: Option<String>,
 }
 
 /// A device that holds a worker for this caller.
@@ -43,6 +42,37 @@ pub(in crate::app::frontend) struct Claimed {
     pub(in crate::app::frontend) peer: String,
     pub(in crate::app::frontend) name: String,
     pub(in crate::app::frontend) socket: UnixStream,
+    pub(in crate::app::frontend) work: Work,
+}
+
+/// A job or a request that a device has been given. Dropping it tells the node that the work has not failed.
+pub(in crate::app::frontend) struct Work {
+    node: UnixStream,
+    began_at: Instant,
+    /// The time after which the device ends the work.
+    limit: Option<Duration>,
+}
+
+/// A board that the node holds for this process.
+pub(in crate::app::frontend) struct Held {
+    pub(in crate::app::frontend) name: String,
+    /// The text by which jobs name the hold.
+    pub(in crate::app::frontend) token: String,
+    /// The node writes a line if the hold is lost, and releases the board when this side is closed.
+    pub(in crate::app::frontend) node: BufReader<UnixStream>,
+}
+
+impl Work {
+    /// Tells the node that the work has failed, so that it prefers other devices for a while.
+    pub(in crate::app::frontend) fn report_failure(&self) {
+        // The node listens only for an early failure.
+        let _ = (&self.node).write_all(b"!");
+    }
+
+    /// Returns the device's time limit, if the work has reached it.
+    pub(in crate::app::frontend) fn reached_limit(&self) -> Option<Duration> {
+        self.limit.filter(|limit| exchange::has_passed(*limit, self.began_at))
+    }
 }
 
 impl Query {
@@ -57,7 +87,24 @@ impl Query {
             tags.push(profile::parse_tag(tag).map_err(|why| CtlError::Usage(format!("--tag {why}")))?);
         }
         let room = room.map(Room::read).transpose()?;
-        Ok(Query { service: service.into(), control, room, tags, device: None, except: Vec::new() })
+        Ok(Query {
+            service: service.into(),
+            control,
+            room,
+            tags,
+            device: None,
+            except: Vec::new(),
+            hold: None,
+        })
+    }
+
+    /// Adds the values of `--except`.
+    pub(in crate::app::frontend) fn exclude(&mut self, names: &[String]) -> Result<(), CtlError> {
+        for name in names {
+            name.parse::<PeerName>()?;
+            self.except.push(name.clone());
+        }
+        Ok(())
     }
 
     /// Waits up to `limit` for a free device. Meanwhile `on_wait` regularly gets the words that complete
@@ -68,6 +115,7 @@ impl Query {
         on_wait: &mut dyn FnMut(&str),
     ) -> Result<Claimed, CtlError> {
         let (client, answer) = self.search(Object::new(), limit, on_wait)?;
+        let began_at = Instant::now();
         let mut node = client.into_stream()?.into_inner();
         let mut sockets = Vec::new();
         node.write_all(b"\n")
@@ -79,16 +127,41 @@ impl Query {
             peer: answer.text("peerId").into(),
             name: answer.text("name").into(),
             socket: OwnedFd::from(socket).into(),
+            work: Work {
+                node,
+                began_at,
+                limit: answer.number("limitMs").map(|ms| Duration::from_millis(ms as u64)),
+            },
         })
     }
 
-    /// Lists all devices that fit, whether they are free or not. Each has a `peerId` and a `name`.
+    /// Like [`Self::claim`], but has the node hold a board.
+    pub(in crate::app::frontend) fn hold(
+        &self,
+        limit: Option<Duration>,
+        on_wait: &mut dyn FnMut(&str),
+    ) -> Result<Held, CtlError> {
+        let (client, answer) = self.search(Object::new().flag("hold", true), limit, on_wait)?;
+        if !answer.has("hold") {
+            return Err(CtlError::Failed(
+                "the node that runs here cannot hold boards; restart it with this warren".into(),
+            ));
+        }
+        Ok(Held {
+            name: answer.text("name").into(),
+            token: answer.text("hold").into(),
+            node: client.into_stream()?,
+        })
+    }
+
+    /// Lists all `devices` that fit, whether they are free or not. Each has a `peerId` and a `name`. `unknown` has
+    /// the names of the offline devices that may fit too.
     pub(in crate::app::frontend) fn list(
         &self,
         on_wait: &mut dyn FnMut(&str),
-    ) -> Result<Vec<JsonValue>, CtlError> {
+    ) -> Result<JsonValue, CtlError> {
         let (_, answer) = self.search(Object::new().flag("list", true), None, on_wait)?;
-        Ok(answer.list("devices").to_vec())
+        Ok(answer)
     }
 
     /// Sends the upgrade `any` with the further fields of `upgrade`, and waits for its last answer.
@@ -104,6 +177,8 @@ impl Query {
             .text("service", &self.service)
             .maybe("room", self.room.as_ref())
             .maybe("peer", self.device.as_ref())
+            .maybe("inside", self.hold.as_ref())
+            .maybe_number("waitMs", limit.map(|limit| limit.as_millis() as f64))
             .array("tags", self.tags.iter().map(|tag| string(tag)))
             .array("except", self.except.iter().map(|peer| string(peer)));
         let mut client = connect(self.control.clone())?;
@@ -143,11 +218,11 @@ pub(in crate::app::frontend) fn explain_old_node(error: CtlError) -> CtlError {
 
 /// Prints all lines of an error but the last, which it returns. The node explains a failed search with a line
 /// for each device, and an error is otherwise printed as a single line.
-pub(in crate::app::frontend) fn print_details(error: CtlError) -> CtlError {
+pub(in crate::app::frontend) fn print_details(error: CtlError, print: fn(&str)) -> CtlError {
     let text = error.to_string();
     let Some((lines, last)) = text.rsplit_once('\n') else { return error };
     for line in lines.split('\n') {
-        print_error(line);
+        print(line);
     }
     CtlError::Failed(last.into())
 }

@@ -124,13 +124,16 @@ fn ask_any(query: &Query, request: &[u8], time: Duration, is_json: bool) -> Resu
         // If the write fails, the response explains why the request was not accepted.
         let _ = deadline.write(socket, &encode_message(request));
         let response = deadline.read_message(socket, Vec::new());
+        if response.is_err() {
+            device.work.report_failure();
+        }
         response.map_err(|e| CtlError::Failed(format!("'{}' at {}: {e}", query.service, device.name)))
     });
     if is_json {
         let line = Object::continued(in_json(&response)).maybe("peerId", peer.as_ref()).line();
         return print_progress(&line).and(response.map(drop));
     }
-    write(response.map_err(any::print_details)?).map_err(CtlError::Stdio)
+    write(response.map_err(|e| any::print_details(e, print_error))?).map_err(CtlError::Stdio)
 }
 
 /// Sends a request to each other node of the *fleet*, the set of nodes that `--all` addresses, and prints

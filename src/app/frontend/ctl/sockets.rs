@@ -63,7 +63,7 @@ pub(super) fn is_node_absent(error: &CtlError, control: &Option<String>) -> bool
 }
 
 /// Returns the sockets to try: the one that the user selected, or else all default sockets that exist.
-pub(super) fn existing_sockets(control: Option<String>) -> Result<Vec<PathBuf>, CtlError> {
+pub(in crate::app::frontend) fn existing_sockets(control: Option<String>) -> Result<Vec<PathBuf>, CtlError> {
     if let Some(path) = control.or_else(socket_from_environment) {
         return Ok(vec![os_text::decode(path)]);
     }

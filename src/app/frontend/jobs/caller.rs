@@ -2,7 +2,7 @@
 
 mod environment;
 mod manifest;
-mod notices;
+pub(super) mod notices;
 mod outputs;
 mod quota;
 mod results;
@@ -10,6 +10,7 @@ mod session;
 pub(super) mod signals;
 
 use std::{
+    env,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -40,10 +41,13 @@ use crate::{
 };
 
 // The exit codes are those of `timeout` and of shells.
-const TIMED_OUT: u8 = 124;
-const FAILED: u8 = 125;
-const SIGNALLED: u8 = 128;
+pub(super) const TIMED_OUT: u8 = 124;
+pub(super) const FAILED: u8 = 125;
+pub(super) const SIGNALLED: u8 = 128;
 const BROKEN_PIPE: u8 = SIGNALLED + 13;
+
+/// The environment variable by which the jobs inside `warren hold` find their board.
+pub(super) const HOLD_VARIABLE: &str = "WARREN_HOLD";
 
 /// How long a caller waits for a board before it says so.
 const QUIET_WAIT: Duration = Duration::from_secs(1);
@@ -60,9 +64,12 @@ pub(crate) fn run_program(args: Exec) -> Result<u8, CtlError> {
     if args.all && args.on.is_some() {
         return Err(CtlError::Usage("give one of --on and --all".into()));
     }
-    let mut query =
-        Query::new(&Service::exec().to_string(), args.control.clone(), args.room.as_deref(), &args.tag)?;
+    if let Some(path) = &args.report {
+        notices::report_to(path)?;
+    }
+    let mut query = board_query(args.control.clone(), args.room.as_deref(), &args.tag)?;
     query.device.clone_from(&args.on);
+    query.exclude(&args.except)?;
     let wait = seconds("wait", args.wait.as_deref())?;
     let timeout = parse_timeout(args.timeout.clone(), 0)?;
     let manifest = match Manifest::new(&args, timeout) {
@@ -77,12 +84,31 @@ pub(crate) fn run_program(args: Exec) -> Result<u8, CtlError> {
     Ok(result.unwrap_or_else(report))
 }
 
+/// Returns a query for boards. Inside `warren hold`, it finds only the held board.
+pub(super) fn board_query(
+    control: Option<String>,
+    room: Option<&str>,
+    tags: &[String],
+) -> Result<Query, CtlError> {
+    let mut query = Query::new(&Service::exec().to_string(), control, room, tags)?;
+    query.hold = env::var_os(HOLD_VARIABLE)
+        .filter(|token| !token.is_empty())
+        .map(|token| token.to_string_lossy().into());
+    Ok(query)
+}
+
 /// Runs the job on all boards that fit, and returns the highest exit code.
 fn run_on_all(call: Call, query: &Query) -> Result<u8, CtlError> {
     let call = Arc::new(call);
     let mut code = 0;
+    let listed = query.list(&mut wait_reporter())?;
+    for name in listed.texts("unknown") {
+        notices::print(&format!(
+            "{name} is offline and left out; this node has not learned that it is a board"
+        ));
+    }
     // A node has tunnels to only so many peers at once.
-    for boards in query.list(&mut wait_reporter())?.chunks(FLEET_NODES) {
+    for boards in listed.list("devices").chunks(FLEET_NODES) {
         let mut jobs = Vec::new();
         for board in boards {
             let call = call.clone();
@@ -103,10 +129,11 @@ impl Call {
     /// Runs the job on the first free board that accepts it. `label` is the board's name if other boards run the
     /// job too. Their outputs and results are then kept apart, and none gets input or signals.
     fn run_on_one(&self, mut query: Query, label: Option<&str>) -> Result<u8, CtlError> {
+        let mut has_declined = false;
         loop {
-            let Claimed { peer, name, socket } = match query.claim(self.wait, &mut wait_reporter()) {
+            let Claimed { peer, name, socket, work } = match query.claim(self.wait, &mut wait_reporter()) {
                 // The boards that have declined were reported already.
-                Err(CtlError::Refused(_)) if !query.except.is_empty() => return Ok(FAILED),
+                Err(CtlError::Refused(_)) if has_declined => return Ok(FAILED),
                 // With `--all`, the headline that no board can run the program would be wrong.
                 Err(CtlError::Refused(refusal)) if label.is_some() => {
                     return Err(CtlError::Failed(refusal.why.lines().next_back().unwrap_or_default().into()));
@@ -123,9 +150,28 @@ impl Call {
                 notices::print(&format!("the job on {name} is abandoned, and the board kills it"));
                 return Ok(SIGNALLED | signal);
             }
+            match &ending {
+                Ending::Exited { exit, .. } if is_success(exit) => {}
+                Ending::OutputClosed => {}
+                // The user's interrupt is not the board's fault.
+                _ if signals::was_interrupted() => {}
+                _ => work.report_failure(),
+            }
+            if let Some(limit) = work.reached_limit()
+                && !matches!(
+                    ending,
+                    Ending::Exited { exit: Exit { is_abandoned: false, .. }, .. } | Ending::OutputClosed
+                )
+            {
+                let seconds = limit.as_secs();
+                notices::print(&format!(
+                    "the job on {name} was ended, because it took longer than the board's --max-job-time of {seconds} s"
+                ));
+                return Ok(TIMED_OUT);
+            }
             match ending {
                 Ending::Exited { exit, has_all_results } => {
-                    let code = self.exit_code(&exit, &name);
+                    let code = exit_code(&exit, &peer, &name);
                     return Ok(if code == 0 && !has_all_results { FAILED } else { code });
                 }
                 Ending::OutputClosed => return Ok(BROKEN_PIPE),
@@ -136,31 +182,41 @@ impl Call {
                     return Err(CtlError::Failed(format!("the job on {name} has failed: {why}")));
                 }
             }
-            if query.device.is_some() {
+            if query.device.is_some() || query.hold.is_some() {
                 return Ok(FAILED);
             }
+            has_declined = true;
             query.except.push(peer);
         }
     }
+}
 
-    /// Returns the exit code for the end of a job, and explains it unless it is the program's own.
-    fn exit_code(&self, exit: &Exit, board: &str) -> u8 {
-        let (code, why) = if exit.is_timed_out {
-            (TIMED_OUT, "was killed, because it took longer than --timeout allows".into())
-        } else if exit.is_abandoned {
-            (FAILED, "was killed, because the board had lost contact with this command".into())
-        } else if exit.signal != 0 {
-            (SIGNALLED | exit.signal as u8, format!("was ended by signal {}", exit.signal))
-        } else {
-            return u8::try_from(exit.code).unwrap_or(u8::MAX);
-        };
-        notices::print(&format!("the program on {board} {why}"));
-        code
+fn is_success(exit: &Exit) -> bool {
+    exit.code == 0 && exit.signal == 0 && !exit.is_timed_out && !exit.is_abandoned
+}
+
+/// Returns the exit code for the end of a job. After a failure, it also names the board, which may be the cause.
+fn exit_code(exit: &Exit, peer: &str, board: &str) -> u8 {
+    let (code, how) = if exit.is_timed_out {
+        (TIMED_OUT, "was killed, because it took longer than --timeout allows".into())
+    } else if exit.is_abandoned {
+        (FAILED, "was killed, because the board had lost contact with this command".into())
+    } else if exit.signal != 0 {
+        (SIGNALLED | exit.signal as u8, format!("was ended by signal {}", exit.signal))
+    } else {
+        (u8::try_from(exit.code).unwrap_or(u8::MAX), format!("has exited with {}", exit.code))
+    };
+    if code != 0 {
+        notices::print(&format!("the program on {board} {how}"));
     }
+    if !exit.is_timed_out && !exit.is_abandoned {
+        notices::record_exit(peer, board, code);
+    }
+    code
 }
 
 /// Returns a function that says what this command waits for, once that takes long.
-fn wait_reporter() -> impl FnMut(&str) {
+pub(super) fn wait_reporter() -> impl FnMut(&str) {
     let began = Instant::now();
     let mut last_report = String::new();
     move |awaited| {
@@ -173,11 +229,12 @@ fn wait_reporter() -> impl FnMut(&str) {
     }
 }
 
-fn report(error: CtlError) -> u8 {
-    notices::print(&print_details(error).to_string());
+/// Prints a failure of warren, and returns its exit code.
+pub(super) fn report(error: CtlError) -> u8 {
+    notices::print(&print_details(error, notices::print).to_string());
     FAILED
 }
 
-fn no_thread(error: std::io::Error) -> CtlError {
+pub(super) fn no_thread(error: std::io::Error) -> CtlError {
     CtlError::Failed(format!("the system refuses a thread ({error})"))
 }

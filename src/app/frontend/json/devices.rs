@@ -53,6 +53,8 @@ fn with_profile(mut object: Object, device: &DeviceStatus, profile: &Profile) ->
     object
         .flag_if("board", profile.is_board)
         .flag_if("busy", profile.is_busy)
+        .flag_if("held", profile.is_held)
+        .flag_if("drained", profile.is_drained)
         .maybe("callerId", profile.caller.as_ref())
         .maybe("caller", caller_name.or_else(|| profile.caller.map(|peer| label::short(&peer))).as_ref())
 }

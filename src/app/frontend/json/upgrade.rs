@@ -39,7 +39,7 @@ pub enum Upgrade {
 }
 
 /// The boolean fields of all upgrades.
-const SWITCHES: [&str; 5] = ["sockets", "allUsers", "list", "colour", "private"];
+const SWITCHES: [&str; 6] = ["sockets", "allUsers", "list", "hold", "colour", "private"];
 
 /// The fields of a line that asks for an upgrade.
 pub(crate) struct UpgradeLine {
@@ -103,7 +103,7 @@ impl UpgradeLine {
             "forward" => &["peer", "service", "listen", "sockets", "allUsers"],
             "serve" => &["service", "from", "namings"],
             "resolve" => &["peer"],
-            "any" => &["service", "room", "peer", "tags", "except", "list"],
+            "any" => &["service", "room", "peer", "tags", "except", "list", "hold", "inside", "waitMs"],
             "runner" => &["user"],
             "chat" => &["dir", "room", "join", "colour", "private"],
             _ => &[],
@@ -116,7 +116,7 @@ impl UpgradeLine {
                     }
                     self.fields.texts(name)?;
                 }
-                "user" => _ = self.fields.number(name)?,
+                "user" | "waitMs" => _ = self.fields.number(name)?,
                 _ if SWITCHES.contains(&name) => _ = self.fields.flag(name)?,
                 _ => _ = self.fields.optional(name)?,
             }

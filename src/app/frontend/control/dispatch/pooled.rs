@@ -1,29 +1,30 @@
-//! The queue of the callers that look for any free device. `search.rs` is the other side.
-//!
-//! Such a caller opens a call at several devices at once. Each device sends a line with its tags, and the byte
-//! [`OFFER`] when it has an idle worker for this caller. The caller answers one offer with the byte [`CLAIM`],
-//! and closes its other calls. Only a claimed call reaches a worker, so a job or a request runs at most once.
-//! A place in the queue ends with its call, so there is no lock to expire.
+//! The queue of the callers that look for any free device. `exchange` has the protocol, and `search.rs` is the
+//! other side. A place in the queue ends with its call, so there is no lock to expire.
 
 use std::{
     collections::VecDeque,
     io::Read,
     pin::Pin,
     sync::Arc,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
     time::{Duration, Instant},
 };
 
 use libp2p::PeerId;
 
+use super::exchange::{Greeting, OFFER, REQUEST_BYTES, Request};
 use crate::{
     base::delay::Delay,
-    engine::{api::Call, settings::Service, tunnels::limits::TUNNEL_CHANNELS},
+    engine::{
+        api::{
+            Call,
+            boards::{BoardEvent, Hold},
+        },
+        settings::Service,
+        tunnels::limits::TUNNEL_CHANNELS,
+    },
     net::transport::readiness::PolledSocket,
 };
-
-pub(in crate::app::frontend::control) const OFFER: u8 = b'?';
-pub(in crate::app::frontend::control) const CLAIM: u8 = b'!';
 
 /// How long a worker is held for a caller. The caller's node answers at once, so this allows for a round trip
 /// and some lost packets.
@@ -41,6 +42,26 @@ struct Waiting {
     socket: PolledSocket,
     /// When the offer expires, if this call has one.
     offer_ends_at: Option<Instant>,
+    /// The hold that the caller's job belongs to.
+    hold: Option<Hold>,
+    /// The beginning of the caller's next request.
+    received: String,
+}
+
+/// Which callers get a worker. The default admits all.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Admission {
+    /// The hold whose jobs are the only ones that may run.
+    pub(super) hold: Option<Hold>,
+    /// Whether callers outside the hold get no further offers.
+    pub(super) is_drained: bool,
+}
+
+/// A call that has left the queue.
+pub(super) enum Claimed {
+    Worker(Call),
+    /// The caller begins or resumes a hold, as the event says, and keeps the socket for its heartbeats.
+    Board(Hold, BoardEvent, PolledSocket),
 }
 
 impl PooledCalls {
@@ -53,28 +74,57 @@ impl PooledCalls {
         self.calls.iter().filter(|call| call.offer_ends_at.is_some()).count()
     }
 
-    /// Sends this node's tags to a new caller, and queues its call. If the queue is full, the call is closed
-    /// after the tags, and the caller tries again later.
-    pub(super) fn greet(&mut self, Call { peer, service, socket }: Call, tags: &[String]) {
+    /// Greets a new caller, and queues its call. If the queue is full, the call is closed after the greeting, and
+    /// the caller tries again later.
+    pub(super) fn greet(&mut self, Call { peer, service, socket }: Call, greeting: &Greeting) {
         let Ok(socket) = PolledSocket::new(Arc::new(socket)) else { return };
         // A new socket has space for the line.
-        let is_greeted = socket.get_ref().send((tags.join(" ") + "\n").as_bytes()).is_ok();
-        if is_greeted && self.calls.len() < TUNNEL_CHANNELS {
-            self.calls.push_back(Waiting { peer, service, socket, offer_ends_at: None });
+        let is_greeted = socket.get_ref().send(greeting.encode().as_bytes()).is_ok();
+        // Those who wait for the end of a hold must not keep its holder out.
+        let places = if greeting.hold.is_some() { 2 * TUNNEL_CHANNELS } else { TUNNEL_CHANNELS };
+        if is_greeted && self.calls.len() < places {
+            let received = String::new();
+            self.calls.push_back(Waiting {
+                peer,
+                service,
+                socket,
+                offer_ends_at: None,
+                hold: None,
+                received,
+            });
         }
     }
 
-    /// Offers the idle workers to the oldest calls, and returns a call that was claimed.
-    pub(super) fn poll(&mut self, idle_workers: usize, now: Instant, cx: &mut Context<'_>) -> Poll<Call> {
+    /// Closes the calls that can expect no offer after a change of the admission. Their callers call again, and
+    /// learn the reason from the greeting.
+    pub(super) fn dismiss(&mut self, admission: Admission) {
+        self.calls.retain(|call| match call.hold {
+            Some(_) => call.hold == admission.hold,
+            None => !admission.is_drained || call.offer_ends_at.is_some(),
+        });
+    }
+
+    /// Offers the idle workers to the oldest calls that are admitted, and returns a call that was claimed.
+    pub(super) fn poll(
+        &mut self,
+        idle_workers: usize,
+        admission: Admission,
+        now: Instant,
+        cx: &mut Context<'_>,
+    ) -> Poll<Claimed> {
         let mut at = 0;
-        while let Some(call) = self.calls.get(at) {
-            let mut byte = [0];
-            if let Poll::Ready(read) = call.socket.poll_read(cx, |socket| socket.as_ref().read(&mut byte)) {
-                // Anything but a claim means that the caller has gone elsewhere.
-                let is_claimed = matches!(read, Ok(1)) && byte == [CLAIM] && call.offer_ends_at.is_some();
-                let call = self.calls.remove(at);
-                if is_claimed && let Some(call) = call.and_then(Waiting::into_call) {
-                    return Poll::Ready(call);
+        while let Some(call) = self.calls.get_mut(at) {
+            if let Poll::Ready(request) = call.poll_request(cx) {
+                if let Some(Request::Join(id)) = request
+                    && call.hold.is_none()
+                    && admission.hold == Some(Hold { holder: call.peer, id })
+                {
+                    call.hold = admission.hold;
+                    continue;
+                }
+                if let Some(claimed) = self.calls.remove(at).and_then(|call| call.claim(request?, admission))
+                {
+                    return Poll::Ready(claimed);
                 }
                 // An ordinary call may wait for the worker that this call has held.
                 cx.waker().wake_by_ref();
@@ -89,7 +139,12 @@ impl PooledCalls {
             }
         }
         let free_workers = idle_workers.saturating_sub(self.offer_count());
-        for call in self.calls.iter_mut().filter(|call| call.offer_ends_at.is_none()).take(free_workers) {
+        let is_due = |call: &&mut Waiting| {
+            call.offer_ends_at.is_none()
+                && call.hold == admission.hold
+                && (call.hold.is_some() || !admission.is_drained)
+        };
+        for call in self.calls.iter_mut().filter(is_due).take(free_workers) {
             // If the socket has failed, reading it reports that.
             let _ = call.socket.get_ref().send(&[OFFER]);
             call.offer_ends_at = Some(now + OFFER_TIME);
@@ -103,6 +158,37 @@ impl PooledCalls {
 }
 
 impl Waiting {
+    /// Reads the caller's next request, and no byte beyond it. `None` means that the caller has gone elsewhere.
+    fn poll_request(&mut self, cx: &mut Context<'_>) -> Poll<Option<Request>> {
+        while !Request::is_complete(&self.received) {
+            let mut byte = [0];
+            let read = ready!(self.socket.poll_read(cx, |socket| socket.as_ref().read(&mut byte)));
+            if !matches!(read, Ok(1)) || self.received.len() >= REQUEST_BYTES {
+                return Poll::Ready(None);
+            }
+            self.received.push(byte[0].into());
+        }
+        Poll::Ready(Request::parse(&std::mem::take(&mut self.received)))
+    }
+
+    /// Returns what a request entitles the caller to. Otherwise the call is closed.
+    fn claim(self, request: Request, admission: Admission) -> Option<Claimed> {
+        let has_turn = self.offer_ends_at.is_some() && self.hold == admission.hold;
+        let holder = self.peer;
+        match request {
+            Request::Claim if has_turn => self.into_call().map(Claimed::Worker),
+            Request::Hold(id) if has_turn && admission.hold.is_none() => {
+                let hold = Hold { holder, id };
+                Some(Claimed::Board(hold, BoardEvent::HoldTaken(hold), self.socket))
+            }
+            Request::Resume(id, age) if admission.hold == Some(Hold { holder, id }) => {
+                let hold = Hold { holder, id };
+                Some(Claimed::Board(hold, BoardEvent::HoldResumed(hold, age), self.socket))
+            }
+            _ => None,
+        }
+    }
+
     fn into_call(self) -> Option<Call> {
         let socket = Arc::into_inner(self.socket.into_inner().ok()?)?;
         socket.set_nonblocking(false).ok()?;
@@ -123,7 +209,7 @@ mod tests {
         let (mut caller, socket) = UnixStream::pair().expect("sockets");
         pool.greet(
             Call { peer: peer(number), service: Service::exec(), socket: socket.into() },
-            &["a".into()],
+            &Greeting::parse("a"),
         );
         caller.set_nonblocking(true).expect("a socket");
         assert_eq!(received(&mut caller).as_deref(), Some("a\n"));
@@ -138,7 +224,10 @@ mod tests {
     }
 
     fn poll(pool: &mut PooledCalls, idle_workers: usize, now: Instant) {
-        assert!(pool.poll(idle_workers, now, &mut Context::from_waker(Waker::noop())).is_pending());
+        assert!(
+            pool.poll(idle_workers, Admission::default(), now, &mut Context::from_waker(Waker::noop()))
+                .is_pending()
+        );
     }
 
     #[test]
@@ -149,8 +238,9 @@ mod tests {
         let mut second = apply(&mut pool, 2);
         poll(&mut pool, 1, now);
         assert_eq!([received(&mut first), received(&mut second)], [Some("?".into()), None]);
-        first.write_all(&[CLAIM]).expect("written");
-        assert_eq!(block_on(poll_fn(|cx| pool.poll(1, now, cx))).peer, peer(1));
+        first.write_all(b"!").expect("written");
+        let claimed = block_on(poll_fn(|cx| pool.poll(1, Admission::default(), now, cx)));
+        assert!(matches!(claimed, Claimed::Worker(call) if call.peer == peer(1)));
         poll(&mut pool, 0, now);
         assert_eq!(received(&mut second), None);
     }
@@ -159,9 +249,30 @@ mod tests {
     fn a_claim_without_an_offer_closes_the_call() {
         let mut pool = PooledCalls::new();
         let mut caller = apply(&mut pool, 1);
-        caller.write_all(&[CLAIM]).expect("written");
+        caller.write_all(b"!").expect("written");
         poll(&mut pool, 0, Instant::now());
         assert_eq!(received(&mut caller).as_deref(), Some(""));
+    }
+
+    #[test]
+    fn only_the_holder_with_the_right_id_joins_or_resumes_a_hold() {
+        let admission = Admission { hold: Some(Hold { holder: peer(1), id: 7 }), is_drained: true };
+        let cases = [
+            (1, "join 7\n", Some("?")),
+            (1, "", None),
+            (1, "join 8\n", Some("")),
+            (2, "join 7\n", Some("")),
+            (2, "resume 7 0\n", Some("")),
+            (1, "hold 8\n", Some("")),
+        ];
+        for (number, request, answer) in cases {
+            let mut pool = PooledCalls::new();
+            let mut caller = apply(&mut pool, number);
+            caller.write_all(request.as_bytes()).expect("written");
+            let polled = pool.poll(1, admission, Instant::now(), &mut Context::from_waker(Waker::noop()));
+            assert!(polled.is_pending());
+            assert_eq!(received(&mut caller).as_deref(), answer, "{request}");
+        }
     }
 
     #[test]

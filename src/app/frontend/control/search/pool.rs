@@ -5,23 +5,24 @@
 //! itself yet. The likely devices are asked first. Announcements may be outdated, so if none of them can help,
 //! the search is *widened* to the others. In either case only a device's own answer counts.
 
+mod reasons;
+
 use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 
+use super::holder::ABSENCE;
 use crate::{
-    base::model::label,
+    app::frontend::control::dispatch::exchange::Greeting,
+    base::model::profile::Profile,
     engine::api::{
         Reason,
-        boards::{Announced, Candidate, Candidates, Presence},
+        boards::{Announced, Candidate, Candidates, Presence, Suspect},
     },
 };
 
 /// Maximum number of devices that one search has calls at. Each call takes two file descriptors.
 const OPEN_CALLS: usize = 32;
-
-/// Maximum number of devices that an error message lists.
-const LISTED_DEVICES: usize = 20;
 
 /// Time after which a search is widened although likely devices have yet to answer. They may have just failed.
 const WIDEN_AFTER: Duration = Duration::from_secs(1);
@@ -33,18 +34,39 @@ const DOUBTFUL_PATIENCE: Duration = Duration::from_secs(8);
 /// How long a search waits while this node is still joining a room.
 const JOINING_PATIENCE: Duration = Duration::from_secs(30);
 
-pub(super) struct Pool {
+/// The longest rest of a suspect while the better devices work for other callers, which may go on for hours.
+const REST_BEHIND_OTHERS: Duration = Duration::from_secs(5);
+
+/// What a search looks for.
+pub(super) struct Wanted {
     /// The name of the service, as the user knows it.
-    service: String,
-    is_exec: bool,
+    pub(super) service: String,
     /// The tags that a device must all have.
-    tags: Vec<String>,
-    excluded: Vec<PeerId>,
-    /// Whether the search lists all fitting devices instead of waiting for a free one.
-    is_listing: bool,
+    pub(super) tags: Vec<String>,
+    pub(super) goal: Goal,
+    /// Whether the user has named the one device to use.
+    pub(super) is_named: bool,
+    /// The ID of the hold that the client is inside.
+    pub(super) hold: Option<u64>,
+    /// The time after which the client gives up. With it, a search also waits for a board that is away.
+    pub(super) wait: Option<Duration>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Goal {
+    Worker,
+    Hold,
+    /// All fitting devices, whether they are free or not.
+    List,
+}
+
+pub(super) struct Pool {
+    wanted: Wanted,
     devices: Vec<Device>,
+    suspects: Vec<Suspect>,
     is_joining: bool,
     is_widened: bool,
+    began_at: Instant,
     /// When the search began, or last waited in a device's queue.
     last_hope: Instant,
 }
@@ -52,6 +74,8 @@ pub(super) struct Pool {
 struct Device {
     candidate: Candidate,
     state: State,
+    /// Since when the device has denied each call although it seems to be a board.
+    denied_since: Option<Instant>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -60,14 +84,14 @@ enum State {
     Asked,
     /// The device fits, and has queued the call.
     Queued,
+    /// The board fits and has queued the call, but makes no offers until its owner allows that again.
+    Drained,
     /// The device lacks a tag. It has these.
     Mismatched(Vec<String>),
-    Failed(Reason),
-}
-
-/// A device's answer to a call.
-pub(super) enum Outcome {
-    Tags(Vec<String>),
+    /// The board knows no holds.
+    Unholdable,
+    /// The board does not have the hold that the client is inside.
+    HoldEnded,
     Failed(Reason),
 }
 
@@ -81,66 +105,64 @@ pub(super) enum Progress {
 }
 
 impl Pool {
-    pub(super) fn new(service: &str, now: Instant) -> Self {
+    pub(super) fn new(wanted: Wanted, now: Instant) -> Self {
         Pool {
-            service: service.into(),
-            is_exec: service.starts_with('/'),
-            tags: Vec::new(),
-            excluded: Vec::new(),
-            is_listing: false,
+            is_widened: wanted.goal == Goal::List,
+            wanted,
             devices: Vec::new(),
+            suspects: Vec::new(),
             is_joining: false,
-            is_widened: false,
+            began_at: now,
             last_hope: now,
         }
     }
 
-    pub(super) fn require_tag(&mut self, tag: String) {
-        self.tags.push(tag);
+    pub(super) fn goal(&self) -> Goal {
+        self.wanted.goal
     }
 
-    pub(super) fn exclude(&mut self, peer: PeerId) {
-        self.excluded.push(peer);
-    }
-
-    pub(super) fn list_only(&mut self) {
-        self.is_listing = true;
-        self.is_widened = true;
+    pub(super) fn set_suspects(&mut self, suspects: Vec<Suspect>) {
+        self.suspects = suspects;
     }
 
     /// Takes the current list of devices, and prepares to ask those again whose failure may have passed.
     pub(super) fn refresh(&mut self, candidates: Candidates, now: Instant) {
         let Candidates { devices: mut candidates, is_joining } = candidates;
         self.is_joining = is_joining;
-        if self.any(|state| matches!(state, State::Queued | State::Failed(Reason::Busy))) && !self.is_listing
+        if self.any(|state| matches!(state, State::Queued | State::Failed(Reason::Busy)))
+            && !self.is_listing()
         {
             self.last_hope = now;
         }
-        candidates.retain(|candidate| !self.excluded.contains(&candidate.peer));
         // The random order spreads the work among devices that are equally near.
         fastrand::shuffle(&mut candidates);
         let mut before = std::mem::take(&mut self.devices);
         before.retain(|device| device.state != State::Unasked);
         for candidate in candidates {
-            let known = before.iter().position(|device| device.candidate.peer == candidate.peer);
-            let state =
-                known.map_or(State::Unasked, |at| self.next_state(before.swap_remove(at), &candidate));
-            self.devices.push(Device { candidate, state });
+            let device = match before.iter().position(|device| device.candidate.peer == candidate.peer) {
+                Some(at) => self.update(before.swap_remove(at), candidate, now),
+                None => Device { candidate, state: State::Unasked, denied_since: None },
+            };
+            self.devices.push(device);
         }
     }
 
-    /// Returns the state of a device whose description is now `candidate`.
-    fn next_state(&self, before: Device, candidate: &Candidate) -> State {
+    /// Returns a device whose description is now `candidate`.
+    fn update(&self, before: Device, candidate: Candidate, now: Instant) -> Device {
         let has_gone =
             before.candidate.presence == Presence::Expected && candidate.presence != Presence::Expected;
-        let has_become_likely = !self.is_likely(&before.candidate) && self.is_likely(candidate);
-        match before.state {
-            State::Queued if has_gone => State::Failed(Reason::TimedOut),
+        let has_become_likely = !self.is_likely(&before.candidate) && self.is_likely(&candidate);
+        let is_worth_a_call = self.may_return(&before, now) && !lacks_runner(&candidate);
+        let state = match before.state {
+            State::Queued | State::Drained if has_gone => State::Failed(Reason::TimedOut),
             State::Failed(Reason::Busy | Reason::Lost) => State::Unasked,
             State::Failed(Reason::Denied) if self.is_joining => State::Unasked,
+            State::Failed(_) if is_worth_a_call => State::Unasked,
             State::Failed(_) | State::Mismatched(_) if has_become_likely => State::Unasked,
             state => state,
-        }
+        };
+        let denied_since = if has_become_likely { None } else { before.denied_since };
+        Device { candidate, state, denied_since }
     }
 
     /// Returns a device to open a call at, if there is one.
@@ -148,38 +170,62 @@ impl Pool {
         if self.devices.iter().filter(|device| self.has_call(device)).count() >= OPEN_CALLS {
             return None;
         }
-        let is_busy =
-            |device: &Device| matches!(&device.candidate.announced, Announced::Profile(it) if it.is_busy);
-        let mut next = self.find_unasked(&|device| self.is_likely(&device.candidate) && !is_busy(device));
-        next = next.or_else(|| self.find_unasked(&|device| self.is_likely(&device.candidate)));
+        let find = |pool: &Pool, predicate: &dyn Fn(&Candidate) -> bool| {
+            pool.devices.iter().position(|device| {
+                device.state == State::Unasked
+                    && device.candidate.exclusion.is_none()
+                    && predicate(&device.candidate)
+                    && !pool.is_deferred(device.candidate.peer, now)
+            })
+        };
+        let is_busy = |candidate: &Candidate| profile_of(candidate).is_some_and(|profile| profile.is_busy);
+        let mut next = find(self, &|candidate| self.is_likely(candidate) && !is_busy(candidate));
+        next = next.or_else(|| find(self, &|candidate| self.is_likely(candidate)));
         if next.is_none() && !self.any(|state| *state == State::Queued) {
             self.is_widened |=
                 !self.any(|state| *state == State::Asked) || now >= self.last_hope + WIDEN_AFTER;
         }
         if next.is_none() && self.is_widened {
-            next =
-                self.find_unasked(&|device| device.candidate.presence == Presence::Expected).or_else(|| {
-                    self.find_unasked(&|device| {
-                        device.candidate.presence == Presence::Offline && self.may_fit(&device.candidate)
-                    })
-                });
+            next = find(self, &|candidate| candidate.presence == Presence::Expected).or_else(|| {
+                find(self, &|candidate| candidate.presence == Presence::Offline && self.may_fit(candidate))
+            });
         }
         let device = &mut self.devices[next?];
         device.state = State::Asked;
         Some(device.candidate.peer)
     }
 
-    /// Records a device's answer. Returns whether to wait there for an idle worker.
-    pub(super) fn on_outcome(&mut self, peer: PeerId, outcome: Outcome) -> bool {
-        let state = match outcome {
-            Outcome::Tags(tags) if self.missing_tag(&tags).is_none() => State::Queued,
-            Outcome::Tags(tags) => State::Mismatched(tags),
-            Outcome::Failed(reason) => State::Failed(reason),
+    /// Records a device's greeting. Returns whether to wait there for an idle worker.
+    pub(super) fn on_greeting(&mut self, peer: PeerId, greeting: &Greeting) -> bool {
+        let state = match self.wanted.hold {
+            Some(id) if greeting.hold != Some(id) => State::HoldEnded,
+            _ if self.missing_tag(&greeting.tags).is_some() => State::Mismatched(greeting.tags.clone()),
+            None if self.wanted.goal == Goal::Hold && greeting.limits.is_none() => State::Unholdable,
+            None if greeting.is_drained => State::Drained,
+            _ => State::Queued,
         };
-        if let Some(device) = self.devices.iter_mut().find(|device| device.candidate.peer == peer) {
+        if let Some(device) = self.device_mut(peer) {
             device.state = state;
+            device.denied_since = None;
         }
         self.is_awaited(&peer)
+    }
+
+    pub(super) fn on_failure(&mut self, peer: PeerId, reason: Reason, now: Instant) {
+        if let Some(device) = self.device_mut(peer) {
+            device.state = State::Failed(reason);
+            device.denied_since =
+                if reason == Reason::Denied { device.denied_since.or(Some(now)) } else { None };
+        }
+    }
+
+    /// Decides whether to claim a device's idle worker. Otherwise the device is asked again after its rest.
+    pub(super) fn accepts_offer(&mut self, peer: PeerId, now: Instant) -> bool {
+        let is_deferred = self.is_deferred(peer, now);
+        if is_deferred && let Some(device) = self.device_mut(peer) {
+            device.state = State::Unasked;
+        }
+        !is_deferred
     }
 
     /// Whether the call at a device should stay open.
@@ -191,9 +237,10 @@ impl Pool {
         let waited = now.saturating_duration_since(self.last_hope);
         let is_patient = waited < DOUBTFUL_PATIENCE;
         let may_help = |device: &Device| match device.state {
+            _ if self.may_return(device, now) => true,
             // The tunnel limits the time for a dial.
             State::Asked => is_patient || device.candidate.presence == Presence::Expected,
-            State::Queued | State::Failed(Reason::Busy) => !self.is_listing,
+            State::Queued | State::Failed(Reason::Busy) => !self.is_listing(),
             State::Failed(Reason::Lost) => is_patient,
             _ => false,
         };
@@ -202,33 +249,23 @@ impl Pool {
         }
         // A board that is known to fit is listed even if it does not answer, so that its absence is noticed.
         let is_listed = |device: &&Device| match device.state {
-            State::Queued | State::Failed(Reason::Busy) => true,
-            State::Mismatched(_) | State::Failed(Reason::Denied | Reason::Unsupported) => false,
-            _ => {
-                matches!(device.candidate.announced, Announced::Profile(_)) && self.may_fit(&device.candidate)
+            State::Queued | State::Drained | State::Failed(Reason::Busy) => true,
+            State::Failed(Reason::Denied) => {
+                self.is_known_board(&device.candidate) && lacks_runner(&device.candidate)
             }
+            State::Mismatched(_)
+            | State::Unholdable
+            | State::HoldEnded
+            | State::Failed(Reason::Unsupported) => false,
+            _ => self.is_known_board(&device.candidate),
         };
         let listed: Vec<PeerId> =
             self.devices.iter().filter(is_listed).map(|device| device.candidate.peer).collect();
-        if self.is_listing && !listed.is_empty() {
+        if self.is_listing() && !listed.is_empty() {
             Progress::Listed(listed)
         } else {
             Progress::Hopeless(self.explain())
         }
-    }
-
-    /// Completes the sentence "waiting for ...".
-    pub(super) fn describe_wait(&self) -> String {
-        let busy = self.devices.iter().filter(|device| device.state == State::Queued);
-        let names: Vec<&str> = busy.map(|device| device.candidate.name.as_str()).collect();
-        let noun = if self.is_exec { "board" } else { "device" };
-        if names.is_empty() {
-            return format!("a {noun} to answer");
-        }
-        format!(
-            "a free {noun}; busy: {}",
-            label::list(&names[..names.len().min(LISTED_DEVICES)], names.len())
-        )
     }
 
     pub(super) fn name_of(&self, peer: &PeerId) -> &str {
@@ -236,92 +273,113 @@ impl Pool {
         device.map_or("", |device| &device.candidate.name)
     }
 
-    /// Says why no device can help.
-    fn explain(&self) -> String {
-        let mut text = if self.is_exec {
-            "no board can run this program".to_owned()
-        } else {
-            format!("no device serves '{}'", self.service)
-        };
-        if !self.tags.is_empty() {
-            text += &format!(" (needed tags: {})", self.tags.join(" "));
+    /// Whether the search waits for a board that cannot help now, as during its reboot.
+    fn may_return(&self, device: &Device, now: Instant) -> bool {
+        let is_in_time = self.wanted.wait.is_some()
+            || (self.wanted.hold.is_some() && now.saturating_duration_since(self.last_hope) < ABSENCE);
+        if !is_in_time || !self.is_exec() || self.is_listing() {
+            return false;
         }
-        if self.devices.is_empty() {
-            text += "; this node knows no other device";
+        match device.state {
+            State::Drained => true,
+            State::Mismatched(_)
+            | State::Unholdable
+            | State::HoldEnded
+            | State::Failed(Reason::Unsupported) => false,
+            // A board denies calls until its runner has started, and may not have announced that yet.
+            _ if device.denied_since.is_some_and(|since| now >= since + DOUBTFUL_PATIENCE) => {
+                self.is_known_board(&device.candidate) && lacks_runner(&device.candidate)
+            }
+            _ => self.is_expected_board(&device.candidate),
         }
-        let mut lines: Vec<String> = self.devices.iter().map(|device| self.explain_device(device)).collect();
-        lines.sort_unstable();
-        for line in lines.iter().take(LISTED_DEVICES) {
-            text = text + "\n" + line;
-        }
-        if lines.len() > LISTED_DEVICES {
-            text += &format!("\nand {} more, which 'warren devices' lists", lines.len() - LISTED_DEVICES);
-        }
-        text
     }
 
-    fn explain_device(&self, Device { candidate, state }: &Device) -> String {
-        let Candidate { name, announced, .. } = candidate;
-        let why = match (state, announced) {
-            (State::Mismatched(tags), _) => {
-                let missing = self.missing_tag(tags).unwrap_or_default();
-                &format!(
-                    "has no tag {missing}, only: {}",
-                    if tags.is_empty() { "none".into() } else { tags.join(" ") }
-                )
-            }
-            (State::Failed(Reason::Unsupported), _)
-            | (State::Failed(Reason::Denied), Announced::NoProfile) => {
-                "runs a warren before 0.6, or one that was built without exec"
-            }
-            (State::Failed(Reason::Denied), _) if !self.is_exec => "does not serve it to this node",
-            (State::Failed(Reason::Denied), Announced::Profile(profile)) if profile.is_board => {
-                "runs no jobs for this node, only for others; it needs 'warren allow ... exec', or this node was removed"
-            }
-            (State::Failed(Reason::Denied), Announced::Profile(profile)) if !profile.tags.is_empty() => {
-                "runs no jobs for this node; it needs 'warren allow ... exec', and with --no-runner a runner"
-            }
-            (State::Failed(Reason::Denied), _) => {
-                "runs no jobs for this node; it needs the full build of warren 0.6, 'warren allow ... exec', \
-                 and with --no-runner a runner; or this node's invitation was revoked"
-            }
-            (State::Failed(Reason::Lost), _) => "has closed the connection; its log may say why",
-            _ if candidate.presence == Presence::Expected => "does not answer",
-            _ => "is offline",
+    /// Whether a suspect gets no work for now, because a better device will be free.
+    fn is_deferred(&self, peer: PeerId, now: Instant) -> bool {
+        let suspect = |peer: PeerId| self.suspects.iter().find(|suspect| suspect.peer == peer);
+        let Some(rested) = suspect(peer).and_then(|suspect| suspect.resting_for) else { return false };
+        // A doubtful device is better than none.
+        let is_urgent =
+            self.wanted.wait.is_some_and(|wait| now.saturating_duration_since(self.began_at) >= wait / 2);
+        let is_better = |Device { candidate, state, .. }: &Device| {
+            let will_be_free = match state {
+                State::Queued => true,
+                State::Unasked | State::Asked => {
+                    self.is_likely(candidate) && now < self.last_hope + WIDEN_AFTER
+                }
+                _ => false,
+            };
+            will_be_free
+                && suspect(candidate.peer).is_none()
+                && !profile_of(candidate).is_some_and(|profile| profile.is_held)
+                && (!candidate.is_busy_for_other || rested < REST_BEHIND_OTHERS)
         };
-        format!("{name} {why}")
+        !is_urgent && !self.is_listing() && self.devices.iter().any(is_better)
     }
 
     fn has_call(&self, device: &Device) -> bool {
-        device.state == State::Asked || (device.state == State::Queued && !self.is_listing)
+        device.state == State::Asked
+            || (matches!(device.state, State::Queued | State::Drained) && !self.is_listing())
     }
 
     fn is_likely(&self, candidate: &Candidate) -> bool {
         candidate.presence == Presence::Expected && self.may_fit(candidate)
     }
 
-    /// Whether a device's announcement leaves it possible that the device fits.
+    /// Whether a device's announcement leaves it possible that the device fits now.
     fn may_fit(&self, candidate: &Candidate) -> bool {
         match &candidate.announced {
+            _ if candidate.exclusion.is_some() => false,
             Announced::Nothing => true,
             Announced::NoProfile => false,
             Announced::Profile(profile) => {
-                (profile.is_board || !self.is_exec) && self.missing_tag(&profile.tags).is_none()
+                (profile.is_board || !self.is_exec()) && self.missing_tag(&profile.tags).is_none()
             }
         }
     }
 
+    /// Whether a device has announced that it fits, even if it is offline or lacks its runner now.
+    fn is_known_board(&self, candidate: &Candidate) -> bool {
+        let fits = |profile: &Profile| {
+            (profile.permits_jobs() || !self.is_exec()) && self.missing_tag(&profile.tags).is_none()
+        };
+        candidate.exclusion.is_none() && profile_of(candidate).is_some_and(fits)
+    }
+
+    /// Whether a device is known to fit, or the user has said that it does.
+    fn is_expected_board(&self, candidate: &Candidate) -> bool {
+        let is_vouched_for =
+            self.wanted.hold.is_some() || (self.wanted.is_named && candidate.announced == Announced::Nothing);
+        self.is_known_board(candidate) || (is_vouched_for && candidate.exclusion.is_none())
+    }
+
     fn missing_tag(&self, tags: &[String]) -> Option<&str> {
-        self.tags.iter().find(|tag| !tags.contains(tag)).map(String::as_str)
+        self.wanted.tags.iter().find(|tag| !tags.contains(tag)).map(String::as_str)
+    }
+
+    fn is_exec(&self) -> bool {
+        self.wanted.service.starts_with('/')
+    }
+
+    fn is_listing(&self) -> bool {
+        self.wanted.goal == Goal::List
     }
 
     fn any(&self, predicate: fn(&State) -> bool) -> bool {
         self.devices.iter().any(|device| predicate(&device.state))
     }
 
-    fn find_unasked(&self, predicate: &dyn Fn(&Device) -> bool) -> Option<usize> {
-        self.devices.iter().position(|device| device.state == State::Unasked && predicate(device))
+    fn device_mut(&mut self, peer: PeerId) -> Option<&mut Device> {
+        self.devices.iter_mut().find(|device| device.candidate.peer == peer)
     }
+}
+
+fn profile_of(candidate: &Candidate) -> Option<&Profile> {
+    if let Announced::Profile(profile) = &candidate.announced { Some(profile) } else { None }
+}
+
+fn lacks_runner(candidate: &Candidate) -> bool {
+    profile_of(candidate).is_some_and(|profile| profile.lacks_runner)
 }
 
 #[cfg(test)]
@@ -329,7 +387,7 @@ mod tests {
     use std::iter;
 
     use super::*;
-    use crate::{base::model::profile::Profile, tests::peer};
+    use crate::tests::peer;
 
     fn board(tags: &[&str]) -> Announced {
         Announced::Profile(Profile {
@@ -345,13 +403,23 @@ mod tests {
             name: format!("pi{at}"),
             presence,
             announced,
+            is_busy_for_other: false,
+            exclusion: None,
         });
         Candidates { devices: devices.collect(), is_joining: false }
     }
 
     fn pool(devices: &[(Presence, Announced)], now: Instant) -> Pool {
-        let mut pool = Pool::new("/exec", now);
-        pool.require_tag("armv7".into());
+        let tags = vec!["armv7".into()];
+        let wanted = Wanted {
+            service: "/exec".into(),
+            tags,
+            goal: Goal::Worker,
+            is_named: false,
+            hold: None,
+            wait: None,
+        };
+        let mut pool = Pool::new(wanted, now);
         pool.refresh(candidates(devices), now);
         pool
     }
@@ -360,10 +428,6 @@ mod tests {
     fn asked(pool: &mut Pool, now: Instant) -> Vec<usize> {
         let peers: Vec<PeerId> = iter::from_fn(|| pool.next_to_ask(now)).collect();
         (0..100).filter(|number| peers.contains(&peer(*number))).collect()
-    }
-
-    fn tags(tag: &str) -> Outcome {
-        Outcome::Tags(vec![tag.into()])
     }
 
     #[test]
@@ -379,11 +443,11 @@ mod tests {
         ];
         let mut pool = pool(&devices, now);
         assert_eq!(asked(&mut pool, now), [0]);
-        assert!(!pool.on_outcome(peer(0), Outcome::Failed(Reason::Denied)));
+        pool.on_failure(peer(0), Reason::Denied, now);
         assert_eq!(asked(&mut pool, now), [1, 2]);
-        assert!(!pool.on_outcome(peer(1), tags("mips")));
+        assert!(!pool.on_greeting(peer(1), &Greeting::parse("mips")));
         assert_eq!(pool.progress(now), Progress::Pending);
-        pool.on_outcome(peer(2), Outcome::Failed(Reason::Denied));
+        pool.on_failure(peer(2), Reason::Denied, now);
         let Progress::Hopeless(why) = pool.progress(now) else { panic!("it still waits") };
         let expected = [
             "pi0 runs no jobs",
@@ -400,7 +464,7 @@ mod tests {
         let later = now + 100 * JOINING_PATIENCE;
         let mut pool = pool(&[(Presence::Expected, board(&["armv7"]))], now);
         assert_eq!(asked(&mut pool, now), [0]);
-        assert!(pool.on_outcome(peer(0), tags("armv7")));
+        assert!(pool.on_greeting(peer(0), &Greeting::parse("armv7")));
         assert_eq!(pool.describe_wait(), "a free board; busy: pi0");
         assert_eq!(pool.progress(later), Progress::Pending);
         pool.refresh(candidates(&[(Presence::Offline, board(&["armv7"]))]), later);
@@ -415,7 +479,7 @@ mod tests {
         let mut pool =
             pool(&[busy.clone(), (Presence::Expected, Announced::Profile(Profile::default()))], now);
         assert_eq!(asked(&mut pool, now), [0]);
-        pool.on_outcome(peer(0), tags("armv7"));
+        pool.on_greeting(peer(0), &Greeting::parse("armv7"));
         pool.refresh(candidates(&[busy.clone(), busy]), now);
         assert_eq!(asked(&mut pool, now), [1]);
     }
@@ -428,7 +492,7 @@ mod tests {
         for (time, is_pending) in [(now, true), (now + DOUBTFUL_PATIENCE, false)] {
             pool.refresh(candidates(&devices), time);
             assert_eq!(asked(&mut pool, time), [0]);
-            pool.on_outcome(peer(0), Outcome::Failed(Reason::Lost));
+            pool.on_failure(peer(0), Reason::Lost, now);
             assert_eq!(pool.progress(time) == Progress::Pending, is_pending);
         }
     }
@@ -439,9 +503,33 @@ mod tests {
         let devices = [(Presence::Expected, Announced::Nothing)];
         let mut pool = pool(&devices, now);
         assert_eq!(asked(&mut pool, now), [0]);
-        pool.on_outcome(peer(0), Outcome::Failed(Reason::Denied));
+        pool.on_failure(peer(0), Reason::Denied, now);
         pool.refresh(Candidates { is_joining: true, ..candidates(&devices) }, now);
         assert_eq!(asked(&mut pool, now), [0]);
+    }
+
+    #[test]
+    fn a_resting_board_is_used_only_if_no_better_one_will_be_free() {
+        let now = Instant::now();
+        let resting = |number| Suspect { peer: peer(number), resting_for: Some(Duration::ZERO) };
+        let mut pool = pool(&vec![(Presence::Expected, board(&["armv7"])); 2], now);
+        pool.set_suspects(vec![resting(0)]);
+        assert_eq!(asked(&mut pool, now), [1]);
+        pool.on_greeting(peer(1), &Greeting::parse("armv7"));
+        assert!(asked(&mut pool, now).is_empty());
+        pool.set_suspects(vec![resting(0), resting(1)]);
+        assert_eq!(asked(&mut pool, now), [0]);
+        assert!(pool.accepts_offer(peer(1), now));
+    }
+
+    #[test]
+    fn a_board_that_cannot_be_held_is_explained() {
+        let now = Instant::now();
+        let mut pool = pool(&[(Presence::Expected, board(&["armv7"]))], now);
+        pool.wanted.goal = Goal::Hold;
+        assert_eq!(asked(&mut pool, now), [0]);
+        assert!(!pool.on_greeting(peer(0), &Greeting::parse("armv7")));
+        assert!(matches!(pool.progress(now), Progress::Hopeless(why) if why.contains("pi0 cannot be held")));
     }
 
     #[test]
@@ -460,9 +548,10 @@ mod tests {
             (Presence::Offline, Announced::Nothing),
         ];
         let mut pool = pool(&devices, now);
-        pool.list_only();
+        pool.wanted.goal = Goal::List;
+        pool.is_widened = true;
         assert_eq!(asked(&mut pool, now), [0, 1, 2]);
-        assert!(!pool.on_outcome(peer(0), tags("armv7")));
+        assert!(!pool.on_greeting(peer(0), &Greeting::parse("armv7")));
         let Progress::Listed(listed) = pool.progress(now + DOUBTFUL_PATIENCE) else { panic!("no list") };
         assert!(listed.len() == 2 && !listed.contains(&peer(2)));
     }

@@ -77,11 +77,14 @@ function faultsOf({ faults = [], overdue, waiting, reason }) {
 }
 
 /**
- * Returns whether a board of `warren exec` is busy, and for whom. The text is empty for other devices.
+ * Returns whether a board of `warren exec` is busy or held, and for whom. The text is empty for other devices.
  * @param {Fields} device
  */
-function jobOf({ online, board, busy, caller }) {
-  if (busy) return caller ? `busy for ${visible(caller)}` : "busy";
+function jobOf({ online, board, busy, held, drained, caller }) {
+  const suffix = drained ? ", drained" : "";
+  if (held) return (caller ? `held by ${visible(caller)}` : "held") + suffix;
+  if (busy) return (caller ? `busy for ${visible(caller)}` : "busy") + suffix;
+  if (drained) return "drained";
   return board && online ? "free" : "";
 }
 

@@ -25,6 +25,8 @@ pub(super) struct Profiles {
     own: Profile,
     /// The latest announcement of each member, with its time.
     heard: FlatMap<PeerId, (Instant, Announced)>,
+    /// The profiles that have arrived since the last call of [`Membership::take_new_profiles`].
+    new: FlatMap<PeerId, Profile>,
 }
 
 impl Profiles {
@@ -56,19 +58,36 @@ impl Membership {
         }
     }
 
-    /// Stores that a room has a test board, if a member has just announced that it is one. An operator could
-    /// otherwise restart this node, and invite a guest before the board announces itself again.
+    /// Stores that a room has a test board, if a member has just announced that it is one or knows one. An
+    /// operator could otherwise invite a guest while the board is offline.
     pub(super) fn note_board(&mut self, room: &Room, member: &PeerId) {
-        if matches!(self.announced_by(member), Announced::Profile(profile) if profile.is_board) {
+        let profile = match self.announced_by(member) {
+            Announced::Profile(profile) => profile,
+            _ => Profile::default(),
+        };
+        if profile.permits_jobs() || profile.knows_board {
             self.privacy.private_rooms.note_board(room);
         }
+        let access = self.private().get(room);
+        let is_ephemeral =
+            access.is_some_and(|access| access.is_listed_or_ephemeral(member) && !access.lists(member));
+        if !is_ephemeral {
+            self.profiles.with(|profiles| profiles.new.insert(*member, profile));
+        }
+    }
+
+    /// Returns the profiles that members have announced since the last call, except those of ephemeral members.
+    pub(crate) fn take_new_profiles(&mut self) -> FlatMap<PeerId, Profile> {
+        self.profiles.get_mut().map(|profiles| std::mem::take(&mut profiles.new)).unwrap_or_default()
     }
 
     /// Encodes this node's profile for a private room. The peer whose job is running is named only to its own
     /// rooms.
     pub(crate) fn encode_profile(&self, room: &Room) -> Option<Vec<u8>> {
         let is_member = |peer: &PeerId| self.includes(&Grantee::Room(room.clone()), peer);
-        Some(self.profiles.get()?.own.encode(&is_member))
+        let mut profile = self.profiles.get()?.own.clone();
+        profile.knows_board = self.private().rooms_with_boards().contains(room);
+        Some(profile.encode(&is_member))
     }
 
     /// Returns the latest profile of a member, or of this node.

@@ -1,0 +1,134 @@
+//! The words of a *pooled* call, by which a caller finds a free device, and holds a board.
+//!
+//! The caller opens a call at several devices at once, answers one offer, and closes its other calls. Only a
+//! claimed call reaches a worker, so a job or a request runs at most once.
+//!
+//! ```text
+//! caller                       device
+//!                         <-   Greeting
+//! Join                    ->   only for a job of the hold that the greeting names
+//!                         <-   OFFER, when a worker is idle
+//! Claim                   ->   the call now belongs to the worker
+//!
+//! Hold instead of Claim, or after a reboot Resume without an offer:
+//!                         <-   HEARTBEAT, when the hold is stored
+//! HEARTBEAT ...           <->  HEARTBEAT ...
+//! RELEASE                 ->   the board closes the call
+//! ```
+//!
+//! A closed call does not end a hold, because a board that shuts down closes all its calls.
+
+use std::time::{Duration, Instant};
+
+use crate::{base::model::profile, engine::settings::jobs::TimeLimits};
+
+pub(in crate::app::frontend) const OFFER: u8 = b'?';
+pub(in crate::app::frontend) const HEARTBEAT: u8 = b'.';
+pub(in crate::app::frontend) const RELEASE: u8 = b'-';
+
+/// Maximum length of a [`Request`]: a word and two numbers.
+pub(super) const REQUEST_BYTES: usize = 64;
+
+/// A device's first line: its tags, and further words that begin with `+`, and so are no tags.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(in crate::app::frontend) struct Greeting {
+    pub(in crate::app::frontend) tags: Vec<String>,
+    /// The limits of a board. A device without them cannot be held.
+    pub(in crate::app::frontend) limits: Option<TimeLimits>,
+    pub(in crate::app::frontend) is_drained: bool,
+    /// The ID of the board's hold, if the caller's node is its holder.
+    pub(in crate::app::frontend) hold: Option<u64>,
+}
+
+/// What a caller sends. The number is the ID of a hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::app::frontend) enum Request {
+    Claim,
+    Join(u64),
+    Hold(u64),
+    /// The duration is the age of the hold.
+    Resume(u64, Duration),
+}
+
+impl Greeting {
+    pub(super) fn encode(&self) -> String {
+        let mut words = self.tags.clone();
+        if let Some(TimeLimits { job, hold }) = self.limits {
+            words.push(format!(
+                "+limits={},{}",
+                job.unwrap_or_default().as_secs(),
+                hold.unwrap_or_default().as_secs()
+            ));
+        }
+        if self.is_drained {
+            words.push("+drained".into());
+        }
+        words.extend(self.hold.map(|id| format!("+hold={id}")));
+        words.join(" ") + "\n"
+    }
+
+    /// Parses a line without its end. Unknown and invalid words are ignored.
+    pub(in crate::app::frontend) fn parse(line: &str) -> Self {
+        let value = |prefix: &str| line.split(' ').find_map(|word| word.strip_prefix(prefix));
+        // A limit of 0 means none.
+        let limit = |text| parse_seconds(text).filter(|limit| !limit.is_zero());
+        let limits = value("+limits=").and_then(|limits| limits.split_once(','));
+        Greeting {
+            tags: profile::split_tags(line),
+            limits: limits.map(|(job, hold)| TimeLimits { job: limit(job), hold: limit(hold) }),
+            is_drained: value("+drained") == Some(""),
+            hold: value("+hold=").and_then(|id| id.parse().ok()),
+        }
+    }
+}
+
+impl Request {
+    pub(in crate::app::frontend) fn encode(self) -> String {
+        match self {
+            Request::Claim => "!".into(),
+            Request::Join(id) => format!("join {id}\n"),
+            Request::Hold(id) => format!("hold {id}\n"),
+            Request::Resume(id, age) => format!("resume {id} {}\n", age.as_secs()),
+        }
+    }
+
+    pub(super) fn is_complete(text: &str) -> bool {
+        text == "!" || text.ends_with('\n')
+    }
+
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        let words: Vec<&str> = text.split_whitespace().collect();
+        match words[..] {
+            ["!"] => Some(Request::Claim),
+            ["join", id] => Some(Request::Join(id.parse().ok()?)),
+            ["hold", id] => Some(Request::Hold(id.parse().ok()?)),
+            ["resume", id, age] => Some(Request::Resume(id.parse().ok()?, parse_seconds(age)?)),
+            _ => None,
+        }
+    }
+}
+
+/// Whether a board's time limit has passed, as far as a caller can tell. Their clocks may run at slightly
+/// different speeds.
+pub(in crate::app::frontend) fn has_passed(limit: Duration, began_at: Instant) -> bool {
+    began_at.elapsed() >= limit - limit / 1000
+}
+
+/// Parses a duration that can be added to a time without an overflow.
+fn parse_seconds(text: &str) -> Option<Duration> {
+    text.parse::<u32>().ok().map(|seconds| Duration::from_secs(seconds.into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_further_words_of_a_greeting_are_no_tags() {
+        let limits = Some(TimeLimits { job: None, hold: Some(Duration::from_secs(9)) });
+        let greeting =
+            Greeting { tags: vec!["camera".into()], limits, is_drained: true, hold: Some(u64::MAX) };
+        assert_eq!(Greeting::parse(greeting.encode().trim_end()), greeting);
+        assert_eq!(Greeting::parse("camera +later"), Greeting { tags: greeting.tags, ..Greeting::default() });
+    }
+}
