@@ -5,6 +5,7 @@ import queue
 import random
 import signal
 import threading
+import time
 import unittest
 from concurrent.futures import Future, ThreadPoolExecutor
 
@@ -49,6 +50,16 @@ class AnyDevice(unittest.IsolatedAsyncioTestCase):
             response = self.caller.request_any("echo", data, room="den")
             self.assertTrue(response == warren.Response(data, self.nodes["one"].peer_id, "one"))
         self.assertEqual(self.ada.run("ask", "--any", "echo", input=b"hi").stdout, b"hi")
+
+    def test_a_device_that_fails_at_once_gets_few_requests(self) -> None:
+        def fail(request: warren.Request) -> bytes:
+            raise warren.ServiceError("broken")
+
+        self.servers["one"].serve("work", lambda request: time.sleep(0.3) or b"", allow="room den", jobs=1)
+        self.servers["two"].serve("work", fail, allow="room den", jobs=1)
+        with ThreadPoolExecutor(2) as pool:
+            requests = [pool.submit(self.caller.request_any, "work", b"", timeout=PATIENCE) for _ in range(16)]
+        self.assertIn(sum(request.exception() is not None for request in requests), range(1, 6))
 
     def test_an_error_of_warren_serve_names_its_device(self) -> None:
         server = self.nodes["two"].spawn("serve", "find", "--from", "room den", "--", "grep", "a")

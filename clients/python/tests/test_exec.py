@@ -61,7 +61,7 @@ class Results(Boards):
         result = self.client.exec(args, env={"WORD": "-x=\u00e4"})
         self.assertEqual(result.stdout.decode(), "[--help][--][][a b][-x=\u00e4]")
         self.assertEqual((result.args, result.returncode), (args, 3))
-        self.assertTrue(result.stderr.endswith(b"bad\n"))
+        self.assertEqual((result.stderr, result.board), (b"bad\n", "pi"))
         self.assertRaises(subprocess.CalledProcessError, result.check_returncode)
         self.assertEqual(self.client.exec(self.script("kill -TERM $$")).returncode, 128 + signal.SIGTERM)
 
@@ -90,6 +90,8 @@ class Results(Boards):
         script = self.script("pwd")
         self.assertIn(str(camera.home), self.client.exec(script, tags="camera").stdout.decode())
         self.assertIn(str(self.pi.home), self.client.exec(script, on="pi").stdout.decode())
+        self.assertEqual(self.client.exec(script, exclude="pi").board, "cam")
+        self.assertRaises(warren.JobError, self.client.exec, script, exclude=["pi", "cam"])
         self.assertRaisesRegex(warren.JobError, "(?s)no board.*no tag gpu", self.client.exec, script, tags=["gpu"])
         self.ada.call(cmd="invite", room="lab", role="member")
         self.assertRaises(warren.JobError, self.client.exec, script, room="lab")
@@ -98,12 +100,15 @@ class Results(Boards):
     def test_a_program_may_exit_with_the_codes_of_warren(self) -> None:
         for code in (2, 124, 125):
             self.assertEqual(self.client.exec(self.script(f"echo bad >&2; exit {code}")).returncode, code)
-        for code in (2, 124):
+        for code in (2, 124, 125):
+            script = self.script(f"echo 'warren: the program on pi took longer than --timeout' >&2; exit {code}")
+            self.assertEqual(self.client.exec(script).returncode, code)
+        for code in (2, 124, 125):
             self.assertEqual(self.client.exec(self.script(f"exit {code}"), fetch="none").returncode, code)
         Path("data").mkdir()
         Path("data/link").symlink_to("elsewhere")
         result = self.client.exec(self.script("exit 125"), send="data")
-        self.assertIn(b"is a link", result.stderr)
+        self.assertIn("is a link", " ".join(result.notices))
 
     def test_a_timeout_has_the_outputs_so_far(self) -> None:
         with self.assertRaises(warren.JobTimeoutError) as raised:

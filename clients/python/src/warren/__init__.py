@@ -33,7 +33,7 @@ from .errors import (
     TooManyClientsError,
     WarrenError,
 )
-from .models import Device, Gap, Member, MemberChange, Message, Request, Response
+from .models import Device, Gap, JobResult, Member, MemberChange, Message, Request, Response
 
 __all__ = [
     "AccessDeniedError",
@@ -45,6 +45,7 @@ __all__ = [
     "GapError",
     "InvalidArgumentError",
     "JobError",
+    "JobResult",
     "JobTimeoutError",
     "Member",
     "MemberChange",

@@ -8,7 +8,6 @@ Callbacks and handlers are coroutine functions. Cancelling a read loses no messa
 `request` or `request_any`, it is unknown whether the message was sent.
 """
 
-import subprocess
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Generic, TypeVar
 
@@ -16,7 +15,7 @@ from ._core import client, job, limits, members, service, subscription
 from ._core.job import StrPath
 from ._core.runtime import AsyncioRuntime
 from .errors import ClosedError
-from .models import Device, Gap, Member, MemberChange, Message, Request, Response
+from .models import Device, Gap, JobResult, Member, MemberChange, Message, Request, Response
 
 __all__ = ["Client", "MemberWatch", "Service", "Subscription", "connect"]
 
@@ -149,15 +148,18 @@ class Client(_Closable):
         input: bytes = b"",
         on: str | None = None,
         tags: str | Iterable[str] = (),
+        exclude: str | Iterable[str] = (),
         room: str | None = None,
         send: StrPath | Iterable[StrPath] = (),
         fetch: StrPath | Iterable[StrPath] = (),
         env: Mapping[str, str] | None = None,
         timeout: float | None = None,
         wait: float | None = None,
-    ) -> subprocess.CompletedProcess[bytes]:
+    ) -> JobResult:
         """Run a program of this machine on a free board. Cancelling ends the job. See `warren.Client.exec`."""
-        options = job.options(on=on, tags=tags, room=room, send=send, fetch=fetch, env=env, timeout=timeout, wait=wait)
+        options = job.options(
+            on=on, tags=tags, exclude=exclude, room=room, send=send, fetch=fetch, env=env, timeout=timeout, wait=wait
+        )
         return await self._core.exec(args, input, options)
 
     async def members(self, room: str) -> list[Member]:

@@ -1,7 +1,6 @@
 """The blocking API. A client can be shared between threads."""
 
 import inspect
-import subprocess
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Generic, TypeVar
 
@@ -9,7 +8,7 @@ from ._core import client, job, limits, members, service, subscription
 from ._core.job import StrPath
 from ._core.runtime import BlockingRuntime, run_blocking
 from .errors import ClosedError
-from .models import Device, Gap, Member, MemberChange, Message, Request, Response
+from .models import Device, Gap, JobResult, Member, MemberChange, Message, Request, Response
 
 _Argument = TypeVar("_Argument")
 _Item = TypeVar("_Item")
@@ -214,39 +213,43 @@ class Client(_Closable):
         input: bytes = b"",
         on: str | None = None,
         tags: str | Iterable[str] = (),
+        exclude: str | Iterable[str] = (),
         room: str | None = None,
         send: StrPath | Iterable[StrPath] = (),
         fetch: StrPath | Iterable[StrPath] = (),
         env: Mapping[str, str] | None = None,
         timeout: float | None = None,
         wait: float | None = None,
-    ) -> subprocess.CompletedProcess[bytes]:
+    ) -> JobResult:
         """Run a program of this machine on a free board with `warren exec`, and return its exit code and outputs.
 
         The program runs at most once, and its failure raises nothing. If signal N ends it, the exit code is 128 + N.
-        `stderr` also has warren's notices, such as that it waits for a board. `KeyboardInterrupt` and `close` end
-        the job.
+        The result also names the board. `KeyboardInterrupt` and `close` end the job.
 
         Args:
             args: The path of the program or script, and its arguments.
             input: The program's standard input.
             on: The name or peer ID of the board to use.
             tags: The tags that the board must all have.
+            exclude: The names or peer IDs of boards not to use.
             room: The private room of the boards. The default is the node's fleet, or its only private room.
             send: Files and folders to copy into the program's working directory.
             fetch: Files to copy from there into the current directory afterwards. A folder ends with a slash, and
                 must be a string, because `pathlib` drops that slash.
             env: Further variables for the program. Other users of this machine can see them in the list of processes.
             timeout: How many seconds the program may run.
-            wait: How many seconds to wait while all boards are busy.
+            wait: How many seconds to wait for a board that is busy, drained or offline. Without it, the call waits
+                only for busy boards, but without a limit.
 
         Raises:
-            JobTimeoutError: The program was killed after `timeout`. This is warren's exit code 124.
+            JobTimeoutError: The program was killed after `timeout` or the board's limit. This is warren's exit code 124.
             JobError: No board fits, `wait` has passed, the node or the board was lost, or a file is missing. This is
                 warren's exit code 125. A job whose outputs exceed 64 MiB is also ended with this error.
             InvalidArgumentError, ExecutableNotFoundError: The program has not run.
         """
-        options = job.options(on=on, tags=tags, room=room, send=send, fetch=fetch, env=env, timeout=timeout, wait=wait)
+        options = job.options(
+            on=on, tags=tags, exclude=exclude, room=room, send=send, fetch=fetch, env=env, timeout=timeout, wait=wait
+        )
         return run_blocking(self._core.exec(args, input, options))
 
     def members(self, room: str) -> list[Member]:

@@ -67,7 +67,7 @@ class JobError(WarrenError):
 
 
 class JobTimeoutError(JobError, TimeoutError):
-    """The board has killed a job's program, because it ran for longer than `timeout`."""
+    """The board has killed a job's program, because it ran for longer than `timeout` or the board allows."""
 
 
 class RefusedError(WarrenError):

@@ -1,7 +1,8 @@
 """The values that the client returns."""
 
+import subprocess
 from dataclasses import dataclass
-from typing import Literal
+from typing import Any, Literal
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,9 +110,11 @@ class Device:
         online: Whether the device is online.
         tags: The tags that the device has announced, including a board's architectures.
         board: Whether the device runs the jobs of `exec`.
-        busy: Whether the device is running a job.
-        caller: The name of that job's caller, if the caller is in this room.
-        caller_id: The peer ID of that job's caller, if the caller is in this room.
+        busy: Whether the device is running a job, or is held.
+        caller: The name of that job's caller or of the holder, if that is in this room.
+        caller_id: The peer ID of that job's caller or of the holder, if that is in this room.
+        held: Whether `warren hold` keeps the device for `caller`.
+        drained: Whether the device accepts no new jobs, after `warren drain`.
     """
 
     room: str
@@ -125,3 +128,23 @@ class Device:
     busy: bool
     caller: str | None
     caller_id: str | None
+    held: bool = False
+    drained: bool = False
+
+
+class JobResult(subprocess.CompletedProcess[bytes]):
+    """The exit code and the outputs of a job's program.
+
+    Attributes:
+        board: The name of the board that has run the program.
+        board_id: The peer ID of that board.
+        notices: The messages of warren, such as that it has waited for a board.
+    """
+
+    def __init__(
+        self, args: Any, code: int, stdout: bytes, stderr: bytes, board: str, board_id: str, notices: tuple[str, ...]
+    ) -> None:
+        super().__init__(args, code, stdout, stderr)
+        self.board = board
+        self.board_id = board_id
+        self.notices = notices

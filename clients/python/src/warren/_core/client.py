@@ -1,12 +1,11 @@
 """Ties a client's connections together, so that closing the client closes them all."""
 
-import subprocess
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import TypeVar
 
 from ..errors import NodeUnavailableError, TooManyClientsError
-from ..models import Device, Member, Message, Response
+from ..models import Device, JobResult, Member, Message, Response
 from . import discovery, limits, protocol, requests, subjects
 from .commands import Commands
 from .download import Download
@@ -93,9 +92,7 @@ class Client:
         with self._track(Link(self.node)) as link:
             return await requests.request_any(link, service, data, protocol.tag_list(tags), room, timeout)
 
-    async def exec(
-        self, args: StrPath | Sequence[StrPath], input: bytes, options: list[str]
-    ) -> subprocess.CompletedProcess[bytes]:
+    async def exec(self, args: StrPath | Sequence[StrPath], input: bytes, options: list[str]) -> JobResult:
         job = Job(self.node, self._executable)
         self._jobs.add(job)
         try:

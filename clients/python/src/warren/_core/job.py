@@ -1,34 +1,30 @@
 """Runs a program on a board, through `warren exec` as a subprocess."""
 
+import json
 import os
-import re
 import selectors
 import subprocess
 from collections.abc import Iterable, Mapping, Sequence
+from typing import IO
 
 from ..errors import ClosedError, ExecutableNotFoundError, InvalidArgumentError, JobError, JobTimeoutError
+from ..models import JobResult
 from . import limits, protocol
 from .node import Node
+from .protocol import Json
 
 StrPath = str | os.PathLike[str]
 
-# The exit codes that `warren exec` has for itself. It prints a message with each.
+# The exit codes that `warren exec` has for itself, beside 125 for any other failure.
 _INVALID_ARGUMENT = 2
 _TIMED_OUT = 124
-_FAILED = 125
-
-_MESSAGE_PREFIX = "warren: "
-_TIMEOUT_MESSAGE = re.compile(r"the program on .* took longer than --timeout")
-# Messages that do not explain an exit code.
-_NOTICE = re.compile(r"waiting for |'.*' is a link or a special file")
-# Problems that are reported also if the program then runs and fails by itself.
-_PROBLEM = re.compile(r"cannot fetch from |.* cannot run the program: ")
 
 
 def options(
     *,
     on: str | None,
     tags: str | Iterable[str],
+    exclude: str | Iterable[str],
     room: str | None,
     send: StrPath | Iterable[StrPath],
     fetch: StrPath | Iterable[StrPath],
@@ -38,6 +34,7 @@ def options(
 ) -> list[str]:
     """Return the options for `warren exec`, which validates them. With `=`, a value may begin with a dash."""
     words = [f"--tag={tag}" for tag in protocol.tag_list(tags)]
+    words += [f"--except={board}" for board in _words(exclude)]
     words += [f"--send={path}" for path in _words(send)]
     words += [f"--fetch={path}" for path in _words(fetch)]
     for name, value in (env or {}).items():
@@ -64,16 +61,14 @@ class Job:
         self._process: subprocess.Popen[bytes] | None = None
         self._is_closed = False
 
-    async def run(
-        self, args: StrPath | Sequence[StrPath], input: bytes, options: list[str]
-    ) -> subprocess.CompletedProcess[bytes]:
+    async def run(self, args: StrPath | Sequence[StrPath], input: bytes, options: list[str]) -> JobResult:
         """Run the job to its end. No process is left, whatever interrupts this coroutine."""
         protocol.check_payload(input)
         words = _words(args)
         if not words:
             raise InvalidArgumentError("'args' is empty; give the path of a program, and then its arguments")
         self._check_open()
-        with self._spawn(["exec", f"--control={self._node.path}", *options, "--", *words]) as process:
+        with _report_file() as report, self._spawn([*options, "--", *words], report) as process:
             try:
                 self._process = process
                 # Another thread may have closed the job without seeing this process.
@@ -83,11 +78,11 @@ class Job:
                 code = process.wait()
             finally:
                 self._kill()
+            events = [json.loads(line) for line in report if line.endswith(b"\n")]
         if code < 0:
             self._check_open()
             raise JobError(f"'warren exec' was ended by signal {-code}; the program may have run", stdout, stderr)
-        _check_exit(code, stdout, stderr)
-        return subprocess.CompletedProcess(args, code, stdout, stderr)
+        return _result(args, code, stdout, stderr, events)
 
     def close(self) -> None:
         """End the job. A call of `run` in another thread or task raises `ClosedError`."""
@@ -104,10 +99,12 @@ class Job:
         if self._is_closed:
             raise ClosedError("close() has been called, which ends all jobs; connect again")
 
-    def _spawn(self, arguments: list[str]) -> subprocess.Popen[bytes]:
+    def _spawn(self, arguments: list[str], report: IO[bytes]) -> subprocess.Popen[bytes]:
         pipe = subprocess.PIPE
+        file = report.fileno()
+        words = [self._executable, "exec", f"--control={self._node.path}", f"--report=/proc/self/fd/{file}", *arguments]
         try:
-            return subprocess.Popen([self._executable, *arguments], bufsize=0, stdin=pipe, stdout=pipe, stderr=pipe)
+            return subprocess.Popen(words, bufsize=0, stdin=pipe, stdout=pipe, stderr=pipe, pass_fds=[file])
         except (FileNotFoundError, NotADirectoryError, PermissionError) as error:
             raise ExecutableNotFoundError(
                 f"cannot start '{self._executable}' ({error.strerror}); "
@@ -162,29 +159,24 @@ def _write_some(pipe: int, data: memoryview) -> memoryview:
         return data[:0]
 
 
-def _check_exit(code: int, stdout: bytes, stderr: bytes) -> None:
-    """Raise if the exit code is warren's own. The program can exit with the same codes, but without the messages."""
-    if code not in (_INVALID_ARGUMENT, _TIMED_OUT, _FAILED):
-        return
-    messages = _final_messages(stderr)
-    if not messages:
-        return
-    if code == _FAILED:
-        raise JobError("\n".join(messages), stdout, stderr)
-    if code == _TIMED_OUT and _TIMEOUT_MESSAGE.search(messages[-1]):
-        raise JobTimeoutError(messages[-1], stdout, stderr)
-    if code == _INVALID_ARGUMENT and not _PROBLEM.match(messages[-1]):
-        raise InvalidArgumentError(messages[-1])
+def _report_file() -> IO[bytes]:
+    """Return a file in memory for the messages of warren, which the program cannot write to."""
+    try:
+        return open(os.memfd_create("report"), "rb")
+    except OSError as error:
+        raise JobError(f"cannot start a job ({error.strerror})") from error
 
 
-def _final_messages(stderr: bytes) -> list[str]:
-    """Return the messages of warren that follow the program's standard error, without notices."""
-    messages = []
-    for line in reversed(stderr[-limits.JOB_MESSAGE_BYTES :].splitlines()):
-        # The first message can continue an incomplete line of the program.
-        _, prefix, message = line.decode(errors="replace").partition(_MESSAGE_PREFIX)
-        if not prefix:
-            break
-        if not _NOTICE.match(message):
-            messages.append(message)
-    return messages[::-1]
+def _result(args: StrPath | Sequence[StrPath], code: int, stdout: bytes, stderr: bytes, events: list[Json]) -> JobResult:
+    """Return the result if the exit code is the program's. Raise if it is warren's own."""
+    notices = tuple(event["message"] for event in events if event["event"] == "notice")
+    for event in events:
+        if event["event"] == "exited" and event["code"] == code:
+            return JobResult(args, code, stdout, stderr, event["name"], event["peerId"], notices)
+    if code == _INVALID_ARGUMENT:
+        # No program has run, so all of standard error is warren's.
+        raise InvalidArgumentError(stderr.decode(errors="replace").strip().removeprefix("warren: "))
+    text = "\n".join(notices) or f"'warren exec' has exited with {code}"
+    if code == _TIMED_OUT:
+        raise JobTimeoutError(notices[-1] if notices else text, stdout, stderr)
+    raise JobError(text, stdout, stderr)

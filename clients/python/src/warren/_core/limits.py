@@ -26,10 +26,6 @@ READ_BYTES = 64 * 1024
 # would otherwise exhaust. This is far more than the log of a test, and still fits a Pi.
 JOB_OUTPUT_BYTES = 64 * 1024 * 1024
 
-# Maximum length of the end of a job's standard error that is searched for warren's messages. The longest report
-# has a line for each of 20 devices.
-JOB_MESSAGE_BYTES = 32 * 1024
-
 # Length of the positions in a cursor at which the node is asked to merge them. The node's own part of a cursor has
 # up to 64 KiB, and both must fit into one line.
 CURSOR_POSITIONS_CHARS = 32 * 1024
@@ -63,3 +59,6 @@ FIRST_RETRY_PAUSE = 0.02
 
 # Longest pause between two attempts. It bounds how late a returning node, or a call of `close`, is noticed.
 LONGEST_RETRY_PAUSE = 0.5
+
+# The longest timeout that is passed to the node, which needs a finite number.
+LONGEST_WAIT = 86_400.0

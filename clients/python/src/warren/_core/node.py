@@ -43,6 +43,8 @@ class Link:
     def __init__(self, node: Node) -> None:
         self.node = node
         self.connection: Connection | None = None
+        # The connection over which the node has passed `connection`, if any.
+        self.origin: Connection | None = None
         self._is_closed = False
 
     def check_open(self) -> None:
@@ -61,8 +63,8 @@ class Link:
         return connection
 
     def replace(self, connection: Connection) -> None:
-        """Close the current connection, and own one that the node has passed over it instead."""
-        self.disconnect()
+        """Use a connection that the node has passed over the current one, which stays open as `origin`."""
+        self.origin = self.connection
         self.connection = connection
         # Another thread may have closed the link without seeing this connection.
         if self._is_closed:
@@ -70,10 +72,12 @@ class Link:
         self.check_open()
 
     def disconnect(self) -> None:
-        connection = self.connection
+        connections = (self.connection, self.origin)
         self.connection = None
-        if connection:
-            connection.close()
+        self.origin = None
+        for connection in connections:
+            if connection:
+                connection.close()
 
     def close(self) -> None:
         self._is_closed = True

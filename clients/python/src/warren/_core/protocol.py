@@ -126,4 +126,6 @@ def device_from(entry: Json) -> Device:
         busy=entry.get("busy", False),
         caller=entry.get("caller"),
         caller_id=entry.get("callerId"),
+        held=entry.get("held", False),
+        drained=entry.get("drained", False),
     )

@@ -5,6 +5,7 @@ can be the line `error TEXT` instead.
 """
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import TypeVar
 
 from ..errors import (
@@ -15,6 +16,7 @@ from ..errors import (
     ServiceError,
     ServiceUnavailableError,
     TimeoutError,
+    WarrenError,
 )
 from ..models import Response
 from . import limits, protocol
@@ -69,14 +71,26 @@ async def request_any(
     if service.startswith("/"):
         raise InvalidArgumentError(f"'{service}' is not the name of a service; leave out the slash")
     deadline = Deadline(timeout, f"'{service}' at a device that may still handle the request; raise 'timeout'")
-    upgrade = {"upgrade": "any", "service": service, "tags": tags, "room": room}
+    upgrade: Json = {"upgrade": "any", "service": service, "tags": tags, "room": room}
+    upgrade["waitMs"] = None if timeout is None else int(max(0, min(timeout, limits.LONGEST_WAIT)) * 1000)
     device, stream = await _wait_for_node(link, lambda: _claim(link, upgrade, deadline), deadline)
     try:
         response = await _exchange(stream, frame, f"'{service}' at {device['name']}", deadline)
-    except ServiceError as error:
-        error.sender = device["peerId"]
+    except (ServiceError, OutcomeUnknownError, TimeoutError) as error:
+        if isinstance(error, ServiceError):
+            error.sender = device["peerId"]
+        await _report_failure(link)
         raise
     return Response(response, device["peerId"], device["name"])
+
+
+async def _report_failure(link: Link) -> None:
+    """Tell the node that the device has failed, so that it prefers other devices for a while."""
+    if node := link.origin:
+        # The node listens only for an early failure.
+        with suppress(WarrenError):
+            node.write(b"!")
+            await node.flush(Deadline.for_answer(0))
 
 
 async def _claim(link: Link, upgrade: Json, deadline: Deadline) -> tuple[Json, Connection]:
