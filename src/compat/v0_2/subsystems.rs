@@ -111,6 +111,14 @@ impl PrivateRooms {
         self.on_stream(event, Instant::now());
     }
 
+    /// Handles the user's command to leave a room. A room that refuses this node, or that was left before,
+    /// may be forgotten. Returns whether the room was forgotten.
+    pub fn forget(&mut self, name: &Room, was_joined: bool) -> bool {
+        self.on_left_by_user(name, was_joined);
+        let is_refused = self.get(name).is_none() && !self.has_foreign_keys(name);
+        (is_refused || !was_joined) && self.delete(name)
+    }
+
     /// Creates a private room that this node owns.
     pub fn found(&mut self, name: &Room, time: Timestamp) -> Result<(), Refusal> {
         convert(self.create_room(name, time))

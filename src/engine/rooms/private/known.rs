@@ -250,14 +250,9 @@ impl KnownRoom {
         self.proven = None;
     }
 
-    /// Whether the keys may be deleted when the user leaves the room for good. `was_joined` is false if the
-    /// user had left the room before.
-    pub(super) fn may_forget(&self, was_joined: bool) -> bool {
-        match &self.status {
-            RoomStatus::Open(access) => !was_joined && !access.is_owner(),
-            // Another identity may own the room.
-            RoomStatus::Closed(closed) => !was_joined || closed.unreadable_record.is_none(),
-        }
+    /// Whether the record has keys that only another identity can use. That identity may own the room.
+    pub(super) fn has_foreign_keys(&self) -> bool {
+        matches!(&self.status, RoomStatus::Closed(closed) if closed.unreadable_record.is_some())
     }
 
     /// Marks the room as given up if this node, as an owner, leaves it twice or to another owner.
@@ -409,4 +404,7 @@ pub(super) struct StoredRoom {
     /// The seed of [`KnownRoom::waiting_code`].
     #[prost(bytes = "vec", tag = "22")]
     pub(super) waiting_code_seed: Vec<u8>,
+    /// For a closed room, whether an owner has to admit the holder of `secret`.
+    #[prost(bool, tag = "23")]
+    pub(super) needs_owner: bool,
 }

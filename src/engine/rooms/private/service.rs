@@ -452,19 +452,32 @@ impl PrivateRooms {
         }
     }
 
-    /// Handles the user's command to leave a room. A room that refuses this node, or that was left before,
-    /// may be forgotten. Returns whether the room was forgotten.
-    pub fn forget(&mut self, name: &Room, was_joined: bool) -> bool {
-        let Some(known) = self.rooms.get_mut(name) else { return false };
-        let is_forgotten = known.may_forget(was_joined);
-        if is_forgotten {
-            self.rooms.remove(name);
-        } else {
-            known.is_left = true;
-            known.give_up(&self.own.peer, was_joined);
-        }
+    /// Records the user's command to leave a room, and keeps the keys. `was_joined` is false if the user had left
+    /// the room before.
+    pub(crate) fn on_left_by_user(&mut self, name: &Room, was_joined: bool) {
+        let Some(known) = self.rooms.get_mut(name) else { return };
+        known.is_left = true;
+        known.give_up(&self.own.peer, was_joined);
         self.file.on_change();
-        is_forgotten
+    }
+
+    /// Deletes the keys of a room, and returns whether it has. An owner keeps them, since nothing could restore
+    /// them, and gives the room up if it has members that could read on.
+    pub(crate) fn delete(&mut self, name: &Room) -> bool {
+        let Some(known) = self.rooms.get_mut(name) else { return false };
+        self.file.on_change();
+        if let Some(access) = known.access().filter(|access| access.is_owner()) {
+            let has_members = access.listed().len() > 1;
+            known.is_given_up |= has_members;
+            return false;
+        }
+        self.rooms.remove(name);
+        true
+    }
+
+    /// Whether a room's record has keys that only another identity can use.
+    pub(crate) fn has_foreign_keys(&self, name: &Room) -> bool {
+        self.known(name).is_some_and(KnownRoom::has_foreign_keys)
     }
 
     /// Whether the user has tried to get rid of a room, and so expects a new one under its name.

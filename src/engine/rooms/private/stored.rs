@@ -21,7 +21,7 @@ use crate::base::{
     logs,
     model::{
         Role, Room,
-        invitation::secret::{Seed, Ticket},
+        invitation::secret::{Secret, Seed, Ticket},
         recovery_code::RecoveryCode,
     },
 };
@@ -124,10 +124,12 @@ fn restore_status(room: &StoredRoom, own: &Identity) -> Option<RoomStatus> {
         return restore_access(room, own).map(RoomStatus::Open);
     }
     let revision = Revision { epoch: room.epoch, time: room.time, sender: room.sender.clone() };
+    let mut secret: Secret = room.secret.parse().ok()?;
+    secret.needs_owner = room.needs_owner;
     Some(RoomStatus::Closed(ClosedRoom {
         former: restore_access(room, own),
         notice: (!room.refusing_notice.is_empty()).then(|| room.refusing_notice[..].into()),
-        ..ClosedRoom::new(room.secret.parse().ok()?, revision)
+        ..ClosedRoom::new(secret, revision)
     }))
 }
 
@@ -181,6 +183,7 @@ pub(super) fn encode(rooms: &KnownRooms) -> Vec<u8> {
                 room.sender = closed.refused_revision.sender.clone();
                 room.refusing_notice = closed.notice.as_deref().unwrap_or_default().into();
                 room.secret = closed.secret.to_string();
+                room.needs_owner = closed.secret.needs_owner;
             }
             RoomStatus::Open(_) => room.is_given_up = known.is_given_up,
         }

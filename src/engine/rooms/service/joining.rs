@@ -154,9 +154,7 @@ impl Rooms {
         let has_messages = self.shared.log.may_have_messages(room) || self.sending.unsigned_lines(room) > 0;
         let privacy = self.shared.membership.privacy_mut();
         privacy.on_left_by_user(room, was_joined);
-        let spares_foreign_keys = true;
-        let is_forgotten =
-            !has_messages && privacy.has_never_opened(room) && privacy.forget(room, spares_foreign_keys);
+        let is_forgotten = !has_messages && privacy.has_never_opened(room) && privacy.forget(room);
         self.shared.membership.report_room_list();
         if !is_forgotten {
             return result;
@@ -174,8 +172,7 @@ impl Rooms {
         let is_known = privacy.is_private(room) || self.shared.log.has_left(room);
         let was_joined = true;
         privacy.on_left_by_user(room, was_joined);
-        let spares_foreign_keys = false;
-        privacy.forget(room, spares_foreign_keys);
+        privacy.forget(room);
         self.shared.membership.report_room_list();
         if result.is_err() && !is_known && !has_dropped_messages {
             return result;

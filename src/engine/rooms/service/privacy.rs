@@ -215,37 +215,31 @@ impl Privacy {
     /// Handles the user's command to leave a room, which keeps the keys of a private room. A public room is a
     /// new one again, since the user may have joined it by mistake.
     pub(super) fn on_left_by_user(&mut self, room: &Room, was_joined: bool) {
-        if let Some(access) = self.private_rooms.get(room) {
-            // An owner keeps its keys in any case. Any other member keeps them if it counts as joined.
-            let counts_as_joined = was_joined || !access.is_owner();
-            self.private_rooms.forget(room, counts_as_joined);
+        if self.private_rooms.get(room).is_some() || self.private_rooms.has_foreign_keys(room) {
+            self.private_rooms.on_left_by_user(room, was_joined);
         } else if !self.is_private(room) {
             self.names.forget(room);
         }
     }
 
     /// Whether this node has no more than the name of a private room, or an invitation that has never opened
-    /// it.
+    /// it. Keys that only another identity can use are more than that.
     pub(super) fn has_never_opened(&self, room: &Room) -> bool {
         let is_closed = self.private_rooms.has(room) && self.private_rooms.get(room).is_none();
-        self.is_keyless(room) || (is_closed && self.private_rooms.roster(room).is_none())
+        let has_keys = self.private_rooms.roster(room).is_some() || self.private_rooms.has_foreign_keys(room);
+        self.is_keyless(room) || (is_closed && !has_keys)
     }
 
     /// Forgets a private room, unless this node owns it. Returns whether the room is forgotten.
-    ///
-    /// With `spares_foreign_keys`, a record that only another identity can open stays.
-    pub(super) fn forget(&mut self, room: &Room, spares_foreign_keys: bool) -> bool {
+    pub(super) fn forget(&mut self, room: &Room) -> bool {
         if self.noted_names.forget(room) {
             // Record the name as public. Otherwise the next start would take it from the notes again.
             self.names.note(room, false);
             self.names.set_changed();
             return true;
         }
-        // An owner gives a room up only if there are members that could read on.
-        let is_alone = |access: &Access| access.is_owner() && access.listed().len() <= 1;
-        let counts_as_joined = spares_foreign_keys || self.private_rooms.get(room).is_some_and(is_alone);
         // The name stays private for as long as this node has a key or an invitation for the room.
-        let has_no_key = self.private_rooms.forget(room, counts_as_joined) || self.is_keyless(room);
+        let has_no_key = self.private_rooms.delete(room) || self.is_keyless(room);
         has_no_key && self.names.delete(room)
     }
 

@@ -265,6 +265,15 @@ impl Forger {
         self.signed(link, from)
     }
 
+    /// Returns the latest notice as an owner would issue it that writes no placeholders. It has no other boxes either.
+    pub(super) fn without_placeholders(&self) -> Sent {
+        let (sent, _) = self.past.last().expect("not empty");
+        let mut notice = Fields::read(&sent.notice);
+        notice.set(6, &[0; crate::engine::rooms::private::boxes::BOX_BYTES]);
+        notice.sign(8, b"warren-notice:", self.secrets[0]);
+        Sent { notice: notice.encode(), ..sent.clone() }
+    }
+
     fn signed(&self, mut link: Fields, secret: KeyBytes) -> Vec<u8> {
         link.set(2, &key_of(secret));
         link.sign(6, &[b"warren-link:", &self.room[..]].concat(), secret);

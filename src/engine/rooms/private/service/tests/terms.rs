@@ -36,6 +36,26 @@ fn owners_that_were_apart_keep_the_first_guest_of_an_invitation_for_one_use() {
 }
 
 #[test]
+fn only_a_notice_that_lists_placeholders_refuses_a_guest_that_waits_for_an_owner() {
+    let mut family = Family::new(&[]);
+    let secret = invite(&mut family, Terms { is_once: true, ..Terms::default() });
+    let guest = family.add_node();
+    let time = family.time(LAPTOP);
+    family.nodes[guest].redeem(&room(), &secret, time).expect("an open invitation");
+    family.restore(guest, &family.backup(guest));
+    let why_closed_after = |family: &mut Family, sent: forger::Sent| {
+        family.nodes[guest].update(&room(), sent.news());
+        family.nodes[guest].report_waits_for_owners();
+        family.nodes[guest].why_refused(&room()).expect("a closed room")
+    };
+    let inconclusive = family.forger(LAPTOP).without_placeholders();
+    assert!(why_closed_after(&mut family, inconclusive).contains("waits for an owner"));
+    family.revoke(LAPTOP);
+    let (revocation, _) = family.sent(LAPTOP);
+    assert!(why_closed_after(&mut family, revocation).contains("was revoked"));
+}
+
+#[test]
 fn an_invitation_for_a_year_is_not_taken_for_one_of_a_fast_clock() {
     let mut family = Family::new(&[Role::Owner]);
     let secret = invite(&mut family, Terms { lifetime: "1y".parse().ok(), ..Terms::default() });
