@@ -289,11 +289,12 @@ fn run_fails_if_it_is_stopped_while_a_line_waits() {
 }
 
 #[test]
-fn piped_commands_stay_text() {
+fn piped_commands_and_invitations_stay_text() {
     let dir = Dir::new();
-    let mut bob = Node::start("bob", &["--room", "den"]);
+    let mut bob = Node::start("bob", &["--room", "den", "--room", "square"]);
+    let invitation = bob.done("invite", &[("room", "square")]).text("invitation").to_owned();
     let mut chat = piped_chat(&dir, &bob, "den", &[]);
-    let lines = ["/nick eve", "/etc/passwd is missing", "// a comment", "warren:started", "/quit", "the end"];
+    let lines = ["/etc/passwd is missing", "/join square", "// a comment", &invitation, "/quit", "the end"];
     chat.write(lines.join("\n") + "\n");
     chat.close_input();
     for line in lines {
@@ -315,12 +316,14 @@ fn piped_lines_for_other_readers_reach_no_room() {
     for (option, room) in [("lobby", "lobby"), ("den", "den"), (work.as_str(), "work")] {
         for choice in choices {
             let words = [&RUN[..], &["--bootstrap", &bob.addr, "--room", option]].concat();
-            let input = format!("/msg bob the PIN\nfor all\n{choice}\nthe PIN\n");
+            // The lobby is also guarded after the first message.
+            let first = if room == "lobby" && choice != "/leave" { "for all" } else { "/nick eve" };
+            let input = format!("/msg bob the PIN\n{first}\n{choice}\nthe PIN\n");
             let (code, _, said) = with_input(&Dir::new(), &words, &input);
             let failure = "2 lines of standard input, first line 1; the rest of the input was not read";
             assert!(code == Some(1) && said.contains(failure), "{choice} in {room}: {said}");
             let message = bob.event("message");
-            assert_eq!((message.text("room"), message.text("text")), (room, "for all"));
+            assert_eq!((message.text("room"), message.text("text")), (room, first));
         }
     }
     for (room, count) in [("lobby", 6), ("den", 6), ("work", 6), ("square", 0), ("family", 0)] {

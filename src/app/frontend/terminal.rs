@@ -235,7 +235,7 @@ async fn read(
         let parsed = match repeated {
             Some(user_command) => ParsedLine::UserCommand(user_command),
             None => {
-                let Some((parsed, line)) = input.next(current.as_ref()).await? else { break };
+                let Some((parsed, line)) = input.next(current.as_ref(), handle).await? else { break };
                 let parsed =
                     refuse_if_misdirected(question.close(parsed, &line), &input, handle, current.as_ref());
                 if may_save_line(&parsed, handle.room(current.as_ref())) && style.is_terminal {

@@ -27,7 +27,7 @@ use crate::{
         text_input::NOT_TEXT,
         timeout::timeout,
     },
-    engine::api::{Command, Refusal},
+    engine::api::{Command, Handle, Refusal},
 };
 
 /// Lines that arrive less than this far apart count as one paste. Each typed line is delayed by this much.
@@ -130,7 +130,11 @@ impl Input {
 
     /// Returns the next parsed line and its text, or `None` at the end of the input. The text is empty for an
     /// invitation or an unreadable line. `current` is the room that typed lines go to.
-    pub(super) async fn next(&mut self, current: Option<&Room>) -> io::Result<Option<(ParsedLine, String)>> {
+    pub(super) async fn next(
+        &mut self,
+        current: Option<&Room>,
+        node: &Handle,
+    ) -> io::Result<Option<(ParsedLine, String)>> {
         loop {
             if let Some(line) = self.pasted_lines.pop() {
                 return Ok(Some((parse(&line, current, self.is_typed), line)));
@@ -142,7 +146,7 @@ impl Input {
             if let Some(Line::Text(line)) = &line
                 && let Some(pipe) = self.pipe().filter(|pipe| !pipe.has_commands)
             {
-                return Ok(Some((pipe.message(line), String::new())));
+                return Ok(Some((pipe.message(line, node.room(None)), String::new())));
             }
             let parsed = match line {
                 None => return Ok(None),

@@ -1,8 +1,7 @@
 //! The rules for chat input that comes from a program or a file instead of a terminal.
 //!
 //! Such input may contain what strangers have written, as a log does. So each line is a message, unless the
-//! user has given `--piped-commands`. Nothing tells such data from a script that lacks that option, so a line that
-//! is meant for other readers is neither obeyed nor sent, and the program fails.
+//! user has given `--piped-commands`. A script that lacks the option shows by its commands before the first message.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
@@ -10,10 +9,10 @@ use super::parse::ParsedLine;
 use crate::{
     app::frontend::commands::{UserCommand, chat},
     base::{
-        model::{Content, Invitation, is_filler},
+        model::{Content, Invitation, Room, is_filler},
         standard_streams::print_error,
     },
-    engine::api::Command,
+    engine::{api::Command, settings::is_lobby},
 };
 
 const NOT_FOR_THE_ROOM: &str = "not sent: this line seems not to be meant for the room; --piped-commands obeys it, 'warren pub' sends it as text";
@@ -30,6 +29,8 @@ pub(crate) struct Pipe {
     pub(super) configured_texts: usize,
     /// Whether the user has been notified that a command was sent as text.
     has_explained: AtomicBool,
+    /// Whether a line that is no command has come, so that the input counts as data.
+    has_data: AtomicBool,
     /// Whether the rest of the input must not be read.
     is_abandoned: AtomicBool,
     /// The number of the line that waits for a member, or 0.
@@ -75,25 +76,35 @@ impl Pipe {
         self.waiting_line.store(line_number.unwrap_or(0), Relaxed);
     }
 
-    /// Turns a line into a message for the node's first room.
-    pub(super) fn message(&self, line: &str) -> ParsedLine {
+    /// Turns a line into a message for the node's first room. `room` is that room, and whether it is private.
+    ///
+    /// A user who has forgotten `--piped-commands` must not publish what is meant for others. So the choice of another
+    /// room ends the input before the first message, and in the lobby. A public room gets no direct message.
+    pub(super) fn message(&self, line: &str, room: Option<(Room, bool)>) -> ParsedLine {
         let line = line.trim_end();
         if line.is_empty() {
             return ParsedLine::Nothing;
         }
         let word = line.split(char::is_whitespace).next().unwrap_or_default();
-        let invites_to_other_room = word == "/invite" && line != word;
-        if matches!(word, "/join" | "/private" | "/leave") || invites_to_other_room || is_invitation(line) {
+        let may_be_script = !self.has_data.load(Relaxed);
+        let is_public = matches!(room, Some((_, false)));
+        let is_in_lobby = is_public && room.is_some_and(|(room, _)| is_lobby(&room));
+        let enters_room = matches!(word, "/join" | "/private") || is_invitation(line);
+        let may_change_room = enters_room || word == "/leave" || (word == "/invite" && line != word);
+        if (may_be_script && may_change_room) || (is_in_lobby && enters_room) {
             self.is_abandoned.store(true, Relaxed);
             return ParsedLine::Bad(NO_OTHER_ROOM.into());
         }
-        if matches!(word, "/msg" | "/pair") {
+        if (may_be_script && matches!(word, "/msg" | "/pair")) || (is_public && word == "/msg") {
             return ParsedLine::Bad(NOT_FOR_THE_ROOM.into());
         }
         let is_command = || word.starts_with('/') && chat::names().iter().any(|name| name.trim_end() == word);
-        if !self.has_explained.load(Relaxed) && is_command() {
+        if may_be_script && !is_command() {
+            self.has_data.store(true, Relaxed);
+        }
+        if !self.has_explained.load(Relaxed) && (enters_room || is_command()) {
             self.has_explained.store(true, Relaxed);
-            print_error("piped commands are sent as text; --piped-commands obeys them");
+            print_error("piped commands and invitations are sent as text; --piped-commands obeys them");
         }
         let content = Content::Text(line.into());
         ParsedLine::UserCommand(UserCommand::of(Command::Send { room: None, content }))
