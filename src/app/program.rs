@@ -56,7 +56,7 @@ use crate::{
         identity::{self, IdentityError},
         logs::{self, LogConfig},
         memory,
-        model::spelling,
+        model::{Invitation, spelling},
         on_thread,
         signals::Signals,
         standard_streams::{print, print_error, waiting},
@@ -148,10 +148,20 @@ impl From<NoKey> for Fault {
 /// system.
 pub(crate) fn check_and_run(args: NodeOptions, trim: Option<fn()>) -> Result<(), Fault> {
     let is_check = args.check;
+    if io::stdin().is_terminal() {
+        for invitation in args.room.iter().flat_map(|room| room.parse::<Invitation>()) {
+            invitation.check_pasted().map_err(ConfigError::from)?;
+        }
+    }
     let mut config = configure(args)?;
     ineffective::check(&config)?;
     // With a temporary identity, the node would remember nothing.
     config.needs_key_file |= config.remembers;
+    for room in &config.source.bare_invitations {
+        print_error(&format!(
+            "'warren:{room}' has no key, and means a room by its name alone; if it was cut short, copy all of it"
+        ));
+    }
     // Warn about names that look mistyped. A node does that itself for each room that it joins.
     let unjoined_rooms = if is_check { &config.rooms[..] } else { &[] };
     for room in unjoined_rooms.iter().chain(&config.batch_texts) {

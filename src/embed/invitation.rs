@@ -13,7 +13,7 @@ use crate::base::model;
 /// secret, and `Debug` does not.
 ///
 /// ```
-/// let invitation: warren::Invitation = "warren:den?n".parse()?;
+/// let invitation: warren::Invitation = "warren:den".parse()?;
 /// assert_eq!((invitation.room(), invitation.is_private()), ("den", false));
 /// # Ok::<(), warren::Error>(())
 /// ```

@@ -413,7 +413,9 @@ impl Warren {
     ///
     /// A name has 1 to 64 bytes and no white space. **It leads to a public room, which anybody can read**, unless this
     /// node has the key of a private room of that name: because it has joined that by an invitation or created it, now or
-    /// earlier with the same [state directory](crate::Builder::state_dir). [`Room::is_private`] reports which it is.
+    /// earlier with the same [state directory](crate::Builder::state_dir). [`Room::is_private`] reports which it is. Check
+    /// that after an invitation, too: an invitation that is truncated after the room's name leads to a public room,
+    /// unless this node has a private room already and so refuses it.
     ///
     /// Only members know that an invitation was revoked, so you learn of that later, from [`Room::publish`].
     ///

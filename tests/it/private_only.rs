@@ -3,8 +3,6 @@
 
 use std::{fs, sync::Arc};
 
-use warren::rooms::Invitation;
-
 use crate::{
     home::{RUN, stop},
     net::{Dir, Node, Program, finish},
@@ -33,7 +31,7 @@ fn a_node_joins_private_rooms_only() {
     let dir = Arc::new(Dir::new());
     dir.configure("no-public-rooms");
     let mut ada = Node::at_home(&dir, "ada", &[]);
-    for room in ["lobby", "den", "warren:den?n"] {
+    for room in ["lobby", "den", "warren:den"] {
         assert_eq!(ada.ask("join", &[("room", room)]).text("error"), "private");
     }
     commands_refuse(&dir, &[], "den");
@@ -101,7 +99,7 @@ fn options_that_need_a_public_room_are_refused() {
 
 #[track_caller]
 fn commands_suggest_family(dir: &Dir) {
-    for words in [&["pub", "famly/alarm", "4711"][..], &["sub", "Family"], &["pub", "fam", "4711"]] {
+    for words in [&["pub", "famly/alarm", "4711"][..], &["sub", "Family"], &["pub", "warren:fam", "4711"]] {
         let ended = finish(dir, words);
         let has_advice =
             ended.stderr.contains("private room 'family'?") && ended.stderr.contains("'warren join ");
@@ -163,32 +161,30 @@ fn a_mistyped_name_is_refused_while_the_node_is_stopped() {
 }
 
 #[test]
-fn a_missing_option_does_not_lead_into_a_lobby_that_is_new() {
+fn neither_a_cut_invitation_nor_a_missing_option_leads_into_a_new_public_room() {
     let mut ada = Node::called("ada", &["--room", "den"]);
     ada.invitation("family");
+    let mut ada = Node::at_home(&stop(ada), "ada", &["--room", "warren:cell", "--room", "attic"]);
+    assert_eq!(ada.done("whoami", &[]).texts("privateRooms"), ["cell"]);
+    assert_eq!(ada.ask("send", &[("text", "4711")]).text("error"), "closed");
+    assert_eq!(rooms(&mut ada), ["cell", "attic"]);
     assert!(rooms(&mut Node::at_home(&stop(ada), "ada", &[])).is_empty());
 }
 
 #[test]
-fn an_invitation_that_is_cut_anywhere_leads_into_no_room() {
-    let whole = Node::called("ada", &[]).invitation("family");
-    let mut bob = Node::called("bob", &[]);
-    for length in "warren:f".len()..whole.len() {
-        assert_eq!(bob.ask("join", &[("room", &whole[..length])]).text("error"), "bad_value", "{length}");
+fn a_person_who_pastes_a_cut_invitation_enters_no_room() {
+    let mut ada = Node::called("ada", &[]);
+    for words in [&["join", "warren:fam"][..], &["run", "--room", "warren:fam"]] {
+        terminal(&ada.dir, words).shows("copy the whole line");
     }
-    for cut in ["warren:fam", "warren:family", "warren:family?.", "warren:family%3F"] {
-        let run = [&RUN[..], &["--room", cut]].concat();
-        for words in [&["join", cut][..], &["pub", cut, "4711"], &["sub", cut], &run] {
-            let ended = finish(&bob.dir, words);
-            let has_advice = ended.stderr.contains("copy the whole line");
-            assert!(ended.code == Some(2) && has_advice, "{words:?}: {ended:?}");
-        }
+    for line in ["warren:fam\r", "/join warren:fam\r"] {
+        let mut chat = terminal(&ada.dir, &RUN);
+        chat.shows("lobby");
+        chat.press(line);
+        chat.shows("copy the whole line");
     }
-    assert_eq!(rooms(&mut bob), ["lobby"]);
-
-    let without_address =
-        Invitation { room: "den".parse().expect("a name"), addrs: Vec::new(), secret: None };
-    assert_eq!(bob.done("join", &[("room", &without_address.to_string())]).text("room"), "den");
+    assert_eq!(rooms(&mut ada), ["lobby"]);
+    assert_eq!(ada.done("join", &[("room", "warren:den")]).text("room"), "den");
 }
 
 #[test]

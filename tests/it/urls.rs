@@ -46,17 +46,17 @@ fn an_invitation_as_a_url_leads_to_its_room() {
         chat.line_with("the private room family now");
     }
     let with_address = private.replacen("?p", &format!("?p&a={ADDRESS}"), 1);
-    for line in [with_address, format!("warren:gr%C3%B6%C3%9Fe?a={ADDRESS}")] {
+    for line in [with_address, format!("warren:gr%C3%B6%C3%9Fe?a={ADDRESS}"), "warren:den".into()] {
         for url in urls(&line) {
             assert_eq!(url.parse::<Invitation>().expect(&url).to_string(), line, "{url}");
         }
     }
+    // A node with a private room would refuse these invitations, which have only a name.
     let mut cy = Node::start("cy", &[]);
     for url in urls("warren:den") {
-        assert_eq!(cy.ask("join", &[("room", &url)]).text("error"), "bad_value", "{url}");
+        assert_eq!(cy.done("join", &[("room", &url)]).text("room"), "den", "{url}");
     }
-    for (line, room) in
-        [("warren:%2F%2Fden%2F?n", "//den/"), ("warren:why%3F?n", "why?"), ("<warren://a/b?n>", "a/b")]
+    for (line, room) in [("warren:%2F%2Fden%2F", "//den/"), ("warren:why%3F", "why?"), ("warren:a/b", "a/b")]
     {
         assert_eq!(cy.done("join", &[("room", line)]).text("room"), room);
     }

@@ -4,9 +4,6 @@
 //! ROOM is percent-encoded. ADDR is a binary multiaddr that ends with the peer ID, in base64url without
 //! padding. Unknown parameters are ignored. What follows a `#` is a secret, and never part of an error.
 //!
-//! A public invitation without an address is `warren:ROOM?n`. A line that ends with ROOM is refused, since it
-//! may be what is left of a private invitation.
-//!
 //! A node that can be found in the mainline DHT (BitTorrent's public DHT) puts its *mark* first: `m=ADDR`,
 //! whose address is the peer ID alone.
 //!
@@ -129,6 +126,11 @@ impl Invitation {
         peer_of_mark(&addrs.remove(at))
     }
 
+    /// Checks an invitation that a person has pasted. One with only a name may be what is left of a private one.
+    pub(crate) fn check_pasted(&self) -> Result<(), InvitationError> {
+        if self.secret.is_none() && self.addrs.is_empty() { Err(InvitationError::Damaged) } else { Ok(()) }
+    }
+
     /// Whether the inviting node can be found in the mainline DHT.
     pub(crate) fn has_mainline_inviter(&self) -> bool {
         self.addrs.iter().any(|addr| peer_of_mark(addr).is_some())
@@ -165,7 +167,7 @@ fn split_secret(line: &str) -> (&str, Option<&str>) {
 }
 
 /// Strips the quotes, brackets or web page URL around an invitation. This is needed for an invitation without
-/// addresses, since nothing else shows where such an invitation begins and ends.
+/// parameters, since nothing else shows where such an invitation begins and ends.
 fn unframed(text: &str) -> String {
     if Invitation::begins(text) {
         return text.into();
@@ -206,8 +208,9 @@ impl fmt::Display for Invitation {
             if features::PRIVATE.is_built && self.secret.as_ref().is_some_and(|secret| secret.needs_owner) {
                 write!(f, "&{NEEDS_OWNER}")?;
             }
-        } else if self.addrs.is_empty() {
-            // The parameter `n` has no meaning, and only shows that the line was not cut off.
+        } else if self.addrs.is_empty() && url::decoded(start.clone()) != start {
+            // Parsing would percent-decode this line once more, as it does for an invitation that was encoded
+            // for a URL. The parameter `n` has no meaning, and only shows where the name ends.
             f.write_str("?n")?;
         }
         for (number, addr) in self.addrs.iter().enumerate() {
@@ -261,10 +264,10 @@ impl Invitation {
         let (room, parameters) = public.split_once('?').unwrap_or((public, ""));
         let parameters = decode_percent(parameters).unwrap_or_else(|| parameters.into());
         // A private invitation that has lost its secret must not become an invitation to a public room of
-        // that name. It is recognised by its parameter `p`, or by having no parameter if it was cut off before that.
+        // that name. It is recognised by its parameter `p`, or by a final `?` if it was cut off before that.
         let is_private =
             |parameter: &str| parameter.split(|c: char| !c.is_ascii_alphanumeric()).next() == Some("p");
-        let is_cut_off = !parameters.contains(|c: char| c.is_ascii_alphanumeric());
+        let is_cut_off = public.ends_with('?') && parameters.is_empty();
         if secret.is_none() && (is_cut_off || parameters.split('&').any(is_private)) {
             return Err(InvitationError::Damaged);
         }
@@ -377,7 +380,7 @@ mod tests {
         assert!(
             !["warren: come here", "warren", "den", "é", "warren:"].into_iter().any(Invitation::is_meant)
         );
-        assert_eq!("Warren:den?n".parse::<Invitation>().expect("valid").room.as_str(), "den");
+        assert_eq!("Warren:den".parse::<Invitation>().expect("valid").room.as_str(), "den");
     }
 
     proptest! {

@@ -162,6 +162,7 @@ impl Node {
                 }
                 Ok(())
             }),
+            None if config.source.bare_invitations.contains(room) => self.join_by_bare_invitation(room),
             None => self.join(room.clone()),
         };
         match result {
@@ -178,6 +179,18 @@ impl Node {
         self.in_rooms(|rooms, cx| rooms.join_room(room.clone(), cx))?;
         self.rooms.membership_mut().note_public(&room);
         Ok(())
+    }
+
+    /// Joins the room of an invitation that has only a name. That may be what is left of a private room's
+    /// invitation, so it does not count as the choice of a public room.
+    fn join_by_bare_invitation(&mut self, room: &Room) -> Result<(), Refusal> {
+        if self.rooms.membership().is_new_public(room) {
+            return Err(Refusal::NotAdmitted(format!(
+                "the invitation to '{room}' ends with the room's name, and would lead to a public room; copy the \
+                 whole line again, or give only the name for the public room"
+            )));
+        }
+        self.join(room.clone())
     }
 
     /// Joins a private room, and first creates it if there is none of that name. Answers when its key is
@@ -272,6 +285,7 @@ impl Node {
                 room
             }
             Some(secret) => self.in_rooms(|rooms, cx| rooms.accept_secret(&room, &secret, cx))?,
+            None if addrs.is_empty() => self.join_by_bare_invitation(&room).map(|()| room)?,
             None => {
                 self.join(room.clone())?;
                 room

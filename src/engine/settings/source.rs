@@ -6,6 +6,7 @@
 use std::{any::Any, fmt, panic::RefUnwindSafe, sync::Arc};
 
 use super::{Config, ConfigError, Grantee, Service, contacts::ContactList};
+use crate::base::model::Room;
 
 /// The key of the fault (a problem that the node reports while it lasts) that says that the node's program
 /// was replaced or deleted since its start.
@@ -23,6 +24,8 @@ pub struct ConfigSource {
     pub(crate) is_reloadable: bool,
     /// Whether the user has set the rooms explicitly, so that they are not just the default room.
     pub(crate) has_explicit_rooms: bool,
+    /// The rooms that the options give as an invitation with only a name, which may have been cut off.
+    pub(crate) bare_invitations: Vec<Room>,
     /// Whether the node joins private rooms only.
     pub(crate) forbids_public_rooms: bool,
     /// The file that should name the node's rooms, if it is empty and no option names a room.

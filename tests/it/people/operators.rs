@@ -53,7 +53,7 @@ fn an_operator_cannot_bring_back_the_permissions_of_a_room_that_the_user_has_lef
         let invitation = output(&pi, "invite family");
         pi.done("leave", &[FAMILY]);
         let renamed = invitation.replace("warren:family", "warren:other");
-        for room in ["family", "warren:family?n", &invitation, &renamed] {
+        for room in ["family", "warren:family", &invitation, &renamed] {
             remote.assert_refused(&[("cmd", "join"), ("room", room)]);
         }
         remote.assert_refused(&[("cmd", "visit"), FAMILY]);

@@ -7,7 +7,7 @@
 //! ask. `Job::build_command` validates the arguments, and returns the command together with its JSON.
 
 use std::{
-    io,
+    io::{self, IsTerminal},
     os::fd::AsFd,
     thread,
     time::{Duration, Instant},
@@ -87,6 +87,11 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
     }
     let json_name = json_command_name(name, &job)?;
     let (UserCommand { command, answer_context }, mut command_json) = job.build_command(json_name)?;
+    if let Command::Accept(invitation) = &command
+        && io::stdin().is_terminal()
+    {
+        invitation.check_pasted().map_err(|error| CtlError::Usage(error.to_string()))?;
+    }
     if name == "history" && job.node.is_all() {
         command_json = listing::single_page(command_json)?;
     }

@@ -103,12 +103,18 @@ pub(in crate::app::frontend) fn parse(line: &str, current: Option<&Room>, is_typ
     match line.strip_prefix('/') {
         None => send(line),
         Some(text) if text.starts_with('/') => send(text),
-        Some(command) => chat::parse(command, current.map(Room::as_str))
-            .map_or_else(|bad| ParsedLine::Bad(bad.message), ParsedLine::UserCommand),
+        Some(command) => match chat::parse(command, current.map(Room::as_str)) {
+            Ok(UserCommand { command: Command::Accept(invitation), .. }) if is_typed => accept(invitation),
+            Ok(user_command) => ParsedLine::UserCommand(user_command),
+            Err(bad) => ParsedLine::Bad(bad.message),
+        },
     }
 }
 
 fn accept(invitation: Invitation) -> ParsedLine {
+    if let Err(error) = invitation.check_pasted() {
+        return bad(error);
+    }
     ParsedLine::UserCommand(UserCommand::of(Command::Accept(invitation)))
 }
 
@@ -142,9 +148,9 @@ mod tests {
     }
 
     #[test]
-    fn only_a_terminal_joins_by_an_invitation_without_an_address() {
-        assert!(matches!(parsed("warren:den?n", true), Ok(Command::Accept(_))));
-        for line in ["warren:den", "warren:den?n", "warren:two words", "warren:pump?a=1"] {
+    fn no_line_joins_by_an_invitation_without_an_address() {
+        assert!(parsed("warren:den", true).is_err());
+        for line in ["warren:den", "warren:two words", "warren:pump?a=1"] {
             assert!(matches!(parsed(line, false), Ok(Command::Send { .. })), "{line}");
         }
     }

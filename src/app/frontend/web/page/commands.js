@@ -13,8 +13,11 @@ import { app, ask, can, emit, look, rooms, want } from "./state.js";
 
 const NO_ROOM = "you are in no room; /join ROOM enters one";
 
+/** An invitation with only a name may be what is left of a private one. @param {string} text */
+const refusalIfCut = (text) => (/^[^?#]+$/.test(loneInvitation(text) ?? "") ? "the invitation is damaged at its end; copy the whole line again" : undefined);
+
 /** @param {string} room A name or an invitation, which the back end reads. */
-const join = (room) => (!findInvitation(room) && refusal(room)) || want("join", { room }, async (answer) => {
+const join = (room) => refusalIfCut(room) || (!findInvitation(room) && refusal(room)) || want("join", { room }, async (answer) => {
   await look();
   enter(answer.room);
 });
