@@ -7,11 +7,14 @@ mod app {
 
 use std::process::ExitCode;
 
-use warren::entry::{self, EDITOR, PRIVATE};
+use warren::entry::{self, EDITOR, EXEC, PRIVATE};
 
 use crate::app::process::{children, crash, heap, hidden_arguments, os_text, paging, sockets, time_zone};
 
 fn main() -> ExitCode {
+    if EXEC.is_built && std::env::args_os().skip(1).eq([entry::INIT_ARGUMENT]) {
+        return entry::run_init(&children::INIT_CALLS);
+    }
     if cfg!(target_arch = "mips") {
         // Turn off the kernel's read-ahead of the program's code. On a router that is short of memory, those
         // pages are dropped and decompressed from flash again and again, which costs much CPU.
@@ -29,9 +32,9 @@ fn main() -> ExitCode {
     let args: Vec<String> = std::env::args_os().skip(1).map(os_text::encode).collect();
     // Hide the secrets of private rooms in the arguments from other users. This may restart the process.
     let args = if PRIVATE.is_built { hidden_arguments::hide(args) } else { args };
-    // The four functions need unsafe code, which the library forbids. They return freed memory to the
-    // system, replace this process by ssh, and start a child or a job.
-    let code = entry::main(&args, heap::TRIM, children::ssh, children::spawn, children::start_job);
+    // The three functions need unsafe code, which the library forbids. They return freed memory to the
+    // system, replace this process by ssh, and start a child.
+    let code = entry::main(&args, heap::TRIM, children::ssh, children::spawn);
     if entry::is_interrupted(code) {
         children::raise_interrupt();
     }

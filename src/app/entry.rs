@@ -16,11 +16,11 @@ use argh::CommandInfoWithArgs;
 
 pub use crate::{
     app::frontend::{
-        jobs::{Account, StartJob},
+        jobs::{INIT_ARGUMENT, InitCalls, run_init},
         local_time::set_offset,
     },
     base::{
-        features::{EDITOR, PRIVATE},
+        features::{EDITOR, EXEC, PRIVATE},
         model::Invitation,
     },
 };
@@ -54,26 +54,22 @@ struct Process {
     ssh: fn(&[String]) -> io::Error,
     /// Starts a child process.
     spawn: Spawn,
-    /// Starts the program of a job.
-    start_job: StartJob,
 }
 
 impl Process {
     /// Drops the functions that this build has no use for. Only the commands for tunnels, for the service and for
     /// jobs start other programs.
-    fn new(trim: Option<fn()>, ssh: fn(&[String]) -> io::Error, spawn: Spawn, start_job: StartJob) -> Self {
-        let start_job: StartJob =
-            if features::EXEC.is_built { start_job } else { |_, _| Err(Unsupported.into()) };
+    fn new(trim: Option<fn()>, ssh: fn(&[String]) -> io::Error, spawn: Spawn) -> Self {
         if features::HAS_TUNNELS {
-            Process { trim, ssh, spawn, start_job }
+            Process { trim, ssh, spawn }
         } else {
-            Process { trim, ssh: |_| Unsupported.into(), spawn: |_, _, _| Err(Unsupported.into()), start_job }
+            Process { trim, ssh: |_| Unsupported.into(), spawn: |_, _, _| Err(Unsupported.into()) }
         }
     }
 
     /// Allows a node in this process to start its runner, the process that runs the jobs of `warren exec`.
     fn allow_runner(&self) {
-        if features::EXEC.is_built {
+        if EXEC.is_built {
             runners::SPAWN.get_or_init(|| self.spawn);
         }
     }
@@ -150,9 +146,7 @@ static SUBCOMMANDS: &[(Grammar, Run)] = &[
     (Ask::GRAMMAR, |given, process| clients::ask(Ask::new(&process.allow_shared_node(given).own))),
     (cli::Exec::GRAMMAR, |given, _| clients::exec(cli::Exec::new(&given.own))),
     (cli::Hold::GRAMMAR, |given, _| clients::hold(cli::Hold::new(&given.own))),
-    (cli::Runner::GRAMMAR, |given, process| {
-        clients::client(features::EXEC, || jobs::run_jobs(cli::Runner::new(&given.own), process.start_job))
-    }),
+    (cli::Runner::GRAMMAR, |given, _| clients::client(EXEC, || jobs::run_jobs(cli::Runner::new(&given.own)))),
     (CTL, |given, process| clients::ctl(process.allow_shared_node(given))),
     (Id::GRAMMAR, |given, _| clients::id(Id::new(&given.own))),
     (cli::Backup::GRAMMAR, |given, _| {
@@ -168,14 +162,8 @@ static SUBCOMMANDS: &[(Grammar, Run)] = &[
 /// Runs a command line, without the program's name.
 ///
 /// The functions need unsafe code, which the library forbids: `trim` gives freed memory back to the system,
-/// `ssh` replaces the process by another program, `spawn` starts a child, and `start_job` the program of a job.
-pub fn main(
-    args: &[String],
-    trim: Option<fn()>,
-    ssh: fn(&[String]) -> io::Error,
-    spawn: Spawn,
-    start_job: StartJob,
-) -> ExitCode {
+/// `ssh` replaces the process by another program, and `spawn` starts a child.
+pub fn main(args: &[String], trim: Option<fn()>, ssh: fn(&[String]) -> io::Error, spawn: Spawn) -> ExitCode {
     let split = cli::split(args);
     let words: Vec<&str> = split.iter().map(String::as_str).collect();
     let is_version = |word: &&str| matches!(*word, "-V" | "--version");
@@ -189,7 +177,7 @@ pub fn main(
         _ => match WARREN.parse(&words).and_then(|given| cli::reader::check_bytes(WARREN, given)) {
             Ok(_) if words.first().is_some_and(is_version) => version(),
             Ok(given) => {
-                return report_and_exit_code(run(&given, &Process::new(trim, ssh, spawn, start_job)));
+                return report_and_exit_code(run(&given, &Process::new(trim, ssh, spawn)));
             }
             Err(Exit::Help(text)) => text,
             Err(Exit::Usage(message)) => return usage(&message),
@@ -201,7 +189,7 @@ pub fn main(
 /// Whether `warren exec` has caught SIGINT, and `code` says that its job was ended by that. The process should then
 /// die of the signal, because a shell stops a loop or a script only in that case.
 pub fn is_interrupted(code: ExitCode) -> bool {
-    features::EXEC.is_built && jobs::was_interrupted() && code == ExitCode::from(130)
+    EXEC.is_built && jobs::was_interrupted() && code == ExitCode::from(130)
 }
 
 /// Reports an invalid command line, and returns exit code 2, as is the convention on Unix.

@@ -440,9 +440,8 @@ fn spawn_background_tasks(
         // This serves the peers that control this node remotely.
         task::spawn(executor, fleet::serve(handle.clone(), executor.clone())).detach();
     }
-    if features::EXEC.is_built && !config.no_runner {
-        let dir = config.kept.as_ref().map(|kept| kept.named("jobs"));
-        task::spawn(executor, control::runners::serve_own(dir, handle.clone())).detach();
+    if features::EXEC.is_built {
+        task::spawn(executor, control::runners::serve_own(config, handle.clone())).detach();
     }
     if features::CONTROL.is_built {
         task::spawn(executor, supervisor::notify(handle.clone())).detach();

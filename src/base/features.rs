@@ -33,7 +33,7 @@ features! {
     pub CONTROL: "control", "the control socket", cfg!(feature = "control");
     pub DNS: "dns", "name resolution", cfg!(feature = "dns");
     pub EDITOR: "editor", "the line editor", HAS_TERMINAL;
-    pub(crate) EXEC: "exec", "jobs, tags and 'ask --any'", cfg!(feature = "exec");
+    pub EXEC: "exec", "jobs, tags and 'ask --any'", cfg!(feature = "exec");
     pub FLEET: "fleet", "the control of other nodes", HAS_TUNNELS;
     pub FOREIGN_KEYS: "foreign-keys", "RSA and ECDSA keys", HAS_BROWSERS;
     pub FORWARD: "forward", "forwarded ports", HAS_TUNNELS;

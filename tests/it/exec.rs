@@ -3,12 +3,16 @@
 mod absence;
 mod any;
 mod choice;
+mod confinement;
 mod disks;
 mod endings;
 mod files;
 mod holders;
 mod holds;
 mod permissions;
+mod projects;
+mod streams;
+mod uploads;
 
 use std::{
     fs,
@@ -29,8 +33,13 @@ struct Machine {
 }
 
 impl Machine {
+    /// Starts a node whose jobs are not confined. They then run on any machine, and can see the test's files.
     fn start(name: &str, options: &[&str]) -> Self {
-        Machine { node: Node::lasting(&Dir::new().into(), name, &[&["--unconfined-jobs"], options].concat()) }
+        Self::start_confined(name, &[&["--unconfined-jobs"], options].concat())
+    }
+
+    fn start_confined(name: &str, options: &[&str]) -> Self {
+        Machine { node: Node::lasting(&Dir::new().into(), name, options) }
     }
 
     /// Starts the owner of the room `lab`.
@@ -42,8 +51,12 @@ impl Machine {
 
     /// Starts another member of `lab`, and waits until it is listed and has announced itself.
     fn member(&mut self, name: &str, options: &[&str]) -> Machine {
+        self.confined_member(name, &[&["--unconfined-jobs"], options].concat())
+    }
+
+    fn confined_member(&mut self, name: &str, options: &[&str]) -> Machine {
         let invitation = self.node.invitation("lab");
-        let member = Self::start(name, &[&["--room", &invitation], options].concat());
+        let member = Self::start_confined(name, &[&["--room", &invitation], options].concat());
         self.until_device(&member, |device| device.has("backlog"));
         member
     }
@@ -51,6 +64,13 @@ impl Machine {
     /// Starts a member that runs the jobs of all members.
     fn board(&mut self, name: &str, options: &[&str]) -> Machine {
         let board = self.member(name, &[&["--allow-exec", "room lab"], options].concat());
+        self.until_device(&board, |device| device.has("board"));
+        board
+    }
+
+    /// Starts a board with the default settings.
+    fn confined_board(&mut self, name: &str) -> Machine {
+        let board = self.confined_member(name, &["--allow-exec", "room lab"]);
         self.until_device(&board, |device| device.has("board"));
         board
     }
@@ -83,6 +103,16 @@ impl Machine {
     fn command(&self, words: &[&str]) -> Command {
         let mut command = warren(&self.node.dir);
         command.args(words).env("WARREN_CONTROL", self.control()).current_dir(self.path(""));
+        // What cargo has told this test is not meant for its jobs.
+        for name in [
+            "CARGO_BIN_EXE_warren",
+            "NEXTEST_BIN_EXE_warren",
+            "CARGO_MANIFEST_DIR",
+            "LD_LIBRARY_PATH",
+            "XDG_CACHE_HOME",
+        ] {
+            command.env_remove(name);
+        }
         command
     }
 
@@ -181,7 +211,7 @@ fn the_caller_dies_of_an_interrupt_that_has_ended_its_program() {
 fn a_job_whose_folder_is_deleted_still_reports_its_exit_code() {
     let mut dev = Machine::developer(&[]);
     let _pi = dev.board("pi", &[]);
-    assert_eq!(dev.job(&[], r#"rm -r "$(dirname "$WARREN_JOB")"; exit 3"#).code, Some(3));
+    assert_eq!(dev.job(&[], r#"rm -r "${TMPDIR%/root/tmp}"; exit 3"#).code, Some(3));
 }
 
 #[test]
@@ -257,7 +287,9 @@ fn fifty_callers_share_three_boards_and_each_job_runs_once() {
     let log = dev.path("runs");
     // `mkdir` fails if two jobs are on one board at a time.
     let script = |number| {
-        format!("mkdir ../../lock || exit 9; echo {number} $PWD >>{log}; sleep 0.05; rmdir ../../lock")
+        format!(
+            "mkdir $TMPDIR/../../../lock || exit 9; echo {number} $PWD >>{log}; sleep 0.05; rmdir $TMPDIR/../../../lock"
+        )
     };
     let commands: Vec<Command> = (0..50).map(|number| dev.job_command(&[], &script(number))).collect();
     thread::scope(|scope| {

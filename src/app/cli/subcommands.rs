@@ -618,7 +618,10 @@ arguments! {
     /// the private room of the boards (default: the devices of --fleet, or the only private room)
     room: Option<String> = value("name").everyday();
 
-    /// copy this file or folder into the program's working directory; may be repeated
+    /// also send the files that git tracks here, or outside git those of the cargo package
+    project: bool = switch().everyday();
+
+    /// also send this file or folder; may be repeated
     send: Vec<String> = value("path").everyday();
 
     /// afterwards, copy this file from there, or this folder if it ends with a slash; may be repeated
@@ -626,6 +629,18 @@ arguments! {
 
     /// pass a variable, as NAME=VALUE, or as NAME for its value here; may be repeated
     env: Vec<String> = value("variable").everyday();
+
+    /// open a shell on the board, or run a command that is installed there
+    shell: bool = switch().everyday();
+
+    /// give the program a terminal even if this command has none, and pass it every key
+    tty: bool = switch().short('t');
+
+    /// give the program no terminal
+    no_tty: bool = switch().short('T');
+
+    /// give the program an empty input
+    no_stdin: bool = switch().short('n');
 
     /// kill the program after this time (default: never)
     timeout: Option<String> = value("seconds").everyday();
@@ -677,7 +692,7 @@ arguments! {
 }
 
 arguments! {
-    /// Run the jobs of 'warren exec' as another user. A node normally runs them itself, as its own user. Start it with
+    /// Run the jobs of 'warren exec' as another user. A node normally runs them itself, confined. Start it with
     /// --no-runner instead, and run this as root: 'warren runner --user NAME --control SOCKET'.
     struct Runner = subcommand("runner").with_help_word().in_group(Group::Machines).needs(features::EXEC);
 

@@ -8,15 +8,17 @@
 //! - `hold`: keeps one board while a local command runs several jobs.
 //! - `runner`: caches the files, starts and kills the processes, and returns the results.
 //! - `wire`: the protocol between the two.
-//! - `executable`: the architecture and the loader of a program.
+//! - `places`: where a job sees the caller's files.
+//! - `executable`: the architecture, the loader and the libraries of a program.
 
 mod caller;
 mod executable;
 mod hold;
+mod places;
 mod runner;
 mod wire;
 
-pub use self::runner::{Account, StartJob};
+pub use self::runner::{INIT_ARGUMENT, InitCalls, run_init};
 pub(crate) use self::{caller::run_program, hold::hold_board, runner::run_jobs};
 
 /// Whether `warren exec` or `warren hold` has caught SIGINT.

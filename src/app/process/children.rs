@@ -4,16 +4,21 @@
 //! The words of a command are strings in which bytes that are not UTF-8 are escaped. `decode` restores them.
 
 use std::{
+    ffi::{CString, OsStr},
     io,
-    os::{fd::BorrowedFd, unix::process::CommandExt as _},
+    os::{
+        fd::BorrowedFd,
+        unix::{ffi::OsStrExt, process::CommandExt as _},
+    },
     process::Command,
+    ptr,
 };
 
 use rustix::{
-    process::{self, Gid, Pid, Signal, Uid},
-    thread,
+    process::{self, Pid},
+    thread::{self, UnshareFlags},
 };
-use warren::entry::Account;
+use warren::entry::InitCalls;
 
 use super::os_text::decode;
 
@@ -51,31 +56,46 @@ pub(crate) fn spawn(
     Ok(Pid::from_child(&child))
 }
 
-/// Starts the program of a job in a session of its own, and as the user of `account` if there is one. The program
-/// is killed if the calling thread ends. This is the `StartJob` function of `app/frontend/jobs`.
-pub(crate) fn start_job(mut command: Command, account: Option<&Account>) -> io::Result<Pid> {
-    let ids = account.map(|account| {
-        let groups: Vec<Gid> = account.groups.iter().map(|group| Gid::from_raw(*group)).collect();
-        (Uid::from_raw(account.user), Gid::from_raw(account.group), groups)
-    });
-    let prepare = move || {
+/// The operations of a job's init, which has a single thread while it calls them.
+pub(crate) const INIT_CALLS: InitCalls = InitCalls { fork_into, start: start_job };
+
+fn fork_into(namespaces: UnshareFlags) -> io::Result<Option<Pid>> {
+    // SAFETY: the process has no other thread, which could use its files or hold a lock in the child.
+    let child = unsafe {
+        thread::unshare_unsafe(namespaces)?;
+        libc::fork()
+    };
+    if child < 0 { Err(io::Error::last_os_error()) } else { Ok(Pid::from_raw(child)) }
+}
+
+/// Starts the program of a job in a session of its own, with only the variables that `command` sets.
+fn start_job(mut command: Command, has_terminal: bool) -> io::Result<Pid> {
+    let mut words = vec![CString::new(command.get_program().as_bytes())?];
+    for argument in command.get_args() {
+        words.push(CString::new(argument.as_bytes())?);
+    }
+    let mut variables = Vec::new();
+    for (name, value) in command.get_envs() {
+        variables.push(CString::new([name, value.unwrap_or_default()].map(OsStr::as_bytes).join(&b'='))?);
+    }
+    let execute = move || {
         process::setsid()?;
-        // The child has only one thread, so these change the whole process.
-        if let Some((user, group, groups)) = &ids {
-            thread::set_thread_groups(groups)?;
-            thread::set_thread_gid(*group)?;
-            thread::set_thread_uid(*user)?;
+        if has_terminal {
+            process::ioctl_tiocsctty(rustix::stdio::stdout())?;
         }
-        // This comes last, because a change of the user clears it.
-        process::set_parent_process_death_signal(Some(Signal::KILL))?;
         // A node under nohup, or in the background of a script, ignores these signals, and a job would inherit that.
         for signal in [libc::SIGHUP, libc::SIGINT, libc::SIGQUIT] {
             // SAFETY: this installs no handler.
             unsafe { libc::signal(signal, libc::SIG_DFL) };
         }
-        Ok(())
+        let [words, variables] = [&words, &variables]
+            .map(|texts| texts.iter().map(|text| text.as_ptr()).chain([ptr::null()]).collect::<Vec<_>>());
+        // std would call execvp(3), which in glibc gives a file that the kernel refuses to /bin/sh.
+        // SAFETY: both lists end with a null pointer, and their strings outlive the call.
+        unsafe { libc::execve(words[0], words.as_ptr(), variables.as_ptr()) };
+        Err(io::Error::last_os_error())
     };
-    // SAFETY: `prepare` only makes system calls, and neither allocates nor locks.
-    unsafe { command.pre_exec(prepare) };
+    // SAFETY: the parent has no other thread, so the child may allocate.
+    unsafe { command.pre_exec(execute) };
     Ok(Pid::from_child(&command.spawn()?))
 }

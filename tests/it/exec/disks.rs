@@ -69,7 +69,8 @@ fn the_cache_gives_way_to_the_history_after_jobs_and_between_them() {
     }
     pi.until_clean();
     let cached_count = || entries(format!("{}/cache", pi.jobs_dir())).len();
-    assert_eq!(cached_count(), 2);
+    // A build and its copy in the job's folder leave no space for an earlier build.
+    assert_eq!(cached_count(), 1);
 
     card.fill("download", 7 * MB);
     until("an empty cache", || (cached_count() == 0).then_some(()));

@@ -7,12 +7,13 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::{Machine, assert_fails, assert_prints};
 use crate::net::{PATIENCE, Program, until};
 
-/// Starts processes that try to get away, and prints their IDs and that of the runner. One has its own session, no
-/// parent and no environment. The script also leaves a folder that it cannot write to.
+/// Starts processes that try to get away, and prints their IDs and that of the runner, which is the parent of
+/// the job's init. One has its own session, no parent and no environment. The script also leaves a
+/// folder that it cannot write to.
 const ESCAPES: &str = "mkdir -p a/b; chmod 500 a
     sleep 600 & echo $!
     (setsid env -i sh -c 'echo $$; exec sleep 600' &) | head -1
-    echo $$; echo $PPID";
+    echo $$; cut -d' ' -f4 /proc/$PPID/stat";
 
 /// The processes of a job with [`ESCAPES`].
 struct Processes {
@@ -141,8 +142,7 @@ fn a_stopped_runner_ends_its_job_and_the_node_starts_another_runner() {
 fn the_next_runner_cleans_up_after_one_that_was_killed() {
     let mut dev = Machine::developer(&[]);
     let pi = dev.board("pi", &[]);
-    let mut job =
-        dev.start_job(&[], "sleep 600 & echo $!; setsid sleep 600 & echo $!; echo $$; echo $PPID; wait");
+    let mut job = dev.start_job(&[], &format!("{ESCAPES}; wait"));
     let processes = Processes::of(&mut job);
     kill_process(processes.runner, Signal::KILL).expect("it runs");
     assert_eq!(job.ends_within(PATIENCE), Some(125));

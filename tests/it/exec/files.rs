@@ -58,15 +58,20 @@ fn a_program_of_200_mb_is_uploaded_once_for_callers_that_come_together() {
     let pi = dev.board("pi", &[]);
     let program = dev.path("large");
     let mut file = fs::File::create(&program).expect("a file");
-    file.write_all(b"#!/bin/sh\nstat -c '%s %i' \"$0\"; exit\n")
+    file.write_all(b"#!/bin/sh\nstat -c %s \"$0\"; exit\n")
         .and_then(|()| file.set_len(200_000_000))
         .expect("written");
     let jobs = [(); 2].map(|()| Program::spawn("exec", dev.command(&["exec", &program]), &dev.node.dir));
-    let lines = jobs.map(|mut job| job.next_line());
     let cache = format!("{}/cache", pi.jobs_dir());
-    let [name] = &entries(&cache)[..] else { panic!("{:?}", entries(&cache)) };
-    let inode = fs::metadata(format!("{cache}/{name}")).expect("cached").ino();
-    assert_eq!(lines, [(); 2].map(|()| Some(format!("200000000 {inode}"))));
+    // Each upload would create a new file.
+    let inodes = jobs.map(|mut job| {
+        assert_eq!(job.next_line().as_deref(), Some("200000000"));
+        let [name] = &entries(&cache)[..] else { panic!("{:?}", entries(&cache)) };
+        fs::metadata(format!("{cache}/{name}"))
+            .map(|file| (file.ino(), file.ctime(), file.ctime_nsec()))
+            .expect("cached")
+    });
+    assert_eq!(inodes[0], inodes[1]);
 }
 
 #[test]
@@ -87,7 +92,11 @@ fn a_program_that_no_board_can_run_gets_a_clear_error() {
         &["pi cannot run the program", "lacks '/no/such/loader'"],
     );
     assert_fails(&run("text", b"hello"), 125, &["text': it is neither a program"]);
-    assert_fails(&dev.run(&["exec", "uname", "-a"]), 125, &["'uname'", "a program on this machine"]);
+    assert_fails(
+        &dev.run(&["exec", "uname", "-a"]),
+        125,
+        &["'uname'", "a program on this machine", "--shell"],
+    );
 
     let mut dynamic = fs::read("/bin/true").expect("a program");
     let loader = dynamic.windows(4).position(|window| window == b"/ld-").expect("a dynamic loader");

@@ -188,7 +188,7 @@ fn allow_warns_that_jobs_can_read_the_key_or_that_no_runner_is_attached() {
 #[ignore = "needs root"]
 fn a_job_of_another_user_can_reach_neither_the_key_nor_the_socket_nor_the_cache() {
     let mut dev = Machine::developer(&[]);
-    let pi = dev.member("pi", &["--no-runner"]);
+    let pi = dev.confined_member("pi", &["--no-runner"]);
     // The directory of the tests may be closed to other users.
     let dir = env::temp_dir().join(format!("warren-runner-{}", pi.node.peer));
     let runner = pi.command(&["runner", "--user", "nobody", "--dir", &dir.to_string_lossy()]);
@@ -199,10 +199,12 @@ fn a_job_of_another_user_can_reach_neither_the_key_nor_the_socket_nor_the_cache(
     dev.node.dir.file("data", "", 0o600);
     let script = format!(
         "id -un; id -G; echo result >>data && touch $TMPDIR/a
-        for path in {} {} ../../cache \"$0\"; do [ -w $path ] && echo writes $path; done
-        cat {0} 2>/dev/null; kill -0 $PPID 2>/dev/null || echo safe",
+        for path in {} {} {}/cache; do [ -e $path ] && echo sees $path; done
+        cat {0} 2>/dev/null; kill -0 {} 2>/dev/null || echo safe",
         pi.path("pi/identity.key"),
         pi.control(),
+        dir.display(),
+        runner.pid(),
     );
     assert_prints(&dev.job(&["--send", "data", "--fetch", "data"], &script), "nobody\n65534\nsafe\n");
     assert_eq!(fs::read_to_string(dev.path("data")).expect("a result"), "result\n");

@@ -155,8 +155,9 @@ def runner(warren: Warren, facts: Facts) -> None:
     words = ["runner", "--control", "pi.sock", "--dir", "jobs", "--cache", "10M"]
     process = warren.spawn(*words, stdout=subprocess.DEVNULL)
     await_device(ada, pi, board=True)
-    done = run_script(warren, "pwd")
-    facts.note("exit after exec with a runner", done.returncode)
-    facts.note("a job works under --dir of its runner", Path(done.stdout.strip()).is_relative_to(FOLDER / "jobs"))
+    facts.note("exit after exec with a runner", run_script(warren, "true").returncode)
+    job = start_long_job(warren)
+    facts.note("a job works under --dir of its runner", any((FOLDER / "jobs").glob("job-*")))
+    job.communicate(b"\n", PATIENCE)
     process.terminate()
     facts.note("exit after runner and SIGTERM", process.wait(PATIENCE))

@@ -10,7 +10,7 @@ use std::{
         fd::{AsFd, OwnedFd},
         unix::net::UnixStream,
     },
-    path::PathBuf,
+    path::{self, PathBuf},
     sync::{Arc, OnceLock},
 };
 
@@ -19,32 +19,103 @@ use tinyjson::JsonValue;
 
 use super::dispatch::Dispatcher;
 use crate::{
-    app::frontend::json::{self, Reading},
+    app::frontend::json::{self, Object, Reading, value::string},
     base::{files::os_text, logs, on_thread, spawn::Spawn},
     engine::{
         api::{Answer, Handle, Refusal, boards::BoardEvent},
-        settings::Service,
+        settings::{Config, ControlSocket, IdentitySource, Service},
     },
     net::transport::readiness::PolledSocket,
 };
 
-/// The environment variable that tells a runner that its standard input is its connection to the node.
+/// The environment variable that tells a runner that its standard input is its connection to the node. Its value
+/// is the node's [`RunnerSettings`].
 pub(in crate::app::frontend) const OWN_RUNNER_VARIABLE: &str = "WARREN_OWN_RUNNER";
 
 /// The function that starts a child process. It is set only for the commands that run a lasting node.
 pub(crate) static SPAWN: OnceLock<Spawn> = OnceLock::new();
 
-/// Serves jobs with the node's own runner, which works in `dir`, until the node stops.
-pub(crate) async fn serve_own(dir: Option<PathBuf>, handle: Handle) {
-    let Some(spawn) = SPAWN.get() else { return };
-    let Ok(mut dispatcher) = register(&handle).await else { return };
-    while let Some(call) = dispatcher.next_pooled().await {
-        let mut first = Some(call);
-        // A runner that dies in a job is replaced at once, because its successor kills what is left of that job.
-        while let Ok(runner) =
-            start(*spawn, dir.as_ref()).inspect_err(|e| logs::warn!("cannot start the runner of jobs: {e}"))
-            && dispatcher.pass_calls_from(first.take(), &runner).await
-        {}
+/// The settings of this process's node.
+static SETTINGS: OnceLock<RunnerSettings> = OnceLock::new();
+
+/// The settings that a node gives its runner.
+#[derive(Default)]
+pub(in crate::app::frontend) struct RunnerSettings {
+    /// Whether jobs may see everything that their user can.
+    pub(in crate::app::frontend) is_unconfined: bool,
+    /// The node's files and folders, which a confined job must not reach.
+    pub(in crate::app::frontend) secrets: Vec<PathBuf>,
+    /// The home directory of the node's user.
+    pub(in crate::app::frontend) home: Option<PathBuf>,
+}
+
+impl RunnerSettings {
+    fn new(config: &Config) -> Self {
+        let mut secrets = Vec::from_iter(config.kept.as_ref().map(|kept| match kept.peers.extension() {
+            // The files beside a key are in a folder that the node's user owns, which is hidden for that reason.
+            Some(_) => kept.clock.clone(),
+            None => kept.peers.with_file_name(""),
+        }));
+        if let IdentitySource::File(key) | IdentitySource::State(key) = &config.identity {
+            secrets.push(key.clone());
+        }
+        if let ControlSocket::At(socket) | ControlSocket::Usual(socket) = &config.control {
+            secrets.push(socket.clone());
+        }
+        secrets.extend(
+            [&config.history, &config.private_rooms, &config.source.file].into_iter().flatten().cloned(),
+        );
+        secrets.extend(env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from));
+        RunnerSettings {
+            is_unconfined: config.unconfined_jobs,
+            secrets: secrets.iter().filter_map(|path| path::absolute(path).ok()).collect(),
+            home: env::var_os("HOME").map(PathBuf::from).filter(|home| home.is_absolute()),
+        }
+    }
+
+    /// Reads the fields of [`Self::add_to`]. Without them, jobs are confined.
+    pub(in crate::app::frontend) fn parse(line: &str) -> Self {
+        let fields = line.parse().unwrap_or(JsonValue::Null);
+        RunnerSettings {
+            is_unconfined: fields.has("unconfined"),
+            secrets: fields.texts("secrets").into_iter().map(os_text::decode).collect(),
+            home: fields.has("home").then(|| os_text::decode(fields.text("home"))),
+        }
+    }
+
+    fn add_to(&self, object: Object) -> Object {
+        object
+            .flag_if("unconfined", self.is_unconfined)
+            .array("secrets", self.secrets.iter().map(|path| string(&os_text::encode(path))))
+            .maybe("home", self.home.as_ref().map(os_text::encode).as_ref())
+    }
+}
+
+/// Records the node's settings, and returns the task that serves jobs with its own runner until the node stops.
+pub(crate) fn serve_own(config: &Config, handle: Handle) -> impl Future<Output = ()> + use<> {
+    let settings = SETTINGS.get_or_init(|| RunnerSettings::new(config));
+    let dir = config.kept.as_ref().map(|kept| kept.named("jobs"));
+    let spawn = if config.no_runner { None } else { SPAWN.get() };
+    async move {
+        let Some(spawn) = spawn else { return };
+        let Ok(mut dispatcher) = register(&handle).await else { return };
+        let start = || {
+            start(*spawn, dir.as_ref(), settings)
+                .inspect_err(|e| logs::warn!("cannot start the runner of jobs: {e}"))
+        };
+        // A runner cleans up after a crash, and makes its cache give way, also while no job comes.
+        let mut is_wanted = dir.as_ref().is_some_and(|dir| dir.exists());
+        loop {
+            let mut first = None;
+            if !std::mem::take(&mut is_wanted) {
+                let Some(call) = dispatcher.next_pooled().await else { return };
+                first = Some(call);
+            }
+            // A runner that dies in a job is replaced at once, because its successor removes what is left of that job.
+            while let Ok(runner) = start()
+                && dispatcher.pass_calls_from(first.take(), &runner).await
+            {}
+        }
     }
 }
 
@@ -52,9 +123,11 @@ pub(crate) async fn serve_own(dir: Option<PathBuf>, handle: Handle) {
 /// `upgrade` has the ID of the user that its jobs run as.
 pub(super) async fn serve_attached(upgrade: JsonValue, socket: OwnedFd, handle: Handle) {
     let Ok(runner) = PolledSocket::new(Arc::new(socket.into())) else { return };
+    let settings = SETTINGS.get_or_init(RunnerSettings::default);
     let answer = |result| {
+        let answer = settings.add_to(Object::continued(json::answer_line("upgrade", Some("0"), &result)));
         // The runner may be gone.
-        let _ = runner.get_ref().send((json::answer_line("upgrade", Some("0"), &result) + "\n").as_bytes());
+        let _ = runner.get_ref().send((answer.line() + "\n").as_bytes());
     };
     let Ok(mut dispatcher) = register(&handle).await else {
         let why =
@@ -62,7 +135,7 @@ pub(super) async fn serve_attached(upgrade: JsonValue, socket: OwnedFd, handle: 
         return answer(Err(Refusal::Tunnel(why.into())));
     };
     let user = upgrade.number("user").unwrap_or_default() as u32;
-    let shares_key = user == 0 || user == process::geteuid().as_raw();
+    let shares_key = settings.is_unconfined && (user == 0 || user == process::geteuid().as_raw());
     handle.report_board_event(BoardEvent::RunnerAttached { shares_key }).await;
     answer(Ok(Answer::Done));
     dispatcher.pass_calls(&runner).await;
@@ -74,14 +147,19 @@ async fn register(handle: &Handle) -> Result<Dispatcher, Refusal> {
     Dispatcher::register(handle, Service::exec(), Vec::new(), Vec::new()).await
 }
 
-/// Starts a runner, and returns the connection to it. The runner exits when that connection closes.
-fn start(spawn: Spawn, dir: Option<&PathBuf>) -> io::Result<PolledSocket> {
+/// Returns the path by which this program can start itself.
+pub(in crate::app::frontend) fn own_program() -> PathBuf {
     // The program's file may have been replaced or removed by an upgrade.
-    let program = env::current_exe().ok().filter(|path| path.exists());
-    let mut words = vec![program.map_or_else(|| "/proc/self/exe".into(), os_text::encode), "runner".into()];
+    env::current_exe().ok().filter(|path| path.exists()).unwrap_or("/proc/self/exe".into())
+}
+
+/// Starts a runner, and returns the connection to it. The runner exits when that connection closes.
+fn start(spawn: Spawn, dir: Option<&PathBuf>, settings: &RunnerSettings) -> io::Result<PolledSocket> {
+    let mut words = vec![os_text::encode(own_program()), "runner".into()];
     words.extend(dir.map(|dir| format!("--dir={}", os_text::encode(dir))));
     let (ours, theirs) = UnixStream::pair()?;
-    let child = spawn(&words, &format!("{OWN_RUNNER_VARIABLE}=1"), [theirs.as_fd(), io::stderr().as_fd()])?;
+    let variable = format!("{OWN_RUNNER_VARIABLE}={}", settings.add_to(Object::new()).line());
+    let child = spawn(&words, &variable, [theirs.as_fd(), io::stderr().as_fd()])?;
     // The runner reports its own errors, so its status is only collected.
     on_thread::detach(move || _ = process::waitpid(Some(child), WaitOptions::empty()))?;
     PolledSocket::new(Arc::new(OwnedFd::from(ours).into()))

@@ -84,7 +84,7 @@ pub(in crate::app::frontend) struct ControlClient {
 
 /// A line from the node, and its JSON value.
 pub(in crate::app::frontend) struct ReceivedLine {
-    pub(super) line: String,
+    pub(in crate::app::frontend) line: String,
     pub(super) value: JsonValue,
 }
 

@@ -8,6 +8,8 @@ mod quota;
 mod results;
 mod session;
 pub(super) mod signals;
+mod terminal;
+mod upload;
 
 use std::{
     env,
@@ -142,7 +144,7 @@ impl Call {
             };
             let results =
                 Results::new(&self.manifest.job.results, label.map(|name| results::folder_of(name, &peer)));
-            let session = Session::new(&self.manifest, &name, Outputs::new(label), results);
+            let session = Session::new(&self.manifest, &name, &peer, Outputs::new(label), results);
             let ending = session.run(socket, label.is_none());
             if let (Ending::Failed(_) | Ending::OutputClosed, Some(signal)) =
                 (&ending, signals::abandoning_signal())

@@ -1,4 +1,4 @@
-//! Reads what a program needs of a machine: its architecture and its loader.
+//! Reads what a program needs of a machine: its architecture, its loader and its shared libraries.
 
 mod elf;
 
@@ -13,6 +13,13 @@ pub(super) struct Executable {
     pub(super) architecture: Option<&'static str>,
     /// The path of the dynamic loader, or of a script's interpreter.
     pub(super) loader: Option<String>,
+    /// The processor and the word size, which a program and its libraries have in common.
+    pub(super) machine: u32,
+    /// The names of the shared libraries.
+    pub(super) needed: Vec<String>,
+    /// The search paths `DT_RPATH` and `DT_RUNPATH` of ld.so(8).
+    pub(super) rpath: String,
+    pub(super) runpath: String,
 }
 
 impl Executable {
@@ -23,7 +30,7 @@ impl Executable {
         if let Some(line) = start[..length].strip_prefix(b"#!") {
             let loader =
                 String::from_utf8_lossy(line).trim_start().split([' ', '\t', '\n']).next().map(String::from);
-            return Ok(Executable { architecture: None, loader });
+            return Ok(Executable { loader, ..Executable::default() });
         }
         elf::read(file).ok_or_else(|| {
             io::Error::other("it is neither a program for Linux nor a script that begins with #!")

@@ -2,49 +2,62 @@
 //!
 //! The node checks the permissions and queues the callers (see `control::runners`). The runner gets the socket
 //! of each job from it. It is a process of its own so that it can run as another user, can adopt the orphans of
-//! a job, and can clean up after a node that was killed.
+//! a job, and can clean up after a node that was killed. A job passes through these modules:
+//!
+//! 1. `plan` checks where its files belong.
+//! 2. `download` receives those that the `cache` lacks.
+//! 3. `folder` copies them into the job's folder, in the `workspace`.
+//! 4. `launch` and `streams` prepare the start, and `init` starts the program, in the job's own `view` of the files.
+//! 5. `supervision` passes input and signals, and `report` returns outputs and results.
+//! 6. `processes` kills what is left.
 
 mod account;
 mod cache;
+mod download;
+mod folder;
+mod init;
+mod launch;
+mod plan;
 mod processes;
 mod report;
+mod streams;
 mod supervision;
+mod view;
 mod workspace;
 
 use std::{
     env,
-    ffi::OsStr,
-    fs,
     io::{self, Write},
     os::{
         fd::{AsFd, OwnedFd},
-        unix::{ffi::OsStrExt, net::UnixStream},
+        unix::net::UnixStream,
     },
     path::{self, Path, PathBuf},
-    process::Command,
     time::{Duration, Instant},
 };
 
 use prost::Message;
-use rustix::{io::Errno, process::Pid};
+use rustix::process::Signal;
 use smol::future::block_on;
 
-pub use self::account::Account;
+pub use self::init::{INIT_ARGUMENT, InitCalls, run_init};
 use self::{
-    processes::{JOB_VARIABLE, Processes},
-    report::Report,
-    supervision::Pipes,
-    workspace::{JobDir, Workspace},
+    account::Account,
+    download::Download,
+    init::Init,
+    report::{Report, Reporter},
+    streams::Streams,
+    workspace::Workspace,
 };
-use super::{
-    executable::Executable,
-    wire::{self, FrameReader, FrameWriter, Job, Kind},
-};
+use super::wire::{self, Exit, FrameReader, FrameWriter, Job, Kind};
 use crate::{
     app::{
         cli::Runner as Options,
         frontend::{
-            control::{passing, runners::OWN_RUNNER_VARIABLE},
+            control::{
+                passing,
+                runners::{OWN_RUNNER_VARIABLE, RunnerSettings},
+            },
             ctl::{
                 CtlError, any::explain_old_node, client::ControlClient, forward::reconnect, sockets::connect,
             },
@@ -61,18 +74,14 @@ use crate::{
     },
 };
 
-/// A function that starts the program of a job in a session of its own, and as the account's user if there is
-/// one. The binary supplies it.
-pub type StartJob = fn(Command, Option<&Account>) -> io::Result<Pid>;
-
 /// Default size of the cache. It holds the debug builds of the tests of a large workspace.
 const CACHE_BYTES: u64 = 1 << 30;
 
 /// Maximum length of a job's command in the log.
 const LOGGED_COMMAND_BYTES: usize = 200;
 
-/// The variables that a job inherits from the runner. Others may hold the node's secrets.
-const INHERITED: [&str; 4] = ["PATH", "LANG", "TZ", "QEMU_LD_PREFIX"];
+/// How long the last job's folder is kept without a further job. The tests of one run follow each other closely.
+const SPARE_TIME: Duration = Duration::from_secs(30);
 
 /// Held while a job is started or its end is recorded, and for ever once the runner has been told to stop. So no
 /// process starts after the last cleanup, and a job that the stop has killed is not reported as complete.
@@ -81,51 +90,51 @@ static NOT_STOPPING: Mutex<()> = Mutex::new(());
 struct Runner {
     dir: PathBuf,
     cache_bytes: u64,
+    /// The user of `--user`.
     account: Option<Account>,
-    start_job: StartJob,
     /// `None` until the directory could be opened. Each job tries again, and its caller learns of a failure.
     workspace: Option<Workspace>,
-    processes: Processes,
+    is_subreaper: bool,
 }
 
 /// A job whose program is running.
 struct Started {
     job: Job,
-    dir: JobDir,
-    program: Pid,
-    pipes: Pipes,
+    init: Init,
+    streams: Streams,
+    reporter: Reporter,
 }
 
 /// Runs jobs until a signal arrives or, for a node's own runner, until that node stops.
-pub(crate) fn run_jobs(options: Options, start_job: StartJob) -> Result<(), CtlError> {
-    let mut runner = Runner::new(&options, start_job)?;
-    if env::var_os(OWN_RUNNER_VARIABLE).is_some() {
+pub(crate) fn run_jobs(options: Options) -> Result<(), CtlError> {
+    let mut runner = Runner::new(&options)?;
+    if let Ok(settings) = env::var(OWN_RUNNER_VARIABLE) {
         let node = io::stdin().as_fd().try_clone_to_owned().map_err(CtlError::Stdio)?;
         // Opening the directory cleans up after a runner that was killed. A failure is reported with each job.
         let _ = runner.workspace();
-        runner.serve(&node.into());
+        runner.serve(&node.into(), &RunnerSettings::parse(&settings));
         return Ok(());
     }
     let user = runner.account.as_ref().map_or(rustix::process::geteuid().as_raw(), |account| account.user);
-    let mut attach = || -> Result<ControlClient, CtlError> {
+    let mut settings = RunnerSettings::default();
+    let attach = |settings: &mut RunnerSettings| -> Result<ControlClient, CtlError> {
         let mut client = connect(options.control.clone())?;
-        client
-            .upgrade_to(Object::new().text("upgrade", "runner").number("user", user))
-            .map_err(explain_old_node)?;
+        let upgrade = Object::new().text("upgrade", "runner").number("user", user);
+        *settings = RunnerSettings::parse(&client.upgrade_to(upgrade).map_err(explain_old_node)?.line);
         Ok(client)
     };
     runner.workspace().map_err(|e| CtlError::Failed(e.to_string()))?;
-    let mut next_client = Some(attach()?);
+    let mut next_client = Some(attach(&mut settings)?);
     print_error(&format!("running jobs in '{}'", os_text::encode(&runner.dir)));
     while let Some(client) = next_client {
-        runner.serve(&client.into_stream()?.into_inner());
-        next_client = reconnect(&mut attach, &|| false);
+        runner.serve(&client.into_stream()?.into_inner(), &settings);
+        next_client = reconnect(&mut || attach(&mut settings), &|| false);
     }
     Ok(())
 }
 
 impl Runner {
-    fn new(options: &Options, start_job: StartJob) -> Result<Self, CtlError> {
+    fn new(options: &Options) -> Result<Self, CtlError> {
         let cache_bytes = match &options.cache {
             Some(value) => spelling::size(value, 0)
                 .ok_or_else(|| CtlError::Usage(format!("--cache '{value}' is not a size, as 500M or 2G")))?,
@@ -136,13 +145,15 @@ impl Runner {
         let dir = dir.and_then(|dir| path::absolute(dir).ok());
         let dir = dir.ok_or_else(|| CtlError::Usage("there is no directory for jobs; give --dir".into()))?;
         let setup_error = |e: io::Error| CtlError::Failed(format!("cannot run jobs: {e}"));
-        let processes = Processes::new().map_err(setup_error)?;
+        on_thread::start_reactor().map_err(setup_error)?;
         clean_up_at_signal().map_err(setup_error)?;
-        Ok(Runner { dir, cache_bytes, account, start_job, workspace: None, processes })
+        Ok(Runner { dir, cache_bytes, account, workspace: None, is_subreaper: processes::adopt_orphans() })
     }
 
     /// Runs jobs until the connection to the node closes.
-    fn serve(&mut self, mut node: &UnixStream) {
+    fn serve(&mut self, mut node: &UnixStream, settings: &RunnerSettings) {
+        // Without the time limit, the last job's folder is only kept for longer.
+        let _ = node.set_read_timeout(Some(SPARE_TIME));
         // One byte asks the node for one job.
         while node.write_all(b"\n").is_ok() {
             let mut peer = [0; PEER_ID_CHARS];
@@ -150,24 +161,27 @@ impl Runner {
             let length = loop {
                 match passing::take(node.as_fd(), &mut peer, &mut sockets) {
                     Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
+                    Err(e) if e.kind() == io::ErrorKind::WouldBlock => self.drop_spare(),
                     length => break length.unwrap_or(0),
                 }
             };
             let peer = String::from_utf8_lossy(&peer[..length]);
             if let Some(socket) = sockets.pop()
-                && let Err(e) = self.run(&peer, OwnedFd::from(socket).into())
+                && let Err(e) = self.run(&peer, OwnedFd::from(socket).into(), settings)
             {
                 print_error(&format!("a job of {peer} has failed: {e}"));
             }
         }
-        workspace::remove_job_dirs();
+        self.drop_spare();
+        folder::remove_job_dirs();
     }
 
     /// Runs one job. When this returns, the job has no process left. Its last output and its results may still
     /// be on their way while the next job runs.
-    fn run(&mut self, peer: &str, socket: UnixStream) -> io::Result<()> {
+    fn run(&mut self, peer: &str, socket: UnixStream, settings: &RunnerSettings) -> io::Result<()> {
         let (mut reader, writer) = wire::open(socket)?;
-        let Started { job, dir, program, pipes } = match self.start(peer, &mut reader, &writer) {
+        let Started { job, init, streams, reporter } = match self.start(peer, &mut reader, &writer, settings)
+        {
             Ok(started) => started,
             Err(e) => {
                 self.trim_cache();
@@ -180,45 +194,82 @@ impl Runner {
         let began = Instant::now();
         print_error(&format!("a job of {peer} has started: {}", describe(&job)));
         let limit = (job.timeout_ms > 0).then(|| Duration::from_millis(job.timeout_ms));
-        let owner = self.account.as_ref().map(|account| account.user);
-        let Pipes { input, outputs } = pipes;
-        let work_dir = dir.work();
+        let dir = reporter.dir.path().to_owned();
+        let Streams { input, outputs, terminal } = streams;
         // If the caller is gone, the supervision notices that.
-        let _ = writer.send(Kind::Started, &[]);
-        let supervised = Report::begin(writer.clone(), outputs, dir, job.results, owner).and_then(|report| {
-            Ok((supervision::supervise(program, input, reader, writer, limit, &self.processes)?, report))
+        let _ = writer
+            .send(Kind::Started, &job.terminal.as_ref().map(Message::encode_to_vec).unwrap_or_default());
+        let supervised = Report::begin(reporter, outputs, job.results).and_then(|report| {
+            Ok((supervision::supervise(&init, input, terminal, (reader, writer), limit)?, report))
         });
-        self.processes.kill_job(program, &work_dir);
+        // Only the init of a confined job is sure to have killed everything. Its own end takes the kernel some
+        // milliseconds, for which the caller need not wait.
+        let is_complete =
+            !settings.is_unconfined && supervised.as_ref().is_ok_and(|(ending, _)| ending.is_complete);
+        if !is_complete {
+            self.kill_job(&init, &dir);
+        }
         self.trim_cache();
-        let _not_stopping = NOT_STOPPING.lock();
-        let ((exit, _open_input), report) = supervised?;
-        let ending = match exit.signal {
-            _ if exit.is_timed_out => "was killed at its time limit".into(),
-            _ if exit.is_abandoned => "was killed, because its caller is gone".into(),
-            0 => format!("has ended with status {}", exit.code),
-            signal => format!("was ended by signal {signal}"),
-        };
-        print_error(&format!("the job of {peer} {ending}, after {} ms", began.elapsed().as_millis()));
-        report.finish(exit);
+        let not_stopping = NOT_STOPPING.lock();
+        let (ending, report) = supervised?;
+        print_error(&format!(
+            "the job of {peer} {}, after {} ms",
+            describe_exit(&ending.exit),
+            began.elapsed().as_millis()
+        ));
+        report.finish(ending.exit);
+        drop(not_stopping);
+        if is_complete {
+            processes::kill_all(init.pid);
+        }
         Ok(())
     }
 
     /// Receives a job and its files, and starts its program.
-    fn start(&mut self, peer: &str, reader: &mut FrameReader, writer: &FrameWriter) -> io::Result<Started> {
-        let job = match reader.next()? {
+    fn start(
+        &mut self,
+        peer: &str,
+        reader: &mut FrameReader,
+        writer: &FrameWriter,
+        settings: &RunnerSettings,
+    ) -> io::Result<Started> {
+        let mut job = match reader.next()? {
             (Kind::Job, payload) => Job::decode(payload).map_err(|_| wire::violation())?,
             _ => return Err(wire::violation()),
         };
-        let account = self.account.clone();
-        let dir = self.workspace()?.prepare(&job, account.as_ref(), reader, writer)?;
-        let path = dir.work().join(OsStr::from_bytes(&job.files[0].path));
-        let mut command = command(&job, &path, &dir, peer);
-        command.envs(account.as_ref().map(|account| ("USER", &account.name)));
-        let pipes = Pipes::connect(&mut command)?;
-        let _not_stopping = NOT_STOPPING.lock();
-        let program =
-            (self.start_job)(command, account.as_ref()).map_err(|e| explain_start_failure(e, &path))?;
-        Ok(Started { job, dir, program, pipes })
+        if !job.is_shell
+            && let Some(program) = job.files.first_mut()
+        {
+            program.is_executable = true;
+        }
+        let account = match self.account.clone() {
+            None if !settings.is_unconfined => Account::in_place_of_root(),
+            account => account,
+        };
+        let workspace = self.workspace()?;
+        let (plan, dir) = workspace.prepare(&job, account.as_ref(), Download::new(reader, writer))?;
+        // A process of a job that is not confined might outlast it, and change the folder later.
+        let spare = if settings.is_unconfined { None } else { workspace.slot_for(&plan, &dir) };
+        let launch = launch::describe(&job, &plan, &dir, peer, account.as_ref(), settings);
+        let (streams, program_streams) = streams::open(&job, account.as_ref())?;
+        let init = {
+            let _not_stopping = NOT_STOPPING.lock();
+            Init::spawn(dir.path(), program_streams)?
+        };
+        init.launch(&launch).inspect_err(|_| self.kill_job(&init, dir.path()))?;
+        let owner = account.map(|account| account.user);
+        let reporter =
+            Reporter { writer: writer.clone(), dir, work_dir: plan.work_dir().into(), owner, spare };
+        Ok(Started { job, init, streams, reporter })
+    }
+
+    /// Kills all processes of the job with this init and this folder.
+    fn kill_job(&self, init: &Init, dir: &Path) {
+        init.signal(Signal::KILL);
+        processes::kill_all(init.pid);
+        if !self.is_subreaper {
+            processes::kill_left_over(dir);
+        }
     }
 
     fn workspace(&mut self) -> io::Result<&mut Workspace> {
@@ -240,63 +291,30 @@ impl Runner {
             workspace.trim_cache();
         }
     }
-}
 
-/// Builds the command of a job whose program is at `path`.
-fn command(job: &Job, path: &Path, dir: &JobDir, peer: &str) -> Command {
-    let mut command = Command::new(path);
-    command.args(job.arguments.iter().map(|argument| OsStr::from_bytes(argument))).current_dir(dir.work());
-    command.env_clear();
-    for name in INHERITED {
-        if let Some(value) = env::var_os(name) {
-            command.env(name, value);
+    fn drop_spare(&mut self) {
+        if let Some(workspace) = &mut self.workspace {
+            workspace.drop_spare();
         }
     }
-    command.env("HOME", dir.work()).env("TMPDIR", dir.temporary());
-    for variable in &job.variables {
-        match variable.iter().position(|byte| *byte == b'=') {
-            Some(at) => {
-                command.env(OsStr::from_bytes(&variable[..at]), OsStr::from_bytes(&variable[at + 1..]))
-            }
-            None => command.env(OsStr::from_bytes(variable), dir.work()),
-        };
-    }
-    command.env("WARREN_PEER", peer).env(JOB_VARIABLE, dir.work());
-    command
 }
 
-/// Explains why the kernel has refused to start a program that exists.
-fn explain_start_failure(error: io::Error, program: &Path) -> io::Error {
-    let executable = fs::File::open(program).and_then(|file| Executable::read(&file)).unwrap_or_default();
-    io::Error::other(match (Errno::from_io_error(&error), executable.loader) {
-        (Some(Errno::NOENT), Some(loader)) if executable.architecture.is_none() => {
-            format!(
-                "the board lacks '{loader}', which has to run it; check its first line, and that lines end without CR"
-            )
-        }
-        (Some(Errno::NOENT), Some(loader)) => {
-            format!(
-                "the board lacks '{loader}', which has to load it; install that, or build for a musl target"
-            )
-        }
-        (Some(Errno::NOEXEC), _) => {
-            format!(
-                "the board does not run programs for {}",
-                executable.architecture.unwrap_or("that processor")
-            )
-        }
-        (Some(Errno::ACCESS), _) => {
-            format!(
-                "{error}; the directory for jobs may be mounted with noexec, or closed to the user of jobs"
-            )
-        }
-        _ => error.to_string(),
-    })
+/// Completes "the job ..." for the log.
+fn describe_exit(exit: &Exit) -> String {
+    match exit.signal {
+        _ if exit.is_timed_out => "was killed at its time limit".into(),
+        _ if exit.is_abandoned => "was killed, because its caller is gone".into(),
+        0 => format!("has ended with status {}", exit.code),
+        signal => format!("was ended by signal {signal}"),
+    }
 }
 
 /// Returns a job's command line for the log.
 fn describe(job: &Job) -> String {
-    let mut words = job.files[0].path.clone();
+    let mut words = match job.files.first() {
+        Some(program) if !job.is_shell => program.path.clone(),
+        _ => "sh".into(),
+    };
     for argument in &job.arguments {
         words.push(b' ');
         words.extend(argument);
@@ -312,7 +330,7 @@ fn clean_up_at_signal() -> io::Result<()> {
         block_on(signals.next());
         let _stopping = NOT_STOPPING.lock();
         processes::kill_descendants();
-        workspace::remove_job_dirs();
+        folder::remove_job_dirs();
         std::process::exit(0);
     })
 }

@@ -6,8 +6,12 @@
 //! ```text
 //! caller                               runner
 //! Job                             ->
-//!                                 <-   Missing, unless all files are cached
-//! FileData ...                    ->
+//!                                 <-   Abilities and Missing, unless all files are cached
+//! FileData or Compressed ...      ->
+//!                                 <-   MissingOfProject, unless all files of the listing are cached
+//! FileData or Compressed ...      ->
+//!                                 <-   Received, after an upload
+//! Confirmed                       ->
 //!                                 <-   Started, or else Declined
 //! Input ..., Signal ...           <->  Output ..., Errors ..., InputTaken ...
 //!                                 <-   for each result file: Result, FileData ..., ResultEnd
@@ -18,10 +22,12 @@
 //! So both ends send heartbeats, and give up after [`SILENCE`].
 
 use std::{
+    ffi::OsStr,
     fs::File,
     io::{self, BufReader, Read, Write},
     net::Shutdown,
-    os::unix::net::UnixStream,
+    os::unix::{ffi::OsStrExt, net::UnixStream},
+    path::Path,
     sync::Arc,
     time::Duration,
 };
@@ -39,8 +45,13 @@ pub(super) const SILENCE: Duration = Duration::from_secs(15);
 /// Interval between heartbeats. Several may be delayed before [`SILENCE`] is reached.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Maximum size of a piece of a file or a stream.
+/// Maximum size of a piece of a stream or a result.
 pub(super) const CHUNK_BYTES: usize = 64 * 1024;
+
+/// Maximum size of a piece of an upload. Each is compressed by itself, so it is several times DEFLATE's window.
+pub(super) const PIECE_BYTES: usize = 256 * 1024;
+
+pub(super) const LIBRARY_PATH: &str = "LD_LIBRARY_PATH";
 
 /// Maximum number of [`Kind::Input`] frames that the program has not taken yet. The runner buffers these, so
 /// that signals and the end of the connection never wait behind input.
@@ -73,6 +84,7 @@ pub(super) enum Kind {
     FileData = 3,
     /// A text that says why the board cannot run the job. The program has not started.
     Declined = 4,
+    /// A [`Terminal`] if the program has one, and otherwise empty.
     Started = 5,
     /// A piece of standard input. An empty piece ends the input.
     Input = 6,
@@ -89,9 +101,21 @@ pub(super) enum Kind {
     ResultError = 13,
     /// An [`Exit`].
     Exit = 14,
+    /// Says that the runner accepts [`Kind::Compressed`], and starts no job before [`Kind::Confirmed`].
+    Abilities = 15,
+    /// A piece of the current file, compressed by DEFLATE.
+    Compressed = 16,
+    /// Like [`Kind::Missing`], for the entries of the job's [`Listing`].
+    MissingOfProject = 17,
+    /// The runner has all files.
+    Received = 18,
+    /// Lets the job start. A caller that has not sent this knows that the program has not run.
+    Confirmed = 19,
+    /// A [`Terminal`] with a new size.
+    Resize = 20,
 }
 
-const KINDS: [Kind; 14] = [
+const KINDS: [Kind; 20] = [
     Kind::Job,
     Kind::Missing,
     Kind::FileData,
@@ -106,12 +130,18 @@ const KINDS: [Kind; 14] = [
     Kind::ResultEnd,
     Kind::ResultError,
     Kind::Exit,
+    Kind::Abilities,
+    Kind::Compressed,
+    Kind::MissingOfProject,
+    Kind::Received,
+    Kind::Confirmed,
+    Kind::Resize,
 ];
 
 #[derive(prost::Message)]
 #[prost(skip_debug)]
 pub(super) struct Job {
-    /// The contents of the working directory. The first file is the program, and a folder precedes its files.
+    /// The files and folders. The first file is the program, and a folder precedes its files.
     #[prost(message, repeated, tag = "1")]
     pub(super) files: Vec<FileEntry>,
     #[prost(bytes = "vec", repeated, tag = "2")]
@@ -125,21 +155,104 @@ pub(super) struct Job {
     /// The paths of the files to return. A path that ends with a slash means all files in a folder.
     #[prost(bytes = "vec", repeated, tag = "5")]
     pub(super) results: Vec<Vec<u8>>,
+    /// The place of the working directory. See `places` for this word.
+    #[prost(bytes = "vec", tag = "6")]
+    pub(super) work_dir: Vec<u8>,
+    /// The place by which the program is started. It can be that of a link to the first file.
+    #[prost(bytes = "vec", tag = "7")]
+    pub(super) program: Vec<u8>,
+    /// Whether the program is the board's `/bin/sh` instead.
+    #[prost(bool, tag = "8")]
+    pub(super) is_shell: bool,
+    /// Links and empty folders. Each gives way to any other entry at its place.
+    #[prost(message, repeated, tag = "9")]
+    pub(super) links: Vec<FileEntry>,
+    #[prost(message, repeated, tag = "10")]
+    pub(super) path_variables: Vec<PathVariable>,
+    /// The places of the folders that have the job's shared libraries.
+    #[prost(bytes = "vec", repeated, tag = "11")]
+    pub(super) library_dirs: Vec<Vec<u8>>,
+    /// The terminal that is the program's standard output.
+    #[prost(message, optional, tag = "12")]
+    pub(super) terminal: Option<Terminal>,
+    /// Whether standard error is the same pipe as standard output.
+    #[prost(bool, tag = "13")]
+    pub(super) is_merged: bool,
+    /// Whether the caller answers [`Kind::Received`].
+    #[prost(bool, tag = "14")]
+    pub(super) can_confirm: bool,
 }
 
-#[derive(prost::Message)]
+/// A file, a folder or a link.
+#[derive(Clone, prost::Message)]
 #[prost(skip_debug)]
 pub(super) struct FileEntry {
-    /// The path relative to the working directory.
+    /// The path relative to the working directory. A runner that knows no places needs one for each of
+    /// [`Job::files`], and so declines a job that it could not run faithfully.
     #[prost(bytes = "vec", tag = "1")]
     pub(super) path: Vec<u8>,
-    /// The SHA-256 of the content. It is empty for a folder.
+    /// The SHA-256 of the content. It is empty for a folder or a link.
     #[prost(bytes = "vec", tag = "2")]
     pub(super) hash: Vec<u8>,
     #[prost(uint64, tag = "3")]
     pub(super) size: u64,
     #[prost(bool, tag = "4")]
     pub(super) is_executable: bool,
+    /// The entry's place, if `path` does not lead to it.
+    #[prost(bytes = "vec", tag = "5")]
+    pub(super) place: Vec<u8>,
+    /// The target, if the entry is a link.
+    #[prost(bytes = "vec", tag = "6")]
+    pub(super) target: Vec<u8>,
+    /// Whether the content is a [`Listing`], which the job does not see as a file.
+    #[prost(bool, tag = "7")]
+    pub(super) is_listing: bool,
+}
+
+/// The entries of a project. A runner caches it like a file, so an unchanged project costs one hash.
+#[derive(prost::Message)]
+#[prost(skip_debug)]
+pub(super) struct Listing {
+    #[prost(message, repeated, tag = "1")]
+    pub(super) entries: Vec<FileEntry>,
+}
+
+/// A variable whose value is the paths at which the job sees these places, with colons between them.
+#[derive(prost::Message)]
+#[prost(skip_debug)]
+pub(super) struct PathVariable {
+    #[prost(bytes = "vec", tag = "1")]
+    pub(super) name: Vec<u8>,
+    #[prost(bytes = "vec", repeated, tag = "2")]
+    pub(super) places: Vec<Vec<u8>>,
+}
+
+#[derive(prost::Message)]
+#[prost(skip_debug)]
+pub(super) struct Terminal {
+    #[prost(uint32, tag = "1")]
+    pub(super) rows: u32,
+    #[prost(uint32, tag = "2")]
+    pub(super) columns: u32,
+    /// Whether the terminal is also standard input.
+    #[prost(bool, tag = "3")]
+    pub(super) has_input: bool,
+    /// Whether the terminal is also standard error.
+    #[prost(bool, tag = "4")]
+    pub(super) has_errors: bool,
+    /// Whether the caller's terminal passes all bytes unchanged, so that this one has to end the lines.
+    #[prost(bool, tag = "5")]
+    pub(super) is_raw: bool,
+}
+
+impl FileEntry {
+    pub(super) fn is_file(&self) -> bool {
+        !self.hash.is_empty()
+    }
+
+    pub(super) fn is_folder(&self) -> bool {
+        self.hash.is_empty() && self.target.is_empty()
+    }
 }
 
 /// How a job has ended.
@@ -166,14 +279,20 @@ pub(super) struct FrameReader {
 /// The sending half of a connection. Heartbeats are sent for as long as any clone exists.
 #[derive(Clone)]
 pub(super) struct FrameWriter {
-    socket: Arc<Mutex<UnixStream>>,
+    half: Arc<SendingHalf>,
     _keeps_beating: Sender<()>,
+}
+
+struct SendingHalf {
+    socket: UnixStream,
+    /// Held while a frame is written. Closing the socket does not wait for it.
+    writing: Mutex<()>,
 }
 
 /// Splits a connection into its halves, and starts its heartbeats.
 pub(super) fn open(socket: UnixStream) -> io::Result<(FrameReader, FrameWriter)> {
     socket.set_read_timeout(Some(SILENCE))?;
-    let sending_half = Arc::new(Mutex::new(socket.try_clone()?));
+    let sending_half = Arc::new(SendingHalf { socket: socket.try_clone()?, writing: Mutex::new(()) });
     let (_keeps_beating, stopped) = async_channel::bounded(1);
     let beating_half = sending_half.clone();
     on_thread::detach(move || {
@@ -183,7 +302,7 @@ pub(super) fn open(socket: UnixStream) -> io::Result<(FrameReader, FrameWriter)>
         }
     })?;
     let reader = FrameReader { socket: BufReader::new(socket), payload: Vec::new() };
-    Ok((reader, FrameWriter { socket: sending_half, _keeps_beating }))
+    Ok((reader, FrameWriter { half: sending_half, _keeps_beating }))
 }
 
 impl FrameReader {
@@ -214,19 +333,20 @@ impl FrameReader {
 
 impl FrameWriter {
     pub(super) fn send(&self, kind: Kind, payload: &[u8]) -> io::Result<()> {
-        write_frame(&self.socket, kind, payload)
+        write_frame(&self.half, kind, payload)
     }
 
     /// Closes the connection in both directions, which also wakes the reader.
     pub(super) fn shut_down(&self) {
         // The connection may be closed already.
-        let _ = self.socket.lock().shutdown(Shutdown::Both);
+        let _ = self.half.socket.shutdown(Shutdown::Both);
     }
 }
 
-fn write_frame(socket: &Mutex<UnixStream>, kind: Kind, payload: &[u8]) -> io::Result<()> {
+fn write_frame(half: &SendingHalf, kind: Kind, payload: &[u8]) -> io::Result<()> {
     let frame = [&[kind as u8][..], &(payload.len() as u32).to_be_bytes(), payload].concat();
-    socket.lock().write_all(&frame).map_err(explain)
+    let _writing = half.writing.lock();
+    (&half.socket).write_all(&frame).map_err(explain)
 }
 
 /// Returns the error for a frame that the protocol does not allow here.
@@ -244,6 +364,14 @@ fn explain(error: io::Error) -> io::Error {
 /// Whether a path stays inside the directory that it is relative to, provided that no link is followed.
 pub(super) fn is_inner_path(path: &[u8]) -> bool {
     path.split(|byte| *byte == b'/').all(|name| !matches!(name, b"" | b"." | b"..") && !name.contains(&0))
+}
+
+pub(super) fn bytes_of(path: &Path) -> Vec<u8> {
+    path.as_os_str().as_bytes().to_vec()
+}
+
+pub(super) fn path_of(bytes: &[u8]) -> &Path {
+    Path::new(OsStr::from_bytes(bytes))
 }
 
 /// Passes the rest of a file to `on_chunk`, piece by piece.

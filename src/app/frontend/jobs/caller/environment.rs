@@ -1,27 +1,48 @@
 //! Selects the environment variables that a job gets from its caller.
 //!
-//! The lists have whole names, and never a prefix, because `CARGO_REGISTRY_TOKEN` and its like are secrets.
+//! The lists have whole names, because `CARGO_REGISTRY_TOKEN` and its like are secrets. The only prefixes are those
+//! of a crate's programs, and such a variable is passed only if it names a file.
 
-use std::{env, os::unix::ffi::OsStrExt};
+use std::{
+    env,
+    os::unix::ffi::OsStrExt,
+    path::{Path, PathBuf},
+};
 
 use crate::{app::frontend::ctl::CtlError, base::files::os_text};
 
-/// The variables that cargo and nextest set for a test, and those that Rust's test harness reads.
+/// The variables that cargo, nextest and meson set for a test, and those that Rust's test harness reads.
 const PASSED: &str = "CARGO_PKG_AUTHORS CARGO_PKG_DESCRIPTION CARGO_PKG_HOMEPAGE CARGO_PKG_LICENSE \
     CARGO_PKG_LICENSE_FILE CARGO_PKG_NAME CARGO_PKG_README CARGO_PKG_REPOSITORY CARGO_PKG_RUST_VERSION \
     CARGO_PKG_VERSION CARGO_PKG_VERSION_MAJOR CARGO_PKG_VERSION_MINOR CARGO_PKG_VERSION_PATCH CARGO_PKG_VERSION_PRE \
     NEXTEST NEXTEST_ATTEMPT NEXTEST_BINARY_ID NEXTEST_EXECUTION_MODE NEXTEST_PROFILE NEXTEST_RUN_ID \
     NEXTEST_TEST_GROUP NEXTEST_TEST_NAME NEXTEST_TOTAL_ATTEMPTS \
+    ASAN_OPTIONS MALLOC_PERTURB_ MESON_TEST_ITERATION MSAN_OPTIONS UBSAN_OPTIONS \
     RUST_BACKTRACE RUST_LIB_BACKTRACE RUST_MIN_STACK RUST_TEST_NOCAPTURE RUST_TEST_THREADS";
 
-/// The variable in which cargo gives a test its working directory. The board replaces its value.
-const MANIFEST_DIR: &str = "CARGO_MANIFEST_DIR";
+/// The variables in which cargo and nextest give a test a path.
+const PATHS: [&str; 4] = [MANIFEST_DIR, "CARGO_MANIFEST_PATH", "NEXTEST_WORKSPACE_ROOT", "OUT_DIR"];
+
+/// The beginnings of the variables that have the paths of a crate's programs.
+const PROGRAM_PREFIXES: [&str; 2] = ["CARGO_BIN_EXE_", "NEXTEST_BIN_EXE_"];
+
+/// The variable in which cargo gives a test its package's folder, which is also the test's working directory.
+pub(super) const MANIFEST_DIR: &str = "CARGO_MANIFEST_DIR";
+
+/// The variable with the path of rustdoc's merged test program. Without it, all doctests share one process.
+const DOCTEST_PROGRAM: &str = "RUSTDOC_DOCTEST_BIN_PATH";
 
 /// Returns the job's variables. `named` are the values of `--env`, which come last and so take precedence.
-pub(super) fn variables(named: &[String]) -> Result<Vec<Vec<u8>>, CtlError> {
+pub(super) fn variables(named: &[String], has_terminal: bool) -> Result<Vec<Vec<u8>>, CtlError> {
     let mut variables: Vec<Vec<u8>> = PASSED.split(' ').filter_map(assignment).collect();
     if env::var_os(MANIFEST_DIR).is_some() {
         variables.push(MANIFEST_DIR.into());
+    }
+    if env::var_os(DOCTEST_PROGRAM).is_some() {
+        variables.push(format!("{DOCTEST_PROGRAM}=/proc/self/exe").into());
+    }
+    if has_terminal {
+        variables.extend(["TERM", "COLORTERM", "NO_COLOR"].into_iter().filter_map(assignment));
     }
     for word in named {
         match word.split_once('=') {
@@ -34,6 +55,33 @@ pub(super) fn variables(named: &[String]) -> Result<Vec<Vec<u8>>, CtlError> {
         }
     }
     Ok(variables)
+}
+
+/// Returns the variables that name the programs of the test's crate, each with its path.
+pub(super) fn crate_programs() -> Vec<(Vec<u8>, PathBuf)> {
+    let mut programs = Vec::new();
+    for (name, value) in env::vars_os() {
+        let name = name.as_bytes();
+        if PROGRAM_PREFIXES.iter().any(|prefix| name.starts_with(prefix.as_bytes()))
+            && Path::new(&value).is_file()
+        {
+            programs.push((name.to_vec(), value.into()));
+        }
+    }
+    programs
+}
+
+/// Returns the other variables that give the test an absolute path, each with that path.
+pub(super) fn paths() -> Vec<(Vec<u8>, PathBuf)> {
+    let path = |name| env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
+    PATHS.into_iter().filter_map(|name| Some((name.into(), path(name)?))).collect()
+}
+
+/// Returns cargo's folder for the temporary files of tests, whose path is compiled into them as
+/// `CARGO_TARGET_TMPDIR`. The test `program` is `PROFILE/deps/NAME` beside that folder.
+pub(super) fn scratch_dir(program: &Path) -> Option<PathBuf> {
+    env::var_os(MANIFEST_DIR)?;
+    Some(program.ancestors().nth(3)?.join("tmp")).filter(|dir| dir.is_dir())
 }
 
 /// Returns `NAME=VALUE` for a variable of this process.

@@ -1,161 +1,178 @@
-//! Builds the description of a job from the command line, and hashes the job's files.
+//! Builds the description of a job from the command line.
+//!
+//! - `contents`: the list of the job's files, and their places.
+//! - `hashes`: remembers the hashes of unchanged files between calls.
+//! - `libraries`: finds a program's shared libraries.
+//! - `project`: lists the files of `--project`.
+
+mod contents;
+mod hashes;
+mod libraries;
+mod project;
 
 use std::{
-    fs::{self, File},
-    io::{self, Seek},
-    os::unix::{ffi::OsStrExt, fs::PermissionsExt},
+    env, io,
     path::{Component, Path, PathBuf},
     time::Duration,
 };
 
 use prost::Message;
 
-use super::environment;
+pub(super) use self::contents::{Source, Uploads};
+use self::{contents::Contents, libraries::Libraries};
+use super::{environment, notices, terminal};
 use crate::{
     app::{
         cli::Exec,
         frontend::{
-            ctl::CtlError,
+            ctl::{CtlError, pubsub::seconds},
             jobs::{
                 executable::Executable,
-                wire::{self, FileEntry, JOB_FILES, Job, PAYLOAD_BYTES},
+                places::place_of,
+                wire::{Job, PAYLOAD_BYTES, PathVariable, bytes_of},
             },
         },
     },
-    base::{
-        files::{self, os_text},
-        flat::FlatMap,
-        standard_streams::print_error,
-    },
+    base::files::{self, os_text},
 };
+
+/// Time limit of an upload, unless `--wait` and `--timeout` together bound the call. It suffices for 200 MB at
+/// 1 Mbit/s.
+const UPLOAD_TIME: Duration = Duration::from_secs(30 * 60);
+
+/// The script of `--shell` without a command.
+const OPEN_SHELL: &str = "[ -x /bin/bash ] && exec /bin/bash; exec /bin/sh";
 
 pub(super) struct Manifest {
     pub(super) job: Job,
-    /// The local path of each entry of `job.files`.
-    pub(super) sources: Vec<PathBuf>,
+    pub(super) uploads: Uploads,
     /// The tag that a board needs to run the program.
     pub(super) architecture: Option<&'static str>,
-    /// The index of each path in `job.files`.
-    indices: FlatMap<Vec<u8>, usize>,
+    /// Whether the program gets this process's standard input.
+    pub(super) has_input: bool,
+    pub(super) upload_time: Duration,
+    /// The value of `--control`.
+    pub(super) control: Option<String>,
 }
 
 impl Manifest {
     /// Describes a job. A `timeout` of zero means none.
     pub(super) fn new(args: &Exec, timeout: Duration) -> Result<Self, CtlError> {
-        let Some((program, arguments)) = args.program.split_first() else {
+        if args.program.is_empty() && !args.shell {
             return Err(CtlError::Usage("the program is missing: warren exec PROGRAM ARGUMENTS...".into()));
-        };
+        }
+        let words: Vec<Vec<u8>> = args.program.iter().map(|word| bytes_of(&os_text::decode(word))).collect();
         let mut job = Job {
-            files: Vec::new(),
-            arguments: arguments.iter().map(|word| bytes_of(&os_text::decode(word))).collect(),
-            variables: environment::variables(&args.env)?,
+            terminal: terminal::wanted(args)?,
+            is_merged: terminal::are_outputs_one_file(),
             timeout_ms: timeout.as_millis() as u64,
-            results: Vec::new(),
+            is_shell: args.shell,
+            can_confirm: true,
+            ..Job::default()
         };
+        job.variables = environment::variables(&args.env, job.terminal.is_some())?;
         for word in &args.fetch {
             job.results.push(result_path(word)?);
         }
-        let mut manifest =
-            Manifest { job, sources: Vec::new(), architecture: None, indices: FlatMap::default() };
-        manifest.add_program(&os_text::decode(program)).map_err(|e| {
-            let hint = if e.kind() == io::ErrorKind::NotFound {
-                "; give the path of a program on this machine"
-            } else {
-                ""
-            };
-            CtlError::Failed(format!("cannot send '{program}': {e}{hint}"))
-        })?;
-        for word in &args.send {
-            manifest.add_data(&os_text::decode(word))?;
+        let upload_time = match seconds("wait", args.wait.as_deref())? {
+            Some(wait) if !timeout.is_zero() => wait.saturating_add(timeout),
+            _ => UPLOAD_TIME,
+        };
+        let mut contents = Contents::new()
+            .map_err(|e| CtlError::Failed(format!("the current directory cannot be used: {e}")))?;
+        let mut architecture = None;
+        if args.shell {
+            job.arguments = shell_arguments(words);
+        } else {
+            job.arguments = words[1..].to_vec();
+            architecture = add_programs(&args.program[0], &mut job, &mut contents)?;
         }
-        if manifest.job.encoded_len() > PAYLOAD_BYTES {
+        for word in &args.send {
+            add_data(word, &mut contents)?;
+        }
+        if args.project {
+            project::list(contents.current_dir())
+                .and_then(|paths| contents.add_project(paths))
+                .map_err(|e| CtlError::Failed(format!("cannot send the project: {e}")))?;
+        }
+        let uploads = contents.finish(&mut job);
+        if job.encoded_len() > PAYLOAD_BYTES {
             return Err(CtlError::Failed(
                 "the job's arguments and paths are too long; send an archive instead".into(),
             ));
         }
-        Ok(manifest)
+        let has_input = !args.no_stdin;
+        Ok(Manifest { job, uploads, architecture, has_input, upload_time, control: args.control.clone() })
     }
+}
 
-    fn add_program(&mut self, source: &Path) -> io::Result<()> {
-        let mut file = files::open(source)?;
-        self.architecture = Executable::read(&file)?.architecture;
-        file.rewind()?;
-        self.add(source, Path::new(source.file_name().unwrap_or_default()), Some(&file))
+/// Returns the arguments for the board's `/bin/sh`. A single word is a command line, and several words are a
+/// command with its arguments, which the shell does not interpret.
+fn shell_arguments(words: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
+    let mut arguments = vec![b"-c".to_vec()];
+    match words.len() {
+        0 => arguments.push(OPEN_SHELL.into()),
+        1 => {}
+        _ => arguments.extend([r#"exec "$@""#.into(), "sh".into()]),
     }
+    arguments.extend(words);
+    arguments
+}
 
-    /// Adds a file or folder of `--send`. A path below the current directory stays as it is. Of any other path,
-    /// the job gets only the last name.
-    fn add_data(&mut self, source: &Path) -> Result<(), CtlError> {
-        let failed =
-            |path: &Path, e| CtlError::Failed(format!("cannot send '{}': {e}", os_text::encode(path)));
-        let current_dir = std::env::current_dir().unwrap_or_default();
-        let relative = source.strip_prefix(current_dir).unwrap_or(source);
-        let target = inner_path(relative).or_else(|| source.file_name().map(PathBuf::from));
-        let target =
-            target.ok_or_else(|| failed(source, io::Error::other("give a path that ends with a name")))?;
-        let parents: Vec<&Path> = target.ancestors().skip(1).collect();
-        for parent in parents.into_iter().rev() {
-            self.add(parent, parent, None).map_err(|e| failed(source, e))?;
-        }
-        let mut pending = vec![(source.to_owned(), target)];
-        while let Some((source, target)) = pending.pop() {
-            self.add_entry(&source, &target, &mut pending).map_err(|e| failed(&source, e))?;
-        }
-        Ok(())
-    }
-
-    /// Adds a file, or adds a folder and appends its entries to `pending`.
-    fn add_entry(
-        &mut self,
-        source: &Path,
-        target: &Path,
-        pending: &mut Vec<(PathBuf, PathBuf)>,
-    ) -> io::Result<()> {
-        files::secrets::check(source)?;
-        if !source.is_dir() {
-            return self.add(source, target, Some(&files::open(source)?));
-        }
-        self.add(source, target, None)?;
-        for entry in fs::read_dir(source)? {
-            let entry = entry?;
-            let kind = entry.file_type()?;
-            // A link could give the board a file that the user did not mean to send.
-            if kind.is_file() || kind.is_dir() {
-                pending.push((entry.path(), target.join(entry.file_name())));
-            } else {
-                let path = os_text::encode(entry.path());
-                print_error(&format!(
-                    "'{path}' is a link or a special file, and is sent only if --send names it"
-                ));
+/// Adds the program, the programs of its crate, and the libraries of them all. Returns the program's architecture.
+fn add_programs(
+    word: &str,
+    job: &mut Job,
+    contents: &mut Contents,
+) -> Result<Option<&'static str>, CtlError> {
+    let mut libraries = Libraries::new(contents.current_dir());
+    let path = contents.absolute(&os_text::decode(word));
+    let executable = files::open(&path).and_then(|file| Executable::read(&file)).map_err(|e| {
+        let hint = match e.kind() {
+            io::ErrorKind::NotFound => {
+                "; give the path of a program on this machine, or --shell for one of the board"
             }
-        }
-        Ok(())
+            _ => "",
+        };
+        CtlError::Failed(format!("cannot send '{word}': {e}{hint}"))
+    })?;
+    job.program = bytes_of(&place_of(&path));
+    if let Some(dir) = environment::scratch_dir(&path) {
+        contents.add_empty_folder(&dir);
     }
+    let mut programs = vec![path];
+    for (name, path) in environment::crate_programs() {
+        let path = contents.absolute(&path);
+        job.path_variables.push(PathVariable { name, places: vec![bytes_of(&place_of(&path))] });
+        programs.push(path);
+    }
+    for path in programs {
+        let file = contents.add_program(&path).map_err(|e| cannot_send(&path, &e))?;
+        for library in libraries.needed_by(&file) {
+            contents.add_library(&library).map_err(|e| cannot_send(&library, &e))?;
+        }
+    }
+    job.path_variables.extend(libraries.search_path());
+    job.library_dirs = libraries.dirs();
+    for (name, path) in environment::paths() {
+        job.path_variables.push(PathVariable { name, places: vec![bytes_of(&place_of(&path))] });
+    }
+    Ok(executable.architecture)
+}
 
-    /// Adds one entry, which is a folder if there is no `file`. The working directory itself needs no entry.
-    fn add(&mut self, source: &Path, target: &Path, file: Option<&File>) -> io::Result<()> {
-        let mut entry = FileEntry { path: bytes_of(target), ..FileEntry::default() };
-        if let Some(file) = file {
-            (entry.hash, entry.size) = wire::hash(file)?;
-            entry.is_executable = file.metadata()?.permissions().mode() & 0o100 != 0;
-        }
-        match self.indices.get(&entry.path) {
-            _ if entry.path.is_empty() => {}
-            Some(&index) if self.job.files[index].hash == entry.hash => {}
-            Some(_) => return Err(io::Error::other("the job has another file of that name")),
-            None if self.sources.len() >= JOB_FILES => {
-                return Err(io::Error::other(format!(
-                    "a job has at most {JOB_FILES} files; send an archive instead"
-                )));
-            }
-            None => {
-                self.indices.insert(entry.path.clone(), self.sources.len());
-                self.sources.push(source.into());
-                self.job.files.push(entry);
-            }
-        }
-        Ok(())
+/// Adds a file or folder of `--send`.
+fn add_data(word: &str, contents: &mut Contents) -> Result<(), CtlError> {
+    let path = contents.absolute(&os_text::decode(word));
+    // One runner serves all crates of a workspace, each in its own directory.
+    if env::var_os(environment::MANIFEST_DIR).is_some() && !path.try_exists().unwrap_or(true) {
+        notices::print(&format!("'{word}' is not sent, because this crate has no such file"));
+        return Ok(());
     }
+    contents.add_data(&path).map_err(|(path, e)| cannot_send(&path, &e))
+}
+
+fn cannot_send(path: &Path, error: &io::Error) -> CtlError {
+    CtlError::Failed(format!("cannot send '{}': {error}", os_text::encode(path)))
 }
 
 /// Parses a value of `--fetch`. The result ends with a slash if the value does.
@@ -185,8 +202,23 @@ fn inner_path(path: &Path) -> Option<PathBuf> {
     Some(inner)
 }
 
-fn bytes_of(path: &Path) -> Vec<u8> {
-    path.as_os_str().as_bytes().to_vec()
+/// Resolves `path` from the absolute folder `base`, to a path without `.` and `..`. Links stay in the result,
+/// because the job's programs know the path with them.
+fn resolve(base: &Path, path: &Path) -> PathBuf {
+    let mut resolved = PathBuf::new();
+    for component in base.join(path).components() {
+        if component != Component::ParentDir {
+            resolved.push(component);
+            continue;
+        }
+        if resolved.is_symlink()
+            && let Ok(target) = resolved.canonicalize()
+        {
+            resolved = target;
+        }
+        resolved.pop();
+    }
+    resolved
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use std::{
 };
 
 use rustix::{
-    fs::{AtFlags, Mode, OFlags},
+    fs::{AtFlags, FileType, Mode, OFlags},
     io::Errno,
 };
 
@@ -65,8 +65,17 @@ impl<'a> Results<'a> {
         }
         let temporary_name = format!(".warren-{}", fastrand::u64(..));
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-        let file =
-            rustix::fs::openat(&dir, temporary_name.as_bytes(), flags, Mode::from_raw_mode(0o666))?.into();
+        // A file that replaces another one gets its permissions, and is no more open than that meanwhile.
+        let replaced_mode = rustix::fs::statat(&dir, &name[..], AtFlags::SYMLINK_NOFOLLOW)
+            .ok()
+            .filter(|status| FileType::from_raw_mode(status.st_mode).is_file())
+            .map(|status| Mode::from_raw_mode(status.st_mode & 0o777));
+        let mode = replaced_mode.unwrap_or(Mode::from_raw_mode(0o666));
+        let file = rustix::fs::openat(&dir, temporary_name.as_bytes(), flags, mode)?.into();
+        if let Some(mode) = replaced_mode {
+            // The umask may have taken some away. A file system such as FAT has no permissions to set.
+            let _ = rustix::fs::fchmod(&file, mode);
+        }
         self.current = Some(PartialFile { dir, file, temporary_name, name });
         Ok(())
     }

@@ -3,31 +3,29 @@
 //! The calling thread reads the runner's frames. Further threads send the files, standard input and signals, so
 //! that none of these waits for another.
 
-use std::{
-    io::{self, Read},
-    os::unix::net::UnixStream,
-    path::PathBuf,
-    thread,
-    time::Duration,
-};
+use std::{io, os::unix::net::UnixStream, thread, time::Duration};
 
 use async_channel::{Receiver, Sender};
-use futures::channel::oneshot;
 use prost::Message;
 use rustix::{
     event::{PollFd, PollFlags},
     io::Errno,
 };
-use smol::future::block_on;
 
-use super::{manifest::Manifest, outputs::Outputs, results::Results, signals};
+use super::{
+    manifest::Manifest,
+    notices,
+    outputs::Outputs,
+    results::Results,
+    signals,
+    terminal::{self, SavedSettings, is_in_background},
+    upload::Upload,
+};
 use crate::{
-    app::frontend::jobs::wire::{self, CHUNK_BYTES, Exit, FrameReader, FrameWriter, INPUT_WINDOW, Kind},
-    base::{
-        files::{self, os_text},
-        on_thread,
-        standard_streams::print_error,
+    app::frontend::jobs::wire::{
+        self, CHUNK_BYTES, Exit, FrameReader, FrameWriter, INPUT_WINDOW, Kind, Terminal,
     },
+    base::on_thread,
 };
 
 /// How often a job that the user has put in the background checks whether it may read the terminal again.
@@ -36,14 +34,27 @@ const BACKGROUND_PAUSE: Duration = Duration::from_millis(200);
 pub(super) struct Session<'a> {
     manifest: &'a Manifest,
     board: &'a str,
+    peer: &'a str,
     outputs: Outputs,
     results: Results<'a>,
     /// The path of the result that is being received.
     result_path: String,
     has_all_results: bool,
-    has_started: bool,
-    /// Receives the result of the thread that uploads the files.
-    upload: Option<oneshot::Receiver<Result<(), String>>>,
+    stage: Stage,
+    /// Whether the runner has sent [`Kind::Abilities`].
+    has_abilities: bool,
+    upload: Option<Upload>,
+    terminal: Option<SavedSettings>,
+}
+
+/// The progress of the program's start, as far as this process knows it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    /// The runner lacks the job, or some of its files.
+    Sending,
+    /// The runner may start the program at any moment.
+    Released,
+    Started,
 }
 
 pub(super) enum Ending {
@@ -62,18 +73,22 @@ impl<'a> Session<'a> {
     pub(super) fn new(
         manifest: &'a Manifest,
         board: &'a str,
+        peer: &'a str,
         outputs: Outputs,
         results: Results<'a>,
     ) -> Self {
         Session {
             manifest,
             board,
+            peer,
             outputs,
             results,
             result_path: String::new(),
             has_all_results: true,
-            has_started: false,
+            stage: Stage::Sending,
+            has_abilities: false,
             upload: None,
+            terminal: None,
         }
     }
 
@@ -86,11 +101,20 @@ impl<'a> Session<'a> {
         });
         // A failure here can only repeat one that has been reported.
         let _ = self.outputs.finish();
-        match (ending, self.upload.and_then(|upload| block_on(upload).ok())) {
-            (_, Some(Err(why))) => Ending::Failed(why),
-            (Ok(ending), _) => ending,
-            (Err(e), _) if e.kind() == io::ErrorKind::BrokenPipe => Ending::OutputClosed,
-            (Err(e), _) => Ending::Failed(format!("{e}; the program may have run, so it is not repeated")),
+        self.terminal = None;
+        let is_uploaded = match self.upload.map(Upload::finish).transpose() {
+            Ok(is_uploaded) => is_uploaded == Some(true),
+            Err(why) => return Ending::Failed(format!("{why}; the program has not started")),
+        };
+        // A runner that asks for no confirmation starts the program as soon as it has the files.
+        let may_have_run = self.stage != Stage::Sending || (is_uploaded && !self.has_abilities);
+        match ending {
+            Ok(ending) => ending,
+            Err(e) if e.kind() == io::ErrorKind::BrokenPipe => Ending::OutputClosed,
+            Err(e) if may_have_run => {
+                Ending::Failed(format!("{e}; the program may have run, so it is not repeated"))
+            }
+            Err(e) => Ending::Declined(format!("{e} before the program could start")),
         }
     }
 
@@ -101,24 +125,21 @@ impl<'a> Session<'a> {
         is_attached: bool,
     ) -> io::Result<Ending> {
         writer.send(Kind::Job, &self.manifest.job.encode_to_vec())?;
+        self.stage = Stage::Released;
         // The input's thread adds an entry for each piece, and so blocks while the window is full.
         let (window, pieces_in_flight): (_, Receiver<()>) = async_channel::bounded(INPUT_WINDOW);
         loop {
             let (kind, payload) = reader.next()?;
             let text = || String::from_utf8_lossy(payload).into_owned();
-            match (kind, self.has_started) {
-                (Kind::Missing, false) if self.upload.is_none() => {
-                    self.begin_upload(payload, writer.clone())?
+            match (kind, self.stage == Stage::Started) {
+                (Kind::Abilities, false) => self.has_abilities = true,
+                (Kind::Missing | Kind::MissingOfProject, false) => self.upload(kind, payload, writer)?,
+                (Kind::Received, false) => {
+                    self.stage = Stage::Released;
+                    writer.send(Kind::Confirmed, &[])?;
                 }
-                (Kind::Declined, false) => return Ok(Ending::Declined(text())),
-                (Kind::Started, false) => {
-                    self.has_started = true;
-                    // Until now, the input was left for another board, and a signal would have ended this process.
-                    if is_attached {
-                        signals::forward(writer.clone())?;
-                    }
-                    forward_input(is_attached, writer.clone(), window.clone())?;
-                }
+                (Kind::Declined, false) => return Ok(Ending::Declined(explain_refusal(text()))),
+                (Kind::Started, false) => self.attach(payload, is_attached, writer, &window)?,
                 (Kind::InputTaken, true) => _ = pieces_in_flight.try_recv(),
                 (Kind::Output | Kind::Errors, true) => {
                     self.outputs.write(kind == Kind::Errors, payload).map_err(|e| {
@@ -139,17 +160,38 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Starts to send the files for which `is_missing` has a 1.
-    fn begin_upload(&mut self, is_missing: &[u8], writer: FrameWriter) -> io::Result<()> {
-        let mut files: Vec<(PathBuf, u64)> = Vec::new();
-        for (at, entry) in self.manifest.job.files.iter().enumerate() {
-            if is_missing.get(at) == Some(&1) && !entry.hash.is_empty() {
-                files.push((self.manifest.sources[at].clone(), entry.size));
-            }
+    /// Starts to send the files that a frame of this `kind` asks for.
+    fn upload(&mut self, kind: Kind, is_missing: &[u8], writer: &FrameWriter) -> io::Result<()> {
+        self.stage = Stage::Sending;
+        let uploads = &self.manifest.uploads;
+        let sources = if kind == Kind::Missing { &uploads.of_job } else { &uploads.of_project };
+        let upload = match self.upload.take() {
+            Some(upload) => upload,
+            None => Upload::begin(self.manifest, self.board, self.peer, writer)?,
+        };
+        self.upload.insert(upload).send(sources, is_missing, self.has_abilities)
+    }
+
+    /// Connects the program, which has just started, to this process. Until now, the input was left for another
+    /// board, and a signal would have ended this process.
+    fn attach(
+        &mut self,
+        terminal: &[u8],
+        is_attached: bool,
+        writer: &FrameWriter,
+        window: &Sender<()>,
+    ) -> io::Result<()> {
+        self.stage = Stage::Started;
+        if let Some(upload) = &mut self.upload {
+            upload.stop_watching();
         }
-        self.upload =
-            Some(on_thread::begin(move || upload(&files, &writer).inspect_err(|_| writer.shut_down()))?);
-        Ok(())
+        let has_input = is_attached && self.manifest.has_input;
+        if is_attached {
+            signals::forward(writer.clone())?;
+        }
+        self.terminal =
+            terminal::hand_over(&Terminal::decode(terminal).map_err(|_| wire::violation())?, has_input);
+        forward_input(has_input, writer.clone(), window.clone())
     }
 
     fn receive_result(&mut self, kind: Kind, payload: &[u8]) {
@@ -168,34 +210,23 @@ impl<'a> Session<'a> {
 
     fn report_missing_result(&mut self, why: &str) {
         self.has_all_results = false;
-        print_error(&format!("cannot fetch from {}: {why}", self.board));
+        notices::print(&format!("cannot fetch from {}: {why}", self.board));
     }
 }
 
-/// Sends files, each with the size that the job states. Only a failure to read one is an error, because the
-/// reading thread explains a broken connection.
-fn upload(files: &[(PathBuf, u64)], writer: &FrameWriter) -> Result<(), String> {
-    let mut buffer = vec![0; CHUNK_BYTES];
-    for (path, size) in files {
-        let failed = |e| format!("cannot send '{}', which may have changed: {e}", os_text::encode(path));
-        let mut file = files::open(path).map_err(failed)?;
-        let mut remaining = *size;
-        while remaining > 0 {
-            let chunk = &mut buffer[..remaining.min(CHUNK_BYTES as u64) as usize];
-            file.read_exact(chunk).map_err(failed)?;
-            if writer.send(Kind::FileData, chunk).is_err() {
-                return Ok(());
-            }
-            remaining -= chunk.len() as u64;
-        }
+/// Adds the likely cause to a runner's complaint about the job's description.
+fn explain_refusal(why: String) -> String {
+    if why == wire::violation().to_string() {
+        "its warren is too old for shared libraries, --project and --shell; upgrade it".into()
+    } else {
+        why
     }
-    Ok(())
 }
 
-/// Starts to send standard input. If the job is not attached, or reading the terminal would stop this process,
-/// the program's input is empty.
-fn forward_input(is_attached: bool, writer: FrameWriter, window: Sender<()>) -> io::Result<()> {
-    if !is_attached || is_in_background() {
+/// Starts to send standard input. Without `has_input`, or if reading the terminal would stop this process, the
+/// program's input is empty.
+fn forward_input(has_input: bool, writer: FrameWriter, window: Sender<()>) -> io::Result<()> {
+    if !has_input || is_in_background() {
         // The job may have ended already. Otherwise the reader notices a broken connection.
         let _ = writer.send(Kind::Input, &[]);
         return Ok(());
@@ -209,11 +240,6 @@ fn forward_input(is_attached: bool, writer: FrameWriter, window: Sender<()>) -> 
             }
         }
     })
-}
-
-/// Whether standard input is a terminal that another process group has. Reading it would stop this process.
-fn is_in_background() -> bool {
-    rustix::termios::tcgetpgrp(io::stdin()).is_ok_and(|group| group != rustix::process::getpgrp())
 }
 
 /// Reads from standard input. An error counts as its end.

@@ -7,9 +7,11 @@ use std::{
 };
 
 use futures::StreamExt;
+use prost::Message;
 use rustix::process::Signal;
 use smol::future::block_on;
 
+use super::terminal;
 use crate::{
     app::frontend::jobs::wire::{FrameWriter, Kind, SIGNALS},
     base::{files, on_thread},
@@ -36,13 +38,15 @@ pub(super) fn forward(writer: FrameWriter) -> io::Result<()> {
     let last_digit =
         files::system_field(&status, "SigIgn:").and_then(|mask| mask.chars().next_back()?.to_digit(16));
     let caught = &SIGNALS[last_digit.unwrap_or(0) as usize & 1..];
-    let mut signals = async_signal::Signals::new(
-        caught.iter().map(|(_, signal, _)| *signal).collect::<Vec<_>>().as_slice(),
-    )?;
+    let mut numbers: Vec<_> = caught.iter().map(|(_, signal, _)| *signal).collect();
+    numbers.push(async_signal::Signal::Winch);
+    let mut signals = async_signal::Signals::new(numbers.as_slice())?;
     on_thread::detach(move || {
         let mut was_asked_to_stop = false;
         while let Some(Ok(received)) = block_on(signals.next()) {
             let Some(&(name, _, signal)) = caught.iter().find(|(_, signal, _)| *signal == received) else {
+                // The window has a new size. The reader notices a broken connection.
+                let _ = writer.send(Kind::Resize, &terminal::size().encode_to_vec());
                 continue;
             };
             WAS_INTERRUPTED.fetch_or(signal == Signal::INT, Ordering::Relaxed);

@@ -1,4 +1,4 @@
-//! Reads the architecture and the loader of an ELF program. Architectures are spelled as in
+//! Reads the architecture, the loader and the libraries of an ELF file. Architectures are spelled as in
 //! `engine/boards/architectures.rs`.
 
 use std::fs::File;
@@ -10,6 +10,7 @@ use object::{
 };
 
 use super::Executable;
+use crate::{app::frontend::jobs::wire::path_of, base::files::os_text};
 
 // From the "Addenda to the ABI for the Arm Architecture", section "Build attributes".
 const TAG_CPU_ARCH: u64 = 6;
@@ -48,7 +49,24 @@ fn describe<Header: FileHeader>(header: &Header, data: Data<'_>) -> Option<Execu
     };
     let segments = header.program_headers(endian, data).ok()?;
     let loader = segments.iter().find_map(|segment| segment.interpreter(endian, data).ok()?);
-    Some(Executable { architecture, loader: loader.map(|path| String::from_utf8_lossy(path).into()) })
+    let mut executable = Executable {
+        architecture,
+        loader: loader.map(|path| String::from_utf8_lossy(path).into()),
+        machine: u32::from(header.e_machine(endian).0) << 1 | u32::from(header.is_type_64()),
+        ..Executable::default()
+    };
+    let table = header.sections(endian, data).and_then(|sections| sections.dynamic_table(endian, data));
+    let Ok(table) = table else { return Some(executable) };
+    for entry in &table {
+        let text = || os_text::encode(path_of(table.string(entry).unwrap_or_default()));
+        match entry.tag {
+            elf::DT_NEEDED => executable.needed.push(text()),
+            elf::DT_RPATH => executable.rpath = text(),
+            elf::DT_RUNPATH => executable.runpath = text(),
+            _ => {}
+        }
+    }
+    Some(executable)
 }
 
 /// Returns the version of the ARM architecture that a program was built for. The header does not tell ARMv7 from
@@ -107,7 +125,7 @@ mod tests {
 
     #[test]
     fn a_script_runs_anywhere_and_a_text_nowhere() {
-        let script = Executable { architecture: None, loader: Some("/bin/sh".into()) };
+        let script = Executable { loader: Some("/bin/sh".into()), ..Executable::default() };
         assert_eq!(examine(b"#! /bin/sh -e\ntrue\n"), Some(script));
         assert_eq!(examine(b"true\n"), None);
     }

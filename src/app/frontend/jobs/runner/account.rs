@@ -2,14 +2,25 @@
 
 use crate::base::files;
 
+/// The user and the group `nobody`, which Linux reserves.
+const NOBODY: u32 = 65534;
+
+/// The groups through which distributions give access to hardware.
+const HARDWARE_GROUPS: [&str; 10] =
+    ["audio", "dialout", "gpio", "i2c", "input", "plugdev", "render", "spi", "uucp", "video"];
+
 /// The identity of a user, for starting a program.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Account {
-    pub name: String,
-    pub user: u32,
-    pub group: u32,
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(super) struct Account {
+    #[prost(string, tag = "1")]
+    pub(super) name: String,
+    #[prost(uint32, tag = "2")]
+    pub(super) user: u32,
+    #[prost(uint32, tag = "3")]
+    pub(super) group: u32,
     /// The supplementary groups, such as those that give access to a board's hardware.
-    pub groups: Vec<u32>,
+    #[prost(uint32, repeated, tag = "4")]
+    pub(super) groups: Vec<u32>,
 }
 
 impl Account {
@@ -24,6 +35,23 @@ impl Account {
             }
             Some(account) => Ok(account),
         }
+    }
+
+    /// Returns the user for the confined jobs of a runner that is root. A job of root could leave its confinement
+    /// through the disk's device, /etc or the service manager, even without capabilities.
+    pub(super) fn in_place_of_root() -> Option<Self> {
+        // The root of a user namespace with a single user is an ordinary user outside, and can become no other.
+        let is_only_user = files::system_text("/proc/self/uid_map").split_whitespace().skip(2).eq(["1"]);
+        if !rustix::process::geteuid().is_root() || is_only_user {
+            return None;
+        }
+        let mut groups = Vec::new();
+        for [name, _, group, _] in files::system_text("/etc/group").lines().filter_map(fields) {
+            if HARDWARE_GROUPS.contains(&name) {
+                groups.extend(group.parse::<u32>());
+            }
+        }
+        Some(Account { name: "nobody".into(), user: NOBODY, group: NOBODY, groups })
     }
 
     fn parse(word: &str, users: &str, groups: &str) -> Option<Self> {

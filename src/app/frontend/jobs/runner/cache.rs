@@ -160,6 +160,12 @@ impl Cache {
         Ok(())
     }
 
+    /// Whether this many bytes could be kept beside the cache, within its bounds.
+    pub(super) fn has_room_for(&self, bytes: u64) -> bool {
+        let used_bytes = self.used_bytes.saturating_add(bytes);
+        used_bytes <= self.max_bytes.min(allowed_by_disk(&self.dir, used_bytes))
+    }
+
     /// Evicts files until the cache is within its bounds. Call it after each job.
     pub(super) fn trim(&mut self) {
         let max_bytes = self.max_bytes.min(allowed_by_disk(&self.dir, self.used_bytes));
@@ -252,7 +258,7 @@ mod tests {
 
     fn entry(content: &str) -> FileEntry {
         let hash = ring::digest::digest(&SHA256, content.as_bytes()).as_ref().to_vec();
-        FileEntry { path: b"a".to_vec(), hash, size: content.len() as u64, is_executable: false }
+        FileEntry { path: b"a".to_vec(), hash, size: content.len() as u64, ..FileEntry::default() }
     }
 
     /// Runs a job with one file, and returns whether the file was cached.

@@ -1,26 +1,26 @@
-//! Waits for the processes of a job, and kills them.
+//! Kills the processes of a job.
 //!
-//! The runner is a *subreaper*: a process whose parent exits becomes its child. So a process cannot leave the
-//! job by forking twice or by starting a session, and all children of the runner belong to the current job.
+//! A job's init and the runner are *subreapers*: a process whose parent exits becomes the child of the nearest one.
+//! So also without a PID namespace, a process cannot leave the job by forking twice or by starting a session. All
+//! children of the runner belong to the current job.
 
 use std::{
-    fs, io,
+    fs,
     os::unix::ffi::OsStrExt,
     path::Path,
     thread,
     time::{Duration, Instant},
 };
 
-use futures::StreamExt;
 use rustix::{
     io::Errno,
-    process::{self, Pid, Signal, WaitOptions, WaitStatus},
+    process::{self, Pid, Signal, WaitOptions},
 };
 
-use crate::base::{mutex::Mutex, on_thread, standard_streams::print_error};
+use crate::base::{mutex::Mutex, standard_streams::print_error};
 
-/// The environment variable that has a job's working directory. It identifies the job's processes after their
-/// runner was killed.
+/// The environment variable that has a job's working directory. It identifies the processes of a job that is not
+/// confined, after their init and their runner were killed.
 pub(super) const JOB_VARIABLE: &str = "WARREN_JOB";
 
 /// How long the runner tries to kill a job's processes. Only one that hangs in a driver, or that has become
@@ -33,41 +33,16 @@ const KILL_PAUSE: Duration = Duration::from_millis(50);
 /// The children that have outlasted `KILL_TIME`. Later jobs do not wait for them again.
 static SURVIVORS: Mutex<Vec<Pid>> = Mutex::new(Vec::new());
 
-pub(super) struct Processes {
-    /// Receives SIGCHLD.
-    exits: async_signal::Signals,
-    /// Whether the kernel has made this process a subreaper. qemu-user refuses that.
-    is_subreaper: bool,
+/// Makes this process a subreaper, and returns whether it is one. qemu-user refuses that.
+pub(super) fn adopt_orphans() -> bool {
+    process::set_child_subreaper(Some(process::getpid())).is_ok()
 }
 
-impl Processes {
-    /// Makes this process a subreaper.
-    pub(super) fn new() -> io::Result<Self> {
-        let is_subreaper = process::set_child_subreaper(Some(process::getpid())).is_ok();
-        on_thread::start_reactor()?;
-        Ok(Processes { exits: async_signal::Signals::new(&[async_signal::Signal::Child][..])?, is_subreaper })
-    }
-
-    /// Waits until a job's program has exited. Orphans that exit meanwhile are reaped.
-    pub(super) async fn wait_for(&self, program: Pid) -> WaitStatus {
-        loop {
-            match process::wait(WaitOptions::NOHANG) {
-                Ok(Some((child, status))) if child == program => return status,
-                Ok(Some(_)) => {}
-                _ => _ = (&self.exits).next().await,
-            }
-        }
-    }
-
-    /// Kills all processes of the job with this program and working directory.
-    pub(super) fn kill_job(&self, program: Pid, work_dir: &Path) {
-        // The group dies at one stroke, so that its members cannot go on forking. It is usually gone already.
-        let _ = process::kill_process_group(program, Signal::KILL);
-        kill_descendants();
-        if !self.is_subreaper {
-            kill_left_over(work_dir);
-        }
-    }
+/// Kills a process group, and then all other descendants of this process.
+pub(super) fn kill_all(group: Pid) {
+    // The group dies at one stroke, so that its members cannot go on forking. It is usually gone already.
+    let _ = process::kill_process_group(group, Signal::KILL);
+    kill_descendants();
 }
 
 /// Kills and reaps all descendants of this process. Each round kills the children, whose own children the next
@@ -100,10 +75,12 @@ pub(super) fn kill_descendants() {
     }
 }
 
-/// Kills the processes that are left of the job with this working directory.
-pub(super) fn kill_left_over(work_dir: &Path) {
-    let variable = [JOB_VARIABLE.as_bytes(), b"=", work_dir.as_os_str().as_bytes()].concat();
-    kill_where("environ", &|environment| environment.split(|byte| *byte == 0).any(|entry| entry == variable));
+/// Kills the processes that are left of the job with this folder.
+pub(super) fn kill_left_over(dir: &Path) {
+    let prefix = [JOB_VARIABLE.as_bytes(), b"=", dir.as_os_str().as_bytes(), b"/"].concat();
+    kill_where("environ", &|environment| {
+        environment.split(|byte| *byte == 0).any(|entry| entry.starts_with(&prefix))
+    });
 }
 
 /// Kills each process whose file of this name in `/proc` satisfies the predicate, and returns them.

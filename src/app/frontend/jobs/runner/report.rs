@@ -11,39 +11,49 @@ use std::{
 
 use prost::Message;
 use rustix::{
-    event::{PollFd, PollFlags},
+    event::{PollFd, PollFlags, Timespec},
     fs::OFlags,
     io::Errno,
 };
 
-use super::workspace::JobDir;
+use super::{
+    folder::{JobDir, SPARE_PREFIX},
+    workspace::Spare,
+};
 use crate::{
-    app::frontend::jobs::wire::{self, CHUNK_BYTES, Exit, FrameWriter, Kind},
+    app::frontend::jobs::{
+        places::under,
+        wire::{self, CHUNK_BYTES, Exit, FrameWriter, Kind},
+    },
     base::{files, on_thread},
 };
+
+/// Maximum number of bytes that are read from an output after the job's end. No pipe holds more, by default.
+const LAST_OUTPUT_BYTES: usize = 1 << 20;
 
 /// The runner's handle to the reporting thread. It is a pipe, so that the thread can wait for it together with
 /// the job's outputs.
 pub(super) struct Report(PipeWriter);
 
-struct Reporter {
-    writer: FrameWriter,
-    dir: JobDir,
+pub(super) struct Reporter {
+    pub(super) writer: FrameWriter,
+    pub(super) dir: JobDir,
+    /// The place of the working directory.
+    pub(super) work_dir: PathBuf,
     /// The user of the job, if that is not the runner's.
-    owner: Option<u32>,
+    pub(super) owner: Option<u32>,
+    /// The slot that gets the folder afterwards, if it is to be kept.
+    pub(super) spare: Option<Spare>,
 }
 
 impl Report {
     /// Starts to send the outputs. `results` are the paths that the caller wants afterwards.
     pub(super) fn begin(
-        writer: FrameWriter,
-        outputs: [PipeReader; 2],
-        dir: JobDir,
+        reporter: Reporter,
+        outputs: Vec<(Kind, File)>,
         results: Vec<Vec<u8>>,
-        owner: Option<u32>,
     ) -> io::Result<Self> {
         let (ended, handle) = io::pipe()?;
-        let reporter = Reporter { writer, dir, owner };
         on_thread::detach(move || {
             let writer = reporter.writer.clone();
             // Usually the caller is gone. If not, it must not wait for a status that never comes.
@@ -62,7 +72,12 @@ impl Report {
 }
 
 impl Reporter {
-    fn run(self, outputs: &[PipeReader; 2], mut ended: &PipeReader, results: &[Vec<u8>]) -> io::Result<()> {
+    fn run(
+        mut self,
+        outputs: &[(Kind, File)],
+        mut ended: &PipeReader,
+        results: &[Vec<u8>],
+    ) -> io::Result<()> {
         let sent = self.send_outputs(outputs, ended);
         // The folder has to stay until the processes are gone, even if the caller is gone first.
         let mut bytes = Vec::new();
@@ -73,18 +88,28 @@ impl Reporter {
         for path in results {
             self.send_result(path)?;
         }
-        drop(self.dir);
-        self.writer.send(Kind::Exit, &exit.encode_to_vec())
+        let Some(spare) = self.spare.take() else {
+            drop(self.dir);
+            return self.writer.send(Kind::Exit, &exit.encode_to_vec());
+        };
+        let renamed = self.dir.rename(SPARE_PREFIX);
+        self.writer.send(Kind::Exit, &exit.encode_to_vec())?;
+        // The caller need not wait for the tidying, but the next job does.
+        let mut slot = spare.lock();
+        if renamed.and_then(|()| self.dir.tidy()).is_ok() {
+            *slot = Some(self.dir);
+        }
+        Ok(())
     }
 
     /// Sends the outputs until the job has `ended`. It does not wait for their ends, because a job can pass them
     /// to a process that the runner cannot kill.
-    fn send_outputs(&self, outputs: &[PipeReader; 2], ended: &PipeReader) -> io::Result<()> {
-        let mut open = vec![(Kind::Output, &outputs[0]), (Kind::Errors, &outputs[1])];
+    fn send_outputs(&self, outputs: &[(Kind, File)], ended: &PipeReader) -> io::Result<()> {
+        let mut open = Vec::from_iter(outputs);
         let mut buffer = vec![0; CHUNK_BYTES];
         loop {
             let mut polled = vec![PollFd::new(ended, PollFlags::IN)];
-            polled.extend(open.iter().map(|(_, pipe)| PollFd::new(*pipe, PollFlags::IN)));
+            polled.extend(open.iter().map(|(_, file)| PollFd::new(file, PollFlags::IN)));
             match rustix::event::poll(&mut polled, None) {
                 Err(Errno::INTR) => continue,
                 result => result?,
@@ -92,26 +117,33 @@ impl Reporter {
             if !polled[0].revents().is_empty() {
                 break;
             }
+            let is_ready: Vec<bool> = polled[1..].iter().map(|file| !file.revents().is_empty()).collect();
             for at in (0..open.len()).rev() {
-                let (kind, mut pipe) = open[at];
-                if !polled[at + 1].revents().is_empty() {
-                    match pipe.read(&mut buffer)? {
-                        0 => _ = open.remove(at),
-                        length => self.writer.send(kind, &buffer[..length])?,
-                    }
+                if is_ready[at] && self.send_piece(open[at], &mut buffer)? == 0 {
+                    open.remove(at);
                 }
             }
         }
-        for (kind, mut pipe) in open {
-            let mut remaining = rustix::io::ioctl_fionread(pipe)? as usize;
-            while remaining > 0 {
-                let chunk = &mut buffer[..remaining.min(CHUNK_BYTES)];
-                pipe.read_exact(chunk)?;
-                self.writer.send(kind, chunk)?;
-                remaining -= chunk.len();
+        for output in open {
+            let mut sent = 0;
+            while sent < LAST_OUTPUT_BYTES && is_readable(&output.1)? {
+                match self.send_piece(output, &mut buffer)? {
+                    0 => break,
+                    length => sent += length,
+                }
             }
         }
         Ok(())
+    }
+
+    /// Sends what an output has ready, and returns its length, which is 0 at the output's end.
+    fn send_piece(&self, (kind, file): &(Kind, File), buffer: &mut [u8]) -> io::Result<usize> {
+        let length = match rustix::io::retry_on_intr(|| rustix::io::read(file, &mut *buffer)) {
+            // A terminal ends with this error.
+            Ok(0) | Err(Errno::IO) => return Ok(0),
+            length => length?,
+        };
+        self.writer.send(*kind, &buffer[..length]).map(|()| length)
     }
 
     /// Sends one file or, if the path ends with a slash, all files in a folder. A file that cannot be read is
@@ -131,7 +163,7 @@ impl Reporter {
     /// Appends the entries of a folder to `pending`, each with whether it is a folder too.
     fn list(&self, folder: &Path, pending: &mut Vec<(PathBuf, bool)>) -> io::Result<()> {
         self.open(folder)?;
-        for entry in fs::read_dir(self.dir.work().join(folder))? {
+        for entry in fs::read_dir(under(&self.dir.root(), &self.work_dir).join(folder))? {
             let entry = entry?;
             pending.push((folder.join(entry.file_name()), entry.file_type()?.is_dir()));
         }
@@ -155,8 +187,8 @@ impl Reporter {
 
     /// Opens a path in the working directory, without following any link.
     fn open(&self, path: &Path) -> io::Result<File> {
-        let mut file = File::open(self.dir.work())?;
-        for name in path {
+        let mut file = File::open(self.dir.root())?;
+        for name in self.work_dir.iter().skip(1).chain(path) {
             file = files::open_in(&file, name.as_bytes(), OFlags::RDONLY).map_err(|e| match e {
                 Errno::LOOP => io::Error::other("it is a link, or behind one"),
                 e => e.into(),
@@ -164,4 +196,9 @@ impl Reporter {
         }
         Ok(file)
     }
+}
+
+fn is_readable(file: &File) -> io::Result<bool> {
+    let poll = || rustix::event::poll(&mut [PollFd::new(file, PollFlags::IN)], Some(&Timespec::default()));
+    Ok(rustix::io::retry_on_intr(poll)? > 0)
 }
