@@ -549,8 +549,8 @@ impl Rooms {
         self.route(cx);
         self.shared.log.report_evictions(self.shared.clocks.now());
         self.recovery.poll_regular(cx.stats, &mut self.shared);
-        // Fetched envelopes are validated a few at a time, and not at all while the disk cannot keep up.
-        let steps = if self.shared.log.is_disk_behind() { 0 } else { HISTORY_PER_TURN };
+        // Fetched envelopes are validated a few at a time.
+        let steps = if recovery::must_pause_validation(&self.shared) { 0 } else { HISTORY_PER_TURN };
         for _ in 0..steps {
             if let Some(fetched) = self.recovery.take_validated(&self.shared) {
                 self.on_validated(&fetched);

@@ -184,7 +184,15 @@ impl PrivateRooms {
             && access.borrow_keys(encoded)
         {
             self.file.on_change();
+            self.file.store(&self.rooms);
+            self.file.await_write();
         }
+    }
+
+    /// Whether a write of the key file is awaited. A fetched message must not reach the disk before its borrowed
+    /// key, or a crash would leave it unreadable.
+    pub(crate) fn is_storing_keys(&self) -> bool {
+        features::PRIVATE.is_built && self.file.is_awaited()
     }
 
     /// Verifies that a member made a message, without decrypting it. Returns its time, and whether to store
@@ -724,7 +732,7 @@ impl PrivateRooms {
     /// command first.
     pub(crate) fn open_when_stored(&mut self) {
         if features::PRIVATE.is_built {
-            self.file.note_waiting_client();
+            self.file.await_write();
         }
     }
 

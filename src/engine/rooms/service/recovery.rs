@@ -171,7 +171,7 @@ impl Recovery {
         if !shared.log.history().is_on() {
             return None;
         }
-        let validation = (!self.unvalidated.is_empty() && !shared.log.is_disk_behind()).then_some(now);
+        let validation = (!self.unvalidated.is_empty() && !must_pause_validation(shared)).then_some(now);
         // No further exchange begins while too many wait for validation.
         let exchange =
             if self.unvalidated.len() < HISTORY_RECEIVED { shared.exchanges.next_timeout() } else { None };
@@ -458,6 +458,11 @@ impl Recovery {
         }
         Some(has_sent_all_wanted)
     }
+}
+
+/// Whether fetched envelopes have to wait, because the history's disk cannot keep up or their keys are not stored yet.
+pub(super) fn must_pause_validation(shared: &Shared) -> bool {
+    shared.log.is_disk_behind() || shared.membership.private().is_storing_keys()
 }
 
 /// Makes the comparisons by time reach back to the messages that wait at a neighbour, whose greeting had this

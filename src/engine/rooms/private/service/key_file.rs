@@ -37,7 +37,7 @@ pub(super) struct KeyFile {
     has_activity: bool,
     /// Time from which that activity alone causes a write.
     activity_due: Option<Instant>,
-    /// The result of the write for which a client waits.
+    /// The result of the write that is awaited.
     awaited_write: Option<Written>,
     /// Why the file cannot be read, for the user. See [`Self::lost_rooms_warning`].
     read_failure: Option<String>,
@@ -151,8 +151,8 @@ impl KeyFile {
         self.file.flush().await;
     }
 
-    /// Records that a client waits for the pending writes.
-    pub(super) fn note_waiting_client(&mut self) {
+    /// Records that a client or a fetched message waits for the pending writes.
+    pub(super) fn await_write(&mut self) {
         self.awaited_write = Some(self.file.written());
     }
 
@@ -160,7 +160,7 @@ impl KeyFile {
         self.awaited_write.is_some()
     }
 
-    /// Completes when the awaited write has ended, and never if no client waits.
+    /// Completes when the awaited write has ended, and never if none is awaited.
     pub(super) async fn written(&mut self) {
         let Some(written) = &mut self.awaited_write else { return future::pending().await };
         // The client learns of a failure through its own answer.
