@@ -247,7 +247,6 @@ fn check_node(
         needs_key_file: relay_port.is_some() || state_dir.is_some(),
         private_rooms: Kept::private_rooms(&identity, state_dir.clone()),
         kept: Kept::new(&identity, state_dir),
-        source: ConfigSource::default(),
         rooms,
         secrets,
         inviters,
