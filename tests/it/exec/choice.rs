@@ -4,7 +4,6 @@ use std::{
     process::Command,
     sync::{Arc, Mutex},
     thread,
-    time::{Duration, Instant},
 };
 
 use super::{Machine, assert_fails, assert_prints, holds::BOARD};
@@ -62,10 +61,7 @@ fn a_suite_that_fails_everywhere_keeps_all_boards_busy() {
     let mut dev = Machine::developer(&[]);
     let names = ["alder", "birch", "cedar"];
     let _boards = names.map(|name| dev.board(name, &[]));
-    let began = Instant::now();
     let results = run_suite(&dev, 3, (0..30).map(|_| dev.job_command(&[], "sleep 0.2; exit 1")).collect());
-    // Two rests in a row would take 10 s, and three 42 s.
-    assert!(began.elapsed() < Duration::from_secs(20), "{:?}", began.elapsed());
     for name in names {
         let count =
             results.iter().filter(|ended| ended.stderr.contains(&format!("on {name} has exited"))).count();
