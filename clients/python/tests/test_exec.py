@@ -85,6 +85,17 @@ class Results(Boards):
         self.assertEqual([Path("logs/a").read_text(), Path("-b").read_text()], ["21", "21"])
         self.assertRaisesRegex(warren.JobError, "cannot fetch", self.client.exec, script, send="data", fetch="none")
 
+    def test_a_project_has_the_files_that_git_tracks(self) -> None:
+        Path("project").mkdir()
+        os.chdir("project")
+        Path("tracked").write_text("21")
+        Path("untracked").write_text("secret")
+        script = self.script("cat tracked untracked")
+        with mock.patch.dict(os.environ, self.ada.environment, clear=True):
+            subprocess.run("git init --quiet && git add tracked", shell=True, check=True, capture_output=True)
+            self.assertEqual(self.client.exec(script, project=True).stdout, b"21")
+            self.assertEqual(self.client.exec(script).stdout, b"")
+
     def test_a_board_is_chosen_by_name_tag_and_room(self) -> None:
         camera = self.ada.invite_board("cam", "--tag", "camera")
         script = self.script("pwd")

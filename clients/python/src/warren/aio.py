@@ -150,6 +150,7 @@ class Client(_Closable):
         tags: str | Iterable[str] = (),
         exclude: str | Iterable[str] = (),
         room: str | None = None,
+        project: bool = False,
         send: StrPath | Iterable[StrPath] = (),
         fetch: StrPath | Iterable[StrPath] = (),
         env: Mapping[str, str] | None = None,
@@ -158,7 +159,16 @@ class Client(_Closable):
     ) -> JobResult:
         """Run a program of this machine on a free board. Cancelling ends the job. See `warren.Client.exec`."""
         options = job.options(
-            on=on, tags=tags, exclude=exclude, room=room, send=send, fetch=fetch, env=env, timeout=timeout, wait=wait
+            on=on,
+            tags=tags,
+            exclude=exclude,
+            room=room,
+            project=project,
+            send=send,
+            fetch=fetch,
+            env=env,
+            timeout=timeout,
+            wait=wait,
         )
         return await self._core.exec(args, input, options)
 

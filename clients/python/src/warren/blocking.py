@@ -215,6 +215,7 @@ class Client(_Closable):
         tags: str | Iterable[str] = (),
         exclude: str | Iterable[str] = (),
         room: str | None = None,
+        project: bool = False,
         send: StrPath | Iterable[StrPath] = (),
         fetch: StrPath | Iterable[StrPath] = (),
         env: Mapping[str, str] | None = None,
@@ -233,6 +234,7 @@ class Client(_Closable):
             tags: The tags that the board must all have.
             exclude: The names or peer IDs of boards not to use.
             room: The private room of the boards. The default is the node's fleet, or its only private room.
+            project: Whether to send the files that git tracks in the repository of the current directory, too.
             send: Files and folders to copy into the program's working directory.
             fetch: Files to copy from there into the current directory afterwards. A folder ends with a slash, and
                 must be a string, because `pathlib` drops that slash.
@@ -248,7 +250,16 @@ class Client(_Closable):
             InvalidArgumentError, ExecutableNotFoundError: The program has not run.
         """
         options = job.options(
-            on=on, tags=tags, exclude=exclude, room=room, send=send, fetch=fetch, env=env, timeout=timeout, wait=wait
+            on=on,
+            tags=tags,
+            exclude=exclude,
+            room=room,
+            project=project,
+            send=send,
+            fetch=fetch,
+            env=env,
+            timeout=timeout,
+            wait=wait,
         )
         return run_blocking(self._core.exec(args, input, options))
 

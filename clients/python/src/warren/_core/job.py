@@ -26,6 +26,7 @@ def options(
     tags: str | Iterable[str],
     exclude: str | Iterable[str],
     room: str | None,
+    project: bool,
     send: StrPath | Iterable[StrPath],
     fetch: StrPath | Iterable[StrPath],
     env: Mapping[str, str] | None,
@@ -35,6 +36,7 @@ def options(
     """Return the options for `warren exec`, which validates them. With `=`, a value may begin with a dash."""
     words = [f"--tag={tag}" for tag in protocol.tag_list(tags)]
     words += [f"--except={board}" for board in _words(exclude)]
+    words += ["--project"] if project else []
     words += [f"--send={path}" for path in _words(send)]
     words += [f"--fetch={path}" for path in _words(fetch)]
     for name, value in (env or {}).items():
