@@ -32,9 +32,8 @@ use crate::{
         },
         frontend::{
             commands,
-            control::runners,
             ctl::{self, Spawn},
-            jobs,
+            jobs::{self, runners},
         },
         program::{self, Fault, clients},
     },

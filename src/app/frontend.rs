@@ -27,6 +27,7 @@ pub(crate) mod metrics;
 #[cfg(feature = "mqtt")]
 pub(crate) mod mqtt;
 mod notes;
+mod passing;
 mod peer_page;
 mod privacy;
 #[cfg_attr(not(feature = "terminal"), path = "frontend/inert/qr.rs")]

@@ -35,7 +35,7 @@ use crate::{
         },
         frontend::{
             control::{self, Control, ControlError},
-            ctl, fleet, json,
+            ctl, fleet, jobs, json,
             json_lines::{self, Carrier},
             metrics::MetricsServer,
             mqtt::MqttServer,
@@ -441,7 +441,7 @@ fn spawn_background_tasks(
         task::spawn(executor, fleet::serve(handle.clone(), executor.clone())).detach();
     }
     if features::EXEC.is_built {
-        task::spawn(executor, control::runners::serve_own(config, handle.clone())).detach();
+        task::spawn(executor, jobs::runners::serve_own(config, handle.clone())).detach();
     }
     if features::CONTROL.is_built {
         task::spawn(executor, supervisor::notify(handle.clone())).detach();

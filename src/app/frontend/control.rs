@@ -10,11 +10,7 @@
 //! this node. A `Handle` is the means by which a client's commands reach the node.
 
 mod clients;
-pub(super) mod dispatch;
-pub(super) mod passing;
 mod proxy;
-pub(crate) mod runners;
-mod search;
 mod slots;
 mod tcp_user;
 mod upgraded;

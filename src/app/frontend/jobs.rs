@@ -1,21 +1,40 @@
 //! Implements `warren exec`, which runs a program on another machine, and `warren runner`, which runs it there.
 //!
 //! A *job* is one run of a program, a *board* is a node that accepts jobs, and its *runner* is the process that
-//! runs them, one at a time. The two nodes find a free board (see `control::search`), and then only carry the
+//! runs them, one at a time. The two nodes find a free board, and then only carry the
 //! bytes between the *caller* and the runner.
+//!
+//! ```text
+//! caller           search               dispatch            runner
+//! (warren exec)    (caller's node)      (board's node)      (its own process)
+//!   |-- any board ---->|                     |                    |
+//!   |                  |-- calls each one -->|<----- is idle -----|
+//!   |                  |<----- offers -------|                    |
+//!   |                  |-- claims one ------>|                    |
+//!   |<---- socket -----|                     |------ socket ----->|
+//!   |<========= wire: job, files, streams, results, exit ========>|
+//! ```
+//!
+//! The node's loop owns the state that outlasts a call: tags, holds and failures (see `engine::boards`).
 //!
 //! - `caller`: describes the job, uploads its files, and streams its input and outputs.
 //! - `hold`: keeps one board while a local command runs several jobs.
+//! - `search`: finds a free board for a caller, or a free worker for `warren ask --any`.
+//! - `dispatch`: queues the calls at a device, for its runner or for `warren serve`.
+//! - `runners`: starts or attaches a board's runner.
 //! - `runner`: caches the files, starts and kills the processes, and returns the results.
 //! - `wire`: the protocol between the two.
 //! - `places`: where a job sees the caller's files.
 //! - `executable`: the architecture, the loader and the libraries of a program.
 
 mod caller;
+pub(super) mod dispatch;
 mod executable;
 mod hold;
 mod places;
 mod runner;
+pub(crate) mod runners;
+pub(super) mod search;
 mod wire;
 
 pub use self::runner::{INIT_ARGUMENT, InitCalls, run_init};

@@ -1,6 +1,6 @@
 //! The tags of a node, and the limits that a test board sets for its callers.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Default of `--max-job-time`. It suffices for a soak test, and frees a board from a hung one within a night.
 const JOB_TIME: Duration = Duration::from_secs(6 * 3600);
@@ -26,4 +26,10 @@ impl Default for TimeLimits {
     fn default() -> Self {
         TimeLimits { job: Some(JOB_TIME), hold: Some(HOLD_TIME) }
     }
+}
+
+/// Whether a board's time limit has passed, as far as a caller can tell. Their clocks may run at slightly
+/// different speeds.
+pub(crate) fn has_passed(limit: Duration, began_at: Instant) -> bool {
+    began_at.elapsed() >= limit - limit / 1000
 }

@@ -17,12 +17,12 @@ use smol::future;
 use socket2::SockRef;
 
 use super::{
-    runners, search,
     slots::{Capacity, Slot, Slots},
     upgraded,
 };
 use crate::{
     app::frontend::{
+        jobs::{runners, search},
         json::{self, Reading, UpgradeLine},
         json_lines::{self, Carrier, LineSource},
         limits,

@@ -17,11 +17,12 @@ use libp2p::PeerId;
 use smol::future;
 use socket2::Socket;
 
-use super::{dispatch::Dispatcher, passing, proxy};
+use super::proxy;
 use crate::{
     app::frontend::{
+        jobs::dispatch::Dispatcher,
         json::{self, Upgrade, UpgradeLine},
-        socks,
+        passing, socks,
     },
     base::{features, model::PeerName},
     engine::{

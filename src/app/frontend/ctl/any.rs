@@ -1,5 +1,5 @@
 //! Asks the local node for a free device, for `warren exec`, `warren hold` and `warren ask --any`. The node's side is
-//! `control::search`.
+//! `jobs::search`.
 
 use std::{
     io::{self, BufReader, Write},
@@ -15,10 +15,11 @@ use tinyjson::JsonValue;
 use super::{CtlError, client::ControlClient, connect};
 use crate::{
     app::frontend::{
-        control::{dispatch::exchange, passing},
         json::{Object, Reading, value::string},
+        passing,
     },
     base::model::{PeerName, Room, profile},
+    engine::settings::jobs::has_passed,
 };
 
 /// Describes the devices that may serve a call.
@@ -71,7 +72,7 @@ impl Work {
 
     /// Returns the device's time limit, if the work has reached it.
     pub(in crate::app::frontend) fn reached_limit(&self) -> Option<Duration> {
-        self.limit.filter(|limit| exchange::has_passed(*limit, self.began_at))
+        self.limit.filter(|limit| has_passed(*limit, self.began_at))
     }
 }
 

@@ -26,9 +26,9 @@ use tinyjson::JsonValue;
 use super::{CtlError, RefusedCommand, limits};
 use crate::{
     app::frontend::{
-        control::passing,
         json::{self, Object, Reading, Upgrade},
         limits::CONTROL_PAUSE,
+        passing,
     },
     base::{
         limits::CONTROL_LOCK,

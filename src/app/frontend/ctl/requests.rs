@@ -42,8 +42,8 @@ use crate::{
     app::{
         cli::{Ask, Serve},
         frontend::{
-            control::passing,
             json::{self, Object, Reading, Upgrade, value::string},
+            passing,
             text::printable,
         },
     },

@@ -1,6 +1,6 @@
 //! Implements `warren runner`, the process that runs a board's jobs, one at a time.
 //!
-//! The node checks the permissions and queues the callers (see `control::runners`). The runner gets the socket
+//! The node checks the permissions and queues the callers (see `jobs::runners`). The runner gets the socket
 //! of each job from it. It is a process of its own so that it can run as another user, can adopt the orphans of
 //! a job, and can clean up after a node that was killed. A job passes through these modules:
 //!
@@ -49,19 +49,19 @@ use self::{
     streams::Streams,
     workspace::Workspace,
 };
-use super::wire::{self, Exit, FrameReader, FrameWriter, Job, Kind};
+use super::{
+    runners::{OWN_RUNNER_VARIABLE, RunnerSettings},
+    wire::{self, Exit, FrameReader, FrameWriter, Job, Kind},
+};
 use crate::{
     app::{
         cli::Runner as Options,
         frontend::{
-            control::{
-                passing,
-                runners::{OWN_RUNNER_VARIABLE, RunnerSettings},
-            },
             ctl::{
                 CtlError, any::explain_old_node, client::ControlClient, forward::reconnect, sockets::connect,
             },
             json::Object,
+            passing,
         },
     },
     base::{

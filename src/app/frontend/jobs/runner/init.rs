@@ -36,11 +36,12 @@ use rustix::{
 use super::{Account, processes, streams::ProgramStreams, view};
 use crate::{
     app::frontend::{
-        control::{passing, runners::own_program},
         jobs::{
             executable::Executable,
+            runners::own_program,
             wire::{Exit, path_of},
         },
+        passing,
     },
     base::on_thread,
 };

@@ -10,12 +10,10 @@ use std::{
 use rustix::process::geteuid;
 
 use super::{Account, folder::JobDir, init::Launch, plan::Plan, processes::JOB_VARIABLE, view};
-use crate::app::frontend::{
-    control::runners::RunnerSettings,
-    jobs::{
-        places::{HOME, TEMPORARY, is_system_path, under},
-        wire::{Job, LIBRARY_PATH, bytes_of, path_of},
-    },
+use crate::app::frontend::jobs::{
+    places::{HOME, TEMPORARY, is_system_path, under},
+    runners::RunnerSettings,
+    wire::{Job, LIBRARY_PATH, bytes_of, path_of},
 };
 
 /// The variables that a job inherits from the runner. Others may hold the node's secrets.

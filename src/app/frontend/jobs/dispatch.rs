@@ -6,7 +6,7 @@
 //! and `pooled` offers them idle workers.
 
 mod board;
-pub(in crate::app::frontend) mod exchange;
+pub(super) mod exchange;
 mod pooled;
 
 use std::{
@@ -27,8 +27,8 @@ use self::{
     exchange::Greeting,
     pooled::{Claimed, PooledCalls},
 };
-use super::passing;
 use crate::{
+    app::frontend::passing,
     base::features::{self, Optional},
     engine::{
         api::{Call, Calls, Failure, Handle, Reason, Refusal, internal::StreamService},
@@ -39,7 +39,7 @@ use crate::{
 };
 
 /// The frontend of one service. Dropping it withdraws the service, and closes the waiting calls.
-pub(super) struct Dispatcher {
+pub(in crate::app::frontend) struct Dispatcher {
     handle: Handle,
     /// Whether the calls are jobs.
     is_exec: bool,
@@ -83,7 +83,7 @@ enum Event {
 impl Dispatcher {
     /// Offers a service to the peers in `from`, and to those that the configuration allows. See
     /// [`StreamService`] for `namings`.
-    pub(super) async fn register(
+    pub(in crate::app::frontend) async fn register(
         handle: &Handle,
         service: Service,
         from: Vec<Grantee>,
@@ -103,7 +103,7 @@ impl Dispatcher {
     }
 
     /// Passes calls to the program, until the program or the node is gone.
-    pub(super) async fn pass_calls(&mut self, program: &PolledSocket) {
+    pub(in crate::app::frontend) async fn pass_calls(&mut self, program: &PolledSocket) {
         self.pass_calls_from(None, program).await;
     }
 

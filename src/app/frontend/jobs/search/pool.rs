@@ -13,7 +13,7 @@ use libp2p::PeerId;
 
 use super::holder::ABSENCE;
 use crate::{
-    app::frontend::control::dispatch::exchange::Greeting,
+    app::frontend::jobs::dispatch::exchange::Greeting,
     base::model::profile::Profile,
     engine::api::{
         Reason,

@@ -32,12 +32,12 @@ use self::{
     holder::{Holder, Loss},
     pool::{Goal, Pool, Progress, Wanted},
 };
-use super::{
-    dispatch::exchange::{OFFER, Request},
-    passing,
-};
+use super::dispatch::exchange::{OFFER, Request};
 use crate::{
-    app::frontend::json::{self, Object, Reading, value::string},
+    app::frontend::{
+        json::{self, Object, Reading, value::string},
+        passing,
+    },
     base::{
         delay::Delay,
         model::{PeerName, Room, profile},
@@ -87,7 +87,7 @@ enum Event {
 }
 
 /// Serves the upgrade `any`, until the client has finished with its device or disconnects.
-pub(super) async fn serve(upgrade: JsonValue, socket: OwnedFd, handle: Handle) {
+pub(in crate::app::frontend) async fn serve(upgrade: JsonValue, socket: OwnedFd, handle: Handle) {
     let Ok(client) = PolledSocket::new(Arc::new(socket.into())) else { return };
     let Parsed { service, scope, hold, wanted } = match parse(&upgrade) {
         Ok(parsed) => parsed,

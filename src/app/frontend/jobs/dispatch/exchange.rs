@@ -18,31 +18,31 @@
 //!
 //! A closed call does not end a hold, because a board that shuts down closes all its calls.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::{base::model::profile, engine::settings::jobs::TimeLimits};
 
-pub(in crate::app::frontend) const OFFER: u8 = b'?';
-pub(in crate::app::frontend) const HEARTBEAT: u8 = b'.';
-pub(in crate::app::frontend) const RELEASE: u8 = b'-';
+pub(in crate::app::frontend::jobs) const OFFER: u8 = b'?';
+pub(in crate::app::frontend::jobs) const HEARTBEAT: u8 = b'.';
+pub(in crate::app::frontend::jobs) const RELEASE: u8 = b'-';
 
 /// Maximum length of a [`Request`]: a word and two numbers.
 pub(super) const REQUEST_BYTES: usize = 64;
 
 /// A device's first line: its tags, and further words that begin with `+`, and so are no tags.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::app::frontend) struct Greeting {
-    pub(in crate::app::frontend) tags: Vec<String>,
+pub(in crate::app::frontend::jobs) struct Greeting {
+    pub(in crate::app::frontend::jobs) tags: Vec<String>,
     /// The limits of a board. A device without them cannot be held.
-    pub(in crate::app::frontend) limits: Option<TimeLimits>,
-    pub(in crate::app::frontend) is_drained: bool,
+    pub(in crate::app::frontend::jobs) limits: Option<TimeLimits>,
+    pub(in crate::app::frontend::jobs) is_drained: bool,
     /// The ID of the board's hold, if the caller's node is its holder.
-    pub(in crate::app::frontend) hold: Option<u64>,
+    pub(in crate::app::frontend::jobs) hold: Option<u64>,
 }
 
 /// What a caller sends. The number is the ID of a hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::app::frontend) enum Request {
+pub(in crate::app::frontend::jobs) enum Request {
     Claim,
     Join(u64),
     Hold(u64),
@@ -68,7 +68,7 @@ impl Greeting {
     }
 
     /// Parses a line without its end. Unknown and invalid words are ignored.
-    pub(in crate::app::frontend) fn parse(line: &str) -> Self {
+    pub(in crate::app::frontend::jobs) fn parse(line: &str) -> Self {
         let value = |prefix: &str| line.split(' ').find_map(|word| word.strip_prefix(prefix));
         // A limit of 0 means none.
         let limit = |text| parse_seconds(text).filter(|limit| !limit.is_zero());
@@ -83,7 +83,7 @@ impl Greeting {
 }
 
 impl Request {
-    pub(in crate::app::frontend) fn encode(self) -> String {
+    pub(in crate::app::frontend::jobs) fn encode(self) -> String {
         match self {
             Request::Claim => "!".into(),
             Request::Join(id) => format!("join {id}\n"),
@@ -106,12 +106,6 @@ impl Request {
             _ => None,
         }
     }
-}
-
-/// Whether a board's time limit has passed, as far as a caller can tell. Their clocks may run at slightly
-/// different speeds.
-pub(in crate::app::frontend) fn has_passed(limit: Duration, began_at: Instant) -> bool {
-    began_at.elapsed() >= limit - limit / 1000
 }
 
 /// Parses a duration that can be added to a time without an overflow.

@@ -19,11 +19,7 @@ use socket2::Socket;
 const ANCILLARY_BYTES: usize = rustix::cmsg_space!(ScmRights(2));
 
 /// Sends one or two sockets, together with a few bytes, over a Unix socket.
-pub(in crate::app::frontend) fn pass(
-    over: BorrowedFd<'_>,
-    bytes: &[u8],
-    sockets: &[Socket],
-) -> io::Result<()> {
+pub(super) fn pass(over: BorrowedFd<'_>, bytes: &[u8], sockets: &[Socket]) -> io::Result<()> {
     let sockets: Vec<BorrowedFd<'_>> = sockets.iter().map(AsFd::as_fd).collect();
     let mut space = [MaybeUninit::uninit(); ANCILLARY_BYTES];
     let mut control = SendAncillaryBuffer::new(&mut space);
@@ -34,11 +30,7 @@ pub(in crate::app::frontend) fn pass(
 
 /// Receives bytes, appends any passed sockets to `sockets`, and returns the number of bytes. A process with
 /// too many open files receives only the bytes.
-pub(in crate::app::frontend) fn take(
-    from: BorrowedFd<'_>,
-    bytes: &mut [u8],
-    sockets: &mut Vec<Socket>,
-) -> io::Result<usize> {
+pub(super) fn take(from: BorrowedFd<'_>, bytes: &mut [u8], sockets: &mut Vec<Socket>) -> io::Result<usize> {
     let mut space = [MaybeUninit::uninit(); ANCILLARY_BYTES];
     let mut control = RecvAncillaryBuffer::new(&mut space);
     let received =

@@ -5,7 +5,7 @@ use std::{future::poll_fn, io::Read, sync::Arc};
 use libp2p::PeerId;
 
 use crate::{
-    app::frontend::control::dispatch::exchange::{Greeting, Request},
+    app::frontend::jobs::dispatch::exchange::{Greeting, Request},
     base::model::profile,
     engine::{
         api::{Failure, Handle, OpenChannel, Reason},

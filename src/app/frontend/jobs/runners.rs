@@ -121,7 +121,7 @@ pub(crate) fn serve_own(config: &Config, handle: Handle) -> impl Future<Output =
 
 /// Serves jobs with a `warren runner` that has connected to the control socket, until it disconnects.
 /// `upgrade` has the ID of the user that its jobs run as.
-pub(super) async fn serve_attached(upgrade: JsonValue, socket: OwnedFd, handle: Handle) {
+pub(in crate::app::frontend) async fn serve_attached(upgrade: JsonValue, socket: OwnedFd, handle: Handle) {
     let Ok(runner) = PolledSocket::new(Arc::new(socket.into())) else { return };
     let settings = SETTINGS.get_or_init(RunnerSettings::default);
     let answer = |result| {

@@ -7,11 +7,11 @@ use libp2p::PeerId;
 
 use super::call::{OpenCall, read_byte};
 use crate::{
-    app::frontend::control::dispatch::exchange::{HEARTBEAT, RELEASE, Request, has_passed},
+    app::frontend::jobs::dispatch::exchange::{HEARTBEAT, RELEASE, Request},
     base::{delay::Delay, timeout::timeout},
     engine::{
         api::{Handle, Reason},
-        settings::Service,
+        settings::{Service, jobs::has_passed},
     },
 };
 
