@@ -116,8 +116,8 @@ impl Room {
     /// around [`publish`](Self::publish), which waits for each payload. Concurrent calls share signatures, too.
     ///
     /// # Errors
-    /// Those of [`publish`](Self::publish). [`Error::sent`] is the number of payloads that were sent. The later ones
-    /// never arrive.
+    /// Fails as [`publish`](Self::publish) does. [`Error::sent`] is the number of payloads that were sent. The later
+    /// ones never arrive.
     pub async fn publish_all(
         &self,
         subject: impl AsRef<str>,

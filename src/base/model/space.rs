@@ -24,14 +24,14 @@ pub(crate) struct Cost {
 pub(crate) struct Space {
     /// The node's limit, less what the other rooms use.
     pub(crate) available: Cost,
-    /// What this node's values may take even if other members have filled the node.
+    /// The space that this node's values may take even if other members have filled the node.
     pub(crate) guaranteed: Cost,
     /// Whether new subjects may use `guaranteed`. That is so if the node lacks some values of other members
     /// anyway, or if strangers have filled it in a public room.
     pub(crate) may_displace: bool,
 }
 
-/// What the MQTT server has to know of the history before it accepts a message.
+/// The state of the history that the MQTT server checks before it accepts a message.
 #[derive(Clone, Copy)]
 pub(crate) struct BrokerStorage {
     pub(crate) space: Space,

@@ -230,7 +230,7 @@ pub(crate) struct RemoveOptions {
     pub(crate) keeps_invitation: bool,
 }
 
-/// What a removal without a room has ended, and what remains.
+/// The access that a removal without a room has ended, and the access that remains.
 #[derive(Clone, Debug)]
 pub(crate) struct Removal {
     /// The device, or the first of a person's devices.

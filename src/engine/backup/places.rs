@@ -51,7 +51,7 @@ pub(super) struct ExternalPaths {
 /// until that handle is dropped.
 ///
 /// A start without a history, such as that of a single command, keeps the recorded path of the history.
-/// The same holds for each of the `option_files`, unless it is an empty path, which clears the record.
+/// Each of the `option_files` is recorded in that way too, but an empty path clears its record.
 pub(crate) fn note(
     kept: &Kept,
     identity: &IdentitySource,

@@ -415,7 +415,7 @@ impl Cache {
     ///   the newcomer. Otherwise only if it is not retained, and either is older than the newcomer or a
     ///   client publishes the newcomer.
     ///
-    /// Of these bodies, the one with the smallest key (`order`) goes first. So retained bodies go last, queued
+    /// The body with the smallest key (`order`) goes first. So retained bodies go last, queued
     /// ones before those, and a protected body goes only after the unprotected ones of its group.
     pub(super) fn victims(&self, new: usize, need: Need, now: Instant) -> Result<Vec<usize>, NoSpace> {
         let newcomer = &self.entries[new];

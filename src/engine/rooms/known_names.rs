@@ -29,7 +29,7 @@ use crate::{
 /// The first line of the file.
 pub(super) const HEADER: &str = "# warren room names 1\n";
 
-/// What the file says of a name.
+/// The kind of room that the file records for a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum NameKind {
     Private,

@@ -8,7 +8,7 @@ use std::io::ErrorKind;
 use super::{CtlError, RefusedCommand, client::ControlClient};
 use crate::app::frontend::json::{self, Object, Reading};
 
-/// What has become of a message whose command has failed.
+/// The fate of a message whose command has failed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Outcome {
     /// The message was not sent, and never arrives.

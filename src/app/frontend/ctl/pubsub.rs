@@ -197,7 +197,7 @@ struct Publisher {
     is_json: bool,
     /// The number of messages that the node has accepted.
     sent: usize,
-    /// Those of the accepted messages that the node's disk lacks.
+    /// The accepted messages that the node's disk lacks.
     unstored: Unstored,
     /// The number of the last line of standard input that was sent or skipped.
     last_handled_line: usize,

@@ -11,7 +11,7 @@ fn exif(orientation: u8) -> Vec<u8> {
     [b"II*\0\x08\0\0\0\x02\0", &orientation[..], &gps, &[0; 4], PLACE].concat()
 }
 
-/// What remains of `exif(6)`.
+/// The data of `exif(6)` after cleaning.
 const TURNED: &[u8] = b"MM\0*\0\0\0\x08\0\x01\x01\x12\0\x03\0\0\0\x01\0\x06\0\0\0\0\0\0";
 
 fn cleaned(mut bytes: Vec<u8>) -> Result<Vec<u8>, Unclean> {

@@ -33,7 +33,7 @@ const UNCOMMITTED_BYTES: usize = 2 * 1024 * 1024;
 /// A node's own values are evicted only if they exceed the limit by more than a quarter.
 const OWN_EXCESS_DIVISOR: usize = 4;
 
-/// What the disk offers for retained values.
+/// The space that the disk offers for retained values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Storage {
     #[default]

@@ -291,7 +291,8 @@ fn retained_values_have_a_budget_of_their_own() {
         history.insert(&room(), Key { subject: 1 + n as u64, ..key(&ada, n) }, &[0; 100], at(100_000));
     }
     assert_eq!(history.retained(&room()).next().expect("an entry").id, id(0));
-    let (bytes, most) = (history.resident_cost(), KEEP.retained_bytes());
+    let bytes = history.resident_cost();
+    let most = KEEP.retained_bytes();
     assert!(bytes <= most && bytes > most * 9 / 10, "{bytes}");
     assert!(bytes + history.reach(&room()).bytes <= KEEP.bytes / 4 * 5);
     let kept = history.retained(&room()).len();

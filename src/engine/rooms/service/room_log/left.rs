@@ -21,7 +21,7 @@ use crate::{
     },
 };
 
-/// What the log knows of the rooms that this node is no longer in.
+/// The log's records of the rooms that this node is no longer in.
 #[derive(Default)]
 pub(super) struct LeftRooms {
     /// The parked ledgers of a node without a disk, the oldest first. There are at most [`ROOMS`], so they take
