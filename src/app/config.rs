@@ -16,7 +16,7 @@ pub(crate) mod relay;
 pub(crate) mod reload;
 pub(crate) mod subcommands;
 
-use std::path::PathBuf;
+use std::{net::SocketAddr, path::PathBuf};
 
 use self::{mqtt::check_mqtt, relay::check_relay, reload::ReadOptions};
 use crate::{
@@ -27,7 +27,7 @@ use crate::{
     base::{
         features,
         logs::LogConfig,
-        model::{DiskKeep, Keep, OfflineAfter, limits::TEXT_BYTES, profile, spelling},
+        model::{DiskKeep, Invitation, Keep, OfflineAfter, limits::TEXT_BYTES, profile, spelling},
         standard_streams::print_error,
     },
     engine::{
@@ -98,6 +98,7 @@ impl Config {
         if is_default_file && (given_room_count > 0 || given.room_file.is_some()) {
             put_given_rooms_first(&mut options, &given, config_file_room_count, given_room_count);
         }
+        warn_of_truncated_invitations(&options.room);
         warn_of_thousands(&all);
         // With an empty room file and no other room, `check` may add the default room. It is removed below.
         let has_only_empty_room_file = all.room_file.is_some() && options.room.is_empty();
@@ -125,7 +126,9 @@ impl Config {
         if has_only_empty_room_file {
             config.rooms.clear();
         }
+        let bare_invitations = std::mem::take(&mut config.source.bare_invitations);
         config.source = ReadOptions { given, all, is_default_file, blank_files }.into_source(empty_file);
+        config.source.bare_invitations = bare_invitations;
         Ok(config)
     }
 
@@ -158,6 +161,18 @@ fn put_given_rooms_first(
     // The file's `publish` texts are meant for the file's first room, which is no longer the first.
     if options.room.len() > given_room_count {
         options.publish.clone_from(&given.publish);
+    }
+}
+
+/// Warns of each invitation with nothing after the room's name, which may have been cut short. That is no
+/// error, since released versions print such an invitation for a node without an address.
+fn warn_of_truncated_invitations(rooms: &[String]) {
+    for room in rooms {
+        if Invitation::begins(room) && !room.contains(['?', '#', '%']) {
+            print_error(&format!(
+                "'{room}' has no key, and means a room by its name alone; if it was cut short, copy all of it"
+            ));
+        }
     }
 }
 
@@ -209,7 +224,7 @@ fn check_node(
     let (mqtt, mqtt_files) = check_mqtt(&options)?;
     let default_rooms = if mqtt.is_some() { &[] } else { default_rooms };
     options.room.extend(options.room_file.as_deref().map(file::room_file).transpose()?.unwrap_or_default());
-    let NamedRooms { rooms, invitation_addrs, inviters, secrets } =
+    let NamedRooms { rooms, invitation_addrs, inviters, secrets, bare_invitations } =
         named_rooms(&options.room, default_rooms)?;
     let default_listen = everywhere(relay_port.unwrap_or(0), udp_port, !options.no_ipv6, transports);
     let keep = keep::keep(options.keep.as_deref(), options.keep_bytes.as_deref())?;
@@ -219,14 +234,7 @@ fn check_node(
     let state_dir = path("state-dir", options.state_dir.take())?;
     let identity =
         identity_source(options.identity.take(), options.secret_key_seed.take(), state_dir.clone())?;
-    // The port numbers are not defaults, but the examples that an error message suggests.
-    let metrics = if features::METRICS.is_built {
-        service::address("metrics", options.metrics.take(), 9464)?
-    } else {
-        None
-    };
-    let web = if features::WEB.is_built { service::address("web", options.web.take(), 8080)? } else { None };
-    service::check_distinct_addresses(metrics, web)?;
+    let (metrics, web) = server_addresses(&mut options)?;
     Ok(Config {
         stun_servers: stun_servers(&options.stun_server)?,
         web_origins: web_origins(&options.allow_origin)?,
@@ -247,6 +255,7 @@ fn check_node(
         needs_key_file: relay_port.is_some() || state_dir.is_some(),
         private_rooms: Kept::private_rooms(&identity, state_dir.clone()),
         kept: Kept::new(&identity, state_dir),
+        source: ConfigSource { bare_invitations, ..ConfigSource::default() },
         rooms,
         secrets,
         inviters,
@@ -275,6 +284,21 @@ fn check_node(
         log: LogConfig { verbosity: options.verbose, format: log_format(options.log_format.take())? },
         ..common
     })
+}
+
+/// Takes the addresses of `--metrics` and `--web`.
+fn server_addresses(
+    options: &mut NodeOptions,
+) -> Result<(Option<SocketAddr>, Option<SocketAddr>), ConfigError> {
+    // The port numbers are not defaults, but the examples that an error message suggests.
+    let metrics = if features::METRICS.is_built {
+        service::address("metrics", options.metrics.take(), 9464)?
+    } else {
+        None
+    };
+    let web = if features::WEB.is_built { service::address("web", options.web.take(), 8080)? } else { None };
+    service::check_distinct_addresses(metrics, web)?;
+    Ok((metrics, web))
 }
 
 /// Returns the settings for the history on disk.

@@ -157,11 +157,6 @@ pub(crate) fn check_and_run(args: NodeOptions, trim: Option<fn()>) -> Result<(),
     ineffective::check(&config)?;
     // With a temporary identity, the node would remember nothing.
     config.needs_key_file |= config.remembers;
-    for room in &config.source.bare_invitations {
-        print_error(&format!(
-            "'warren:{room}' has no key, and means a room by its name alone; if it was cut short, copy all of it"
-        ));
-    }
     // Warn about names that look mistyped. A node does that itself for each room that it joins.
     let unjoined_rooms = if is_check { &config.rooms[..] } else { &[] };
     for room in unjoined_rooms.iter().chain(&config.batch_texts) {

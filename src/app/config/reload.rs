@@ -6,11 +6,7 @@ use std::{any::Any, borrow::Cow, fs, sync::Arc};
 use super::{file, names};
 use crate::{
     app::cli::{Needs, NodeOptions},
-    base::{
-        features,
-        files::os_text,
-        model::{Invitation, Room},
-    },
+    base::{features, files::os_text},
     engine::{
         backup::places::OptionFiles,
         settings::{
@@ -67,7 +63,7 @@ impl ReadOptions {
             file: given.config.as_deref().map(os_text::decode),
             is_reloadable: given.config.is_some() || (given.mqtt.is_some() && has_mqtt_files),
             has_explicit_rooms: !all.room.is_empty() || all.room_file.is_some(),
-            bare_invitations: bare_invitations(all),
+            bare_invitations: Vec::new(),
             forbids_public_rooms: all.no_public_rooms,
             empty_file,
             skipped: all.skipped.clone(),
@@ -88,20 +84,6 @@ impl ReadOptions {
             options: Some(Arc::new(self)),
         }
     }
-}
-
-/// Returns the rooms that the options give as an invitation with only a name.
-fn bare_invitations(options: &NodeOptions) -> Vec<Room> {
-    let mut values = options.room.clone();
-    // A pipe cannot be read again, and the check of the options has reported any error of the file.
-    if let Some(path) = options.room_file.as_deref().filter(|path| os_text::decode(path).is_file()) {
-        values.extend(file::room_file(path).unwrap_or_default());
-    }
-    let invitations = values.iter().flat_map(|value| value.parse::<Invitation>());
-    invitations
-        .filter(|invitation| invitation.check_pasted().is_err())
-        .map(|invitation| invitation.room)
-        .collect()
 }
 
 impl Options for ReadOptions {

@@ -18,6 +18,8 @@ pub(crate) struct NamedRooms {
     pub(crate) inviters: Vec<(Room, PeerId)>,
     /// The secrets from the invitations to private rooms.
     pub(crate) secrets: Vec<(Room, Secret)>,
+    /// The rooms of the invitations that have only a name, as a private room's has if it was cut off.
+    pub(crate) bare_invitations: Vec<Room>,
 }
 
 /// Parses room names and invitations, and drops duplicate rooms. Without `values`, it uses `default`.
@@ -28,6 +30,9 @@ pub(crate) fn named_rooms(values: &[String], default: &[&str]) -> Result<NamedRo
     for name in names {
         let room: Room = if Invitation::is_meant(name) {
             let mut invitation: Invitation = name.parse()?;
+            if invitation.secret.is_none() && invitation.addrs.is_empty() {
+                named.bare_invitations.push(invitation.room.clone());
+            }
             // An address that is only a peer ID marks the inviter as findable in the mainline DHT.
             if let Some(inviter) = Invitation::take_mainline_inviter(&mut invitation.addrs) {
                 named.inviters.push((invitation.room.clone(), inviter));
