@@ -33,7 +33,7 @@ use crate::{
     engine::{
         rooms::limits::AUTHOR_RATE_MOST,
         settings::{
-            Config, DEFAULT_ROOM, IdentitySource, access, at_most,
+            Config, ConfigSource, DEFAULT_ROOM, IdentitySource, access, at_most,
             common::CommonSettings,
             error::ConfigError,
             file_rule,
