@@ -1,8 +1,8 @@
 //! Implements `warren exec`, which runs a program on another machine, and `warren runner`, which runs it there.
 //!
 //! A *job* is one run of a program, a *board* is a node that accepts jobs, and its *runner* is the process that
-//! runs them, one at a time. The two nodes find a free board, and then only carry the
-//! bytes between the *caller* and the runner.
+//! runs them, one at a time. The two nodes find a free board, and then only carry the bytes between the *caller*
+//! and the runner.
 //!
 //! ```text
 //! caller           search               dispatch            runner

@@ -74,9 +74,9 @@ struct Search {
 
 /// The result of waiting for a device's next word.
 enum Step {
-    Greeted(OpenCall),
+    Greeted(Box<OpenCall>),
     /// The device has an idle worker.
-    Offered(OpenCall),
+    Offered(Box<OpenCall>),
     Failed(Reason),
 }
 
@@ -164,7 +164,7 @@ impl Search {
                     timer.set(Some(Instant::now() + REFRESH));
                 }
                 Event::Step(peer, Step::Offered(call)) => {
-                    if self.on_offer(peer, call).await? {
+                    if self.on_offer(peer, *call).await? {
                         return Ok(());
                     }
                 }
@@ -291,10 +291,10 @@ impl Search {
 }
 
 async fn await_greeting(handle: Handle, peer: PeerId, service: Service) -> Step {
-    OpenCall::open(&handle, peer, service).await.map_or_else(Step::Failed, Step::Greeted)
+    OpenCall::open(&handle, peer, service).await.map(Box::new).map_or_else(Step::Failed, Step::Greeted)
 }
 
-async fn await_offer(call: OpenCall) -> Step {
+async fn await_offer(call: Box<OpenCall>) -> Step {
     match read_byte(&call.socket).await {
         Some(OFFER) => Step::Offered(call),
         Some(_) => Step::Failed(Reason::Unsupported),

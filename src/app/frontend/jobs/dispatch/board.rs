@@ -1,4 +1,4 @@
-//! What a board does beyond passing calls: it follows its terms, answers its holder, and limits the time of a job.
+//! Applies the terms of a board to its calls, answers its holder, and limits the time of a job.
 //!
 //! The node owns the terms, and ends a hold whose holder is silent (see `engine::boards`).
 

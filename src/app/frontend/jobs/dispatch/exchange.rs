@@ -40,7 +40,7 @@ pub(in crate::app::frontend::jobs) struct Greeting {
     pub(in crate::app::frontend::jobs) hold: Option<u64>,
 }
 
-/// What a caller sends. The number is the ID of a hold.
+/// A request of a caller. The number is the ID of a hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::app::frontend::jobs) enum Request {
     Claim,

@@ -37,7 +37,7 @@ const JOINING_PATIENCE: Duration = Duration::from_secs(30);
 /// The longest rest of a suspect while the better devices work for other callers, which may go on for hours.
 const REST_BEHIND_OTHERS: Duration = Duration::from_secs(5);
 
-/// What a search looks for.
+/// The devices that a search looks for, and its goal.
 pub(super) struct Wanted {
     /// The name of the service, as the user knows it.
     pub(super) service: String,
