@@ -17,6 +17,17 @@ import warren
 import warren.aio
 
 
+def find_process(words: str) -> Path | None:
+    """Return the folder in /proc of a process whose command line has these words."""
+    for process in Path("/proc").glob("[0-9]*"):
+        try:
+            if words.encode() in (process / "cmdline").read_bytes():
+                return process
+        except OSError:
+            continue
+    return None
+
+
 class Boards(unittest.IsolatedAsyncioTestCase):
     """Provides the node `ada` with a client, and the board `pi`. The current directory is ada's home."""
 
@@ -26,6 +37,7 @@ class Boards(unittest.IsolatedAsyncioTestCase):
         self.ada = Node(self, "ada", "--remember")
         self.pi = self.ada.invite_board("pi")
         self.client = self.ada.connect(executable=WARREN)
+        self.endless_seconds = random.randrange(10**8, 10**9)
         self.addCleanup(os.chdir, Path.cwd())
         os.chdir(self.ada.home)
 
@@ -35,20 +47,13 @@ class Boards(unittest.IsolatedAsyncioTestCase):
         return path
 
     def endless_script(self) -> Path:
-        """Return a script that ignores polite signals, and reports its process ID to `started_processes`."""
-        return self.script(f"trap '' INT TERM HUP; echo $$ > {self.ada.home}/pid; exec sleep infinity", "endless.sh")
+        """Return a script that ignores polite signals, and that `started_processes` finds by its argument."""
+        return self.script(f"trap '' INT TERM HUP; exec sleep {self.endless_seconds}", "endless.sh")
 
     def started_processes(self) -> tuple[Path, Path]:
         """Wait for the endless script. Return the folders in /proc of `warren exec` and of the script."""
-        pid_file = self.ada.home / "pid"
-        program = eventually(lambda: pid_file.exists() and pid_file.read_text().strip())
-        for process in Path("/proc").glob("[0-9]*"):
-            try:
-                if f"exec\0--control={self.ada.control}\0".encode() in (process / "cmdline").read_bytes():
-                    return process, Path("/proc", program)
-            except OSError:
-                continue
-        raise AssertionError("'warren exec' does not run")
+        program = eventually(lambda: find_process(f"sleep\0{self.endless_seconds}\0"))
+        return eventually(lambda: find_process(f"exec\0--control={self.ada.control}\0")), program
 
     def assert_ended(self, caller: Path, program: Path) -> None:
         self.assertFalse(caller.exists())
@@ -98,9 +103,9 @@ class Results(Boards):
 
     def test_a_board_is_chosen_by_name_tag_and_room(self) -> None:
         camera = self.ada.invite_board("cam", "--tag", "camera")
-        script = self.script("pwd")
-        self.assertIn(str(camera.home), self.client.exec(script, tags="camera").stdout.decode())
-        self.assertIn(str(self.pi.home), self.client.exec(script, on="pi").stdout.decode())
+        script = self.script("true")
+        self.assertEqual(self.client.exec(script, tags="camera").board_id, camera.peer_id)
+        self.assertEqual(self.client.exec(script, on="pi").board_id, self.pi.peer_id)
         self.assertEqual(self.client.exec(script, exclude="pi").board, "cam")
         self.assertRaises(warren.JobError, self.client.exec, script, exclude=["pi", "cam"])
         self.assertRaisesRegex(warren.JobError, "(?s)no board.*no tag gpu", self.client.exec, script, tags=["gpu"])
@@ -116,10 +121,9 @@ class Results(Boards):
             self.assertEqual(self.client.exec(script).returncode, code)
         for code in (2, 124, 125):
             self.assertEqual(self.client.exec(self.script(f"exit {code}"), fetch="none").returncode, code)
-        Path("data").mkdir()
-        Path("data/link").symlink_to("elsewhere")
-        result = self.client.exec(self.script("exit 125"), send="data")
-        self.assertIn("is a link", " ".join(result.notices))
+        result = self.client.exec(self.script("exit 125"), fetch="none")
+        self.assertEqual(result.stderr, b"")
+        self.assertIn("cannot fetch", " ".join(result.notices))
 
     def test_a_timeout_has_the_outputs_so_far(self) -> None:
         with self.assertRaises(warren.JobTimeoutError) as raised:
