@@ -1,5 +1,6 @@
 //! Strips comment lines, empty lines and indentation from the web page's files at compile time, to keep the
-//! program small. The line break after a statement or an opening brace goes too.
+//! program small. The line break after a statement or a brace goes too, since every statement ends with a
+//! semicolon or a block.
 //!
 //! A line is kept or dropped as a whole, depending on how it begins. So in these files no code may follow a
 //! comment that begins a line, and a string must not span lines. A real minifier would save less than 1 kB
@@ -31,7 +32,7 @@ pub(super) const fn copy(mut source: &[u8], kept: &mut [u8]) -> usize {
         if is_in_block || matches!(line, [b'/', b'*', ..]) {
             is_in_block = !matches!(line.trim_ascii_end(), [.., b'*', b'/']);
         } else if !matches!(line, [b'/', b'/', ..] | [b'<', b'!', b'-', b'-', ..]) {
-            if matches!(line, [.., b';' | b'{', b'\n']) && !has_comment(line) {
+            if matches!(line, [.., b';' | b'{' | b'}', b'\n']) && !has_comment(line) {
                 line = line.trim_ascii_end();
             }
             if let Some((filled, _)) = kept.split_at_mut_checked(length + line.len()) {
@@ -79,12 +80,12 @@ mod tests {
     #[test]
     fn comment_lines_empty_lines_and_indentation_are_left_out() {
         let source = "// é\n\n/**\n * Why.\n */\nif (a) {\n  /* Why. */\n  b();\n}\n<!-- Why. -->\n// end";
-        assert_eq!(compacted(source), "if (a) {b();}\n");
+        assert_eq!(compacted(source), "if (a) {b();}");
     }
 
     #[test]
     fn the_rest_of_a_line_stays() {
-        let source = "* { a: b; }\nopen(`ws://${host}/*`, \"a; // b\"); // ms;\nend";
+        let source = "* { a: b; }open(`ws://${host}/*`, \"a; // b\"); // ms;\nend";
         assert_eq!(compacted(source), source);
     }
 
@@ -99,7 +100,7 @@ mod tests {
                 let is_block = line.starts_with("/*") || line.starts_with('*');
                 let behind = line.split_once("*/").map_or("", |(_, behind)| behind);
                 assert!(!is_block || behind.is_empty(), "{path}: code would be lost in: {line}");
-                let is_joined = line.ends_with([';', '{']);
+                let is_joined = line.ends_with([';', '{', '}']);
                 assert!(
                     !is_joined || !path.ends_with(".html"),
                     "{path}: a space would be lost after: {line}"
