@@ -610,7 +610,7 @@ arguments! {
     tag: Vec<String> = value("tag").everyday();
 
     /// do not use this board; may be repeated
-    except: Vec<String> = value("peer").everyday();
+    except: Vec<String> = value("peer");
 
     /// run it on every board that matches, without input
     all: bool = switch().everyday();
@@ -618,19 +618,19 @@ arguments! {
     /// the private room of the boards (default: the devices of --fleet, or the only private room)
     room: Option<String> = value("name").everyday();
 
-    /// also send the files that git tracks here, or outside git those of the cargo package
+    /// also send the files that git tracks; outside git, those of the cargo package
     project: bool = switch().everyday();
 
     /// also send this file or folder; may be repeated
     send: Vec<String> = value("path").everyday();
 
-    /// afterwards, copy this file from there, or this folder if it ends with a slash; may be repeated
+    /// afterwards, copy back this file, or this folder/; may be repeated
     fetch: Vec<String> = value("path").everyday();
 
-    /// pass a variable, as NAME=VALUE, or as NAME for its value here; may be repeated
+    /// pass NAME=VALUE, or NAME with its value here; may be repeated
     env: Vec<String> = value("variable").everyday();
 
-    /// open a shell on the board, or run a command that is installed there
+    /// open a shell, or run a command that the board has
     shell: bool = switch().everyday();
 
     /// give the program a terminal even if this command has none, and pass it every key

@@ -81,7 +81,7 @@ fn each_option_that_a_table_has_is_accepted() {
 #[test]
 fn all_commands_share_one_grammar() {
     // These print a file or another program's output, and no answer.
-    let without_answer = ["completions", "exec", "logs", "page", "runner", "serve", "ssh"];
+    let without_answer = ["completions", "exec", "hold", "logs", "page", "runner", "serve", "ssh"];
     for command in
         subcommands().iter().filter(|command| command.missing_feature.is_none() && command.name != "ctl")
     {

@@ -132,7 +132,7 @@ pub(super) fn named(name: &str) -> Result<&'static Row, BadLine> {
         let names: Vec<&str> = rows().map(|row| row.name).collect();
         let given = quote(name);
         let message =
-            format!("unknown command '{given:.COMMAND_NAME_CHARS$}'; the commands are {}", names.join(", "));
+            format!("unknown command '{given:.COMMAND_NAME_CHARS$}'; the commands are: {}", names.join(" "));
         BadLine::new("bad_command", message)
     })
 }

@@ -36,7 +36,7 @@ const PERMISSION_YEARS: u64 = 10;
 
 const PEER: Spec = operand(
     "peer",
-    "a contact, a device, a leaf, a peer ID, or 'room NAME' for the members of a private room",
+    "a contact, device, leaf or peer ID, or 'room NAME'",
 )
 .json_field("peer")
 .times(Times::Optional);
