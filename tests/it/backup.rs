@@ -104,7 +104,8 @@ fn the_configuration_and_the_files_that_it_names_come_back() {
 #[test]
 #[ignore = "needs root"]
 fn root_takes_only_the_configuration_that_the_service_can_read() {
-    let dir = Arc::new(Dir::new());
+    // The directory of the tests may be closed to other users.
+    let dir = Arc::new(Dir::with_prefix("/tmp/warren-backup-"));
     let config = dir.file("service.conf", "nick pi\n", 0o600);
     stop(Node::at_home(&dir, "pi", &["--config", &config, "--state-dir", &dir.path("service")]));
     for path in [dir.path(""), dir.path("service")] {

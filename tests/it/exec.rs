@@ -211,7 +211,7 @@ fn the_caller_dies_of_an_interrupt_that_has_ended_its_program() {
 fn a_job_whose_folder_is_deleted_still_reports_its_exit_code() {
     let mut dev = Machine::developer(&[]);
     let _pi = dev.board("pi", &[]);
-    assert_eq!(dev.job(&[], r#"rm -r "${TMPDIR%/root/tmp}"; exit 3"#).code, Some(3));
+    assert_eq!(dev.job(&[], r#"rm -r "${TMPDIR%/*/tmp}"; exit 3"#).code, Some(3));
 }
 
 #[test]

@@ -278,7 +278,7 @@ fn help_mentions_every_option() {
     let dir = Dir::new();
     for (subcommand, options) in crate::tidy::options() {
         // What follows 'pub' is said.
-        let takes_words = ["pub", "sub", "invite", "page", "ssh", "forward", "serve", "ask", "exec"]
+        let takes_words = ["pub", "sub", "invite", "page", "ssh", "forward", "serve", "ask", "exec", "hold"]
             .contains(&subcommand.as_str());
         let helps = if takes_words { 2 } else { 3 };
         for help in &["--help", "-h", "help"][..helps] {

@@ -104,9 +104,8 @@ fn an_owner_learns_from_another_member_that_its_room_has_a_board() {
     operator.until_device(&pi, |device| device.has("board"));
     pi.switch_off(true);
     dev.boot("dev", &[], &[&operator]);
-    let answer = until("the operator's announcement", || {
-        Some(invite_remotely(&operator, &dev)).filter(|answer| answer.text("event") == "error")
-    });
+    dev.until_device(&operator, |device| device.has("backlog"));
+    let answer = invite_remotely(&operator, &dev);
     assert!(answer.text("message").contains("run programs on a board"), "{answer:?}");
 }
 
