@@ -30,7 +30,10 @@ use crate::{
 /// them should not each cost two announcements.
 const BUSY_LINGER: Duration = Duration::from_millis(500);
 
-const SHARED_USER_WARNING: &str = "jobs are not confined, so jobs can read this node's key, and act as the node even after their \
+const JOBS_WARNING: &str =
+    "a job can be any program, and can use this machine's devices and network, but not the node's key";
+
+const SHARED_USER_WARNING: &str = "without confinement, jobs can read this node's key, and act as the node even after their \
     permission has ended; 'warren runner --help' shows how to run them as another user";
 
 const NO_RUNNER_WARNING: &str = "this node starts no runner for jobs, and none is attached; start 'warren runner', \
@@ -153,11 +156,11 @@ impl Boards {
     }
 
     /// Returns what a user should know who permits jobs on this node.
-    pub(crate) fn warning(&self) -> Option<&'static str> {
+    pub(crate) fn warning(&self) -> &'static str {
         match self.shares_key {
-            Some(true) => Some(SHARED_USER_WARNING),
-            Some(false) => None,
-            None => Some(NO_RUNNER_WARNING),
+            Some(true) => SHARED_USER_WARNING,
+            Some(false) => JOBS_WARNING,
+            None => NO_RUNNER_WARNING,
         }
     }
 }

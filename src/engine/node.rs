@@ -596,7 +596,7 @@ impl Node {
             transfers: &mut self.transfers,
             connections: &mut self.connections,
             swarm: &mut self.swarm,
-            exec_warning: self.boards.get().and_then(Boards::warning),
+            exec_warning: self.boards.get().map(Boards::warning),
         };
         run(&mut self.contacts, &mut cx)
     }

@@ -114,7 +114,7 @@ fn a_board_that_forbids_user_namespaces_refuses_jobs_until_its_owner_chooses() {
 fn a_job_of_roots_node_is_not_root() {
     let mut dev = Machine::developer(&[]);
     let pi = dev.confined_board("pi");
-    assert_eq!(pi.run(&["allow", "room lab", "exec"]).stderr, "");
+    assert_fails(&pi.run(&["allow", "room lab", "exec"]), 0, &["but not the node's key"]);
     let script = format!(
         "id -u; grep CapEff /proc/self/status; for path in {} {} {}; do test -e $path && echo sees $path; done; echo hi >/dev/stdout",
         pi.path("pi/identity.key"),

@@ -194,8 +194,7 @@ fn a_job_of_another_user_can_reach_neither_the_key_nor_the_socket_nor_the_cache(
     let runner = pi.command(&["runner", "--user", "nobody", "--dir", &dir.to_string_lossy()]);
     let runner = Program::spawn("runner", runner, &pi.node.dir);
     runner.until_logged("running jobs in");
-    let allowed = pi.run(&["allow", "room lab", "exec"]);
-    assert_eq!((allowed.code, &*allowed.stderr), (Some(0), ""));
+    assert_fails(&pi.run(&["allow", "room lab", "exec"]), 0, &["but not the node's key"]);
     dev.node.dir.file("data", "", 0o600);
     let script = format!(
         "id -un; id -G; echo result >>data && touch $TMPDIR/a

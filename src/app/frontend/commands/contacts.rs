@@ -34,12 +34,9 @@ use crate::{
 /// Maximum duration of a permission. Its end stays far from the limits of the clocks' arithmetic.
 const PERMISSION_YEARS: u64 = 10;
 
-const PEER: Spec = operand(
-    "peer",
-    "a contact, device, leaf or peer ID, or 'room NAME'",
-)
-.json_field("peer")
-.times(Times::Optional);
+const PEER: Spec = operand("peer", "a contact, device, leaf or peer ID, or 'room NAME'")
+    .json_field("peer")
+    .times(Times::Optional);
 const RIGHTS: Spec = operand(
     "permission",
     "a port, as 22, 53/udp or 192.168.1.9:80; other devices, as 192.168.1.0/24 or 192.168.1.9:8000-8100; files, which then arrive without being accepted; operator; or exec, which lets the peer run any program",
