@@ -7,8 +7,8 @@ import { refuseUnless } from "../tasks.js";
 /** Formats that can have a location, and that the page cannot clean: raw photos, JPEG 2000 and XL, Photoshop, AVI, MPEG-TS. */
 const UNSUPPORTED = /^(II(U\0|R[OS])|FUJIFILMCCD|\0\0\0\f(jP |JXL) |8BPS\0|RIFF.{4}AVI |(?=.*\0)((G.{187}){8}|(.{4}G.{187}){8}))/s;
 /** A GIF or a Matroska video with a location, subtitles or a data track. */
-const LOCATED = /^(GIF8.*GPSLatitude|\x1aE\xdf\xa3.*(LOCATION|S_TEXT\/|D_WEBVTT\/|GPSLatitude))/s;
-const BOXED = /^(.{4}ftyp|[\0-\x1f].{3}(moov|mdat|wide|free|skip|pnot))/s;
+const LOCATED = /^(GIF8.*GPSLatitude|.E\xdf\xa3.*(LOCATION|S_TEXT\/|D_WEBVTT\/|GPSLatitude))/s;
+const BOXED = /^(.{4}ftyp|[^ -\xff].{3}(moov|mdat|wide|free|skip|pnot))/s;
 const LOCATION_MARKS = /\xa9xyz|loci|quicktime\.location|ns\.adobe\.com|Exif|GPMF/;
 /** Positions that a camera has put outside all tracks. */
 const STRAY_MARKS = /G[PN]RMC,|GPGGA,|freeGPS|8db42d694ccc4187|\x9afMDPM/;
@@ -29,7 +29,7 @@ export function removeLocation(bytes, name) {
   const check = (/** @type {unknown} */ isClean) => refuseUnless(isClean, "file",
     `'${name}' may tell where it was taken, and this page cannot remove that; 'warren send-file' sends it as it is`);
   const head = textOf(0, 8 * 192);
-  check(!UNSUPPORTED.test(head) && !(/^(GIF8|\x1aE)/.test(head) && LOCATED.test(textOf())));
+  check(!UNSUPPORTED.test(head) && !(/^(GIF8|.E\xdf\xa3)/s.test(head) && LOCATED.test(textOf())));
   if (!BOXED.test(head)) return;
 
   const number = (/** @type {number} */ at) => bytes.subarray(at, at + 4).reduce((sum, byte) => sum * 256 + byte, 0);

@@ -244,7 +244,8 @@ class Client(_Closable):
                 only for busy boards, but without a limit.
 
         Raises:
-            JobTimeoutError: The program was killed after `timeout` or the board's limit. This is warren's exit code 124.
+            JobTimeoutError: The program was killed after `timeout` or the board's limit. This is warren's exit
+                code 124.
             JobError: No board fits, `wait` has passed, the node or the board was lost, or a file is missing. This is
                 warren's exit code 125. A job whose outputs exceed 64 MiB is also ended with this error.
             InvalidArgumentError, ExecutableNotFoundError: The program has not run.

@@ -169,7 +169,9 @@ def _report_file() -> IO[bytes]:
         raise JobError(f"cannot start a job ({error.strerror})") from error
 
 
-def _result(args: StrPath | Sequence[StrPath], code: int, stdout: bytes, stderr: bytes, events: list[Json]) -> JobResult:
+def _result(
+    args: StrPath | Sequence[StrPath], code: int, stdout: bytes, stderr: bytes, events: list[Json]
+) -> JobResult:
     """Return the result if the exit code is the program's. Raise if it is warren's own."""
     notices = tuple(event["message"] for event in events if event["event"] == "notice")
     for event in events:
