@@ -137,6 +137,12 @@ pub(super) fn named(name: &str) -> Result<&'static Row, BadLine> {
     })
 }
 
+/// Returns the parsed command line of `warren join` with this room or invitation.
+pub(super) fn join_values(room: String) -> Values {
+    let index = table::JOIN.arguments.iter().position(|argument| argument.field == "room");
+    Vec::from_iter(index.map(|index| (index, room)))
+}
+
 /// Looks up a row by the command's name in a shell.
 pub(crate) fn row_by_shell_name(name: &str) -> Option<&'static Row> {
     TABLE.iter().find(|row| row.shell_name == name)

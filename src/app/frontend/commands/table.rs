@@ -61,7 +61,7 @@ pub(super) const SEND: Row = command("send", |f| {
 
 /// Joins a room. An invitation that is pasted into a chat is this command, too.
 pub(super) const JOIN: Row = command("join", |f| f.join())
-    .takes(&[operand("room", "name of the room, or an invitation").json_field("room"), YES])
+    .takes(&[YES, operand("room", "name of the room, or an invitation").json_field("room")])
     .shell(Group::Rooms, "join", "Join a room, by its name or by an invitation.")
     .answer_template("in {@room} now")
     .chat("join", "join a room and send to it")

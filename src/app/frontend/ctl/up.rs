@@ -40,6 +40,7 @@ use crate::{
         cli::{Ctl, Down, NodeOptions, Pair, Up},
         config::{file::option_names, reload::ReadOptions},
         frontend::{
+            commands,
             json::{Object, Reading},
             mainline::TO_INVITE,
             text::one_line,
@@ -580,12 +581,11 @@ impl Setup {
             }
             return Ok(());
         };
-        // This does the same as `warren join INVITATION`: `0` is the index of that command's first argument.
-        // The closure declines to start a temporary node.
+        // This does the same as `warren join INVITATION`. The closure declines to start a temporary node.
         orders::run(
             &Ctl { control, json, ..Ctl::default() },
             "join",
-            &vec![(0, invitation.to_string())],
+            &commands::join_values(invitation.to_string()),
             |_| Err(String::new()),
         )?;
         if invitation.secret.as_ref().is_some_and(|secret| secret.is_leaf) {
