@@ -104,8 +104,15 @@ fn an_owner_learns_from_another_member_that_its_room_has_a_board() {
     operator.until_device(&pi, |device| device.has("board"));
     pi.switch_off(true);
     dev.boot("dev", &[], &[&operator]);
-    dev.until_device(&operator, |device| device.has("backlog"));
-    let answer = invite_remotely(&operator, &dev);
+    let answer = until("the operator's announcement", || {
+        let answer = invite_remotely(&operator, &dev);
+        if answer.text("event") == "error" {
+            return Some(answer);
+        }
+        // A room has only so many open invitations.
+        dev.node.done("revoke_invitation", &[("invitation", answer.text("invitationId"))]);
+        None
+    });
     assert!(answer.text("message").contains("run programs on a board"), "{answer:?}");
 }
 

@@ -493,12 +493,12 @@ impl PrivateRooms {
         self.known(name).is_some_and(|known| known.is_given_up)
     }
 
-    /// Records that a test board has been seen in a room.
-    pub(crate) fn note_board(&mut self, name: &Room) {
-        if let Some(known) = self.rooms.get_mut(name).filter(|known| !known.has_had_board) {
-            known.has_had_board = true;
-            self.file.on_change();
-        }
+    /// Records that a test board has been seen in a room, and returns whether that is new.
+    pub(crate) fn note_board(&mut self, name: &Room) -> bool {
+        let Some(known) = self.rooms.get_mut(name).filter(|known| !known.has_had_board) else { return false };
+        known.has_had_board = true;
+        self.file.on_change();
+        true
     }
 
     /// Returns the rooms in which a test board has ever been seen.

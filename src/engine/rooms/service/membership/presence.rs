@@ -231,7 +231,7 @@ impl Membership {
                 self.profiles.with(|profiles| {
                     profiles.on_announcement(*author, header.profile.as_deref(), clocks.now())
                 });
-                self.note_board(room, author);
+                self.note_board(room, author, clocks.now());
             }
             self.outlet.push(RoomEvent::Addresses(room.clone(), *author, addrs.clone()));
         }

@@ -60,13 +60,17 @@ impl Membership {
 
     /// Stores that a room has a test board, if a member has just announced that it is one or knows one. An
     /// operator could otherwise invite a guest while the board is offline.
-    pub(super) fn note_board(&mut self, room: &Room, member: &PeerId) {
+    pub(super) fn note_board(&mut self, room: &Room, member: &PeerId, now: Instant) {
         let profile = match self.announced_by(member) {
             Announced::Profile(profile) => profile,
             _ => Profile::default(),
         };
-        if profile.permits_jobs() || profile.knows_board {
-            self.privacy.private_rooms.note_board(room);
+        if (profile.permits_jobs() || profile.knows_board)
+            && self.privacy.private_rooms.note_board(room)
+            && let Some(state) = self.joined.get_mut(room)
+        {
+            // This node's latest announcement knows no board, and may still reach an owner that returns.
+            state.presence.announcer_mut().hurry(now, PROFILE_PAUSE);
         }
         let access = self.private().get(room);
         let is_ephemeral =
