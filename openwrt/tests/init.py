@@ -44,7 +44,7 @@ LEFT_OUT = {
     "remember": "nickname and rooms are in UCI, and flash is spared", "no-remember": "`warren leave` ends a paired room",
     "web-grants": "a router's page is open to the whole home; `warren pair` and `warren allow` work there",
     "relay-members": "the build `router` cannot relay, and the mode `relay` serves a family too",
-    **dict.fromkeys(["allow-exec", "tag"], "for test boards"),
+    **dict.fromkeys(["allow-exec", "max-hold-time", "max-job-time", "tag", "unconfined-jobs"], "for test boards"),
     "no-runner": "always, since jobs would fill the flash",
 }
 
