@@ -3,6 +3,7 @@
 use std::{
     fs,
     os::unix::fs::{PermissionsExt, symlink},
+    path::Path,
     process::Command,
 };
 
@@ -65,18 +66,28 @@ fn a_program_that_is_not_confined_uses_the_libraries_that_were_sent() {
 }
 
 #[test]
-fn a_test_gets_the_programs_of_its_crate_and_a_doctest_its_own_path() {
+fn a_test_gets_the_programs_of_its_crate() {
     let mut dev = Machine::developer(&[]);
     let pi = dev.board("pi", &[]);
     let tool = dev.node.dir.file("tool", "#!/bin/sh\necho \"$0\"\n", 0o700);
-    let variables = [
-        ("CARGO_BIN_EXE_tool", &*tool),
-        ("NEXTEST_BIN_EXE_TOKEN", "secret"),
-        ("RUSTDOC_DOCTEST_BIN_PATH", "/a"),
-    ];
-    let script = "echo $RUSTDOC_DOCTEST_BIN_PATH$NEXTEST_BIN_EXE_TOKEN; $CARGO_BIN_EXE_tool";
-    let ended = dev.job_in("", &variables, &[], script);
-    assert!(ended.stdout.starts_with(&format!("/proc/self/exe\n{}/job-", pi.jobs_dir())), "{ended:?}");
+    let variables = [("CARGO_BIN_EXE_tool", &*tool), ("NEXTEST_BIN_EXE_TOKEN", "secret")];
+    let ended = dev.job_in("", &variables, &[], "echo \"<$NEXTEST_BIN_EXE_TOKEN>\"; $CARGO_BIN_EXE_tool");
+    assert!(ended.stdout.starts_with(&format!("<>\n{}/job-", pi.jobs_dir())), "{ended:?}");
+}
+
+#[test]
+fn each_doctest_gets_a_process() {
+    let mut dev = Machine::developer(&[]);
+    let _pi = dev.board("pi", &[]);
+    // In one process, the first test would end the second, and the run would pass.
+    let source = "//! ```\n//! std::process::exit(0);\n//! ```\n//! ```\n//! panic!();\n//! ```\n";
+    let mut rustdoc = Command::new(Path::new(env!("CARGO")).with_file_name("rustdoc"));
+    rustdoc.args(["--test", "--edition=2024", "--test-args=--test-threads=1"]);
+    rustdoc.args(["--test-runtool", env!("CARGO_BIN_EXE_warren"), "--test-runtool-arg=exec"]);
+    rustdoc.arg(dev.node.dir.file("lib.rs", source, 0o600)).env_remove("CARGO_BIN_EXE_warren");
+    rustdoc.env("WARREN_CONTROL", dev.control()).env("XDG_CACHE_HOME", dev.path("cache"));
+    let ended = finish_command(&dev.node.dir, rustdoc);
+    assert!(ended.code != Some(0) && ended.stdout.contains("1 passed; 1 failed"), "{ended:?}");
 }
 
 #[test]

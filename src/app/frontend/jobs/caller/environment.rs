@@ -9,7 +9,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::{app::frontend::ctl::CtlError, base::files::os_text};
+use crate::{
+    app::{cli::Exec, frontend::ctl::CtlError},
+    base::files::os_text,
+};
 
 /// The variables that cargo, nextest and meson set for a test, and those that Rust's test harness reads.
 const PASSED: &str = "CARGO_PKG_AUTHORS CARGO_PKG_DESCRIPTION CARGO_PKG_HOMEPAGE CARGO_PKG_LICENSE \
@@ -29,22 +32,25 @@ const PROGRAM_PREFIXES: [&str; 2] = ["CARGO_BIN_EXE_", "NEXTEST_BIN_EXE_"];
 /// The variable in which cargo gives a test its package's folder, which is also the test's working directory.
 pub(super) const MANIFEST_DIR: &str = "CARGO_MANIFEST_DIR";
 
-/// The variable with the path of rustdoc's merged test program. Without it, all doctests share one process.
-const DOCTEST_PROGRAM: &str = "RUSTDOC_DOCTEST_BIN_PATH";
+/// The name that rustdoc gives a program of doctests.
+const DOCTEST_PROGRAM: &str = "rust_out";
 
-/// Returns the job's variables. `named` are the values of `--env`, which come last and so take precedence.
-pub(super) fn variables(named: &[String], has_terminal: bool) -> Result<Vec<Vec<u8>>, CtlError> {
+/// Makes such a program start a process for each doctest. rustdoc sets this variable only if there is no runner.
+const DOCTEST_VARIABLE: &str = "RUSTDOC_DOCTEST_BIN_PATH=/proc/self/exe";
+
+/// Returns the job's variables. The values of `--env` come last, and so take precedence.
+pub(super) fn variables(args: &Exec, has_terminal: bool) -> Result<Vec<Vec<u8>>, CtlError> {
     let mut variables: Vec<Vec<u8>> = PASSED.split(' ').filter_map(assignment).collect();
     if env::var_os(MANIFEST_DIR).is_some() {
         variables.push(MANIFEST_DIR.into());
     }
-    if env::var_os(DOCTEST_PROGRAM).is_some() {
-        variables.push(format!("{DOCTEST_PROGRAM}=/proc/self/exe").into());
+    if args.program.first().is_some_and(|program| Path::new(program).ends_with(DOCTEST_PROGRAM)) {
+        variables.push(DOCTEST_VARIABLE.into());
     }
     if has_terminal {
         variables.extend(["TERM", "COLORTERM", "NO_COLOR"].into_iter().filter_map(assignment));
     }
-    for word in named {
+    for word in &args.env {
         match word.split_once('=') {
             _ if word.is_empty() || word.starts_with('=') => {
                 return Err(CtlError::Usage(format!("--env '{word}' is not like NAME or NAME=VALUE")));

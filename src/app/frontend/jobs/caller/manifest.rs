@@ -70,7 +70,7 @@ impl Manifest {
             can_confirm: true,
             ..Job::default()
         };
-        job.variables = environment::variables(&args.env, job.terminal.is_some())?;
+        job.variables = environment::variables(args, job.terminal.is_some())?;
         for word in &args.fetch {
             job.results.push(result_path(word)?);
         }
