@@ -36,10 +36,12 @@ pub(super) fn place_of(path: &Path) -> PathBuf {
     if is_system_path(path) { under(Path::new(OWN_DIR), path) } else { path.into() }
 }
 
-/// Whether an absolute path belongs to the operating system.
+/// Whether a normalised absolute path belongs to the operating system.
 pub(super) fn is_system_path(path: &Path) -> bool {
-    let is_in_any = |dirs: &[&str]| dirs.iter().any(|dir| path.starts_with(dir));
-    path.parent().is_none() || (is_in_any(&SYSTEM_DIRS) && !is_in_any(&SOURCE_DIRS))
+    // Bytes compare many times faster than components, and each file of a project comes here at both ends.
+    let path = path.as_os_str().as_bytes();
+    let is_in = |dir: &&str| matches!(path.strip_prefix(dir.as_bytes()), Some([] | [b'/', ..]));
+    path == b"/" || (SYSTEM_DIRS.iter().any(is_in) && !SOURCE_DIRS.iter().any(is_in))
 }
 
 /// Whether a caller may put a file at this path.

@@ -161,7 +161,7 @@ impl Runner {
             let length = loop {
                 match passing::take(node.as_fd(), &mut peer, &mut sockets) {
                     Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
-                    Err(e) if e.kind() == io::ErrorKind::WouldBlock => self.drop_spare(),
+                    Err(e) if e.kind() == io::ErrorKind::WouldBlock => self.drop_spares(),
                     length => break length.unwrap_or(0),
                 }
             };
@@ -172,7 +172,7 @@ impl Runner {
                 print_error(&format!("a job of {peer} has failed: {e}"));
             }
         }
-        self.drop_spare();
+        self.drop_spares();
         folder::remove_job_dirs();
     }
 
@@ -249,7 +249,7 @@ impl Runner {
         let workspace = self.workspace()?;
         let (plan, dir) = workspace.prepare(&job, account.as_ref(), Download::new(reader, writer))?;
         // A process of a job that is not confined might outlast it, and change the folder later.
-        let spare = if settings.is_unconfined { None } else { workspace.slot_for(&plan, &dir) };
+        let spare = if settings.is_unconfined { None } else { workspace.slot_for(&job, &plan, &dir) };
         let launch = launch::describe(&job, &plan, &dir, peer, account.as_ref(), settings);
         let (streams, program_streams) = streams::open(&job, account.as_ref())?;
         let init = {
@@ -292,9 +292,9 @@ impl Runner {
         }
     }
 
-    fn drop_spare(&mut self) {
-        if let Some(workspace) = &mut self.workspace {
-            workspace.drop_spare();
+    fn drop_spares(&self) {
+        if let Some(workspace) = &self.workspace {
+            workspace.drop_spares();
         }
     }
 }

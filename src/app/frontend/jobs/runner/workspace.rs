@@ -3,7 +3,7 @@
 //! ```text
 //! cache/HASH      the cached files
 //! job-N/root      the files of a job, at their places
-//! spare-N/root    the last job's files, while they are kept for the next job
+//! spare-N/root    an earlier job's files, while they are kept for the next job
 //! ```
 //!
 //! `root` belongs to the user of jobs. Everything else belongs to the runner, which may be root.
@@ -53,7 +53,8 @@ pub(super) type Spare = Arc<Mutex<Option<JobDir>>>;
 pub(super) struct Workspace {
     dir: PathBuf,
     cache: Cache,
-    spare: Spare,
+    /// The slots for jobs without and with a project. A job between two tests then does not cost them their files.
+    spares: [Spare; 2],
     /// Keeps other runners out.
     _lock: Option<File>,
 }
@@ -81,7 +82,7 @@ impl Workspace {
             }
         }
         let cache = Cache::open(dir.join("cache"), cache_bytes)?;
-        Ok(Workspace { dir: dir.into(), cache, spare: Spare::default(), _lock })
+        Ok(Workspace { dir: dir.into(), cache, spares: Default::default(), _lock })
     }
 
     pub(super) fn exists(&self) -> bool {
@@ -92,8 +93,10 @@ impl Workspace {
         self.cache.trim();
     }
 
-    pub(super) fn drop_spare(&mut self) {
-        *self.spare.lock() = None;
+    pub(super) fn drop_spares(&self) {
+        for spare in &self.spares {
+            *spare.lock() = None;
+        }
     }
 
     /// Receives the files of a job that are not cached, and fills a folder with them.
@@ -121,20 +124,27 @@ impl Workspace {
     }
 
     /// Returns the slot in which to keep a folder after its job, if that is worthwhile and the disk allows it.
-    pub(super) fn slot_for(&self, plan: &Plan, dir: &JobDir) -> Option<Spare> {
+    pub(super) fn slot_for(&self, job: &Job, plan: &Plan, dir: &JobDir) -> Option<Spare> {
         let bytes = plan.iter().fold(0, |sum: u64, (_, entry)| sum.saturating_add(entry.size));
         let is_worthwhile = bytes.saturating_add(plan.iter().count() as u64 * ENTRY_COST) >= WORTH_KEEPING;
-        (is_worthwhile && self.cache.has_room_for(bytes) && dir.await_tick()).then(|| self.spare.clone())
+        let has_room = self.cache.has_room_for(bytes.saturating_mul(self.spares.len() as u64));
+        (is_worthwhile && has_room && dir.await_tick()).then(|| self.spare_of(job).clone())
     }
 
-    /// Returns the spare folder, or a new one if the job may need the spare one's space.
+    fn spare_of(&self, job: &Job) -> &Spare {
+        &self.spares[usize::from(job.files.iter().any(|file| file.is_listing))]
+    }
+
+    /// Returns a spare folder or a new one. The spare folders are removed if the job may need their space.
     fn folder_for(&self, job: &Job) -> io::Result<JobDir> {
-        let spare = self.spare.lock().take();
         // Each file can take its size in the cache and in the folder.
         let bytes =
             job.files.iter().fold(0, |sum: u64, file| sum.saturating_add(file.size.saturating_mul(2)));
+        if check_space(&File::open(&self.dir)?, bytes).is_err() {
+            self.drop_spares();
+        }
+        let spare = self.spare_of(job).lock().take();
         if let Some(mut dir) = spare
-            && check_space(&File::open(&self.dir)?, bytes).is_ok()
             // Somebody may have deleted it.
             && dir.rename(JOB_PREFIX).is_ok()
         {
