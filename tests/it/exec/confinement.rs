@@ -199,3 +199,10 @@ fn no_process_and_no_folder_outlasts_a_crash_of_the_node_and_its_runner() {
     drop(pi);
     Machine { node: crate::net::Node::lasting(&dir, "pi", &[]) }.until_clean();
 }
+
+#[test]
+fn a_users_service_outlasts_a_job_without_memory_and_leaves_sudo_to_warren() {
+    let unit = crate::tidy::read("src/app/frontend/ctl/warren.service");
+    assert!(unit.lines().any(|line| line == "OOMPolicy=continue"));
+    assert!(!unit.lines().any(|line| line.starts_with("NoNewPrivileges=")));
+}
