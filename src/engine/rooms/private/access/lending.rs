@@ -47,11 +47,13 @@ impl Access {
             .filter_map(|(data, is_own)| Some((claimed_epoch(data)?, is_own || self.is_owner())))
             .collect();
         claims.sort_unstable();
+        // Until a fork is merged, the current key may be known to a device that the fork has removed.
+        let may_lend_secrets = !self.has_forks();
         let mut lent = LentKeys::default();
         let mut secrets = Vec::new();
         for epoch in view.ring.earlier() {
             let is_claimed = |may_vouch: bool| claims.binary_search(&(epoch.key_id(), may_vouch)).is_ok();
-            if is_claimed(true) && !view.is_listed(epoch) {
+            if may_lend_secrets && is_claimed(true) && !view.is_listed(epoch) {
                 secrets.extend_from_slice(epoch.secret());
             }
             if has_keeper && (is_claimed(true) || is_claimed(false)) {
