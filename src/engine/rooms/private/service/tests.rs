@@ -62,6 +62,25 @@ fn a_member_that_knows_of_a_removal_holds_the_room_over_a_restart_until_an_owner
 }
 
 #[test]
+fn a_key_that_shuts_a_device_out_is_not_lent_under_one_that_the_device_has() {
+    let mut family = family();
+    let guest = family.invite(LAPTOP, Role::Member, None).expect("an owner");
+    family.settle();
+    family.part(&[LAPTOP, guest]);
+    family.remove(PI, EVE);
+    family.settle();
+    let frame = family.frame(BOB).expect("it writes");
+    family.revoke(LAPTOP);
+    family.settle();
+    family.part(&[LAPTOP, PI]);
+    let access = family.access(BOB).expect("a member");
+    assert!(access.hold() == Some(Hold::Removal));
+    // Only the author of a frame would add the secret to the topics for keepers.
+    let lend = |is_own: bool| access.lend_keys(&mut [(&frame[..], is_own)].into_iter());
+    assert_eq!(lend(true), lend(false));
+}
+
+#[test]
 fn two_successions_suspend_all_rights_until_the_code_decides() {
     let mut family = family();
     family.part(&[LAPTOP]);
