@@ -3,8 +3,7 @@
 //! It passes the events of the swarm and of each connection's [`Handler`] to the router, turns the router's
 //! actions into commands for the handlers, and supplies the clock and the timer.
 //!
-//! Between two warren nodes, a handler can *abridge*: it replaces RPCs by shorter *records*, which leave out
-//! what the stream has carried before. See `link.rs`.
+//! Between two warren nodes, a handler can abridge RPCs to records: see `link.rs`.
 
 use std::{
     net::IpAddr,
@@ -165,8 +164,8 @@ impl NetworkBehaviour for Behaviour {
                 ..
             }) => {
                 self.router.on_connected(peer_id, connection_id, endpoint.is_dialer(), now);
-                // An additional connection may have no gossipsub, so it is *on trial*: messages wait until
-                // its stream is open.
+                // An additional connection may have no gossipsub, so it is on trial: messages wait until its
+                // stream is open.
                 self.router.set_on_trial(&peer_id, connection_id, other_established > 0);
                 if let Some(ip) = next_hop(endpoint.get_remote_address()) {
                     self.router.on_address(&peer_id, ip);

@@ -1,9 +1,6 @@
 //! The state that the broadcast trees keep for one peer.
 //!
-//! `router/tree.rs` explains the trees. In short, a node gets each author's messages from one peer, its
-//! *parent*, and *chokes* its other peers, which then only announce these messages. *Notes* are the control
-//! messages that announce, request, choke and unchoke. They name a message by its *short ID* and an author by
-//! its *tag*, both of 8 bytes. A *key* combines either with the topic.
+//! `router/tree.rs` explains the trees.
 
 use std::time::Instant;
 

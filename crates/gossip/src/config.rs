@@ -113,8 +113,8 @@ impl Config {
 
     /// Sets whether messages have an author and a signature. The default is `false`.
     ///
-    /// `true` is the pubsub policy *StrictSign*. The router neither makes nor verifies signatures: the caller
-    /// does, as described at [`RawMessage`](crate::RawMessage). `false` is *StrictNoSign*: the router drops a
+    /// `true` is the pubsub policy StrictSign. The router neither makes nor verifies signatures: the caller
+    /// does, as described at [`RawMessage`](crate::RawMessage). `false` is StrictNoSign: the router drops a
     /// message that has any field besides data and topic, and penalises the peer that sent it. All peers need
     /// the same policy.
     pub fn signed(self, is_signed: bool) -> Self {

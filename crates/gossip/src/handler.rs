@@ -4,8 +4,8 @@
 //! send, and cuts the inbound stream into whole RPCs. The `Behaviour` sends it commands and receives its
 //! events.
 //!
-//! If the handler has a [`Link`], both directions pass through that. The link *abridges*: it replaces RPCs by
-//! shorter *records*, which leave out what the stream has carried before, and restores those of the peer.
+//! If the handler has a [`Link`], both directions pass through that. It abridges this node's RPCs, and
+//! restores those of the peer.
 
 use std::{
     collections::VecDeque,

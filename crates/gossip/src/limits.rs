@@ -2,10 +2,8 @@
 //!
 //! [`Config`](crate::Config) overrides a few of them. Some concern our extensions of gossipsub:
 //!
-//! - In the *trees* of `router/tree.rs`, a node gets each author's messages from one peer, its *parent*. Its
-//!   other peers only announce the messages, in compact control messages called *notes*.
-//! - A *receipt* tells a peer that its data is being read. The router waits for a slow peer, but drops the
-//!   queue of one that has *stalled*, which means that it reads too little. See `router/pace.rs`.
+//! - `router/tree.rs` explains trees, parents and notes.
+//! - `router/pace.rs` explains receipts, and when a peer is slow or has stalled.
 
 use std::time::Duration;
 
@@ -39,7 +37,7 @@ pub const MESH_DIALLED: usize = 2;
 const _: () = assert!(MESH_DIALLED < MESH[1]);
 
 /// Minimum and maximum D that a user of warren may choose: 2 and 9. A warren node keeps connections to twelve
-/// subscribers of a topic, its *neighbours*, so it has no use for a D_high above 12, which a D of 9 gives.
+/// neighbours in a topic, so it has no use for a D_high above 12, which a D of 9 gives.
 pub const MESH_DEGREES: [usize; 2] = [2, served(MESH[0]) - (MESH[2] - MESH[0])];
 
 /// Returns D, D_low and D_high for another D, with the same distances as in [`MESH`].

@@ -3,8 +3,8 @@
 //! A [`Link`] sits between the gossipsub router and the two streams of a connection, and does no I/O. It
 //! replaces short RPCs by *records*, from which the other end restores the RPCs byte for byte. So routers,
 //! message IDs and signatures are unaware of records. A record refers to a small dictionary of earlier bytes,
-//! whose entries are called *slots*. Both ends always have the same dictionary, because each stream starts
-//! with an empty one, and RPCs are abridged only after they have left the router's queues. With all slots and
+//! whose entries are called slots. Both ends always have the same dictionary, because each stream starts with
+//! an empty one, and RPCs are abridged only after they have left the router's queues. With all slots and
 //! offers (see below) in use, a link takes 24 kB of memory.
 //!
 //! A peer gets records only in the topics for which it has sent an *offer* with a valid [`Proof`], which

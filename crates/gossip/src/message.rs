@@ -58,7 +58,7 @@ pub fn message_id(data: &[u8]) -> MessageId {
     sha256(data)
 }
 
-/// Returns the *short ID*, the first 8 bytes of an ID, which the router's tables and its compact control
+/// Returns the short ID, the first 8 bytes of an ID, which the router's tables and its compact control
 /// messages use. Among a million messages, the odds of a collision are one in 37 million.
 pub(super) fn short_id(id: &MessageId) -> u64 {
     let [a, b, c, d, e, f, g, h, ..] = *id;

@@ -2,9 +2,6 @@
 //!
 //! Messages wait in a [`Queue`], and subscriptions and control messages in an [`Outbox`]. The submodules of
 //! `router` add further methods to [`Peer`].
-//!
-//! A message's *short ID* is the first 8 bytes of its ID, and its *key* combines that with the topic. A peer
-//! that reads too little has *stalled*, and loses its queue. See `router/pace.rs`.
 
 use std::time::Instant;
 
@@ -35,9 +32,7 @@ pub(super) struct Peer {
     pub(super) is_outbound: bool,
     /// The IP network of the newest connection, if known. For a relayed connection, it is the relay's.
     pub(super) network: Option<Prefix>,
-    /// The peer's chokes and announcements, and the notes that wait for it. A node gets each author's
-    /// messages from one peer, its *parent*, and *chokes* the others, which then only announce the messages.
-    /// *Notes* are the control messages for that. See `router/tree.rs`.
+    /// The peer's chokes and announcements, and the notes that wait for it. See `router/tree.rs`.
     pub(super) branch: Branch,
     /// Whether the peer speaks gossipsub 1.2, and so understands IDONTWANT.
     pub(super) knows_idontwant: bool,
@@ -55,7 +50,7 @@ pub(super) struct Peer {
     /// Hashes of the names of the peer's other topics, in case this node joins one of them.
     pub(super) other_topics: RecentIds,
     /// Hashes of the names of the topics in which the peer is a sender, whether this node has joined them or
-    /// not. A *sender* subscribes to a topic only to publish. All other subscribers are *receivers*.
+    /// not.
     pub(super) sender_topics: Vec<u64>,
     /// Whether the peer has declared that, as a receiver, it acknowledges the messages of connected senders.
     pub(super) acknowledges: bool,
@@ -70,8 +65,7 @@ pub(super) struct Peer {
     pub(super) budget: HeartbeatBudget,
     pub(super) queue: Queue,
     pub(super) outbox: Outbox,
-    /// Whether the peer is up to date on subscriptions and meshes. If not, the next write *greets* it, which
-    /// means that it sends all subscriptions and GRAFTs again.
+    /// Whether the peer is up to date on subscriptions and meshes. If not, the next write greets it.
     pub(super) is_greeted: bool,
     /// Number of periodic rounds of greetings that will skip the peer.
     pub(super) greetings_to_skip: u8,
@@ -107,13 +101,12 @@ pub(super) struct Peer {
     /// Bytes that the stream has accepted since the last heartbeat.
     pub(super) sent_since_heartbeat: usize,
     /// Number of heartbeats since `lags_since` at which the peer had just shown progress. From
-    /// `SLOW_HEARTBEATS` on, it counts as *slow*: the router waits for it instead of dropping its queue.
+    /// `SLOW_HEARTBEATS` on, it counts as slow: the router waits for it instead of dropping its queue.
     pub(super) slow_heartbeats: u8,
     /// The first of the consecutive heartbeats at which the stream was full, and had accepted less than
     /// `limits::TRANSPORT_WINDOW` bytes since the heartbeat before.
     pub(super) lags_since: Option<Instant>,
-    /// Number of coming heartbeats at which the peer gets a *receipt*, which tells it that its data is being
-    /// read.
+    /// Number of coming heartbeats at which the peer gets a receipt.
     pub(super) receipts_owed: u8,
     /// Number of heartbeats at which the stream was full, since this node last queued a message of its own.
     pub(super) full_stream_heartbeats: u8,

@@ -1,8 +1,8 @@
 //! The queue of messages that wait to be sent to one peer.
 //!
 //! The queue is fair, so that one peer's flood does not delay the messages of others. Each origin, such as a
-//! peer whose messages are forwarded, has a *lane*. The lanes take turns, and so do the authors within a
-//! lane. The messages of one author keep their order. All queues share the messages' memory.
+//! peer whose messages are forwarded, has a lane. The lanes take turns, and so do the authors within a lane.
+//! The messages of one author keep their order. All queues share the messages' memory.
 
 use std::{collections::VecDeque, sync::Arc};
 

@@ -4,12 +4,9 @@
 //! The submodules add the rest to the same type:
 //!
 //! - `connections`, `control` and `heartbeat` implement ordinary gossipsub.
-//! - `pace` tells slow peers, which are waited for, from *stalled* ones, which read too little or nothing.
-//! - `tree`, `spares` and `cadence` reduce duplicates with *notes*, an extension of the protocol. A node gets
-//!   each author's messages from one *parent*, and *chokes* its other peers, which then only announce the
-//!   messages.
-//! - `senders` handles subscribers that only send, and acknowledges their messages. All other subscribers are
-//!   *receivers*.
+//! - `pace` tells slow peers, which are waited for, from stalled ones.
+//! - `tree`, `spares` and `cadence` reduce duplicates with notes, an extension of the protocol.
+//! - `senders` handles subscribers that only send, and acknowledges their messages.
 //! - `audience` limits a topic to certain peers.
 //!
 //! A full queue causes back pressure instead of loss: a publisher has to wait, and a peer whose messages
@@ -19,8 +16,6 @@
 //! Both ends must agree on subscriptions and meshes, whichever connection dies. So the router *greets* a peer
 //! with that state on each new connection, when the connection in use has closed, and periodically if the
 //! peer is in a mesh.
-//!
-//! A message's *short ID* is the first 8 bytes of its ID, and its *key* combines that with the topic.
 
 pub(crate) mod audience;
 mod cadence;
@@ -558,7 +553,7 @@ impl Router {
         }
     }
 
-    /// Handles one RPC. Returns how many of its bytes were *useful*, which means that they served a joined
+    /// Handles one RPC. Returns how many of its bytes were useful, which means that they served a joined
     /// topic.
     fn on_rpc(&mut self, from: &PeerId, rpc: Fields<'_>, now: Instant) -> usize {
         let mut useful_bytes = 0;
@@ -768,7 +763,7 @@ impl Router {
     }
 }
 
-/// Returns the *tag* that identifies an author in notes: the last 8 bytes of its peer ID, which are part of a
+/// Returns the tag that identifies an author in notes: the last 8 bytes of its peer ID, which are part of a
 /// public key or of its hash. The highest bit is set, so a tag is never 0.
 fn author_tag(author: &PeerId) -> u64 {
     // Each byte shifts the earlier ones up, so only the last eight remain.

@@ -1,9 +1,9 @@
 //! Sets of an author's message numbers, stored as ranges.
 //!
-//! In warren, an author numbers its messages in a topic from 0. A *run* is one such numbering, and is
+//! In warren, an author numbers its messages in a topic from 0. A run is one such numbering, and is
 //! identified by the timestamp at which it began. The router uses these sets for the acknowledgements of
 //! `router/senders.rs`, and warren's history records in them which messages have arrived. Field names call a
-//! message a *line*. A *hole* is the missing messages between two ranges.
+//! message a line. A hole is the missing messages between two ranges.
 
 use std::ops::Range;
 

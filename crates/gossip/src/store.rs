@@ -40,8 +40,8 @@ pub(super) struct StoredMessage {
     /// Whether a second copy is wanted as a guard against lost packets, and has not arrived yet. See
     /// `router/spares.rs`.
     pub(super) wants_spare_copy: bool,
-    /// The peer number of the *parent*, the peer that normally pushes this author's messages, if the peer
-    /// that sends the second copies has delivered this message before it. Otherwise 0.
+    /// The peer number of the parent, if the peer that sends the second copies has delivered this message
+    /// before it. Otherwise 0.
     pub(super) overtaken_parent: u32,
 }
 

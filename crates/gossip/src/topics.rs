@@ -52,7 +52,7 @@ impl TopicId {
     #[cfg(test)]
     pub(super) const FIRST: Self = TopicId(0);
 
-    /// Combines this topic with 8 bytes of a message's ID or of an author's peer ID into a *key* for the
+    /// Combines this topic with 8 bytes of a message's ID or of an author's peer ID into a key for the
     /// router's tables. The same message or author has a different key in each topic.
     pub(super) fn key(self, short: u64) -> u64 {
         // The factor is 2^64 divided by the golden ratio. It spreads the small topic number over all 64 bits.

@@ -4,9 +4,8 @@
 //! stream's buffer into the memory that all queues share. The extensions have large tags, which other
 //! implementations skip.
 //!
-//! There are three extensions. A *receipt* tells a peer that its data is being read. *Notes* let a node get
-//! each author's messages from one peer, and only their IDs from the others. An *acknowledgement* goes to a
-//! send-only peer, and tells it that a *span*, a range of its numbered messages, has arrived.
+//! There are three extensions: the receipts of `router/pace.rs`, the notes of `router/tree.rs`, and the
+//! acknowledgements of `router/senders.rs`.
 //!
 //! ```text
 //!   message RPC {                                  each prefixed with its length as a varint
@@ -56,7 +55,7 @@ const ACKNOWLEDGEMENT: u64 = RECEIPT + 7;
 /// The lowest value of `knows_notes` by which a peer declares that it acknowledges messages.
 const ACKNOWLEDGES: u8 = 2;
 
-/// The kinds of *notes*, the control messages of the broadcast trees in `router/tree.rs`.
+/// The compact control messages of the broadcast trees in `router/tree.rs`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Note {
     /// Announces messages by their short IDs (the first 8 bytes), like IHAVE.
@@ -209,7 +208,7 @@ impl<'a> RawMessage<'a> {
         message
     }
 
-    /// Whether the message has only data and a topic, as the pubsub policy *StrictNoSign* requires.
+    /// Whether the message has only data and a topic, as the pubsub policy StrictNoSign requires.
     pub(super) fn is_bare(&self) -> bool {
         [self.from, self.seqno, self.signature, self.key].into_iter().all(<[u8]>::is_empty)
     }

@@ -1,5 +1,4 @@
-//! Conversion between multiaddresses and socket addresses, including IPv6 zones. A *zone* names the link
-//! (the network interface) to which a link-local address belongs.
+//! Conversion between multiaddresses and socket addresses, including IPv6 zones.
 
 use std::{
     fmt, io,

@@ -1,6 +1,6 @@
 //! The endpoint: a swarm, and the loop that passes events between it and NAT traversal.
 //!
-//! An endpoint is this crate's public interface, and *the program* is the application that uses it.
+//! An endpoint is this crate's public interface, and the program is the application that uses it.
 
 mod behaviour;
 mod builder;

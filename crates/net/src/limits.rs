@@ -38,8 +38,8 @@ pub const REDIAL_MOST: Duration = Duration::from_secs(60);
 /// has 72.
 pub const ADDRESS_BYTES: usize = 128;
 
-/// Maximum delay between dials of a leased peer. A *lease* is a subsystem's request for a connection to one
-/// peer. Each dial may cost a request at a relay, which allows six a minute.
+/// Maximum delay between dials of a leased peer. Each dial may cost a request at a relay, which allows six a
+/// minute.
 pub const LEASE_REDIAL_MOST: Duration = Duration::from_secs(120);
 
 /// Number of wakers stored for a leased peer in addition to one per lease. Each waker keeps the memory of a
@@ -69,8 +69,7 @@ pub const UNREAD_BYTES_OF_CIRCUIT: usize = 2 * YAMUX_WINDOW as usize;
 /// carries one message.
 pub const UNREAD_BYTES_BESIDE: usize = 1024 * 1024;
 
-/// Maximum window of a connection's *bulk* streams, those marked as carrying much data, in bytes. It allows
-/// 200 Mbit/s at a round trip of 100 ms.
+/// Maximum window of a connection's bulk streams, in bytes. It allows 200 Mbit/s at a round trip of 100 ms.
 pub(crate) const BULK_WINDOW: usize = UNREAD_BYTES / 2;
 
 /// Maximum number of bytes of one yamux stream that are in flight or unread.

@@ -51,7 +51,7 @@ pub enum PunchMethod {
     Guessing,
     /// Both NATs assign ports in sequence, and both peers send to a run of consecutive ports.
     Walk,
-    /// The peers did not agree on a *plan*, which is a choice of `Prediction`, `Guessing` or `Walk`.
+    /// The peers did not agree on a plan, which is a choice of `Prediction`, `Guessing` or `Walk`.
     Unplanned,
 }
 

@@ -1,5 +1,5 @@
-//! Circuit relay v2. A peer that cannot be dialled makes a *reservation* at a relay. Other peers then reach
-//! it through a *circuit*: a stream that the relay forwards.
+//! Circuit relay v2. A peer that cannot be dialled makes a reservation at a relay. Other peers then reach it
+//! through a circuit: a stream that the relay forwards.
 //!
 //! [`client`] and [`reservations`] use relays, and [`server`] makes this node one. A relay also offers
 //! [`attestation`], by which it confirms the IP address of a peer, and a [`rendezvous`] point, at which peers

@@ -223,7 +223,7 @@ impl Side {
         self.stun.carriers()
     }
 
-    /// Returns the reports on *strained* QUIC connections, which have much data to carry but deliver little.
+    /// Returns the reports on strained QUIC connections, which have much data to carry but deliver little.
     #[doc(hidden)]
     pub fn path_reports(&self) -> gauge::PathReports {
         self.stun.path_reports()

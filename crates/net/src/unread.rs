@@ -51,9 +51,9 @@ impl Share {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// Returns the maximum window for this connection's *bulk* streams, which are those marked as carrying
-    /// much data. It is half of what the other connections leave of the budget, and at most `memory::window`,
-    /// the largest window that the free memory of the process allows.
+    /// Returns the maximum window for this connection's bulk streams. It is half of what the other
+    /// connections leave of the budget, and at most `memory::window`, the largest window that the free memory
+    /// of the process allows.
     pub(crate) fn max_bulk_window(&self) -> usize {
         let others = self.budget.total.load(Ordering::Relaxed).saturating_sub(self.get());
         (self.budget.limit.load(Ordering::Relaxed).saturating_sub(others) / 2).min(memory::window())

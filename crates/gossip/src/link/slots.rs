@@ -1,9 +1,8 @@
 //! The dictionary that both ends of a stream keep, so that a record need not repeat earlier bytes.
 //!
-//! A *record* is the shortened form in which `link.rs` sends an RPC. It has a *label*, which is the same for
-//! all messages of an author in a topic, and *counters*, which change a little with each message. A *slot*
-//! remembers a label and its latest counters. Later records name the slot, and carry only the counter bytes
-//! that have changed.
+//! A record has a *label*, which is the same for all messages of an author in a topic, and *counters*, which
+//! change a little with each message. A slot remembers a label and its latest counters. Later records name
+//! the slot, and carry only the counter bytes that have changed.
 
 use warren_base::protobuf::take;
 

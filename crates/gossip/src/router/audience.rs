@@ -1,8 +1,8 @@
 //! Limits a topic to an *audience*: the peers that may get its messages.
 //!
-//! Any other subscriber is *barred*. It counts as not subscribed, so it is in no mesh, is offered nothing, and
-//! its requests are ignored. Its own messages are still read, since one of them may show the application that
-//! the peer belongs to the audience.
+//! Any other subscriber is *barred*. It counts as not subscribed, so it is in no mesh, is offered nothing,
+//! and its requests are ignored. Its own messages are still read, since one of them may show the application
+//! that the peer belongs to the audience.
 
 use std::time::Instant;
 

@@ -19,7 +19,7 @@ const BURST: Duration = Duration::from_millis(500);
 /// are deferred.
 const MIN_PERIOD: Duration = Duration::from_secs(4);
 
-/// The timing of an author's latest *bursts*. A burst consists of the messages within [`BURST`].
+/// The timing of an author's latest bursts. A burst consists of the messages within [`BURST`].
 #[derive(Clone, Copy)]
 pub(super) struct Cadence {
     /// When the latest burst began.
@@ -33,7 +33,7 @@ impl Cadence {
         Cadence { burst_started_at: now, intervals_ms: [0; 2] }
     }
 
-    /// Records a message. If it is *periodic*, which means that the last two intervals were long and about
+    /// Records a message. If it is periodic, which means that the last two intervals were long and about
     /// equal, returns when the previous burst began.
     fn on_message(&mut self, now: Instant) -> Option<Instant> {
         let since_burst_start = now.duration_since(self.burst_started_at);
@@ -78,8 +78,8 @@ impl Peer {
         self.connected_at < time && self.branch.last_request.is_none_or(|requested_at| requested_at < time)
     }
 
-    /// Queues a deferred announcement of a message. If *notes* (announcements and the trees' other control
-    /// messages) are already waiting for the peer, their deadline stays.
+    /// Queues a deferred announcement of a message. If notes are already waiting for the peer, their deadline
+    /// stays.
     pub(super) fn defer_announcement(&mut self, entry: &StoredMessage, topics: &Topics) {
         let is_first_note = self.branch.notes.is_empty();
         let due = if is_first_note {

@@ -1,8 +1,8 @@
 //! The part of the [`Router`] that tracks connections and their streams.
 //!
 //! A peer can have several connections, and the router sends on the newest one that supports gossipsub. When
-//! that connection or its stream fails, the router *greets* the peer again, which repeats all subscriptions
-//! and GRAFTs, and offers it the messages that may be lost.
+//! that connection or its stream fails, the router greets the peer again, and offers it the messages that may
+//! be lost.
 
 use std::{
     collections::VecDeque,
@@ -81,7 +81,7 @@ impl Router {
         self.needs_io_check = true;
     }
 
-    /// Starts or ends the *trial* of a connection, during which messages are held back. An additional
+    /// Starts or ends the trial of a connection, during which messages are held back. An additional
     /// connection may be AutoNAT's, which has no gossipsub. Messages written to it would be lost, and would
     /// arrive after later ones.
     pub(crate) fn set_on_trial(&mut self, id: &PeerId, connection: ConnectionId, is_on_trial: bool) {
@@ -211,10 +211,9 @@ impl Router {
     pub fn on_open(&mut self, id: &PeerId, knows_idontwant: bool) {
         if let Some(peer) = self.peers.get_mut(id) {
             peer.knows_idontwant = knows_idontwant;
-            // A peer that supports notes gets each author's messages from one *parent*, and *chokes* its
-            // other peers, which then only announce them. It may have lost its parents, so forget its chokes
-            // and push all messages again. This is done for a new stream and not for a new connection,
-            // because a connection without gossipsub, such as AutoNAT's, is no sign of such a loss.
+            // A peer that supports notes may have lost its parents, so forget its chokes and push all
+            // messages again. This is done for a new stream and not for a new connection, because a
+            // connection without gossipsub, such as AutoNAT's, is no sign of such a loss.
             peer.branch.choked = RecentIds::default();
         }
     }
@@ -249,7 +248,7 @@ impl Router {
     /// [`Action::Send`].
     ///
     /// Report partial writes, too. The router stops sending to a peer while 32 KiB are unreported, and
-    /// detects a *stalled* peer, one that reads too little, by the absence of these calls.
+    /// detects a stalled peer by the absence of these calls.
     pub fn on_sent(&mut self, id: &PeerId, connection: ConnectionId, bytes: usize, now: Instant) {
         let Some(peer) = self.peers.get_mut(id) else { return };
         if peer.active_connection_id() != Some(connection) {
@@ -274,8 +273,8 @@ impl Router {
             self.schedule_heartbeat(now);
         }
         if has_progressed {
-            // The peers whose messages wait for this one get *receipts*, so that they do not take this node
-            // for stalled. See `pace.rs`.
+            // The peers whose messages wait for this one get receipts, so that they do not take this node for
+            // stalled. See `pace.rs`.
             self.pass_receipt(id, limits::FORWARDED_RECEIPTS, now);
         }
         self.needs_io_check = true;
@@ -288,7 +287,7 @@ impl Peer {
     /// In a large topic the offer is costly, since connections outside the meshes come and go all the time.
     /// So it is skipped if all of the following hold:
     /// - The peer is in none of this node's meshes. It then has a mesh of its own.
-    /// - The peer supports *notes*, the control messages of `tree.rs`.
+    /// - The peer supports notes.
     /// - Gossipsub does not sign the messages. That is so in warren, which signs them in its own format, and
     ///   whose nodes also get missed messages by comparing their stored histories.
     fn needs_offer_after_reconnecting(&self, are_messages_signed: bool) -> bool {

@@ -4,9 +4,8 @@
 //! handles the control messages of peers. The handlers return how many bytes were *useful*, which means that
 //! they served a joined topic. `Router::on_bytes` pauses a peer that sends too many other bytes.
 //!
-//! Some functions deal with our extensions of gossipsub. With the *notes* of `tree.rs`, a node chooses one
-//! *parent* that pushes an author's messages to it, while other peers only announce them. A peer that reads
-//! too little has *stalled*, and one that does read says so with *receipts*: see `pace.rs`.
+//! Some functions deal with our extensions of gossipsub: the notes of `tree.rs`, and the receipts of
+//! `pace.rs`.
 
 use std::time::{Duration, Instant};
 
@@ -302,7 +301,7 @@ impl Router {
         let mut missing = Vec::new();
         for id in peer.charge_ids(ids, now) {
             useful_bytes += id.len();
-            // An ID of another length than ours is *foreign*, and is known by its hash.
+            // An ID of another length than ours is foreign, and is known by its hash.
             let is_foreign = id.len() != size_of::<MessageId>();
             let short = match <&MessageId>::try_from(id) {
                 Ok(id) => short_id(id),

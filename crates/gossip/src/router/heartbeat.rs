@@ -4,9 +4,7 @@
 //! measurements by which `pace.rs` finds peers that read too slowly. It is scheduled only while there is
 //! work, so an idle node sleeps.
 //!
-//! The timers also send *notes*, the control messages of the broadcast trees in `tree.rs`, and *greet* mesh
-//! peers now and then, which repeats all subscriptions and GRAFTs. An *idle* peer is one that forwards
-//! nothing while others do.
+//! The timers also send notes, and greet mesh peers now and then.
 
 use std::time::Instant;
 
@@ -25,7 +23,7 @@ use crate::{
 /// only one of this many rounds, because a stream loses nothing.
 const GREETING_ROUNDS: u8 = 6;
 
-/// The *sources* of a mesh: its peers that are not idle, counting only one in each IP network.
+/// The sources of a mesh: its peers that are not idle, counting only one in each IP network.
 ///
 /// Peers that are not sources are not penalised, since a peer with one neighbour has nothing to forward, and
 /// many homes share the address of a carrier's NAT. They just cannot keep a source out of the mesh.

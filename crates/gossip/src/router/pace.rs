@@ -126,7 +126,7 @@ impl Peer {
             self.credit_bytes = self.credit_bytes.saturating_sub(limits::STALLED_BYTES);
         }
         let sent_bytes = std::mem::take(&mut self.sent_since_heartbeat);
-        // A peer *lags* while its stream is full and accepts less than a window in each heartbeat.
+        // A peer lags while its stream is full and accepts less than a window in each heartbeat.
         let is_keeping_up = sent_bytes >= TRANSPORT_WINDOW || !self.is_stream_full();
         if is_keeping_up {
             self.slow_heartbeats = 0;

@@ -56,7 +56,7 @@ impl Router {
         if self.peers.values_mut().any(is_target) { Ok(()) } else { Err(self.no_receiver_error(topic, now)) }
     }
 
-    /// Whether a connected peer supports acknowledgements. Browsers and warren up to version 0.3 do not.
+    /// Whether a connected peer supports acknowledgements. Browsers do not.
     #[doc(hidden)]
     pub fn acknowledges(&self, peer: &PeerId) -> bool {
         self.peers.get(peer).is_some_and(|peer| peer.acknowledges)
@@ -79,15 +79,14 @@ impl Router {
         }
     }
 
-    /// Returns the set of this node's messages that a receiver has acknowledged. The caller sets the *run*
-    /// that the set refers to, which is one numbering of its messages from 0. The caller may also add
-    /// messages that were confirmed in other ways.
+    /// Returns the set of this node's messages that a receiver has acknowledged. The caller sets the run that
+    /// the set refers to. The caller may also add messages that were confirmed in other ways.
     #[doc(hidden)]
     pub fn acknowledged(&mut self, topic: TopicId) -> Option<&mut Spans> {
         self.topics.get_mut(topic).map(|topic| &mut topic.acknowledged)
     }
 
-    /// Handles a receiver's acknowledgement. Returns how many of its bytes count as *useful*: none, unless it
+    /// Handles a receiver's acknowledgement. Returns how many of its bytes count as useful: none, unless it
     /// is valid and this node is a sender in the topic. A peer that sends too many other bytes is paused.
     pub(super) fn on_acknowledgement(&mut self, name: &[u8], bytes: &[u8]) -> usize {
         let Some(topic) = self.topics.find(name).and_then(|topic| self.topics.get_mut(topic)) else {

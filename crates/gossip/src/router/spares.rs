@@ -1,12 +1,10 @@
 //! Spare parents: while messages arrive late, a node leaves a second peer unchoked for each busy author.
 //!
-//! In the trees of `tree.rs`, a node gets each author's messages from one peer, its *parent*. It *chokes* the
-//! other peers, which then only announce the messages. With a single parent, a lost packet delays a whole
-//! subtree until it is retransmitted, which takes TCP a round trip and 200 ms. Requesting the message from
-//! another peer would save little of that time, so a second copy has to be in flight already. The *spare* is
-//! the peer whose copy arrives second.
+//! With the single parent of `tree.rs`, a lost packet delays a whole subtree until it is retransmitted, which
+//! takes TCP a round trip and 200 ms. Requesting the message from another peer would save little of that
+//! time, so a second copy has to be in flight already. The *spare* is the peer whose copy arrives second.
 //!
-//! The receiving node decides alone, with the ordinary choke and unchoke messages. A message is *late* if the
+//! The receiving node decides alone, with the ordinary choke and unchoke messages. A message is late if the
 //! parent delivers it well after another peer has announced it, or well after the spare has delivered it. A
 //! late message earns [`SPARES_PER_LATE_MESSAGE`] spare copies, unless it closely follows another one that
 //! did, so the cost follows the losses and ends with them. There is no spare where a copy would do harm: for

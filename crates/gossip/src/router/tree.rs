@@ -1,11 +1,10 @@
 //! Broadcast trees: a message is pushed over few links of the mesh, and only announced on the others.
 //!
-//! This extension of gossipsub works between peers that both support *notes*, the compact control messages in
-//! [`Note`]. Each author has its own tree within the mesh, made of the paths on which its messages arrived
-//! first. A node has one *parent* for each author. When another peer's copy arrives later, the node *chokes*
-//! that peer, which from then on only announces the author's messages. The author itself pushes to its mesh
-//! and to a limited number of other neighbours, and is never choked. The idea is that of Plumtree (Leitão,
-//! Pereira, Rodrigues, 2007).
+//! This extension of gossipsub works between peers that both support [`Note`]s. Each author has its own tree
+//! within the mesh, made of the paths on which its messages arrived first. A node has one *parent* for each
+//! author. When another peer's copy arrives later, the node *chokes* that peer, which from then on only
+//! announces the author's messages. The author itself pushes to its mesh and to a limited number of other
+//! neighbours, and is never choked. The idea is that of Plumtree (Leitão, Pereira, Rodrigues, 2007).
 //!
 //! For example, this node gets a message of the author A from B, and then again from C. B becomes its parent
 //! for A, and it chokes C. From then on, B pushes A's messages, and C sends only 8 bytes for each.
@@ -20,10 +19,10 @@
 //! - Now and then a message is pushed in spite of a choke. If that copy arrives first, its sender becomes the
 //!   parent, unless the present one was chosen less than `MIN_PARENT_TIME` ago.
 //!
-//! Notes name a message by its *short ID*, the first 8 bytes of its ID, and an author by its *tag*, 8 bytes
-//! of its peer ID. The tables hold *keys*, which combine one of these with the topic: see [`TopicId::key`].
+//! Notes name a message by its short ID, and an author by its tag. The tables combine either with the topic:
+//! see [`TopicId::key`].
 //!
-//! While packets get lost, a second peer stays unchoked as a *spare*: see `spares.rs`.
+//! While packets get lost, a second peer stays unchoked as a spare: see `spares.rs`.
 //!
 //! Pushed messages use the ordinary queues, so a slow peer slows down its parent, and in the end the author.
 
@@ -324,9 +323,9 @@ impl Router {
         }
     }
 
-    /// Records that the caller has fetched a missed message outside gossip, from the stored messages (the
-    /// *history*) of the peer `from`. Gossip may then never bring it here. The message counts as
-    /// *unconfirmed* for each other subscriber until that peer shows that it has the message.
+    /// Records that the caller has fetched a missed message outside gossip, from the history of the peer
+    /// `from`. Gossip may then never bring it here. The message counts as unconfirmed for each other
+    /// subscriber until that peer shows that it has the message.
     #[doc(hidden)]
     pub fn on_recovered(&mut self, from: &PeerId, topic: TopicId, id: &MessageId) {
         let key = topic.key(short_id(id));

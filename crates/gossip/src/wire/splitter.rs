@@ -1,7 +1,7 @@
 //! Cuts a peer's stream into RPCs that do not exceed the configured maximum size.
 //!
 //! The connection handler passes all inbound bytes through a [`Splitter`]. go-libp2p and js-libp2p answer a
-//! request with one RPC, however many messages it names. An RPC above the maximum size is called *long*. Its
+//! request with one RPC, however many messages it names. An RPC above the maximum size is called long. Its
 //! protobuf fields mean the same in separate RPCs, so each field is passed on as an RPC of its own, and a
 //! long RPC is never buffered whole.
 
@@ -16,8 +16,8 @@ use crate::limits;
 /// accepts 4 MiB.
 pub(super) const MAX_LONG_RPC_BYTES: usize = 4 * 1024 * 1024;
 
-/// A protobuf key with the wire type 7, which does not exist. Bytes that cannot be used (*skipped* bytes) are
-/// passed on with this prefix, so that the router counts them as useless and slows their sender down.
+/// A protobuf key with the wire type 7, which does not exist. Skipped bytes, which cannot be used, are passed
+/// on with this prefix, so that the router counts them as useless and slows their sender down.
 const MALFORMED: &[u8] = &[7];
 
 /// The prefix of usable bytes, which are passed on unchanged.

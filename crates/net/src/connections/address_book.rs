@@ -1,13 +1,12 @@
 //! The address book: the addresses of peers, their sources, and the results of dials.
 //!
 //! Any peer can flood the book with reports, so addresses are ranked by their [`Source`]. This node's own
-//! knowledge ranks above a peer's reports about itself, and those rank above third-party reports (*hearsay*).
-//! The rank decides both the dial order and what stays in a full book. Each kind of report has a quota below
-//! the size of the book, so that a flood of one kind cannot evict the others.
+//! knowledge ranks above a peer's reports about itself, and those rank above hearsay. The rank decides both
+//! the dial order and what stays in a full book. Each kind of report has a quota below the size of the book,
+//! so that a flood of one kind cannot evict the others.
 //!
-//! The *operator* is the person who configures this node, and a *run* lasts from one start of the program to
-//! its exit. An *owner* is an IPv4 /24 or IPv6 /48, whose addresses probably belong to one party. That party
-//! can invent any number of peers, so peers are also counted by owner.
+//! The operator here is the person who configures this node. Whoever has one IP network can invent any number
+//! of peers, so peers are also counted by owner ([`Prefix::of_owner`](crate::scope::Prefix::of_owner)).
 
 mod entry;
 pub mod file;
@@ -477,7 +476,7 @@ impl Book {
         let in_network: Vec<_> =
             self.peers.iter().filter(|(_, known)| is_hearsay_in_network(known)).collect();
         if in_network.len() > limits::BOOK_PREFIX_PEERS {
-            // A *pinned* peer is connected or being dialled, and is never evicted.
+            // A pinned peer is connected or being dialled, and is never evicted.
             let worst = in_network
                 .into_iter()
                 .filter(|(_, known)| !known.is_pinned())

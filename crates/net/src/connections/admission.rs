@@ -3,7 +3,7 @@
 //!
 //! It replaces `libp2p-connection-limits`, which remembers every peer that was ever connected.
 //!
-//! The limits are shared among *networks*: IPv4 /24 or IPv6 /48 ranges, each of which probably has one owner.
+//! The limits are shared among networks: IPv4 /24 or IPv6 /48 ranges.
 
 use std::{
     collections::HashMap,
@@ -47,8 +47,7 @@ pub struct Admission {
     served: HashMap<PeerId, Option<ConnectionId>>,
     /// Maximum number of established connections.
     max_established: usize,
-    /// The connected *leaves*: small devices that exchange their messages only with this node, their *hub*.
-    /// Each has one exempt connection in addition to `max_established`.
+    /// The connected leaves. Each has one exempt connection in addition to `max_established`.
     leaves: FlatSet<PeerId>,
     access: AccessLists,
 }

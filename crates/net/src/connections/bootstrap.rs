@@ -1,6 +1,6 @@
 //! Schedules the dials of bootstrap peers, which are redialled with back-off whenever they are not connected.
 //!
-//! This module does no I/O. The caller asks which dial is due, and reports the result. A *target* is one
+//! This module does no I/O. The caller asks which dial is due, and reports the result. A target is one
 //! bootstrap peer with all its addresses.
 
 use std::time::{Duration, Instant};

@@ -1,8 +1,4 @@
 //! Limits of connections, of the address book, and of identify and ping.
-//!
-//! The *address book* holds the known addresses of peers, each with the *source* that reported it. The
-//! *operator* is the person who configures this node. A *neighbour* is a connected peer that shares a topic,
-//! or *room*, with this node. To *prune* is to close the least useful connections.
 
 use std::time::Duration;
 
@@ -90,8 +86,7 @@ pub const IDENTIFY_INTERVAL: Duration = Duration::from_secs(30 * 60);
 /// [`BOOK_ADDRESSES`].
 pub const IDENTIFY_ADDRESS_BYTES: usize = 2048;
 
-/// Maximum size of an identify message that rust-libp2p and warren 0.2 accept. They drop a longer one
-/// entirely.
+/// Maximum size of an identify message that rust-libp2p accepts. It drops a longer one entirely.
 pub const IDENTIFY_BYTES: usize = 4096;
 
 const _: () = assert!(IDENTIFY_ADDRESS_BYTES >= BOOK_ADDRESSES * (ADDRESS_BYTES + 3));

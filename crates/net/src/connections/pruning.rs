@@ -4,8 +4,7 @@
 //! probably has one owner ([`Prefix::of_owner`]). Many honest nodes can share one CGNAT, so the count matters
 //! only when there are too many connections in total. Peers in the networks of this machine are not counted.
 //!
-//! Each *room* (chat group) is one gossipsub topic, and its connected subscribers are this node's
-//! *neighbours* there.
+//! Each room is one gossipsub topic.
 
 use std::{cmp::Reverse, net::IpAddr, time::Instant};
 

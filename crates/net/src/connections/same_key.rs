@@ -27,8 +27,8 @@ use crate::{
     protocols::{Protocol, StreamEvent, Streams, frame},
 };
 
-/// Advice for the user. A *leaf* is a small device that exchanges its messages with only one node. Its state
-/// directory also holds its name and queue, which a second device must not share.
+/// Advice for the user. A leaf's state directory also holds its name and queue, which a second device must
+/// not share.
 const REMEDY: &str = "Give one a key of its own: stop it, remove its identity.key, and start it again. If it is a leaf, remove \
                       its whole state directory instead, and enrol it under a name of its own";
 

@@ -1,6 +1,5 @@
 //! The connection table: each connected peer, with its connections and what it reports about itself.
 //!
-//! A *frontend* is an interface through which the user controls the node, such as the terminal or a web page.
 //! A *boot ID* is a number in warren's agent version that changes with each start of the program.
 
 use std::{
@@ -242,8 +241,8 @@ impl ConnectionTable {
         addrs
     }
 
-    /// Describes all connected peers for *pruning*, the choice of the connections to close. `worth` rates a
-    /// peer, given its ID and whether a frontend requested the connection.
+    /// Describes all connected peers for pruning. `worth` rates a peer, given its ID and whether a frontend
+    /// requested the connection.
     pub fn links(&self, worth: impl Fn(&PeerId, bool) -> PeerValue) -> Vec<Link> {
         let link = |(peer, link): (&PeerId, &ConnectedPeer)| Link {
             peer: *peer,

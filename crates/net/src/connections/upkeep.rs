@@ -2,8 +2,8 @@
 //!
 //! - A peer is asked to identify itself at once, and then every [`limits::IDENTIFY_INTERVAL`]. It is notified
 //!   when this node's protocols change, or the listen addresses that matter to other networks.
-//! - Two warren nodes of version 0.4 or later ask each other only once. After that, each checks at the same
-//!   interval whether its own identify message has changed, and then pushes it.
+//! - Two warren nodes ask each other only once. After that, each checks at the same interval whether its own
+//!   identify message has changed, and then pushes it.
 //! - Peers learn only the best addresses of this node: rust-libp2p does not read a message that is longer than
 //!   [`limits::IDENTIFY_BYTES`], and then knows neither its protocols nor its addresses.
 //! - A browser is pinged only at first, since a hidden page does not answer.
@@ -57,8 +57,7 @@ use crate::{
 pub struct Behaviour {
     /// The best addresses of this node, as many as fit into an identify message.
     own_addresses: OwnAddresses,
-    /// The *outer* listen addresses: those that matter to other networks. Only their changes are pushed at
-    /// once.
+    /// The outer listen addresses. Only their changes are pushed at once.
     outer: OuterAddresses,
     /// The WebSocket and WebTransport addresses of this node and of its relays.
     pub browsers: BrowserAddresses,

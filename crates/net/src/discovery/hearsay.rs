@@ -20,8 +20,7 @@ use crate::scope::{self, Networks, Prefix};
 /// Rate of dials to one network that has never answered.
 const DIALS: Rate = Rate { burst: limits::HEARSAY_BURST, interval: limits::HEARSAY_PACE };
 
-/// Rate of hole punches to such a network, for members of this node's rooms and for *contacts*, the peers
-/// that the user has paired with.
+/// Rate of hole punches to such a network, for members of this node's rooms and for contacts.
 const PUNCHES: Rate = Rate { burst: limits::HEARSAY_PUNCH_BURST, interval: limits::HEARSAY_PUNCH_PACE };
 
 /// Tracks which networks have answered, and how often the others were dialled. All subsystems that dial

@@ -1,7 +1,6 @@
 //! The DHT in which the members of a room find each other: libp2p's Kademlia protocol, with stricter rules
 //! for peers. A member announces itself with a provider record under the room's key. [`Kademlia`] does no
 //! I/O; it acts through the [`Network`] trait.
-//! A *room* is a named group of nodes, and this node's *neighbours* are the members that it is connected to.
 //!
 //! - A **private** DHT (`/warren/kad/1.0.0`) by default: its nodes run warren. The **public** one of IPFS
 //!   (`/ipfs/kad/1.0.0`) is joined as a client only.

@@ -1,7 +1,4 @@
 //! Limits of peer discovery.
-//!
-//! *Hearsay* is an address that only other peers have reported, and that may belong to an uninvolved party.
-//! In mDNS, a *source* is the IP address from which a datagram came.
 
 use std::time::Duration;
 

@@ -2,9 +2,8 @@
 //! transport. It reads and writes signed values, learns the external address from the answers, and answers no
 //! queries itself.
 //!
-//! A *slot* is a location in the DHT that holds one signed value. A *host* is a bootstrap node through which
-//! the client enters the DHT. [`Mainline`] connects the state machine `Client`, which does no I/O, to the
-//! sockets, the clock, DNS and a cache file.
+//! A *host* is a bootstrap node through which the client enters the DHT. [`Mainline`] connects the state
+//! machine `Client`, which does no I/O, to the sockets, the clock, DNS and a cache file.
 
 mod bencode;
 mod client;

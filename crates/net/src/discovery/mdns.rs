@@ -10,8 +10,8 @@
 //! - No failure is permanent: a socket that cannot be opened is tried again ([`limits::MDNS_RETRY`]).
 //! - The section on mDNS in [`limits`] limits the cost of a flood.
 //!
-//! A *segment* is one interface with one IP family. The module `message` parses and writes datagrams, `core`
-//! is the state machine without I/O, `socket` makes the system calls, and [`Behaviour`] drives them.
+//! The module `message` parses and writes datagrams, `core` is the state machine without I/O, `socket` makes
+//! the system calls, and [`Behaviour`] drives them.
 
 mod core;
 #[cfg(any(test, feature = "fuzzing"))]

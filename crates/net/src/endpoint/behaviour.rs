@@ -1,5 +1,4 @@
-//! The protocols in an endpoint's swarm. *The program* is the application that uses the endpoint, and `B` is
-//! its own behaviour.
+//! The protocols in an endpoint's swarm. `B` is the behaviour of the program that uses the endpoint.
 
 use libp2p::{PeerId, swarm::NetworkBehaviour};
 

@@ -1,7 +1,7 @@
 //! The connections of an endpoint: which one a new stream uses, and which ones are closed.
 //!
-//! Once a peer has a direct connection, a periodic *sweep* closes its relayed connections (*circuits*) when
-//! no stream uses them. A *check* is a ping that tests whether a connection still works.
+//! Once a peer has a direct connection, a periodic sweep closes its circuits when no stream uses them. A
+//! check is a ping that tests whether a connection still works.
 
 use std::{
     collections::HashMap,

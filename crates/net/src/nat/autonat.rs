@@ -1,4 +1,4 @@
-//! libp2p's *AutoNAT v2*: asks peers to test whether they can dial this node, and at which of its addresses.
+//! libp2p's AutoNAT v2: asks peers to test whether they can dial this node, and at which of its addresses.
 //!
 //! ```text
 //!   client                                      server
@@ -14,9 +14,9 @@
 //! autonat/autonat-v2.md.
 //!
 //! The test can pass wrongly, because this node's NAT or firewall has already seen it send packets to the
-//! server. A server with one IP address can only test whether packets from *another of its ports* are
-//! admitted, not packets from another IP address. So behind address-dependent filtering (RFC 4787, section
-//! 5), an address seems reachable to all servers. A STUN server with two addresses reveals such filtering
+//! server. A server with one IP address can only test whether packets from another of its ports are admitted,
+//! not packets from another IP address. So behind address-dependent filtering (RFC 4787, section 5), an
+//! address seems reachable to all servers. A STUN server with two addresses reveals such filtering
 //! ([`super::stun`]), and overrules the result for the QUIC address that it observed.
 //!
 //! - [`client`] decides which address to test, when, and with which server, and evaluates the results.

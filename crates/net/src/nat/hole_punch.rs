@@ -199,8 +199,8 @@ impl HolePunch {
         }
     }
 
-    /// Forgets the observed TCP addresses after this node has switched to another *uplink*, that is, another
-    /// route to the Internet. STUN corrects the QUIC addresses, but nothing would correct the TCP ones.
+    /// Forgets the observed TCP addresses after this node has switched to another uplink. STUN corrects the
+    /// QUIC addresses, but nothing would correct the TCP ones.
     pub fn on_other_uplink(&mut self) {
         self.observed.retain(scope::is_quic);
     }

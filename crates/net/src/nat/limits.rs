@@ -1,9 +1,5 @@
 //! Limits and timing of STUN, port blocks, port mapping and uplink selection. AutoNAT and hole punching have
 //! their own `limits` modules.
-//!
-//! A *check* is one round of STUN requests to the servers, and the *verdict* is the NAT behaviour that
-//! follows from it. A *punch* opens a direct path between two peers by sending datagrams, the *probes*, to
-//! predicted or guessed ports of their NATs.
 
 use std::time::Duration;
 
@@ -21,8 +17,7 @@ pub const PUNCH_LEAST_PORT: u16 = 1024;
 
 // ---- port blocks --------------------------------------------------------------------------------
 //
-// Many carrier NATs give each customer a small *block* of external ports. A *survey* measures this node's
-// block with STUN requests from new sockets. A *search* is a hole punch between two such NATs.
+// A survey measures this node's block. A search is a hole punch between two NATs that have blocks.
 
 /// Maximum number of ports in a block. If each peer can send all [`PUNCH_SEARCH`] probes, a search between
 /// two blocks of this size succeeds in 58 % of cases, and between two of twice the size in 20 %.
@@ -199,7 +194,7 @@ pub const STUN_REQUEST_TTL: Duration = Duration::from_secs(2 * 60);
 /// this close.
 pub const STUN_SPREAD: u16 = 15;
 
-/// Sustained responses per second from the STUN server to one *owner*: an IPv4 /24 or IPv6 /48.
+/// Sustained responses per second from the STUN server to one owner.
 pub const STUN_OWNER_RATE: u32 = 4;
 
 /// Burst of responses to one owner: two complete checks with retransmissions.
@@ -417,9 +412,7 @@ const _: () = assert!(4 * UPNP_HTTP.as_secs() <= UPNP_JOB.as_secs());
 
 const _: () = assert!(UPNP_SEARCH_AGAIN.as_millis() + 1000 < UPNP_SEARCH.as_millis());
 
-/// Maximum number of *uplinks*, which are the machine's IPv4 default routes. An *examination* tests which
-/// uplink works, by sending probes to the configured peers. Each dead one delays failover by the time of its
-/// probes.
+/// Maximum number of uplinks. In an examination, each dead one delays failover by the time of its probes.
 pub const UPLINKS: usize = 4;
 
 /// Delay between a change notification from the kernel and reading the routes. The kernel reports an

@@ -2,10 +2,10 @@
 //! node's interface, and [`PortMapper`] the handle of the task that talks to the gateway.
 //!
 //! - The protocols are tried in this order: PCP (RFC 6887), NAT-PMP (RFC 6886), UPnP IGD 1 and 2.
-//! - A *lease*, the lifetime of a mapping, is finite, unless a UPnP gateway accepts only permanent mappings.
+//! - A lease, the lifetime of a mapping, is finite, unless a UPnP gateway accepts only permanent mappings.
 //!   Mappings are renewed about halfway through, and released at shutdown. With PCP and NAT-PMP, responses
-//!   and multicast announcements carry an *epoch*, a count of seconds that reveals a restart of the gateway.
-//!   UPnP mappings are renewed at least every ten minutes.
+//!   and multicast announcements carry an epoch, which reveals a restart of the gateway. UPnP mappings are
+//!   renewed at least every ten minutes.
 //! - PCP requires a mapping's nonce to change it. Nonces derive from the node's key, so they survive a crash.
 //! - An external address that is not public means that the gateway is itself behind a NAT. The mapping is
 //!   kept, since it helps with that one NAT, and [`RouterReport::double_nat`] is set, but there is no

@@ -1,7 +1,6 @@
 //! STUN (RFC 8489): discovers the node's external address and the behaviour of its NAT (RFC 4787, RFC 5780).
 //!
-//! A *check* is one round of requests to the servers, and a *verdict* is the NAT behaviour that follows from
-//! it. These modules do no I/O:
+//! A *check* is one round of requests to the servers, from which a verdict follows. These modules do no I/O:
 //! - `message` encodes and decodes messages.
 //! - [`client`] sends requests to several servers, and retransmits them.
 //! - [`verdict`] derives the NAT's behaviour from the responses, and [`schedule`] decides when to check

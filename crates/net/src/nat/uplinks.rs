@@ -1,5 +1,5 @@
-//! Chooses the *egress*, the way by which IPv4 packets leave for the Internet: the best working uplink
-//! (default route), or a NAT64 if there is no uplink.
+//! Chooses the way by which IPv4 packets leave for the Internet: the best working *uplink*, which is an
+//! interface with an IPv4 default route, or a NAT64 if there is no uplink.
 //!
 //! The kernel keeps using a route whose cable is unplugged or whose provider is down. The kernel does report
 //! an unplugged cable. A dead provider shows only as unanswered packets, which start an *examination*: the

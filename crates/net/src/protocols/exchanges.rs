@@ -1,4 +1,4 @@
-//! Tracks which connections may be carrying an unfinished *exchange*: a conversation on one stream, which a
+//! Tracks which connections may be carrying an unfinished exchange: a conversation on one stream, which a
 //! task of the stream's protocol runs.
 //!
 //! libp2p does not report the end of a stream. So a connection counts as used from the opening of a stream until the

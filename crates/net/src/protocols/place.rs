@@ -1,5 +1,5 @@
-//! Determines a connection's *origin*: the IP address against which it is counted when remote networks share
-//! a limited resource (see [`crate::shares`]).
+//! Determines a connection's origin: the IP address against which it is counted when remote networks share a
+//! limited resource (see [`crate::shares`]).
 
 use std::net::IpAddr;
 

@@ -1,8 +1,8 @@
 //! The server side of a request-response protocol with length-prefixed messages. The owner takes requests
 //! from [`Responder::next`] and answers them with [`Responder::respond`].
 //!
-//! Each step on a stream runs as a task of a `Protocol`, which has a limited number of *slots* for such
-//! tasks. The relay's rendezvous server is one user, and some of the limits are sized for it.
+//! Each step on a stream runs as a task of a `Protocol`, which has a limited number of slots for such tasks.
+//! The relay's rendezvous server is one user, and some of the limits are sized for it.
 
 use std::{io, time::Duration};
 

@@ -7,7 +7,7 @@
 //!       │  listen: a reservation          │  keeps reservations      │  STOP: CONNECT (from the relay)
 //!       └───────── ListenerEvent ─────────┴────── HandlerEvent ──────┘
 //! ```
-//! A reservation belongs to a swarm listener at `<relay>/p2p-circuit`. The relay states the expiry by *its*
+//! A reservation belongs to a swarm listener at `<relay>/p2p-circuit`. The relay states the expiry by its
 //! wall clock, which may be wrong by years, as may this node's on a router without a battery. So the expiry
 //! is only a hint for when to renew, and is used only if it is plausible.
 //! [`reservations`](super::reservations) decides how many reservations to keep, and when to renew them.

@@ -1,8 +1,6 @@
 //! Limits and timing of the relay client and the relay server.
 //!
-//! A *reservation* lets a peer be reached through a relay, and a *circuit* is a stream that the relay
-//! forwards between two peers. In an *attestation*, a relay confirms the IP address of a peer before a hole
-//! punch. A *network* is an IPv4 /24 or IPv6 /48. The names of some constants call it an *owner*.
+//! A network is an IPv4 /24 or IPv6 /48. The names of some constants call it an owner.
 
 use std::time::Duration;
 
@@ -130,8 +128,8 @@ pub const RELAY_NETWORK_MIB: u64 = 128;
 /// Maximum configurable hourly budget of a network in MiB: a tebibyte.
 pub const RELAY_NETWORK_MIB_MOST: u64 = 1 << 20;
 
-/// Factor by which a network's budget for *members*, the peers that are in a room of the relay's node,
-/// exceeds its budget for other peers; see [`Standing`](super::server::Standing).
+/// Factor by which a network's budget for members, the peers that are in a room of the relay's node, exceeds
+/// its budget for other peers; see [`Standing`](super::server::Standing).
 pub const RELAY_MEMBER_PART: u32 = 4;
 
 /// Burst in KiB that a throttled circuit may carry: one chat message of the maximum length.

@@ -12,7 +12,7 @@
 //!   DiscoverResponse { repeated Register all = 1; bytes cookie = 2; uint32 status = 3; } = 6;
 //! }
 //! ```
-//! A *cookie* lets a later discovery continue where a response has ended. It is the number of the next
+//! A cookie lets a later discovery continue where a response has ended. It is the number of the next
 //! registration to send, in 8 bytes, followed by the namespace. rust-libp2p expects that form.
 //!
 //! Source: libp2p/specs, rendezvous/README.md.

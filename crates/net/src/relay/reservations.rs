@@ -2,9 +2,8 @@
 //! client's behaviour executes the [`ReservationAction`]s.
 //!
 //! A node that peers cannot dial keeps reservations at two relays, so that one still works if the other
-//! fails. Relays that the user configured ("named" relays) are preferred to discovered ones. A *relay for
-//! members* is an ordinary node that serves only the members of its private rooms. At most one discovered
-//! relay in use is of that kind, since other peers cannot use such a relay.
+//! fails. Relays that the user configured ("named" relays) are preferred to discovered ones. At most one
+//! discovered relay in use is a relay for members, since other peers cannot use such a relay.
 //!
 //! Renewals are timed by a monotonic clock, from the reservation's lifetime if that is known, and otherwise
 //! from the usual lifetime, `limits::RELAY_RESERVATION`.

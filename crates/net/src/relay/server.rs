@@ -15,7 +15,7 @@
 //! through identify when the protocol appears. A *family's relay* is a relay for members that needs no
 //! external address, and exempts its members from the limits per network and on data.
 //!
-//! Many limits apply per *network*, which is an IPv4 /24 or IPv6 /48.
+//! Many limits apply per network, which is an IPv4 /24 or IPv6 /48.
 
 mod budget;
 mod circuit;

@@ -1,9 +1,6 @@
 //! The configurable limits of the relay server, and their defaults.
 //!
-//! A *reservation* lets a peer be reached through the relay, and a *circuit* is a stream that the relay
-//! forwards between two peers. A *network* is an IPv4 /24 or IPv6 /48. A *relay for members* is an ordinary
-//! node that relays only for the members of its private rooms. It has smaller, fixed limits. A *family's
-//! relay* is a relay for members whose user has lifted the limits on data and time.
+//! A relay for members has smaller, fixed limits. A family's relay has no limits on data and time.
 
 use std::time::Duration;
 

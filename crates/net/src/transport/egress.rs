@@ -1,5 +1,5 @@
-//! Chooses the *egress*, the way by which IPv4 packets leave this machine, where the kernel's choice does not
-//! work: by another *uplink* (an interface with a default route), or through a NAT64.
+//! Chooses the [`Egress`] of IPv4 packets where the kernel's choice does not work: another uplink, or a
+//! NAT64.
 //!
 //! The TCP and UDP sockets look up each destination in their node's [`UplinkTable`], so everything above them
 //! sees plain IPv4. `nat::uplinks` fills the table, and probes the uplink when the sockets report that

@@ -23,9 +23,9 @@ const GAUGE_PERIOD: Duration = Duration::from_secs(2);
 /// Minimum amount of data from which a path is judged, in bytes. Less than two full packets prove nothing.
 const GAUGE_BYTES: u32 = 2000;
 
-/// Number of slow periods in a row after which a trickle is reported. A period is *slow* if data trickles in
-/// at least one direction. A peer may measure the path with test traffic of its own. That takes fewer
-/// periods, so it does not make this node measure the path in turn.
+/// Number of slow periods in a row after which a trickle is reported. A period is slow if data trickles in at
+/// least one direction. A peer may measure the path with test traffic of its own. That takes fewer periods,
+/// so it does not make this node measure the path in turn.
 const GAUGE_TRICKLE_PERIODS: u8 = 5;
 
 /// Longest gap between slow periods that still count as a row. A throttled sender pauses for seconds after
@@ -157,7 +157,7 @@ impl Gauge {
         // This is also true of an idle connection.
         let is_rate_low = receives_little && delivers_little;
 
-        // A direction *trickles* if it has data to carry, and yet delivers less than `SLOW_RATE`. Each
+        // A direction trickles if it has data to carry, and yet delivers less than `SLOW_RATE`. Each
         // direction is judged by itself, since a link may throttle only one.
         let trickles = |bytes: u32, lost: u32, large_bytes: u32| {
             // Bytes are compared and not numbers of datagrams, because the acknowledgements for the other

@@ -1,9 +1,8 @@
 //! Passes WebSocket connections from the HTTP server of `--web` to the transport.
 //!
-//! The *member page* is the web page that makes a browser a peer of its own. Browsers that run it can connect
-//! at that server's port. The server answers the WebSocket handshake and queues the socket here, through
-//! [`Handshakes`](super::handshakes::Handshakes). The transport then treats the connection like one from its
-//! own ports, with the same connection limits.
+//! Browsers that run the member page can connect at that server's port. The server answers the WebSocket
+//! handshake and queues the socket here, through [`Handshakes`](super::handshakes::Handshakes). The transport
+//! then treats the connection like one from its own ports, with the same connection limits.
 
 use std::{
     net::{Ipv4Addr, SocketAddr, TcpStream},

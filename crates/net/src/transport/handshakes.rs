@@ -1,5 +1,5 @@
-//! State about handshakes that the transports share with each other and with *admission control*, the
-//! behaviour that enforces the connection limits. A *network* here is an IPv4 /24 or IPv6 /48.
+//! State about handshakes that the transports share with each other and with admission control, the behaviour
+//! that enforces the connection limits. A network here is an IPv4 /24 or IPv6 /48.
 //!
 //! A handshake costs a signature, and some memory afterwards, so TCP and QUIC check a common rate limit
 //! before they begin an inbound one. The swarm cannot cancel a pending handshake, so each is made abortable
@@ -33,15 +33,14 @@ use crate::{
     shares::Origin,
 };
 
-/// Maximum number of *patient* peers, which are remembered as accepting keep-alives at long intervals (*rare*
-/// keep-alives). A few suffice, since the dial that needs an entry follows within seconds.
+/// Maximum number of patient peers, which are remembered as accepting keep-alives at long intervals. A few
+/// suffice, since the dial that needs an entry follows within seconds.
 const PATIENT_PEERS: usize = 16;
 
 /// The rate limit for the inbound handshakes of all networks together.
 const TOTAL_RATE: Rate = Rate { burst: limits::HANDSHAKE_BURST, interval: limits::HANDSHAKE_PACE };
 
-/// The rate limit for one network, which applies once [`TOTAL_RATE`] is exceeded. In the names of limits and
-/// in `Prefix::of_owner`, such a network is called an *owner*.
+/// The rate limit for one network, which applies once [`TOTAL_RATE`] is exceeded.
 const RATE_PER_NETWORK: Rate =
     Rate { burst: limits::HANDSHAKE_BURST_PER_OWNER, interval: limits::HANDSHAKE_PACE_PER_OWNER };
 

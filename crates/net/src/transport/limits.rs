@@ -3,9 +3,8 @@
 //! This file has the constants that are public or shared. A limit that only one file needs is defined in that
 //! file. Where limits depend on each other, a `const` assertion checks the relation.
 //!
-//! An *uplink* is a network interface with an IPv4 default route. `UNREAD_BYTES`, in the crate's main
-//! `limits` module, is the memory budget for data that peers have sent and this node has not read yet. A
-//! *bulk* stream is one that a protocol has marked for large transfers, and whose windows may grow.
+//! `UNREAD_BYTES`, in the crate's main `limits` module, is the memory budget for data that peers have sent
+//! and this node has not read yet.
 
 use std::time::Duration;
 
@@ -402,10 +401,8 @@ pub const QUIC_KEEP_ALIVE: Duration = Duration::from_secs(13);
 /// refresh its NAT mapping.
 pub const QUIC_KEEP_ALIVE_ACCEPTED: Duration = Duration::from_millis(14_500);
 
-/// Interval between repeated keep-alives on a hole-punched path, and between the first two knocks of a dial.
-/// A *knock* is a short packet that replaces the handshake towards an address that has long been silent; a
-/// warren node answers it with a stateless reset (see `quic/core/silent.rs`). QUIC's own retransmissions
-/// begin with the same pause.
+/// Interval between repeated keep-alives on a hole-punched path, and between the first two knocks of a dial
+/// (see `quic/core/silent.rs`). QUIC's own retransmissions begin with the same pause.
 pub(crate) const QUIC_PING_AGAIN: Duration = Duration::from_secs(1);
 
 /// Size of a nudge, the datagram that keeps a NAT mapping open on a metered link, in bytes. Some firewalls

@@ -23,9 +23,9 @@ pub use super::quic::{Carrier, Carriers, Route, tls::operator::Chain};
 pub use super::quic::{Datagrams, WebTransport};
 pub use rustls::ServerConfig;
 
-/// Adds QUIC to `stack`, the node's list of transports, unless `transports` excludes it. Returns the
-/// *driver*, a future that does all of QUIC's I/O and has to run as a task. Also returns a `Side`, which has
-/// the handles for the other protocols that share QUIC's sockets.
+/// Adds QUIC to `stack`, the node's list of transports, unless `transports` excludes it. Returns the driver,
+/// a future that does all of QUIC's I/O and has to run as a task. Also returns a `Side`, which has the
+/// handles for the other protocols that share QUIC's sockets.
 pub(super) fn add(
     stack: &mut Stack,
     key: &Keypair,

@@ -2,9 +2,8 @@
 //!
 //! - A received byte takes at most two bytes of memory. Unread data counts against a budget for all
 //!   connections (`unread.rs`).
-//! - The window of a stream is the protocol's 256 KiB, or less while that budget is scarce. A *bulk* stream
-//!   is one that its user has marked as carrying much data; its window grows to what is read in a few round
-//!   trips.
+//! - The window of a stream is the protocol's 256 KiB, or less while that budget is scarce. A bulk stream's
+//!   window grows to what is read in a few round trips.
 //! - The streams take turns to send, frame by frame, and bulk streams go last. The responses that are queued
 //!   for a peer that does not read are bounded.
 //! - A peer that opens streams too fast, or violates the protocol, loses its connection.

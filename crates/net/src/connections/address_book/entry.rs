@@ -1,7 +1,4 @@
 //! One address of a peer: its sources, and the results of dials.
-//!
-//! A *source* is whoever reported the address: a third party, whose reports are *hearsay*, the peer itself,
-//! this node, or the *operator*, the person who configures this node.
 
 use std::{cmp::Reverse, net::IpAddr, time::Instant};
 

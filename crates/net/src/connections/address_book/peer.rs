@@ -1,7 +1,4 @@
 //! The address book's record of one peer: its addresses and the back-off of its dials.
-//!
-//! *Hearsay* is an address that only third parties report. The *operator* is the person who configures this
-//! node.
 
 use std::time::{Duration, Instant};
 

@@ -1,8 +1,8 @@
 //! The connection handler for identify and ping. It keeps a list of tasks, one for each open stream and each
 //! timer, and reports their results to the [`Behaviour`](super::Behaviour).
 //!
-//! A *push* is an identify message that a node sends unasked, after a change. warren 0.4 and later also say
-//! in their message whether their link is *metered*, which means that traffic costs money.
+//! A push is an identify message that a node sends unasked, after a change. warren's nodes also say in their
+//! message whether their link is metered.
 
 use std::{
     array,
@@ -90,7 +90,7 @@ pub struct Handler {
     sent_version: Option<u32>,
     is_relayed: bool,
     /// The peer's merged information, kept because a push may omit unchanged fields. `None` before its first
-    /// response. Its `is_metered` is `Some` only if the peer runs warren 0.4 or later.
+    /// response. Its `is_metered` is `Some` only if the peer is a warren node.
     peer_info: Option<Info>,
     ping_interval: Duration,
     /// Whether the last ping failed.
@@ -254,7 +254,7 @@ impl Handler {
             }
             if features::QUIC {
                 // Decide whether QUIC dials of the peer offer to send keep-alives only rarely. They do if the
-                // peer is metered. They also do if it runs 0.4 or later, which supports that, and is relayed,
+                // peer is metered. They also do if it is a warren node, which supports that, and is relayed,
                 // since the next dial is then a hole punch.
                 let offers_rare_keep_alives = is_metered || (self.is_relayed && known.is_metered.is_some());
                 self.shared.lock().handshakes.set_offers_rare_keep_alives(self.peer, offers_rare_keep_alives);
@@ -322,8 +322,8 @@ impl Handler {
         match outcome {
             Outcome::Done => {}
             Outcome::SendFailed => self.sent_version = None,
-            // A peer with warren 0.4 or later pushes its changes, so it is not asked again. This node pushes
-            // its own message instead, if the peer lacks the current version.
+            // A warren node pushes its changes, so it is not asked again. This node pushes its own message
+            // instead, if the peer lacks the current version.
             Outcome::Due(Kind::Identify)
                 if self.peer_info.as_ref().is_some_and(|known| known.is_metered.is_some()) =>
             {

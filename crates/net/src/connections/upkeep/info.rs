@@ -8,7 +8,7 @@
 //!   }
 //! ```
 //! A peer's key and signed record are ignored, since the connection has authenticated the sender. `line` is
-//! an extension of warren 0.4 and later: one byte, which is 1 on a metered link and otherwise 0.
+//! an extension of warren: one byte, which is 1 on a metered link and otherwise 0.
 
 use libp2p::{Multiaddr, PeerId, StreamProtocol, identity::PublicKey, multiaddr::Protocol};
 use warren_base::{

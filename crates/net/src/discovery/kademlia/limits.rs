@@ -1,7 +1,7 @@
 //! Limits of the table, the queries and the messages of Kademlia.
 //!
-//! The members of a *room*, a named group of nodes, find each other by storing provider records under the
-//! room's key. A query follows several disjoint *paths*, so that a malicious node can mislead only one.
+//! The members of a room find each other by storing provider records under the room's key. A query follows
+//! several disjoint paths, so that a malicious node can mislead only one.
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! Stores the provider records that other nodes announce to this DHT server.
 //!
-//! Records are charged to the *network* from which they came: its IPv4 /24 or IPv6 /48.
+//! Records are charged to the network from which they came: its IPv4 /24 or IPv6 /48.
 
 use std::time::Instant;
 

@@ -18,8 +18,8 @@ pub fn request(key: RoomKey, announced: Option<Contact>) -> Vec<u8> {
     Message { kind, key: key.multihash(), closer: Vec::new(), providers: Vec::from_iter(announced) }.encode()
 }
 
-/// Sends a request, and returns the *providers* (the announced nodes) in the answer. Of their addresses, only
-/// those are kept that may be dialled from `networks`.
+/// Sends a request, and returns the providers in the answer. Of their addresses, only those are kept that may
+/// be dialled from `networks`.
 pub async fn ask(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     request: Vec<u8>,

@@ -1,6 +1,6 @@
 //! The Kademlia routing table: DHT servers that this node has been connected to.
 //!
-//! A *bucket* is the set of peers whose positions share the same number of leading bits with this node's. The
+//! A bucket is the set of peers whose positions share the same number of leading bits with this node's. The
 //! table is one flat list, which limits the peers in each bucket, in each IP network, and in total.
 
 use libp2p::PeerId;

@@ -29,7 +29,7 @@ const DHT_ANSWER_BYTES: usize = 4 * 1024 * 1024;
 /// rust-libp2p up to 16 KiB.
 const DHT_REQUEST_BYTES: usize = 64 * 1024;
 
-/// Maximum size of a sent message. rust-libp2p, and so warren 0.2, reads no more than 16 KiB.
+/// Maximum size of a sent message. rust-libp2p reads no more than 16 KiB.
 const DHT_SENT_BYTES: usize = 16_000;
 
 /// The values of `Message.type`. The missing 0 is `PUT_VALUE`: this node stores no values.

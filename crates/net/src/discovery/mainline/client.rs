@@ -1,10 +1,9 @@
 //! The state machine of the mainline DHT client. It routes requests and answers to the [`Search`] of their
 //! slot, and decides when lookups start. It does no I/O and takes the time as an argument.
 //!
-//! A *slot* is a location in the DHT that holds one signed value, and a *host* is a bootstrap node. A
-//! *lookup* searches for the nodes closest to a slot. Those that can store the value are its *holders*, and a
-//! *poll* is a cheap read that asks only a few known holders. Each queried IPv4 node takes an entry in the
-//! home's NAT, called a *flow*, so lookups that are not urgent wait while there are many.
+//! A *lookup* searches for the nodes closest to a slot. Those that can store the value are its *holders*, and
+//! a *poll* is a cheap read that asks only a few known holders. Each queried IPv4 node takes an entry in the
+//! home's NAT, so lookups that are not urgent wait while there are many.
 
 use std::{
     collections::VecDeque,

@@ -1,5 +1,5 @@
 //! Tracks the mainline DHT nodes that were queried and the pending queries, and decides when a node may be
-//! queried again. The searches of all slots share this state. A *host* is a bootstrap node.
+//! queried again. The searches of all slots share this state.
 //!
 //! A query is held back by rate limits for each IP address and in total, by a stricter limit for networks
 //! that have never answered, and by a back-off for each node whose queries were lost. A search also waits for

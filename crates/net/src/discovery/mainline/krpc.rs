@@ -20,8 +20,8 @@ pub(super) enum Query<'a> {
     /// Asks for the nodes closest to an ID. It is used for nodes without BEP 44, such as some bootstrap
     /// hosts, and to search around the target.
     FindNode(Id),
-    /// Asks for the value of the *target*, the slot's position in the DHT. With a sequence number, only a
-    /// newer value is wanted.
+    /// Asks for the value of the target, the slot's position in the DHT. With a sequence number, only a newer
+    /// value is wanted.
     Get(Option<i64>),
     /// Stores a signed value at `slot`, its location in the DHT. `token` is from the node's answer to a get.
     Put { slot: &'a Slot, item: Item<'a>, token: &'a [u8] },

@@ -1,7 +1,4 @@
 //! Limits that several modules of the mainline DHT client share.
-//!
-//! A *slot* is a location in the DHT that holds one signed value, and a *lookup* searches for the nodes
-//! closest to a slot.
 
 use std::time::Duration;
 
@@ -18,8 +15,8 @@ pub(crate) const MAINLINE_CLOSEST: usize = 8;
 /// whose ID does match, it uses at most this many of the others.
 pub(crate) const MAINLINE_QUORUM: usize = MAINLINE_CLOSEST / 2;
 
-/// Number of nodes per IP family that an ordinary *poll* asks: one of the closest to the slot, and one a
-/// little further away. A poll is a read that uses the nodes of an earlier lookup.
+/// Number of nodes per IP family that an ordinary poll asks: one of the closest to the slot, and one a little
+/// further away.
 pub(crate) const MAINLINE_POLLED_HOLDERS: usize = 2;
 
 /// Maximum number of nodes per IP family that a lookup has yet to ask.
@@ -37,7 +34,7 @@ pub(crate) const MAINLINE_FLOWS: usize = 340;
 /// another writer.
 pub(crate) const MAINLINE_TRIES: u8 = 3;
 
-/// A query is *late* if it has no answer after twice the average round trip, and other nodes are then asked.
+/// A query is late if it has no answer after twice the average round trip, and other nodes are then asked.
 /// These are the lower and the upper bound on that time.
 pub(crate) const MAINLINE_LATE: [Duration; 2] = [Duration::from_millis(300), Duration::from_millis(1500)];
 

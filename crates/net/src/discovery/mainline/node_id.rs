@@ -1,5 +1,4 @@
-//! The IDs of nodes and of *slots*, the locations of values in the DHT, and how an ID is bound to an IP
-//! address (BEP 42).
+//! The IDs of nodes and of slots, and how an ID is bound to an IP address (BEP 42).
 
 use std::net::IpAddr;
 

@@ -1,9 +1,8 @@
 //! The state machine for one slot of the mainline DHT: the nodes closest to it, and the get or put in
 //! progress.
 //!
-//! A *slot* is a location in the DHT that holds one signed value. A *holder* is a node that has returned a
-//! write token, and so can store values (BEP 44). `seq` is the sequence number of a slot's value. A *host* is
-//! a bootstrap node of the DHT. A lookup is *far* if it has failed to reach the nodes closest to the slot.
+//! `seq` is the sequence number of a slot's value (BEP 44). A node becomes a holder by returning a write
+//! token.
 //!
 //! A get or put passes through these [`Stage`]s:
 //!
@@ -15,7 +14,7 @@
 //! An attempt that fails returns to `Queued`, a few times at most. The client calls [`Search::step`] to send
 //! the queries of the current stage, and [`Search::advance`] once that stage has finished.
 //!
-//! A node whose answer is overdue is *late*. No stage waits for late nodes if enough others have answered.
+//! No stage waits for late nodes if enough others have answered.
 
 mod lookup;
 
@@ -144,7 +143,7 @@ enum Selection {
     All,
     /// The [`MAINLINE_INNER_HOLDERS`].
     Inner,
-    /// One holder for each of `turns` consecutive *turns*, which are steps in a rotation through the holders.
+    /// One holder for each of `turns` consecutive turns, which are steps in a rotation through the holders.
     /// Even turns ask an inner holder, and odd turns an outer one. With six or more holders, the turns 0 to 7
     /// ask the holders of rank 0, 2, 1, 3, 0, 4, 1 and 5.
     Rotation {

@@ -4,8 +4,8 @@
 //! On each segment a node sends a query at once, then less and less often, and answers every query, its own included.
 //! Its cost is limited twice: by the [rate limits](rate) of each source, and by the [size](known) of the peer table.
 //!
-//! A *segment* is one interface with one IP family, and a *source* is the IP address from which a datagram
-//! came. A *goodbye* is an announcement with a lifetime of 0.
+//! The source of a datagram is the IP address from which it came. A *goodbye* is an announcement with a
+//! lifetime of 0.
 
 mod known;
 mod rate;

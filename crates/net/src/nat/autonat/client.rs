@@ -1,13 +1,10 @@
 //! The AutoNAT client's logic: decides which address to test, when, and with which server, and concludes
 //! whether peers can dial this node. It does no I/O; [`super::AutoNat`] sends the requests.
 //!
-//! An address is tested in *rounds*. In each round, servers test it until two with different *owners* (IPv4
-//! /24 or IPv6 /48 networks) agree, or no server is left. A single round with the opposite result does not
-//! change an earlier result: a second round must confirm it shortly afterwards. The interval between rounds
-//! grows while the result stays the same.
-//!
-//! *Dial data* is padding that a server demands before it dials another IP address than the one that the
-//! request came from, so that the client cannot cheaply direct dials at a third party.
+//! An address is tested in rounds. In each round, servers test it until two with different owners agree, or
+//! no server is left. A single round with the opposite result does not change an earlier result: a second
+//! round must confirm it shortly afterwards. The interval between rounds grows while the result stays the
+//! same.
 
 use std::{
     net::IpAddr,

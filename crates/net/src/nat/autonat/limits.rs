@@ -1,9 +1,6 @@
 //! Limits and timing of the AutoNAT client and server.
 //!
-//! The client asks other peers, the servers, to dial this node's addresses. Such a dial is a *dial-back*. In
-//! one *round*, several servers test an address, and the result of each is a *vote*. An *owner* is an IPv4
-//! /24 or IPv6 /48 network, which probably belongs to one party. *Dial data* is the padding that a client
-//! must send before a server dials an IP address other than the client's.
+//! In one round, several servers test an address, and the result of each is a vote.
 
 use std::time::Duration;
 

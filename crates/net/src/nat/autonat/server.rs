@@ -2,10 +2,9 @@
 //! no I/O; [`super::AutoNat`] performs the dials.
 //!
 //! A dial for a client sends packets to a third party, so there are rate limits: for each peer, for each
-//! *owner* (an IPv4 /24 or IPv6 /48 network, see [`Prefix::of_owner`]), and for all together. The server
-//! dials only an IP address of the client, or one for which the client has sent enough *dial data*, which is
-//! padding that makes such requests expensive. It also dials only addresses that this node would dial for any
-//! peer ([`Networks::may_dial`]).
+//! owner ([`Prefix::of_owner`]), and for all together. The server dials only an IP address of the client, or
+//! one for which the client has sent enough dial data. It also dials only addresses that this node would dial
+//! for any peer ([`Networks::may_dial`]).
 
 use std::{net::IpAddr, time::Instant};
 

@@ -5,9 +5,8 @@
 //! dial needs no relay reservation, and acts as a DHT server. Until the first result, a node behaves as in a
 //! build without AutoNAT.
 //!
-//! A server tests an address with a *dial-back*: it dials the address, and returns the request's nonce over
-//! the new connection. The *verdict* is the conclusion from all tests on whether peers can dial this node.
-//! The `View` that methods receive is a snapshot of the node's connections and addresses.
+//! The verdict is the conclusion from all tests on whether peers can dial this node. The `View` that methods
+//! receive is a snapshot of the node's connections and addresses.
 
 use std::{net::IpAddr, time::Instant};
 

@@ -1,8 +1,5 @@
 //! The protobuf messages of AutoNAT v2 (libp2p/specs, autonat/autonat-v2.md). [`super::exchange`] sends and
 //! receives them.
-//!
-//! A client asks a server to dial one of the client's addresses. The server returns the request's nonce over
-//! the new connection, the *dial-back*, to prove that it arrived.
 
 use std::io;
 

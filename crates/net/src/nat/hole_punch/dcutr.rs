@@ -1,5 +1,5 @@
-//! libp2p's *Direct Connection Upgrade through Relay*: over a relayed connection, two peers exchange their addresses
-//! and agree on the moment to dial.
+//! libp2p's Direct Connection Upgrade through Relay: over a relayed connection, two peers exchange their
+//! addresses and agree on the moment to dial.
 //!
 //! ```text
 //!   B, which was reached through the relay      A, which reached it

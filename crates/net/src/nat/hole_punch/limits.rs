@@ -1,8 +1,4 @@
 //! Limits and timing of hole punching: of DCUtR, and of the UDP punches that predict or guess ports.
-//!
-//! In a UDP *punch*, two peers send small datagrams, the *probes*, towards each other's NATs until one gets
-//! through. A *sequential* NAT gives each new destination the next external port, so its ports can be
-//! predicted. If both NATs are sequential, each peer *sweeps*: it sends probes to a run of consecutive ports.
 
 use std::time::Duration;
 
@@ -56,8 +52,8 @@ pub const PUNCH_PREDICTIONS: usize = 50;
 /// Number of ports that each peer sweeps, in each of two rounds, if both NATs are sequential.
 pub const PUNCH_SWEEP: usize = 512;
 
-/// Number of datagrams that a sweep sends with one offset, before it tries the next. The *offset* is a guess
-/// at how many ports other hosts have taken at the two NATs meanwhile, and is added to the destination port.
+/// Number of datagrams that a sweep sends with one offset, before it tries the next. The offset is a guess at
+/// how many ports other hosts have taken at the two NATs meanwhile, and is added to the destination port.
 pub const PUNCH_SWEEP_PER_OFFSET: usize = 16;
 
 /// A sweep's first offset is minus this number, because the last observed port may not have been the last one
@@ -83,8 +79,7 @@ pub const PUNCH_PATIENCE: Duration = Duration::from_secs(4);
 /// Minimum interval between punches to the same peer.
 pub const PUNCH_BACKOFF: Duration = Duration::from_secs(60);
 
-/// TTL of an *opener*: a packet that opens this node's NAT, but must not reach the peer's. It passes one NAT,
-/// and expires at the next router.
+/// TTL of an opener. The packet passes one NAT, and expires at the next router.
 pub(crate) const OPENER_HOPS: u8 = 2;
 
 // No method may send more than `PUNCH_PROBES`. A prediction sends 3.5 times `PUNCH_PREDICTIONS`, and a sweep

@@ -17,8 +17,8 @@
 //! If both NATs assign sequential ports, each peer sends to the ports that the other NAT will assign next,
 //! which is called a *sweep*. RFC 5128, section 3.5, describes such prediction.
 //!
-//! Some carrier NATs give each customer a small *block* of ports. If both NATs take random ports from such
-//! blocks, both peers probe the other's block, which is called a *search* (module `search`).
+//! If both NATs take random ports from small blocks, both peers probe the other's block: see the module
+//! `search`.
 //!
 //! This file negotiates and executes one punch. [`UdpPunch`] decides when to run one.
 
@@ -110,7 +110,7 @@ pub enum PunchedPath {
 }
 
 /// How [`Part::Open`] begins if the peer may not have sent its probes yet. The first round then consists of
-/// *openers*: packets that open this node's NAT, but expire before they reach the peer's.
+/// openers.
 #[derive(Clone, Copy)]
 struct EarlyStart {
     /// The TTL of the openers.

@@ -1,10 +1,9 @@
 //! The state machine that requests and renews port mappings at one gateway. It does no I/O: the task in
 //! `driver.rs` passes in datagrams, results of UPnP jobs and the time, and executes the resulting
-//! [`GatewayAction`]s. A *job* adds or deletes one mapping by UPnP, which takes several HTTP requests. A
-//! *lease* is the lifetime of a mapping.
+//! [`GatewayAction`]s.
 //!
-//! One *method* (PCP, NAT-PMP or UPnP) is in use at a time. If a method gets no response to a few *quick*
-//! requests, whose timeouts are in `PORTMAP_QUICK`, the next one is tried. A *round* is one pass through all
+//! One method (PCP, NAT-PMP or UPnP) is in use at a time. If a method gets no response to a few quick
+//! requests, whose timeouts are in `PORTMAP_QUICK`, the next one is tried. A round is one pass through all
 //! methods. With a method that has worked, requests are retransmitted at growing intervals until a lease
 //! expires; then a new round begins.
 //!

@@ -1,8 +1,7 @@
 //! The task behind a [`PortMapper`](super::PortMapper). It looks up the default gateways, watches for route
 //! changes, and runs a [`GatewayCore`] for each IP family whose gateway may map ports.
 //!
-//! A *core* is the state machine that requests and renews the port mappings at one gateway. A *link* is a
-//! core together with its sockets.
+//! A link is one gateway's [`GatewayCore`] together with its sockets.
 
 mod link;
 

@@ -1,7 +1,5 @@
 //! Encodes requests and decodes responses of the NAT Port Mapping Protocol (RFC 6886). Section numbers refer
 //! to that RFC.
-//!
-//! The *epoch* in a response counts the seconds since the gateway last lost its mappings.
 
 use std::net::Ipv4Addr;
 

@@ -1,8 +1,8 @@
 //! The client for UPnP Internet Gateway Devices (IGD), versions 1 and 2. It finds the gateway's service by
 //! SSDP, and calls its actions by SOAP. The port mapping driver runs one `Job` at a time.
 //!
-//! A *lease* is the lifetime of a mapping in seconds, where 0 means permanent. IPv6 needs no mapping, but a
-//! *pinhole* in the gateway's firewall.
+//! A lease is given in seconds, and 0 means permanent. IPv6 needs no mapping, but a pinhole in the gateway's
+//! firewall.
 //!
 //! Gateways deviate from the standards in many ways. So the client accepts whatever it can understand, and
 //! retries a rejected request with other parameters.

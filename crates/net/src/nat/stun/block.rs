@@ -8,7 +8,8 @@ use crate::nat::limits;
 /// The usual lengths of the prefix before a port set ID (RFC 7597, section 5.1). 0 is a plain range.
 const OFFSETS: [u8; 3] = [0, 4, 6];
 
-/// A set of ports that is a range once their bits are rotated.
+/// The small set of external ports that some carrier NATs give each customer. It is a range once the bits of
+/// the ports are rotated.
 ///
 /// MAP-E (RFC 7597) scatters a customer's ports over the whole range: the first few bits of a port vary, and
 /// the next bits identify the customer. Rotating the varying bits to the end makes the ports contiguous. For

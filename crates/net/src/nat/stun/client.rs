@@ -1,7 +1,7 @@
 //! The STUN client: sends requests, retransmits them, and reports the results. It accepts only responses to
 //! its own requests. It does no I/O and takes the time as an argument; [`super::driver`] runs it.
 //!
-//! A *check* of one IP family has these steps:
+//! A check of one IP family has these steps:
 //! 1. The client sends requests to all servers of the family at once, from the same socket.
 //! 2. A [`Depth::Full`] check continues with the first server that has an alternate address (RFC 5780), and
 //!    asks it to respond from there. Which responses arrive reveals the NAT's filtering.
@@ -11,8 +11,8 @@
 //! A Linux gateway with only a `masquerade` rule records an unsolicited response of step 2 as a connection to
 //! itself, which occupies the external port. A request to the sender of that response would get a different
 //! port, and so would every new destination afterwards. So if a NAT preserves the port and has blocked such a
-//! response, step 3 can *withhold* its requests to the alternate port. A [survey](super::survey), which is a
-//! separate series of requests from new sockets, then makes up for them.
+//! response, step 3 can *withhold* its requests to the alternate port. A [survey](super::survey) then makes
+//! up for them.
 
 mod transaction;
 

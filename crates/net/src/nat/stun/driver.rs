@@ -3,10 +3,7 @@
 //!
 //! [`new`] returns the task as a future to spawn, and a [`Handle`] for sending commands and receiving events.
 //!
-//! A *check* is one round of requests to the servers, and a *verdict* is the NAT behaviour that follows from
-//! it. A check's *depth* is light if it only learns the external addresses, and full if it also tests the
-//! NAT's mapping and filtering. A *survey* is a further series of requests that finds the set of ports from
-//! which a carrier's NAT chooses. *Named* servers are those that the user configured.
+//! Named servers are those that the user configured.
 
 mod alternates;
 mod findings;
@@ -473,7 +470,7 @@ impl StunDriver {
     }
 
     /// Derives the verdict for an IP family, and schedules the next check. With `is_done`, the check has
-    /// ended. Otherwise it has only *settled*: its results suffice, but some servers may still respond.
+    /// ended. Otherwise it has only settled: its results suffice, but some servers may still respond.
     fn conclude(&mut self, family: Family, is_done: bool, now: Instant) {
         let is_requested = self.schedule.needs_fresh(now);
         let findings = &mut self.findings[family as usize];

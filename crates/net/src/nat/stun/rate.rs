@@ -1,5 +1,4 @@
-//! Rate limits for the STUN server's responses: a token bucket for each *owner* (an IPv4 /24 or IPv6 /48),
-//! and a global one.
+//! Rate limits for the STUN server's responses: a token bucket for each owner, and a global one.
 //!
 //! The source address of a UDP request may be forged, and the response goes to that address. So the limits
 //! count responses by destination.

@@ -4,9 +4,7 @@
 //! one is also due before the ports of the last check become stale. Otherwise an idle node checks once in
 //! several minutes.
 //!
-//! A *check* is one round of requests to the STUN servers. A *light* one only learns the external addresses,
-//! and a *full* one also tests the NAT's mapping and filtering. The observed ports are *fresh* until the NAT
-//! may have forgotten their mappings, and *stale* afterwards.
+//! The observed ports are fresh until the NAT may have forgotten their mappings, and stale afterwards.
 
 use std::time::{Duration, Instant};
 

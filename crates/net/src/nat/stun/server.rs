@@ -364,7 +364,7 @@ mod tests {
         assert_eq!(ask(&FOUR[..2], software, true), (None, None));
         assert_eq!(ask(&FOUR[..2], change_port, false), (None, Some(420)));
         assert_eq!(ask(&FOUR, change_port, false), (Some(addr(FOUR[3])), None));
-        // The requests of 0.1, 0.2 and today.
+        // Padded requests, with and without a change of port.
         assert_eq!(ask(&FOUR[..2], &[], true), (Some(addr(FOUR[1])), None));
         assert_eq!(ask(&FOUR[..2], change_port, true), (Some(addr(FOUR[1])), None));
     }

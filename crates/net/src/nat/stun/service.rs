@@ -1,6 +1,5 @@
 //! Connects the STUN [`driver`], the task that runs client and server, to the node: starts it, chooses its
-//! servers, and keeps the latest *verdicts*, which classify the NAT's behaviour. On a relay, it also
-//! configures the STUN server.
+//! servers, and keeps the latest verdicts. On a relay, it also configures the STUN server.
 
 use std::{
     net::{IpAddr, SocketAddr},

@@ -1,8 +1,7 @@
 //! Formats a [`Verdict`], STUN's classification of the NAT: as a [`NatSummary`] for frontends, and as a line
 //! for the log.
 //!
-//! *Mapping* and *filtering* are the terms of RFC 4787. The *allocation* is how the NAT assigns external
-//! ports; a *block* is the small set of ports that some carrier NATs give each customer.
+//! Mapping and filtering are the terms of RFC 4787.
 
 use std::{fmt, net::SocketAddr, time::Instant};
 

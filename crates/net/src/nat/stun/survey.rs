@@ -1,7 +1,6 @@
-//! The *survey*: finds out whether a NAT that uses a new port for each destination takes its ports from a
-//! [`Block`], the small set of ports that some carriers give each customer, and whether it reuses them. The
-//! STUN driver starts a survey if the results of its regular requests, summed up in a `Verdict`, suggest a
-//! block.
+//! A survey finds out whether a NAT that uses a new port for each destination takes its ports from a
+//! [`Block`], and whether it reuses them. The STUN driver starts a survey if the results of its regular
+//! requests, summed up in a `Verdict`, suggest a block.
 //!
 //! In each round, new sockets send a request to each of two servers. The first round is small, and ends the
 //! survey unless it shows a block. Later rounds continue until two sockets get the same external port, or
@@ -53,9 +52,9 @@ impl Survey {
 ///
 /// These are two servers that saw different ports which could belong to one block.
 ///
-/// The STUN client *withholds* its mapping test, a request to a server's alternate port, if that could change
-/// the external port of the listening socket. `withheld` is then that alternate address. While the mapping
-/// behaviour is unknown, it serves as the second server, so the survey makes the test from its own sockets.
+/// If the STUN client has withheld its mapping test, `withheld` is the server's alternate address. While the
+/// mapping behaviour is unknown, it serves as the second server, so the survey makes the test from its own
+/// sockets.
 pub(super) fn servers(verdict: &Verdict, withheld: Option<SocketAddr>) -> Option<[Observation; 2]> {
     let first = *verdict.observations.first().filter(|first| first.mapped.is_ipv4())?;
     if let (Some(server), Mapping::Unknown(_)) = (withheld, verdict.mapping) {

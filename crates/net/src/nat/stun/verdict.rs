@@ -1,9 +1,9 @@
 //! Classifies the NAT's behaviour in the terms of RFC 4787, from the STUN client's results.
 //!
-//! [`Evidence`] collects the results of one *check* (a round of requests) of one IP family, and derives a
-//! [`Verdict`]. Results of different checks are never compared: a NAT whose mapping expired in between would
-//! seem to have several mappings. Whatever a check cannot determine is taken from an earlier one, as long as
-//! the NAT is likely to be the same.
+//! [`Evidence`] collects the results of one check of one IP family, and derives a [`Verdict`]. Results of
+//! different checks are never compared: a NAT whose mapping expired in between would seem to have several
+//! mappings. Whatever a check cannot determine is taken from an earlier one, as long as the NAT is likely to
+//! be the same.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -83,8 +83,7 @@ pub enum Allocation {
     Sequential { step: i32, spread: u16 },
     /// Ports that are too far apart to be sequential. `spread` is the largest port less the smallest.
     Random { spread: u16 },
-    /// Random ports from a *block*, the small set that some carriers give each customer. Only the module
-    /// `survey` finds this.
+    /// Random ports from a block. Only the module `survey` finds this.
     Block(Block),
 }
 

@@ -1,8 +1,7 @@
 //! Network probes for [`super::Uplinks`]: finds the best uplink that reaches the configured relays and
 //! bootstrap peers, and discovers a NAT64.
 //!
-//! An *uplink* is a network interface with an IPv4 default route. One run of these probes is an
-//! *examination*.
+//! One run of these probes is an examination.
 
 use std::{
     io,

@@ -1,9 +1,8 @@
 //! The relay client's `NetworkBehaviour`. It dials relays, passes requests for reservations and circuits to
 //! the connections' handlers, and publishes the resulting addresses.
 //!
-//! A *reservation* lets peers reach this node through a relay, and belongs to a swarm listener at that relay.
-//! A *circuit* is a stream that a relay forwards between two peers. Requests come from the client's
-//! transport. [`Reservations`] decides at which relays to listen.
+//! A reservation belongs to a swarm listener at the relay. Requests come from the client's transport.
+//! [`Reservations`] decides at which relays to listen.
 
 use std::{
     collections::{HashMap, VecDeque},

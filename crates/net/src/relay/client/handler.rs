@@ -1,8 +1,7 @@
 //! The relay client's `ConnectionHandler`. It sends the behaviour's requests for reservations and circuits
 //! (HOP), and accepts the circuits that the relay offers (STOP).
 //!
-//! HOP and STOP are the two stream protocols of circuit relay v2. A *reservation* lets peers reach this node
-//! through the relay, and a *circuit* is a stream that the relay forwards between two peers.
+//! HOP and STOP are the two stream protocols of circuit relay v2.
 
 use std::{
     collections::VecDeque,

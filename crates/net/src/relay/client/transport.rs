@@ -1,8 +1,7 @@
 //! The relay client's `Transport`, which handles addresses that contain `/p2p-circuit`. It does no networking
 //! itself: it sends each dial and listen request over a channel to the behaviour, which talks to the relay.
 //!
-//! A dial makes a *circuit*, a stream that a relay forwards to a peer. Listening makes a *reservation* at a
-//! relay, through which peers can then reach this node.
+//! A dial makes a circuit, and listening makes a reservation.
 
 use std::{
     collections::VecDeque,

@@ -1,8 +1,5 @@
 //! The client's side of the circuit relay v2 exchanges. Each function runs one exchange on one stream; the
 //! connection handler calls them and applies the timeout.
-//!
-//! A *reservation* lets peers reach this node through a relay. A *circuit* is a stream that the relay
-//! forwards between two peers.
 
 use std::time::{Duration, SystemTime};
 

@@ -1,8 +1,8 @@
 //! The relay server's hourly data budget for each network (an IPv4 /24 or IPv6 /48).
 //!
-//! Each circuit (a stream that the relay forwards between two peers) has a [`Meter`], which charges its data
-//! to the network of its *source*, the peer that requested it. Once the budget is spent, the circuits are
-//! throttled to a rate that is enough for chat, but too low for strangers to use the relay as a tunnel.
+//! Each circuit has a [`Meter`], which charges its data to the network of its source. Once the budget is
+//! spent, the circuits are throttled to a rate that is enough for chat, but too low for strangers to use the
+//! relay as a tunnel.
 
 use std::{
     pin::Pin,

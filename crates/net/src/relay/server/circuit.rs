@@ -1,5 +1,5 @@
-//! Forwards the data of one relayed circuit: copies bytes between the stream of the *source*, which requested
-//! the circuit, and that of the *target*, within the circuit's limits. The handler of the source's connection
+//! Forwards the data of one relayed circuit: copies bytes between the stream of the source, which requested
+//! the circuit, and that of the target, within the circuit's limits. The handler of the source's connection
 //! runs this.
 //!
 //! The circuit's `Meter` charges its data to an hourly budget, and throttles it once that budget is spent.

@@ -1,8 +1,8 @@
 //! The relay server's `ConnectionHandler`. It reads the peer's requests, offers inbound circuits to the peer,
 //! and forwards the circuits whose source is this peer. The behaviour decides which requests are granted.
 //!
-//! A *circuit* is a stream that the relay forwards between a *source*, which requests it on a HOP stream, and
-//! a *target*, to which the relay offers it on a STOP stream.
+//! The source of a circuit requests it on a HOP stream, and the relay offers it to the target on a STOP
+//! stream.
 
 use std::{
     collections::VecDeque,

@@ -1,8 +1,7 @@
 //! The messages of circuit relay v2, as the relay reads and writes them.
 //!
-//! A client reserves a place at the relay so that others can reach it, or asks for a *circuit*: a stream that
-//! the relay forwards from this client, the *source*, to another one, the *target*. Clients make these
-//! requests in the protocol HOP, and the relay calls the target in the protocol STOP.
+//! A client asks for a reservation or a circuit in the protocol HOP, and the relay calls the circuit's target
+//! in the protocol STOP.
 //!
 //! ```text
 //!   HOP, client ──▶ relay:   RESERVE, or CONNECT with the target's peer ID

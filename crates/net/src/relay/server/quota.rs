@@ -1,8 +1,8 @@
 //! Tracks the relay server's reservations and circuits, and decides whether a peer gets another. It does no
 //! I/O and takes the time as an argument.
 //!
-//! Each reservation and each circuit takes a *slot*. A peer counts under its *origin*, which is its IP
-//! address, or `None` if it is exempt. The *network* or *owner* of an origin is its IPv4 /24 or IPv6 /48.
+//! Each reservation and each circuit takes a slot. A peer counts under its [`Origin`], and under that
+//! origin's owner, the IPv4 /24 or IPv6 /48.
 //!
 //! Networks share the slots ([`crate::shares`]): a network gets another slot only while more are free than it
 //! holds. So a peer from another network still finds one. Of 256 slots, one hostile network leaves half, and

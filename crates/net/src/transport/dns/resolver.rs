@@ -160,8 +160,8 @@ impl Resolver {
         Err(failure)
     }
 
-    /// Asks each server in turn, for several rounds, until one answers or `lookup_deadline` is
-    /// reached. A *turn* is one query to one server. A late answer to an earlier turn's query counts too.
+    /// Asks each server in turn, for several rounds, until one answers or `lookup_deadline` is reached. A
+    /// turn is one query to one server. A late answer to an earlier turn's query counts too.
     async fn ask_servers(
         &self,
         conf: &ResolvConf,

@@ -1,8 +1,8 @@
 //! Encodes and parses netlink messages, without any I/O.
 //!
 //! A message is a `struct nlmsghdr` and its payload, which is often another header followed by attributes.
-//! Numbers are in the byte order of this machine. A *dump* is the kernel's list of all objects of a kind,
-//! which may arrive in several parts.
+//! Numbers are in the byte order of this machine. A dump is the kernel's list of all objects of a kind, which
+//! may arrive in several parts.
 
 use std::io;
 

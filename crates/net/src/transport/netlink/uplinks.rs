@@ -1,8 +1,7 @@
 //! Lists the IPv4 default routes of this machine, and watches for events that may change them.
 //!
 //! Those events are changes of addresses, routes and carriers (whether an interface has a link), and router
-//! advertisements. `nat::uplinks` uses this module to choose among several *uplinks*, the interfaces with a
-//! default route, and to find a NAT64.
+//! advertisements. `nat::uplinks` uses this module to choose among several uplinks, and to find a NAT64.
 
 use std::{
     io,

@@ -4,9 +4,7 @@
 //! A transport has one [`Setup`], from which its sockets get their keys and server configuration, and each
 //! dial gets its client configuration.
 //!
-//! A `Rhythm` is a keep-alive schedule: the usual one, a slower one for hole-punched paths, or a much slower
-//! one for metered links. Each end *offers* a schedule through the idle timeout in its handshake; see
-//! `rhythm.rs`.
+//! Each end offers a `Rhythm` through the idle timeout in its handshake; see `rhythm.rs`.
 
 use std::{
     fmt,

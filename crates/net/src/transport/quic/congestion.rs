@@ -1,22 +1,22 @@
 //! A congestion controller for quinn-proto that keeps queues short, tolerates random loss, and gets a fair
 //! share beside TCP.
 //!
-//! It adjusts the window once per *round*, which lasts one round trip. Its input is the *minimum* round-trip
-//! time (RTT) of that round, which jitter and bunched acknowledgements hardly affect. The *base RTT* is that
-//! of the empty path, and the difference between the two is the queueing delay. It does no I/O and takes the
+//! It adjusts the window once per round, which lasts one round trip. Its input is the minimum round-trip time
+//! (RTT) of that round, which jitter and bunched acknowledgements hardly affect. The *base RTT* is that of
+//! the empty path, and the difference between the two is the queueing delay. It does no I/O and takes the
 //! time as an argument.
 //!
 //! - **Alone on the link**, it scales the window so that packets queue for at most a quarter of the base RTT,
 //!   as FAST TCP does.
 //! - **A queue that persists** although the window shrinks belongs to another flow, which only a loss will
-//!   slow down. The controller then *competes* as TCP does, and after a while backs off again to see whether
+//!   slow down. The controller then competes as TCP does, and after a while backs off again to see whether
 //!   the other flow is still there.
 //! - **A loss while the queue is short** makes it compete too, and from then on the window is limited to
 //!   CUBIC's. Behind PIE, CoDel, a policer or a short buffer, such a loss is the only sign of another flow.
 //! - **Random losses** leave the window as it is, and several in a row lift that limit. [`losses`]
 //!   distinguishes them from congestion.
-//! - **A dip** is a short reduction of the window, once per *cycle* of a few seconds. It empties the queue
-//!   and reveals the base RTT, which may change.
+//! - **A dip** is a short reduction of the window, once per cycle of a few seconds. It empties the queue and
+//!   reveals the base RTT, which may change.
 //! - **A small window** is doubled briefly in each cycle, in case another flow has taken over the link. Three
 //!   or more flows of one node on a slow link mistake that for competition, and fill the queue as TCP would.
 

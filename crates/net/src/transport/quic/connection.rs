@@ -1,9 +1,8 @@
 //! An established QUIC connection as a libp2p stream multiplexer.
 //!
-//! [`Connection`] is a handle to state in the *core*, the state machine of its UDP socket (`core.rs`). It
-//! also registers the connection in two places. The *budget* limits the memory for received but unread bytes
-//! over all connections (`crate::unread`). The *carriers* let a tunnel, which forwards a UDP flow to a peer,
-//! send QUIC datagrams on the connection (`endpoint/carrier.rs`).
+//! [`Connection`] is a handle to state in the core of its UDP socket (`core.rs`). It also registers the
+//! connection with the budget for unread bytes (`crate::unread`), and with the carriers, by which a tunnel
+//! sends QUIC datagrams (`endpoint/carrier.rs`).
 
 use std::{
     fmt, io,

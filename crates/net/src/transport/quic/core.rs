@@ -1,10 +1,9 @@
 //! The state machine of one QUIC socket: it consumes datagrams and the time, and produces datagrams, a
 //! deadline and events.
 //!
-//! It has no clock, socket or task; the *driver*, the task in `driver.rs`, supplies those. A task that waits
-//! for a connection or a stream leaves its `Waker` with the [`ConnectionState`], which is all that this state
-//! machine, the *core*, knows of its environment. So everything can be tested with a simulated network and
-//! clock.
+//! It has no clock, socket or task; the driver (`driver.rs`) supplies those. A task that waits for a
+//! connection or a stream leaves its `Waker` with the [`ConnectionState`], which is all that the core knows
+//! of its environment. So everything can be tested with a simulated network and clock.
 //!
 //! ```text
 //!   handle_datagram(now, ..) ─▶ ┌──────────────────────────┐ ─▶ poll_transmit(now, ..)
@@ -80,8 +79,8 @@ pub(super) struct Core {
     /// The states are boxed, because each has some kilobytes, and a hash table keeps its largest size with up
     /// to half of its slots empty.
     connections: HashMap<Id, Box<ConnectionState>>,
-    /// The connections by quinn-proto's handles, until they are *drained*: closed, and no longer answering
-    /// late packets.
+    /// The connections by quinn-proto's handles, until they are drained: closed, and no longer answering late
+    /// packets.
     handles: HashMap<ConnectionHandle, Id>,
     next_id: u64,
     /// The next deadline of each connection that has one. The earliest is the deadline of the whole endpoint.
@@ -96,9 +95,8 @@ pub(super) struct Core {
     half_open_count: usize,
     /// Recognises datagrams that cannot be QUIC packets for this endpoint.
     filter: Filter,
-    /// Remembers the addresses at which dials went unanswered. After several such dials an address is
-    /// *silent*, and further dials to it are under a *restraint*: they send very little until the address
-    /// answers.
+    /// Remembers the addresses at which dials went unanswered. After several such dials an address is silent,
+    /// and further dials to it are under a restraint: they send very little until the address answers.
     silent: SilentAddresses,
     /// The clock for QUIC's address validation tokens. It follows the `now` of received datagrams, because
     /// the wall clock may jump.

@@ -1,9 +1,8 @@
 //! The task that moves datagrams between the UDP sockets and their state machines, and runs their timers.
 //!
-//! One [`Driver`] serves all sockets of a transport, with an [`EndpointDriver`] for each. An *endpoint* is a
-//! socket together with its *core*, the QUIC state machine, which does no I/O itself. STUN, hole punching and
-//! BitTorrent's mainline DHT share the sockets, and the driver passes their datagrams to the queues in
-//! `endpoint/demux.rs`.
+//! One [`Driver`] serves all sockets of a transport, with an [`EndpointDriver`] for each. An endpoint is a
+//! socket together with its core. STUN, hole punching and BitTorrent's mainline DHT share the sockets, and
+//! the driver passes their datagrams to the queues in `endpoint/demux.rs`.
 
 use std::{
     pin::Pin,
@@ -65,7 +64,7 @@ impl Future for Driver {
     }
 }
 
-/// Drives one socket. Each poll is one *turn*, which does a bounded amount of receiving, timer handling and
+/// Drives one socket. Each poll is one turn, which does a bounded amount of receiving, timer handling and
 /// sending.
 ///
 /// Waiting for the socket or the timer costs ten system calls and two thread switches. So during a transfer,

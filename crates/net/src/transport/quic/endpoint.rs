@@ -3,8 +3,7 @@
 //! Three handles refer to an [`Endpoint`]. A [`Lease`] keeps the socket open for a listener or for dials. A
 //! [`ConnectionGuard`] owns one connection, and a [`ConnectionRef`] refers to one without owning it.
 //!
-//! The *core* is the socket's state machine (`core.rs`), and the *driver* is the task that does the I/O and
-//! runs the timers for it (`driver.rs`).
+//! `core.rs` has the socket's state machine, and `driver.rs` the task that does the I/O and runs the timers.
 
 pub(super) mod carrier;
 pub(super) mod demux;

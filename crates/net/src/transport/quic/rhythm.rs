@@ -5,9 +5,9 @@
 //! special values select a slower schedule, and any other value selects the usual one.
 //!
 //! On a metered link, a one-byte datagram, the *nudge*, keeps the NAT open between rare pings. Nobody answers
-//! a nudge, so the dialler sends a ping in place of its first nudge, as a *trial*. If the NAT has forgotten
-//! the connection by then and picks another port, the peer validates the new path (RFC 9000, section 9.3).
-//! The dialler then tries a shorter pause.
+//! a nudge, so the dialler sends a ping in place of its first nudge, as a trial. If the NAT has forgotten the
+//! connection by then and picks another port, the peer validates the new path (RFC 9000, section 9.3). The
+//! dialler then tries a shorter pause.
 //!
 //! This module does no I/O and takes the time as an argument. `core/connection/silence.rs` sends the packets.
 

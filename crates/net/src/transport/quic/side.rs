@@ -1,8 +1,8 @@
 //! A UDP socket that carries no QUIC.
 //!
 //! It is an additional port for a protocol that otherwise shares QUIC's sockets, such as the STUN server.
-//! Like those sockets, it sends by the *uplink* (a network interface with a default route) that the node's
-//! `UplinkTable` chooses, and it returns the same [`Datagram`] type.
+//! Like those sockets, it sends by the uplink that the node's `UplinkTable` chooses, and it returns the same
+//! [`Datagram`] type.
 
 use std::{
     collections::VecDeque,

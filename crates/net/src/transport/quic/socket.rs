@@ -1,9 +1,8 @@
 //! One UDP socket, with the kernel's features that make QUIC cheap: many datagrams per system call (GSO,
 //! GRO), the destination address of a datagram, and ECN.
 //!
-//! Where the kernel's route does not work, [`egress`] chooses another way out: a different *uplink* (a
-//! network interface with a default route) or a NAT64. The socket follows that choice. It also counts its
-//! bytes for the *traffic meter*, the process's daily total of internet traffic.
+//! Where the kernel's route does not work, [`egress`] chooses another way out: a different uplink or a NAT64.
+//! The socket follows that choice. It also counts its bytes for the traffic meter.
 
 use std::{
     io::{self, IoSliceMut},

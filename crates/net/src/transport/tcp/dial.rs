@@ -1,8 +1,7 @@
 //! Outbound TCP connections: the dials of the transport, and plain connections for other protocols.
 //!
-//! `uplinks` chooses the *uplink* (a network interface with a default route) or the NAT64 by which a
-//! connection leaves. `given_up` lists the connections that the node considers dead, which are reset when
-//! they are dropped.
+//! `uplinks` chooses the uplink or the NAT64 by which a connection leaves. `given_up` lists the connections
+//! that the node considers dead, which are reset when they are dropped.
 
 use std::{io, net::SocketAddr, time::Duration};
 

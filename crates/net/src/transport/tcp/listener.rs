@@ -1,8 +1,7 @@
 //! A listening socket of the TCP transport.
 //!
 //! It applies the rate limit for handshakes, and pauses when descriptors or memory run out. On a machine with
-//! several *uplinks* (network interfaces with a default route), the IPv4 wildcard listener has one more
-//! socket for each uplink.
+//! several uplinks, the IPv4 wildcard listener has one more socket for each uplink.
 
 use std::{
     io,

@@ -1,5 +1,4 @@
-//! An asynchronous TCP connection, which also counts its bytes for the *traffic meter*, the process's daily
-//! total of internet traffic.
+//! An asynchronous TCP connection, which also counts its bytes for the traffic meter.
 //!
 //! The transport returns it, and DNS and other protocols use it for plain connections. [`DeadConnections`] lets a
 //! node have a dead connection reset instead of closed.

@@ -4,9 +4,8 @@
 //! it. Streams read and write through it by their IDs. It does no I/O and reads no clock; it only stores and
 //! wakes the wakers of waiting tasks.
 //!
-//! The *budget* limits the memory for unread bytes over all connections (`crate::unread`). A *bulk* stream is
-//! one that its user has marked as carrying much data: it sends after the other streams, and its window may
-//! grow. Such a stream is recognised by its `demand`, the estimate of the window that its reader needs.
+//! A bulk stream sends after the other streams, and its window may grow within the budget of `crate::unread`.
+//! Such a stream is recognised by its `demand`, the estimate of the window that its reader needs.
 
 mod pieces;
 mod stream;

@@ -42,8 +42,7 @@ impl AsyncWrite for Stream {
     }
 
     /// Returns at once, because the connection has all written data already and sends it as soon as it can. A
-    /// flush within `bulk::marking` marks the stream as *bulk*, which means that it carries much data and
-    /// gets a lower priority and a larger window.
+    /// flush within `bulk::marking` marks the stream as bulk.
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         if bulk::is_marking() {
             self.connection.with(|core| core.mark_bulk(self.id));

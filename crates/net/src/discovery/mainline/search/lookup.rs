@@ -1,9 +1,7 @@
 //! The lookup stage of a [`Search`], which iteratively finds the nodes closest to a slot.
 //!
-//! A *slot* is a location in the DHT that holds one signed value. A lookup asks the closest nodes that it
-//! knows, and their answers *name* (list) closer nodes, which it asks in turn. Distance is the XOR of two
-//! IDs, so a closer node shares more leading bits with the slot. A *holder* is a node that has returned a
-//! write token, and so can store values. A *host* is a bootstrap node.
+//! A lookup asks the closest nodes that it knows, and their answers name closer nodes, which it asks in turn.
+//! Distance is the XOR of two IDs, so a closer node shares more leading bits with the slot.
 //!
 //! This module decides which nodes to trust, what to do about *late* nodes, whose answers are overdue, and
 //! whether the lookup has reached the nodes closest to the slot. A lookup that has not is *far*.
@@ -38,8 +36,8 @@ const MAINLINE_SLACK_BITS: u32 = 3;
 /// million nodes, one slot in 256 has such a node by chance, and does without it.
 const MAINLINE_CHOSEN_BITS: u32 = 32;
 
-/// A node that answers with a changed ID that shares this many bits with the slot is treated as a *crawler*,
-/// a program that surveys the DHT. One in 1,024 of the nodes that take a new ID comes this close by chance.
+/// A node that answers with a changed ID that shares this many bits with the slot is treated as a crawler, a
+/// program that surveys the DHT. One in 1,024 of the nodes that take a new ID comes this close by chance.
 const MAINLINE_CHANGED_BITS: u32 = 10;
 
 impl Search {
@@ -246,7 +244,7 @@ impl Search {
     /// Judges the lookup in one IP family.
     ///
     /// The number of answers says nothing, since the nodes along the way answer too. But a node that is far
-    /// from the slot names only closer ones, whatever the size of the DHT. So the lookup has *arrived* if one
+    /// from the slot names only closer ones, whatever the size of the DHT. So the lookup has arrived if one
     /// of the eight closest nodes that it has heard of has named a node further away than itself.
     ///
     /// This walks outwards from the slot until it has passed [`MAINLINE_WITNESSES`] holders. If it meets a

@@ -1,7 +1,4 @@
 //! The cache of peers learnt from mDNS announcements. It is limited in size, and its records expire.
-//!
-//! The *source* of an announcement is the IP address from which it came, and its *segment* is the interface
-//! and IP family on which it arrived.
 
 use std::{
     net::IpAddr,
@@ -48,7 +45,7 @@ struct CachedAddress {
 pub(super) struct Update {
     pub(super) peer: PeerId,
     pub(super) addrs: Vec<Multiaddr>,
-    /// The lifetime in seconds. 0 is a *goodbye*, by which the peer withdraws these addresses.
+    /// The lifetime in seconds. 0 is a goodbye, by which the peer withdraws these addresses.
     pub(super) ttl: u32,
     pub(super) segment: Segment,
     pub(super) source: IpAddr,

@@ -1,6 +1,6 @@
 //! Hole punching without a relay, called an *approach*. The peers have learnt each other's NATs in another
 //! way, such as through BitTorrent's mainline DHT, so they cannot agree on a moment to dial. Instead, the
-//! *caller*, which is the peer that asks for the connection, first only opens its NAT ([`Stage::Open`]). Each
+//! caller, which is the peer that asks for the connection, first only opens its NAT ([`Stage::Open`]). Each
 //! peer dials once it knows that the other's NAT is open ([`Stage::Go`]).
 //!
 //! ```text
@@ -15,7 +15,7 @@
 //! A TTL of 2 passes one NAT. A *scout* is a packet that tests whether a higher TTL is safe. It is sent from
 //! another port, so its arrival does no harm, and a gateway that it reaches responds that the port is closed.
 //!
-//! If one NAT uses a new port for each destination, the peers also *guess* ports; see the module `guess`.
+//! If one NAT uses a new port for each destination, the peers also guess ports; see the module `guess`.
 
 mod guess;
 #[cfg(test)]

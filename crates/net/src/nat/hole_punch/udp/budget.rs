@@ -1,9 +1,8 @@
 //! Limits the NAT mappings that UDP hole punches create. Some carrier NATs give each customer only a small
-//! *block* of external ports, and punches must not exhaust that block. This module does no I/O and takes the
+//! block of external ports, and punches must not exhaust that block. This module does no I/O and takes the
 //! time as an argument.
 //!
-//! A *search*, the punch between two such NATs, needs far more mappings than other punches, and has its own
-//! allowance.
+//! A search needs far more mappings than other punches, and has its own allowance.
 
 use std::{net::Ipv4Addr, time::Instant};
 

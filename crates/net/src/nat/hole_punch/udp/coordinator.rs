@@ -1,9 +1,7 @@
 //! Runs a node's UDP punches for [`HolePunch`]: proposes and accepts them, applies backoffs and the budget of
 //! NAT mappings, and dials over the punched path.
 //!
-//! In a *punch*, two relayed peers agree on a plan, and send datagrams to predicted or guessed ports of each
-//! other's NATs until one gets through. A *search* is the most expensive plan, for two NATs that each take
-//! random ports from a small block.
+//! A search is the most expensive plan of a punch.
 //!
 //! Only one punch runs at a time, because each loads the uplink, and has to read the punch datagrams that
 //! arrive at the listening sockets.
@@ -55,7 +53,7 @@ pub struct UdpPunch {
     deferred: Option<DeferredProposal>,
     /// Peers that are backed off after a punch, and until when.
     pub(super) backed_off: FlatMap<PeerId, Instant>,
-    /// The turn of the latest *guess*, a punch without a relay that the module `approach` starts.
+    /// The turn of the latest guess, a punch without a relay that the module `approach` starts.
     pub(super) guess_turn: Option<GuessTurn>,
     /// The NAT mappings that recent punches have used up.
     pub(super) budget: PunchBudget,
@@ -281,8 +279,8 @@ impl UdpPunch {
     }
 
     /// Returns a function that asks the relay between the two peers whether `peer` really has an IP address.
-    /// Without this *attestation*, a peer could make this node send a thousand packets to a victim. Only
-    /// relays that the user configured are trusted.
+    /// Without this attestation, a peer could make this node send a thousand packets to a victim. Only relays
+    /// that the user configured are trusted.
     fn attestation_of(
         &self,
         peer: PeerId,

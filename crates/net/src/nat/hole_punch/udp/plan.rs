@@ -1,9 +1,5 @@
 //! Derives the plan of a UDP punch from the two NATs: which peer sends which packets where. Both peers
 //! compute matching plans from the same inputs. The parent module executes them.
-//!
-//! A *punch* opens a direct path between two peers: they send small datagrams, the *probes*, to predicted or
-//! guessed ports of each other's NATs. A *block* is the small set of external ports that some carrier NATs
-//! give each customer.
 
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 

@@ -1,13 +1,12 @@
 //! The *search*: a UDP hole punch between two carrier NATs, each of which takes random ports from a small
-//! *block* of ports. The two blocks have `A` and `B` ports.
+//! block of ports. The two blocks have `A` and `B` ports.
 //!
-//! Both peers send *probes*, which are small datagrams with a shared token, to the ports of the other's
-//! block. Each probe makes a new NAT mapping, which is one of the `A * B` pairs of ports. A *path* is a pair
-//! for which both NATs have a mapping. After `N` probes of each peer, a path exists with the probability
-//! `1 - exp(-N² / (A * B))`.
+//! Both peers send probes to the ports of the other's block. Each probe makes a new NAT mapping, which is one
+//! of the `A * B` pairs of ports. A path is a pair for which both NATs have a mapping. After `N` probes of
+//! each peer, a path exists with the probability `1 - exp(-N² / (A * B))`.
 //!
-//! Several paths may open at once, so the *dialer*, the peer that will start the QUIC connection, chooses:
-//! the other peer answers each probe with a probe, and takes the path on which the dialer's acknowledgement
+//! Several paths may open at once, so the dialer, the peer that will start the QUIC connection, chooses: the
+//! other peer answers each probe with a probe, and takes the path on which the dialer's acknowledgement
 //! arrives.
 
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};

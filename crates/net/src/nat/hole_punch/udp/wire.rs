@@ -1,16 +1,15 @@
 //! Encodes the messages by which two peers negotiate a UDP punch (`/warren/punch/1.0.0`). Each message is
 //! prefixed with its length as one byte.
 //!
-//! Each peer sends a *hello*, which describes how its NAT assigns external ports. The initiator then sends
-//! *go*, and both begin to send datagrams that contain the hello's token, which identifies the punch.
+//! Each peer sends a hello, which describes how its NAT assigns external ports. The initiator then sends
+//! `go`, and both begin to send datagrams that contain the hello's token, which identifies the punch.
 //!
 //! ```text
 //! hello: kind (1 endpoint-independent, 2 sequential, 3 random), IPv4 address (4), port (2, big-endian),
 //!        step (2, big-endian, signed), token (16)
 //! go:    empty
 //! ```
-//! A *block* is the small set of ports that some carrier NATs give each customer. Blocks use fields that
-//! version 0.1 of warren sends as 0 and ignores, so that version takes a NAT with a block for a random one:
+//! Blocks use these fields:
 //! - kind 1: step is 1 if the node can restrict its probes to the peer's block;
 //! - kind 3: a nonzero step holds the [`Block`]'s offset (high 4 bits) and its size minus one (low 12 bits),
 //!   and port is the block's first port. The offset is the number of bits by which ports are rotated left

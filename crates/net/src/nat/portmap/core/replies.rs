@@ -1,9 +1,7 @@
 //! The part of [`GatewayCore`] that handles PCP and NAT-PMP responses: it matches them to mappings, and
 //! records grants, refusals and deletions.
 //!
-//! A *method* is one of the port mapping protocols, which are tried in turn. An *unwanted* mapping is one
-//! that this node is deleting. The *epoch* in a response is the gateway's count of seconds since its start,
-//! which reveals a restart.
+//! An unwanted mapping is one that this node is deleting.
 
 use std::{net::IpAddr, time::Instant};
 

@@ -1,5 +1,5 @@
-//! The part of [`GatewayCore`] that handles *suspicions*: signs that the gateway has lost port mappings
-//! early. The signs are unreliable, so they only cause a renewal.
+//! The part of [`GatewayCore`] that handles suspicions: signs that the gateway has lost port mappings early.
+//! The signs are unreliable, so they only cause a renewal.
 
 use std::time::{Duration, Instant};
 

@@ -1,8 +1,5 @@
 //! The I/O for one gateway: executes the actions of a [`GatewayCore`], and feeds it the gateway's responses,
 //! its multicast announcements and the results of UPnP jobs.
-//!
-//! The *core* is the state machine that decides which port mappings to request, and when. A *job* adds or
-//! deletes one mapping by UPnP, which takes several HTTP requests.
 
 use std::{
     io,

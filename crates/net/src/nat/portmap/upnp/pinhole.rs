@@ -1,8 +1,8 @@
-//! Executes UPnP jobs for IPv6, which needs a *pinhole* in the gateway's firewall instead of a mapping
+//! Executes UPnP jobs for IPv6, which needs a pinhole in the gateway's firewall instead of a mapping
 //! (WANIPv6FirewallControl:1 of IGD 2).
 //!
-//! A *job* is a request to open or close one port. The gateway identifies each pinhole by an ID:
-//! `Service::remember` stores that ID, and `Service::forget` removes and returns it.
+//! The gateway identifies each pinhole by an ID: `Service::remember` stores that ID, and `Service::forget`
+//! removes and returns it.
 
 use std::net::IpAddr;
 

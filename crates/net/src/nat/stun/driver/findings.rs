@@ -1,9 +1,7 @@
 //! The STUN driver's results for one IP family.
 //!
-//! A *check* is one round of STUN requests, and each response yields an *observation* of the external
-//! address. [`Findings`] turns the observations into a *verdict*, which classifies the NAT, and tracks which
-//! results still have to be reported to the node. If needed, it runs a [`survey`]: further requests from new
-//! sockets, which find the *block*, the small set of ports from which a carrier's NAT chooses.
+//! [`Findings`] turns the observations of a check into a verdict, and tracks which results still have to be
+//! reported to the node. If needed, it runs a [`survey`].
 
 use std::{
     net::SocketAddr,
@@ -43,8 +41,8 @@ pub(super) struct Findings {
     external: Option<SocketAddr>,
     /// The external address that was last reported.
     reported_external: Option<SocketAddr>,
-    /// A server's alternate address, if the client has skipped the *mapping test*, a request to that address,
-    /// because the test could have changed the external port. A survey makes the test from its own sockets.
+    /// A server's alternate address, if the client has withheld the mapping test. A survey makes the test
+    /// from its own sockets.
     pub(super) withheld_alternate: Option<SocketAddr>,
     /// The latest survey of this NAT.
     survey: Option<Survey>,
@@ -102,8 +100,8 @@ impl Findings {
         self.evidence.test(test);
     }
 
-    /// Derives the verdict once a check has finished (`is_done`), or has *settled*: its results suffice,
-    /// although some servers may still respond. If `is_requested`, the verdict is reported even if unchanged.
+    /// Derives the verdict once a check has finished (`is_done`), or has settled. If `is_requested`, the
+    /// verdict is reported even if unchanged.
     pub(super) fn conclude(&mut self, is_done: bool, is_requested: bool, now: Instant) -> Conclusion {
         self.is_done |= is_done;
         let mut verdict = self.evidence.verdict(now);

@@ -1,6 +1,4 @@
 //! Tracks the health of the STUN servers that the user configured ("named" servers), for status reports.
-//!
-//! The *driver* is the task that runs the STUN client. A *check* is one round of its requests to all servers.
 
 use std::{net::SocketAddr, sync::Arc, time::Instant};
 

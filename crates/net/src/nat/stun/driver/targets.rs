@@ -1,5 +1,5 @@
-//! Chooses the targets of a *check*, which is one round of STUN requests: resolves the servers' names, orders
-//! the addresses, and finds the local address of requests to each.
+//! Chooses the targets of a check: resolves the servers' names, orders the addresses, and finds the local
+//! address of requests to each.
 
 use std::{
     net::{IpAddr, SocketAddr},

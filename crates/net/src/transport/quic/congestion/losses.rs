@@ -20,13 +20,13 @@ const DEEP_QUEUE_DELAY: f32 = 0.03;
 /// longer.
 const FLOOR_PERIOD: Duration = Duration::from_secs(20);
 
-/// Minimum number of packets in a *sample*: consecutive acknowledged packets, of which only the shortest
+/// Minimum number of packets in a sample: consecutive acknowledged packets, of which only the shortest
 /// round-trip time counts. The sender's own bursts have this many packets, too.
 const SAMPLE_PACKETS: u8 = 10;
 
 /// The fraction of the acknowledged bytes whose loss may still be random.
 const RANDOM_LOSS: f32 = 1.0 / 16.0;
-/// Loss is *heavy* when the lost bytes exceed the fraction [`RANDOM_LOSS`] of the acknowledged bytes by this
+/// Loss is heavy when the lost bytes exceed the fraction [`RANDOM_LOSS`] of the acknowledged bytes by this
 /// many. A random loss of 2 % hardly ever does.
 const EXCESS_LOSS: f32 = 10.0 * PACKET;
 
@@ -166,8 +166,8 @@ impl Losses {
         }
     }
 
-    /// Records the queueing delay of a *round*, which is one round trip of the congestion
-    /// controller. The delay is the minimum over the whole round, so it cannot be a short peak.
+    /// Records the queueing delay of a round. The delay is the minimum over the whole round, so it cannot be
+    /// a short peak.
     pub(super) fn on_round(&mut self, now: Instant, queue_delay: f32, target_delay: f32) {
         if queue_delay > DEEP_QUEUE_DELAY.max(1.5 * target_delay) {
             self.deep_until = now;

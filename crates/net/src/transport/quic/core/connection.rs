@@ -1,13 +1,8 @@
 //! The state of one QUIC connection, and the wakers of the tasks that wait for it.
 //!
-//! [`ConnectionState`] wraps quinn-proto's connection. The *core*, which is the state machine of the whole
-//! UDP socket (the parent module), feeds it datagrams and timeouts. The handles `Connection` and `Stream`
-//! call its `poll_*` methods. The submodules add datagrams, HTTP/3 streams, keep-alives, reports of poor
-//! performance, and the sizing of windows.
-//!
-//! The *budget* limits the memory for received but unread bytes over all connections (`crate::unread`). A
-//! *bulk* stream is one that its user has marked as carrying much data. The *backlog* is the amount by which
-//! the receive window was enlarged because other streams are not being read (`windows.rs`).
+//! [`ConnectionState`] wraps quinn-proto's connection. The core feeds it datagrams and timeouts. The handles
+//! `Connection` and `Stream` call its `poll_*` methods. The submodules add datagrams, HTTP/3 streams,
+//! keep-alives, reports of poor performance, and the sizing of windows.
 
 mod datagrams;
 mod http3;

@@ -1,9 +1,8 @@
 //! Lets other protocols share the UDP sockets of QUIC.
 //!
 //! STUN, hole punching and BitTorrent's mainline DHT use the same socket, so that the address that they
-//! discover or open is the one at which QUIC is reachable. The *driver*, the task that reads the sockets,
-//! recognises their datagrams and passes them to [`Sockets`]. Each protocol receives and sends through a
-//! [`Datagrams`] handle.
+//! discover or open is the one at which QUIC is reachable. The driver recognises their datagrams and passes
+//! them to [`Sockets`]. Each protocol receives and sends through a [`Datagrams`] handle.
 
 use std::{
     fmt, io,

@@ -43,7 +43,7 @@ fn sizes(pair: &mut Pair, time: Duration) -> Vec<usize> {
 
 #[test]
 fn both_ends_keep_the_rhythm_that_their_offers_allow() {
-    // The last client offers what 0.3 does.
+    // The last client offers no rare keep-alives.
     let cases =
         [|_: &mut Pair| (), punched, metered_client, metered_server, |pair: &mut Pair| pair.server.meter()];
     for (prepare, pings) in cases.into_iter().zip([91, 62, 12, 12, 91]) {

@@ -125,7 +125,7 @@ fn a_session_that_is_misused_ends_with_a_reason() {
     }
 }
 
-/// A saved page knows its node by these hashes. They are those that warren 0.3 had for this key at this time.
+/// A saved page knows its node by these hashes. They must never change for this key at this time.
 #[test]
 fn certificates_are_those_that_saved_pages_expect() {
     let key = crate::tests::seeded_key(1);

@@ -1,7 +1,7 @@
 //! Parses a peer's X.509 certificate, and makes the checks that libp2p's TLS specification requires.
 //!
-//! The certificate has a key of its own, with which it is self-signed. In libp2p's extension, the *host key*,
-//! from which the peer ID is derived, signs that key. `verifier.rs` calls this module during each handshake.
+//! The certificate has a key of its own, with which it is self-signed. In libp2p's extension, the host key
+//! signs that key. `verifier.rs` calls this module during each handshake.
 
 use std::ops::RangeInclusive;
 

@@ -1,7 +1,4 @@
 //! The errors of setting up TLS, and the reasons for rejecting a peer's certificate.
-//!
-//! The *host key* is a peer's libp2p identity, from which its peer ID is derived. It signs the separate key
-//! of the peer's certificate.
 
 use std::{fmt, sync::Arc};
 

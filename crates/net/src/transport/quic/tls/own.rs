@@ -3,8 +3,7 @@
 //! The certificate has one fixed form, so it is written directly as DER. `browser.rs` and `operator.rs` reuse
 //! the encoding and the signing key type.
 //!
-//! The certificate has a key of its own. The *host key*, which is the node's libp2p identity, signs that key
-//! in an extension of the certificate.
+//! The certificate has a key of its own. The host key signs that key in an extension of the certificate.
 
 use std::sync::Arc;
 

@@ -2,9 +2,8 @@
 //!
 //! The connection's `Core` owns one [`StreamState`] for each stream.
 //!
-//! The *budget* limits the memory for unread bytes over all connections (`crate::unread`). The argument
-//! `is_crowded` means that the budget is scarce, so that windows and queues are kept small. A *bulk* stream
-//! is one that its user has marked as carrying much data, and its window may grow.
+//! The argument `is_crowded` means that the budget for unread bytes (`crate::unread`) is scarce, so that
+//! windows and queues are kept small.
 
 use std::{collections::VecDeque, mem, task::Waker};
 

@@ -2,10 +2,9 @@
 //! either order.
 //!
 //! A *guess* is needed if one peer's NAT takes a random port for each destination. That peer opens many
-//! sockets. From them it first sends *openers*, whose low TTL lets them open its own NAT without reaching the
-//! other one. In later rounds it sends *probes*, which are datagrams that do reach the other NAT. The other
-//! peer probes in two rounds, with different ports each time. Whichever peer sends second hits the mappings
-//! of the first.
+//! sockets. From them it first sends openers, and in later rounds probes, which reach the other NAT. The
+//! other peer probes in two rounds, with different ports each time. Whichever peer sends second hits the
+//! mappings of the first.
 
 use std::time::{Duration, Instant};
 

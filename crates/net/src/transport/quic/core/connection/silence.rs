@@ -1,12 +1,9 @@
 //! Decides what a connection sends while its peer is silent.
 //!
-//! An established connection sends the keep-alives of its [`Rhythm`], a schedule that follows from the idle
-//! timeouts that both ends *offer* in the handshake. Keep-alives are QUIC pings, and one-byte *nudges* that
-//! only keep a NAT open (see `rhythm.rs`).
+//! An established connection sends the keep-alives of its [`Rhythm`]: QUIC pings and nudges (see
+//! `rhythm.rs`).
 //!
-//! A dial of an address that has long been silent sends only what its [`Restraint`] allows, such as *knocks*:
-//! short packets that a warren node answers with a stateless reset, which shows that it is back (see
-//! `core/silent.rs`).
+//! A dial of a silent address sends only what its [`Restraint`] allows (see `core/silent.rs`).
 
 use std::time::Instant;
 

@@ -1,6 +1,6 @@
-//! Feeds the byte counters of a connection to its [`Gauge`], which detects a path that has much data to carry
-//! but delivers little. This module reports the *symptoms* that the gauge finds, so that the node can try
-//! another path. The worst symptom is a *void*: nothing is acknowledged, or most of what is sent is lost.
+//! Feeds the byte counters of a connection to its [`Gauge`]. This module reports the symptoms that the gauge
+//! finds, so that the node can try another path. The worst symptom is a void: nothing is acknowledged, or
+//! most of what is sent is lost.
 //!
 //! The gauge is read only when the connection is polled for sending anyway, so it needs no timer.
 
@@ -37,7 +37,7 @@ pub(super) struct PathMonitor {
     /// The bytes that were sent and received in large datagrams. Both totals wrap.
     large_sent: u32,
     large_received: u32,
-    /// When a *full* datagram, one of at least [`FULL_DATAGRAM_BYTES`], was last sent.
+    /// When a full datagram, one of at least [`FULL_DATAGRAM_BYTES`], was last sent.
     last_full_sent: Option<Instant>,
 }
 

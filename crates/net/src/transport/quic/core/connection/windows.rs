@@ -1,8 +1,8 @@
 //! Sizes the send and receive windows of a connection, and shares its sending among the streams.
 //!
-//! A *bulk* stream is one that its user has marked as carrying much data. quinn-proto fixes the window of
-//! streams at the handshake, before the peer's permissions are known. So the stream window is large, and the
-//! connection's window is the real bound: it is small unless bulk data is being read.
+//! quinn-proto fixes the window of streams at the handshake, before the peer's permissions are known. So the
+//! stream window is large, and the connection's window is the real bound: it is small unless bulk data is
+//! being read.
 //!
 //! A stream that is not read, such as gossip that waits for a slow disk, would fill the connection's window
 //! and stall all other streams. So that window grows by such a *backlog*, until the stream's own window stops
@@ -10,8 +10,7 @@
 //!
 //! The receive window is therefore a sum: the usual window, an enlargement for bulk streams, and the backlog.
 //!
-//! The *budget* limits the memory for received but unread bytes over all connections (`crate::unread`). It is
-//! *crowded* when more than half of it is used.
+//! The budget for unread bytes (`crate::unread`) is *crowded* when more than half of it is used.
 
 use std::time::{Duration, Instant};
 
