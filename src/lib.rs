@@ -130,6 +130,8 @@
 #![forbid(unsafe_code)]
 // Only the full build checks for unused code, because a smaller build leaves some shared code unused.
 #![cfg_attr(not(feature = "default"), allow(dead_code, unused_imports))]
+// Some items are `pub` only for the module `internal`.
+#![cfg_attr(not(feature = "internal"), allow(unreachable_pub))]
 
 // The unit tests include harnesses of `tests/fuzz`, which use this crate by its name.
 #[cfg(test)]
@@ -137,18 +139,20 @@ extern crate self as warren;
 
 mod app;
 mod base;
-mod compat;
 mod embed;
 mod engine;
+#[cfg(any(test, feature = "internal"))]
+#[doc(hidden)]
+pub mod internal;
 mod net;
 #[cfg(test)]
 mod tests;
 
+#[doc(hidden)]
+pub use self::app::entry;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
 pub use self::app::fuzzing;
-#[doc(hidden)]
-pub use self::{app::entry, compat::paths::*};
 
 #[doc(no_inline)]
 pub use libp2p::{Multiaddr, PeerId, identity::Keypair};

@@ -84,7 +84,7 @@ pub(crate) struct Args {
     #[argh(option, default = "1")]
     bootstraps: usize,
     /// gossipsub's D: whom each hands a message on to (default 5, as warren has it)
-    #[argh(option, default = "warren::limits::MESH[0]")]
+    #[argh(option, default = "warren::internal::limits::MESH[0]")]
     fan_out: usize,
     /// connections that a node keeps, and above which it closes some: LOW..HIGH (default: warren's own)
     #[argh(option, default = "Bounds::default()")]
@@ -107,7 +107,11 @@ impl Args {
         ensure!(self.delay >= 0.0 && self.jitter >= 0.0, "--delay and --jitter are 0 at least");
         ensure!(self.uplink >= 0.0, "--uplink is 0 at least, not {}", self.uplink);
         ensure!(self.rate >= 0.0 && self.rate <= 1000.0, "--rate is 0 to 1000, not {}", self.rate);
-        ensure!((1..=warren::limits::TEXT_BYTES).contains(&self.size), "--size is not {}", self.size);
+        ensure!(
+            (1..=warren::internal::limits::TEXT_BYTES).contains(&self.size),
+            "--size is not {}",
+            self.size
+        );
         ensure!(!self.form || self.joins > 0.0, "--form needs --joins: how many a second");
         ensure!(self.joins >= 0.0 && self.bootstraps >= 1, "--joins is 0, and --bootstraps 1 at least");
         ensure!((2..=32).contains(&self.fan_out), "--fan-out is 2 to 32, not {}", self.fan_out);

@@ -17,7 +17,7 @@ mod subcommands;
 mod table;
 
 pub(crate) use self::subcommands::{Backup, Down, Exec, Hold, Logs, Pair, Restart, Restore, Runner, Up};
-pub use self::{
+pub(crate) use self::{
     completions::NoCompletions,
     spec::{Mode, Needs},
 };
@@ -36,7 +36,7 @@ pub(crate) use self::{
 
 /// Why parsing did not return a command.
 #[derive(Debug)]
-pub enum Exit {
+pub(crate) enum Exit {
     /// The user asked for help. This is the text to print.
     Help(String),
     /// An argument is wrong. The message is one line that quotes the argument.
@@ -132,6 +132,7 @@ pub(crate) fn ssh_option_words(word: &str) -> usize {
 }
 
 /// Parses one line of a configuration file as the options of a subcommand.
+#[cfg(test)]
 pub(crate) fn parse_line(mode: Mode, line: &str) -> Result<Box<NodeOptions>, String> {
     let mut values = Values::new();
     Line::new(line).add(mode, &mut values, &|_| Ok(()))?;

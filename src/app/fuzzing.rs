@@ -8,6 +8,7 @@ mod system;
 
 pub use crate::engine::blobs::fuzzing::peer as bodies;
 pub use crate::engine::direct::fuzzing::mail;
+pub use crate::engine::rooms::history::fuzzing::{exchange as history_exchange, file as history_file};
 pub use crate::engine::transfers::fuzzing::{archive, file};
 pub use crate::engine::tunnels::session::fuzzing::tunnel;
 use crate::{

@@ -8,7 +8,7 @@ mod examination;
 
 use std::{fmt, net::IpAddr};
 
-pub use self::examination::run;
+pub(crate) use self::examination::run;
 use crate::{
     app::config::relay::RELAY_PORT,
     engine::api::Forwarding,
@@ -20,7 +20,7 @@ use crate::{
 
 /// The result of `warren nat`.
 #[derive(Debug, Default)]
-pub struct NatReport {
+pub(crate) struct NatReport {
     /// The addresses of this machine, with their prefix lengths.
     pub interfaces: Vec<(IpAddr, u8)>,
     /// The IPv4 uplinks to the Internet, the best first.
@@ -59,7 +59,7 @@ impl NatReport {
 
     /// Returns advice on the ports that the router has to forward for a relay on this machine, unless the
     /// router can be asked to do that automatically.
-    pub fn relay_advice(&self) -> Option<String> {
+    pub(crate) fn relay_advice(&self) -> Option<String> {
         let router = self.routers.iter().find(|router| !router.is_ipv6)?;
         let found = Forwarding::needed(router)?;
         // Prefer the address that the router reports to one that a STUN server has seen.

@@ -451,7 +451,7 @@ fn open_web(config: &Config) -> Result<Option<PendingServer<WebServer>>, Fault> 
     let token = config.kept.as_ref().map(|kept| kept.web_token.clone());
     let faults = config.faults.clone();
     bind(features::WEB, config.web, &config.faults, move |addr| {
-        WebServer::open_for(addr, token.as_deref(), &faults)
+        WebServer::open(addr, token.as_deref(), &faults)
     })
 }
 
@@ -477,7 +477,7 @@ fn spawn_web(
 ) -> Task<()> {
     let hosts = config.web_hosts.clone();
     let peers = node.handshakes();
-    let run = move |web: WebServer, executor, handle| web.run_as(hosts, peers, executor, handle);
+    let run = move |web: WebServer, executor, handle| web.serve_pages(hosts, peers, executor, handle);
     spawn_when_open(executor, &page_handle(config, handle), web, run)
 }
 

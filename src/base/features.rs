@@ -9,60 +9,68 @@ pub(crate) use warren_base::optional::{Optional, next_if, run_if};
 /// A part of warren that a build can leave out.
 #[derive(Clone, Copy, Debug)]
 pub struct Feature {
-    /// The feature or alias in `Cargo.toml` that enables this part.
+    /// The feature in `Cargo.toml` that enables this part.
     pub name: &'static str,
     pub is_built: bool,
     /// The phrase that completes the message "this warren was built without ...".
     pub noun: &'static str,
 }
 
-/// Defines one `Feature` constant for each row, and `ALL`. A row is `CONSTANT: name, noun, is_built;`.
+/// Defines one `Feature` constant for each Cargo feature, and `ALL`. A row is `CONSTANT: name, noun;`.
 macro_rules! features {
-    ($($visibility:vis $constant:ident: $name:literal, $noun:literal, $is_built:expr;)*) => {
+    ($($visibility:vis $constant:ident: $name:literal, $noun:literal;)*) => {
         $($visibility const $constant: Feature =
-            Feature { name: $name, is_built: $is_built, noun: $noun };)*
+            Feature { name: $name, is_built: cfg!(feature = $name), noun: $noun };)*
 
-        /// All parts, in the order of their names. Programs read these names in the metric `warren_build_info`.
+        /// All Cargo features, in the order of their names. The metric `warren_build_info` lists those that are built.
         pub const ALL: &[Feature] = &[$($constant),*];
     };
 }
 
 features! {
-    pub AUTONAT: "autonat", "AutoNAT", cfg!(feature = "autonat");
-    pub COMPLETIONS: "completions", "completions for shells", HAS_TERMINAL;
-    pub CONTROL: "control", "the control socket", cfg!(feature = "control");
-    pub DNS: "dns", "name resolution", cfg!(feature = "dns");
-    pub EDITOR: "editor", "the line editor", HAS_TERMINAL;
-    pub EXEC: "exec", "jobs, tags and 'ask --any'", cfg!(feature = "exec");
-    pub FLEET: "fleet", "the control of other nodes", HAS_TUNNELS;
-    pub FOREIGN_KEYS: "foreign-keys", "RSA and ECDSA keys", HAS_BROWSERS;
-    pub FORWARD: "forward", "forwarded ports", HAS_TUNNELS;
-    pub HISTORY: "history", "history on disk", cfg!(feature = "history");
-    pub KAD: "kad", "Kademlia", cfg!(feature = "kad");
-    pub MAIL: "mail", "messages to one peer", cfg!(feature = "mail");
-    pub(crate) MAINLINE: "mainline", "the mainline DHT", cfg!(feature = "mainline");
-    pub MDNS: "mdns", "mDNS", cfg!(feature = "mdns");
-    pub METRICS: "metrics", "metrics", cfg!(feature = "metrics");
-    pub MODERATION: "moderation", "lists of muted, allowed and denied peers", HAS_TERMINAL || MAIL.is_built || PAIRING.is_built;
-    pub MQTT: "mqtt", "MQTT", cfg!(feature = "mqtt");
-    pub(crate) PAIRING: "pairing", "pairing and contacts", cfg!(feature = "pairing");
-    pub PORTMAP: "portmap", "port mapping", cfg!(feature = "portmap");
-    pub PRIVATE: "private", "private rooms", cfg!(feature = "private");
-    pub QR: "qr", "QR codes", HAS_TERMINAL;
-    pub QUIC: "quic", "QUIC", cfg!(feature = "quic");
-    pub RELAY_SERVER: "relay-server", "the relay", cfg!(feature = "relay-server");
-    pub REQUESTS: "requests", "requests to peers", HAS_TUNNELS;
-    pub STUN: "stun", "STUN", cfg!(feature = "stun");
-    pub TRANSFERS: "transfers", "file transfers", cfg!(feature = "transfers");
-    pub WEB: "web", "the web page", cfg!(feature = "web");
-    pub WEBSOCKET: "websocket", "WebSocket", HAS_BROWSERS;
-    pub WEBTRANSPORT: "webtransport", "WebTransport", HAS_BROWSERS && QUIC.is_built;
+    pub(crate) AUTONAT: "autonat", "AutoNAT";
+    pub(crate) CONTROL: "control", "the control socket";
+    pub(crate) DNS: "dns", "name resolution";
+    pub EXEC: "exec", "jobs, tags and 'ask --any'";
+    pub(crate) HISTORY: "history", "history on disk";
+    pub(crate) KAD: "kad", "Kademlia";
+    pub(crate) MAIL: "mail", "messages to one peer";
+    pub(crate) MAINLINE: "mainline", "the mainline DHT";
+    pub(crate) MDNS: "mdns", "mDNS";
+    pub(crate) METRICS: "metrics", "metrics";
+    pub(crate) MQTT: "mqtt", "MQTT";
+    pub(crate) PAIRING: "pairing", "pairing and contacts";
+    pub(crate) PORTMAP: "portmap", "port mapping";
+    pub PRIVATE: "private", "private rooms";
+    pub(crate) QUIC: "quic", "QUIC";
+    pub(crate) RELAY_SERVER: "relay-server", "the relay";
+    pub(crate) STUN: "stun", "STUN";
+    pub(crate) TERMINAL: "terminal", "the terminal";
+    pub(crate) TRANSFERS: "transfers", "file transfers";
+    pub(crate) WEB: "web", "the web page";
 }
 
-const HAS_TERMINAL: bool = cfg!(feature = "terminal");
+// Parts of those features, for messages that name what is missing.
+pub(crate) const COMPLETIONS: Feature = Feature { noun: "completions for shells", ..TERMINAL };
+pub const EDITOR: Feature = Feature { noun: "the line editor", ..TERMINAL };
+pub(crate) const FLEET: Feature = Feature { noun: "the control of other nodes", ..CONTROL };
+pub(crate) const FORWARD: Feature = Feature { noun: "forwarded ports", ..CONTROL };
+pub(crate) const MODERATION: Feature = Feature {
+    is_built: TERMINAL.is_built || MAIL.is_built || PAIRING.is_built,
+    noun: "lists of muted, allowed and denied peers",
+    ..TERMINAL
+};
+pub(crate) const QR: Feature = Feature { noun: "QR codes", ..TERMINAL };
+pub(crate) const REQUESTS: Feature = Feature { noun: "requests to peers", ..CONTROL };
+pub(crate) const WEBSOCKET: Feature = Feature { noun: "WebSocket", ..WEB };
+pub(crate) const WEBTRANSPORT: Feature = Feature {
+    is_built: WEB.is_built && QUIC.is_built,
+    noun: "WebTransport",
+    ..if WEB.is_built { QUIC } else { WEB }
+};
 
 /// Whether browsers can connect to this build.
-pub const HAS_BROWSERS: bool = WEB.is_built;
+pub(crate) const HAS_BROWSERS: bool = WEB.is_built;
 
 /// Whether this build supports payloads that are too large for one message. They come with the history, the
 /// database of earlier messages.
@@ -85,7 +93,7 @@ pub(crate) const HAS_EDITING: bool = HISTORY.is_built;
 /// The outbox, where typed messages wait until another member has them. Only builds with a terminal or a web
 /// page have it.
 pub(crate) const OUTBOX: Feature =
-    Feature { name: "terminal", is_built: HAS_TERMINAL || WEB.is_built, noun: "the outbox" };
+    Feature { name: "terminal", is_built: TERMINAL.is_built || WEB.is_built, noun: "the outbox" };
 
 /// Support for `--offline-after`, which detects quickly that a peer is gone. The smallest build omits it to
 /// save space.
@@ -93,17 +101,17 @@ pub(crate) const PULSE: Feature =
     Feature { name: "control", is_built: CONTROL.is_built, noun: "the quick detection of failures" };
 
 /// Whether a terminal can attach to a running node.
-pub(crate) const HAS_ATTACHING: bool = HAS_TERMINAL && CONTROL.is_built;
+pub(crate) const HAS_ATTACHING: bool = TERMINAL.is_built && CONTROL.is_built;
 
 /// Whether this build has `warren backup` and `warren restore`.
 pub(crate) const HAS_BACKUPS: bool = CONTROL.is_built;
 
 /// Whether a part of this build needs tunnels, which are byte streams to a port or a service of a peer.
-pub const HAS_TUNNELS: bool = CONTROL.is_built;
+pub(crate) const HAS_TUNNELS: bool = CONTROL.is_built;
 
 /// Whether a part of this build needs *leases*, which keep the node connected to a single peer, as opposed to
 /// the members of a room.
-pub const HAS_LEASES: bool =
+pub(crate) const HAS_LEASES: bool =
     HAS_TUNNELS || HAS_LARGE || MAIL.is_built || PAIRING.is_built || TRANSFERS.is_built;
 
 const _: () =

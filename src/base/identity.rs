@@ -69,7 +69,7 @@ fn how_to_protect(path: &Path) -> String {
 }
 
 /// Generates a key pair of the default type, secp256k1.
-pub fn generate() -> Keypair {
+pub(crate) fn generate() -> Keypair {
     Keypair::generate_secp256k1()
 }
 
@@ -202,7 +202,7 @@ pub(crate) fn encode(key: &Keypair) -> Option<Zeroizing<Vec<u8>>> {
 }
 
 /// Reads the identity in `path`. If there is no file, generates an identity and writes it there.
-pub fn load_or_create(path: &Path, generate: fn() -> Keypair) -> Result<Keypair, IdentityError> {
+pub(crate) fn load_or_create(path: &Path, generate: fn() -> Keypair) -> Result<Keypair, IdentityError> {
     load_or_create_for(path, generate, &FaultList::default())
 }
 
@@ -236,7 +236,7 @@ fn is_being_restored(key: &Path) -> bool {
 }
 
 /// Writes an identity to `path` atomically. Only the file's owner can read it.
-pub fn save(key: &Keypair, path: &Path) -> Result<(), IdentityError> {
+pub(crate) fn save(key: &Keypair, path: &Path) -> Result<(), IdentityError> {
     // When root copies a key, the copy must stay owned by root, whoever owns the directory.
     save_with(|path, bytes| files::replace_with(path, &mut |file, _| file.write_all(bytes), None), key, path)
 }
@@ -251,7 +251,7 @@ fn save_with(
 }
 
 /// Returns the name of a key's type.
-pub fn kind(key: &Keypair) -> &'static str {
+pub(crate) fn kind(key: &Keypair) -> &'static str {
     match key.key_type() {
         KeyType::Ed25519 => "ed25519",
         KeyType::Secp256k1 => "secp256k1",

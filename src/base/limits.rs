@@ -11,11 +11,11 @@ const _: () = assert!(FAULTS_OF_KIND == 2 * ROOMS);
 
 /// Number of attempts that a starting node makes to lock the control socket's directory. They are
 /// `CONTROL_LOCK` apart.
-pub const CONTROL_LOCK_TRIES: usize = 20;
+pub(crate) const CONTROL_LOCK_TRIES: usize = 20;
 
 /// Maximum size of a key file. warren's keys have up to 68 bytes, and RSA keys of other programs have a few
 /// kB.
-pub const KEY_FILE_BYTES: u64 = 16 * 1024;
+pub(crate) const KEY_FILE_BYTES: u64 = 16 * 1024;
 
 /// How long a command waits silently before it prints what it is waiting for.
 pub(crate) const SILENT_WAIT: Duration = Duration::from_secs(2);
@@ -26,7 +26,7 @@ pub(crate) const REMEMBERED_FILE_BYTES: u64 = 32 * 1024;
 
 /// Maximum length of a file name in UTF-8 bytes. File systems allow 255, and a number is added if the name is
 /// taken.
-pub const FILE_NAME_BYTES: usize = 240;
+pub(crate) const FILE_NAME_BYTES: usize = 240;
 
 /// Maximum length of the text that lists a folder's omitted and renamed files: about 70 files. Each listed
 /// transfer keeps this text in memory.
@@ -36,4 +36,4 @@ pub(crate) const EXCEPTIONS_BYTES: usize = 4096;
 pub(crate) const FOLDER_DEPTH: usize = 100;
 
 /// Maximum length of the path of a file to send: Linux's `PATH_MAX`.
-pub const FILE_PATH_BYTES: usize = 4096;
+pub(crate) const FILE_PATH_BYTES: usize = 4096;

@@ -25,7 +25,7 @@ use crate::base::{
 
 /// Log level and format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LogConfig {
+pub(crate) struct LogConfig {
     /// 0 warnings, 1 info, 2 debug, 3 trace; `RUST_LOG` takes precedence.
     pub verbosity: u8,
     /// The format of a line.
@@ -34,11 +34,11 @@ pub struct LogConfig {
 
 /// The format of a line.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Format {
-    /// `[INFO  warren::node] text`.
+pub(crate) enum Format {
+    /// `[INFO  warren::engine::node] text`.
     #[default]
     Full,
-    /// `2026-11-21T22:43:14.123Z [INFO  warren::node] text`, for a file.
+    /// `2026-11-21T22:43:14.123Z [INFO  warren::engine::node] text`, for a file.
     Timed,
     /// `info: text`, for syslog and logread, which add the time and the program.
     Plain,
@@ -48,7 +48,7 @@ pub enum Format {
 
 impl Format {
     /// Returns [`Self::Journal`] if standard error is connected to the journal, and [`Self::Full`] otherwise.
-    pub fn usual() -> Self {
+    pub(crate) fn usual() -> Self {
         let is_journal = || {
             let stat = rustix::fs::fstat(io::stderr().as_fd()).ok()?;
             Some(env::var("JOURNAL_STREAM").ok()? == format!("{}:{}", stat.st_dev, stat.st_ino))
@@ -107,7 +107,7 @@ impl Drop for Redirected {
 }
 
 /// Installs the logger, or replaces it.
-pub fn set(config: LogConfig) {
+pub(crate) fn set(config: LogConfig) {
     let level = match config.verbosity {
         0 => LevelFilter::Warn,
         1 => LevelFilter::Info,
@@ -115,9 +115,7 @@ pub fn set(config: LogConfig) {
         _ => LevelFilter::Trace,
     };
     let filter = env::var("RUST_LOG").unwrap_or_default();
-    // A module that has moved still logs under its former name. `translate` adds rules, so that the filter
-    // can also name it by its current path.
-    let logger = Builder::new().filter_level(level).parse_filters(&targets::translate(&filter)).build();
+    let logger = Builder::new().filter_level(level).parse_filters(&filter).build();
     log::set_max_level(logger.filter());
     *CURRENT.0.write().unwrap_or_else(PoisonError::into_inner) = Some((logger, config.format));
     // This fails from the second call on, when `CURRENT` is installed already.
@@ -164,7 +162,7 @@ impl Log for Current {
             let dropped = DROPPED.swap(0, Ordering::Relaxed);
             if dropped > 0 {
                 let text = format!("{dropped} lines were dropped while the log was blocked");
-                line = format.line(Level::Warn, targets::target!(), &text, now) + &line;
+                line = format.line(Level::Warn, module_path!(), &text, now) + &line;
             }
             if !error_stream::write_error(line) {
                 DROPPED.fetch_add(dropped + 1, Ordering::Relaxed);
@@ -211,11 +209,11 @@ mod tests {
     #[test]
     fn a_line_is_one_line_whatever_it_quotes() {
         let text = "it says 'a\n<0>b\u{1b}[2J'";
-        let line = |format: Format| format.line(Level::Warn, "warren::node", text, at(0));
-        assert_eq!(line(Format::Full), "[WARN  warren::node] it says 'a\\n<0>b\\u{1b}[2J'\n");
+        let line = |format: Format| format.line(Level::Warn, "warren::engine::node", text, at(0));
+        assert_eq!(line(Format::Full), "[WARN  warren::engine::node] it says 'a\\n<0>b\\u{1b}[2J'\n");
         assert_eq!(line(Format::Plain), "warn: it says 'a\\n<0>b\\u{1b}[2J'\n");
         assert_eq!(line(Format::Journal), "<4>it says 'a\\n<0>b\\u{1b}[2J'\n");
-        assert!(line(Format::Timed).starts_with("1970-01-01T00:00:00.007Z [WARN  warren::node] it"));
+        assert!(line(Format::Timed).starts_with("1970-01-01T00:00:00.007Z [WARN  warren::engine::node] it"));
     }
 
     #[test]

@@ -6,14 +6,14 @@ mod bodies;
 mod counts;
 
 use warren_net::internal::outcomes::PunchCounter;
-pub use warren_net::internal::outcomes::{DialOutcome, PunchMethod, PunchOutcome};
+pub(crate) use warren_net::internal::outcomes::{DialOutcome, PunchMethod, PunchOutcome};
 
 pub(crate) use self::bodies::BodyLoss;
-pub use self::counts::*;
+pub(crate) use self::counts::*;
 
 /// The result of validating the first copy of a room's message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Validation {
+pub(crate) enum Validation {
     /// Valid, new, and forwarded.
     Accepted,
     /// A duplicate that gossipsub had forgotten already.
@@ -32,7 +32,7 @@ pub enum Validation {
 /// An event in the synchronization of histories, in which peers compare their stored messages and fetch those
 /// that they have missed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Recall {
+pub(crate) enum Recall {
     /// Asked a peer.
     Asked,
     /// Answered a peer.

@@ -27,23 +27,26 @@ pub(crate) mod words;
 
 use std::{fmt, str::FromStr, sync::Arc};
 
-pub use warren_base::spelling::{is_invisible, unprintable};
+pub(crate) use warren_base::spelling::{is_invisible, unprintable};
 pub(crate) use warren_gossip::internal::spans;
 
 pub(crate) use self::offline_after::OfflineAfter;
-pub use self::{
+pub(crate) use self::{
     content::{Content, Data, Pattern, Subject},
-    invitation::{Invitation, InvitationError, secret::Secret},
+    invitation::InvitationError,
     keep::Keep,
     message::MessageId,
     names::{MuteError, PeerName, PeerNameError},
-    role::Role,
-    timestamp::Timestamp,
 };
 pub(crate) use self::{
     invitation::{Collector, is_filler, is_fragment},
     keep::{DiskKeep, HistoryExtent},
     message::{Message, links},
+};
+pub use self::{
+    invitation::{Invitation, secret::Secret},
+    role::Role,
+    timestamp::Timestamp,
 };
 
 /// The name of a room: 1 to [`limits::ROOM_NAME_BYTES`] bytes of UTF-8 without white space or control

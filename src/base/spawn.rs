@@ -9,4 +9,4 @@ use rustix::process::Pid;
 /// and with the two files as standard input and output.
 ///
 /// The binary supplies it. A node gets it only to start the runner of `warren exec`.
-pub type Spawn = fn(&[String], &str, [BorrowedFd<'_>; 2]) -> io::Result<Pid>;
+pub(crate) type Spawn = fn(&[String], &str, [BorrowedFd<'_>; 2]) -> io::Result<Pid>;

@@ -22,7 +22,7 @@ use crate::base::{
 ///
 /// # Errors
 /// The text was not written, or not all of it.
-pub fn print(text: &str) -> io::Result<()> {
+pub(crate) fn print(text: &str) -> io::Result<()> {
     match write(text) {
         Err(e) if e.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         result => result,
@@ -33,14 +33,14 @@ pub fn print(text: &str) -> io::Result<()> {
 ///
 /// # Errors
 /// Any error of the write, including `BrokenPipe`.
-pub fn write(bytes: impl AsRef<[u8]>) -> io::Result<()> {
+pub(crate) fn write(bytes: impl AsRef<[u8]>) -> io::Result<()> {
     let mut output = io::stdout().lock();
     output.write_all(bytes.as_ref()).and_then(|()| output.flush())
 }
 
 /// Prints one line to standard error. The message may quote any input, so characters that would start a new line or
 /// control the terminal are escaped, and the keys of private rooms left out.
-pub fn print_error(message: &str) {
+pub(crate) fn print_error(message: &str) {
     let mut line = String::from("warren: ");
     for c in Invitation::hide_secrets(&os_text::shown(message)).chars() {
         if unprintable(c) {

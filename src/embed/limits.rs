@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// How long `warren pub`, and by default a [`Room`](crate::Room), waits for another member before sending fails.
-pub const PUBLISH_WAIT: Duration = Duration::from_secs(30);
+pub(crate) const PUBLISH_WAIT: Duration = Duration::from_secs(30);
 
 /// Minimum pause between attempts to send during [`PUBLISH_WAIT`].
-pub const PUBLISH_RETRY: Duration = Duration::from_millis(100);
+pub(crate) const PUBLISH_RETRY: Duration = Duration::from_millis(100);

@@ -57,8 +57,9 @@ use std::{
 
 use async_channel::{Receiver, Sender};
 
-pub use self::{
-    advice::{Forwarding, Picture},
+pub use self::advice::Forwarding;
+pub(crate) use self::{
+    advice::Picture,
     event_bus::{EventBus, EventReader},
     mail::{Direct, MailCommand, MailEvent, MailState},
     requests::Requests,
@@ -82,7 +83,7 @@ pub(crate) use self::{
     tunnels::{Calls, Failure, Login, Reason, Session},
     values::line_id,
 };
-pub use self::{
+pub(crate) use self::{
     command::Earlier,
     status::{Diagnosis, PeerInfo, RoomInfo, Stats, WhoAmI},
 };
@@ -107,7 +108,7 @@ pub(crate) type AnswerSender = Sender<Result<Answer, Refusal>>;
 
 /// A frontend's handle to the node. It is cheap to clone, and each clone counts as a separate client.
 #[derive(Clone)]
-pub struct Handle {
+pub(crate) struct Handle {
     requests: requests::RequestSender,
     /// Stops the node. This is a separate channel, because requests may wait behind a message for a slow peer.
     stop: Sender<()>,
@@ -135,7 +136,7 @@ pub struct Handle {
 
 /// The node's end of the channels that all handles share.
 #[derive(Debug)]
-pub struct Inbox {
+pub(crate) struct Inbox {
     /// The commands and internal requests of all clients.
     pub requests: Requests,
     /// Receives the signal of `Handle::stop`.
@@ -146,7 +147,7 @@ pub struct Inbox {
 
 impl Handle {
     /// Creates the first handle, and the inbox from which the node reads.
-    pub fn new(event_bus: EventBus) -> (Self, Inbox) {
+    pub(crate) fn new(event_bus: EventBus) -> (Self, Inbox) {
         let (requests, requests_in) = requests::queue(limits::SENDS);
         let (stop, stop_in) = async_channel::bounded(1);
         let (snapshots, snapshots_in) = snapshot_channel();
@@ -175,13 +176,13 @@ impl Handle {
     }
 
     /// Stops the node now, unlike `Command::Quit`, which waits until earlier commands are done.
-    pub fn stop(&self) {
+    pub(crate) fn stop(&self) {
         // A full channel means that the node was stopped before.
         let _ = self.stop.try_send(());
     }
 
     /// Waits until the node has ended.
-    pub async fn ended(&self) {
+    pub(crate) async fn ended(&self) {
         self.requests.closed().await;
     }
 
@@ -232,12 +233,12 @@ impl Handle {
     }
 
     /// Subscribes to all events from now on.
-    pub fn subscribe(&self) -> EventReader {
+    pub(crate) fn subscribe(&self) -> EventReader {
         self.subscribe_limited(limits::EVENT_BYTES)
     }
 
     /// Like [`Self::subscribe`], but queues at most `bytes` bytes of events. Use it for one of many readers.
-    pub fn subscribe_limited(&self, bytes: usize) -> EventReader {
+    pub(crate) fn subscribe_limited(&self, bytes: usize) -> EventReader {
         self.event_bus.subscribe(bytes, self.requests.client())
     }
 

@@ -13,11 +13,11 @@ use crate::net::{
 
 /// First pause before retrying something that the configuration names but that does not work yet, such as an
 /// address that DHCP assigns later. The pause doubles up to [`NAMED_RETRY_MOST`].
-pub const NAMED_RETRY_FIRST: Duration = Duration::from_secs(1);
+pub(crate) const NAMED_RETRY_FIRST: Duration = Duration::from_secs(1);
 
 /// Maximum pause between those retries. An attempt costs a few system calls, and a user waits no longer than
 /// this after the address has appeared.
-pub const NAMED_RETRY_MOST: Duration = Duration::from_secs(5);
+pub(crate) const NAMED_RETRY_MOST: Duration = Duration::from_secs(5);
 
 /// Maximum size of the events queued for one client of the control socket, counted by their texts: about
 /// 3,000 chat lines. The clients beyond the first eight may get less, depending on the memory budget.
@@ -28,7 +28,7 @@ pub const CONTROL_EVENT_BYTES: usize = 1024 * 1024;
 pub(crate) const MAX_CLIENTS: usize = 1024;
 
 /// How long an embedded node waits for the lock on its key file. The node that holds it may be shutting down.
-pub const KEY_LOCK: Duration = GOODBYE.saturating_mul(2);
+pub(crate) const KEY_LOCK: Duration = GOODBYE.saturating_mul(2);
 
 /// Like `KEY_LOCK`, but for the `warren` program. It is longer, because the node of `warren ssh` holds the
 /// lock for a little more than a second after ssh has exited.
@@ -36,16 +36,16 @@ pub const KEY_LOCK_OF_CLIENT: Duration = GOODBYE.saturating_mul(4);
 
 /// How long a node that stops after sending messages waits until peers have received them. That is enough for
 /// a full queue at 1 Mbit/s, and `CONTROL_TIMEOUT` is longer.
-pub const DELIVERY: Duration = Duration::from_secs(20);
+pub(crate) const DELIVERY: Duration = Duration::from_secs(20);
 
 /// Interval at which a stopping node checks, during `DELIVERY`, whether its streams have accepted the
 /// messages.
-pub const DELIVERY_LOOK: Duration = Duration::from_millis(50);
+pub(crate) const DELIVERY_LOOK: Duration = Duration::from_millis(50);
 
 const _: () = assert!(DELIVERY_PING.as_secs() < DELIVERY.as_secs());
 
 /// How long a node may take to say goodbye to its rooms when it shuts down.
-pub const GOODBYE: Duration = Duration::from_millis(500);
+pub(crate) const GOODBYE: Duration = Duration::from_millis(500);
 
 /// Maximum size of a large payload, such as a photograph or the description of a house's devices. A node's
 /// budget may allow less.
@@ -70,21 +70,21 @@ pub(crate) const CONTACT_ADDRESSES: usize = SAVED_ADDRESSES;
 pub(crate) const FEED_BYTES: usize = 128 * 1024;
 
 /// Maximum number of addresses in a member's presence announcement.
-pub const PRESENCE_ADDRESSES: usize = 8;
+pub(crate) const PRESENCE_ADDRESSES: usize = 8;
 
 /// Maximum value of `--keep-bytes`, which is the size of the remembered messages of all rooms.
-pub const HISTORY_BYTES_MOST: u64 = 256 * 1024 * 1024;
+pub(crate) const HISTORY_BYTES_MOST: u64 = 256 * 1024 * 1024;
 
 /// A recovered message that is younger than this counts as merely late, and is shown like any other. This
 /// covers the time until a dead connection is noticed (`DEAD_LINK`), and the time to find another path.
-pub const HISTORY_YOUNG: Duration = Duration::from_secs(120);
+pub(crate) const HISTORY_YOUNG: Duration = Duration::from_secs(120);
 
 /// Maximum number of peers whose nickname and mailbox (the node that stores their direct messages) are
 /// remembered for when they are away, at up to 700 bytes each.
-pub const MAIL_CONTACTS: usize = 256;
+pub(crate) const MAIL_CONTACTS: usize = 256;
 
 /// Maximum number of peers given with `--mailbox-for`, enough for a household. Their messages may take 2 MiB.
-pub const MAILBOX_OWNERS: usize = 8;
+pub(crate) const MAILBOX_OWNERS: usize = 8;
 
 /// Maximum number of members and invitations of one room for which a node publishes address records in the
 /// mainline DHT, and of peers that it looks up there by their IDs. Each record is written once an hour, which
@@ -98,26 +98,26 @@ pub(crate) const SHARED_SLOT_MIN_MEMBERS: usize = 2;
 
 /// Maximum number of open invitations and keepers of a private room. A keeper stores the room's history but
 /// cannot read it.
-pub const PRIVATE_INVITATIONS: usize = 64;
+pub(crate) const PRIVATE_INVITATIONS: usize = 64;
 
 /// Maximum size of a transferred file: 1 PiB, which a JSON number still represents exactly.
 pub const FILE_BYTES: u64 = 1 << 50;
 
 /// Maximum number of numbered variants that are tried if a file name is taken. Each costs a system call.
-pub const FILE_NAME_TRIES: u32 = 10_000;
+pub(crate) const FILE_NAME_TRIES: u32 = 10_000;
 
 /// Size of the read buffer of a tunnel, which holds the largest datagram and its length.
-pub const TUNNEL_READ_BYTES: usize = 64 * 1024 + 2;
+pub(crate) const TUNNEL_READ_BYTES: usize = 64 * 1024 + 2;
 
 /// Maximum number of reads or writes on one socket before the next socket has its turn.
-pub const TUNNEL_CALLS: usize = 16;
+pub(crate) const TUNNEL_CALLS: usize = 16;
 
 /// Maximum length of the name of a service. An IPv6 address with port and protocol has 51 bytes.
-pub const SERVICE_NAME_BYTES: usize = 64;
+pub(crate) const SERVICE_NAME_BYTES: usize = 64;
 
 /// Maximum number of values of each option that grants a permission, and of grantees of a service. A grant
 /// takes about 150 bytes.
-pub const GRANTS: usize = 256;
+pub(crate) const GRANTS: usize = 256;
 
 /// Maximum size of the file with the web page's token, to which an editor may have added a comment.
 pub(crate) const WEB_TOKEN_FILE_BYTES: u64 = 1024;
@@ -148,7 +148,7 @@ pub const DHT_LOOKUP_MOST: Duration = Duration::from_secs(10 * 60);
 /// Each repetition dials up to 24 nodes. When 67 nodes start together, the DHT that each knows doubles six
 /// times in half a minute, and the addresses of each change twice. The room's members learn new addresses by
 /// gossip.
-pub const DHT_STEADY: Duration = Duration::from_secs(120);
+pub(crate) const DHT_STEADY: Duration = Duration::from_secs(120);
 
 /// Delay between two lookups of a room that has enough neighbours.
 ///
@@ -163,7 +163,7 @@ pub(crate) const DHT_QUERY_BURST: u32 = 12;
 /// Minimum interval between the announcements of a node whose addresses have changed.
 ///
 /// The addresses of a relay or an interface change within milliseconds of each other.
-pub const DHT_PROVIDE_LEAST: Duration = Duration::from_millis(500);
+pub(crate) const DHT_PROVIDE_LEAST: Duration = Duration::from_millis(500);
 
 const _: () = assert!(DHT_PROVIDE_MOST.as_secs() * 3 <= DHT_RECORD_TTL.as_secs());
 

@@ -134,7 +134,7 @@ use crate::{
 const WORK_BEFORE_YIELD: Duration = Duration::from_millis(20);
 
 /// A peer-to-peer node. Create it with [`Node::new`], and drive it with [`Node::run`].
-pub struct Node {
+pub(crate) struct Node {
     swarm: Swarm<Behaviour>,
     /// The configured listen addresses, and the retries for those that do not work yet.
     listening: Listening,
@@ -371,7 +371,7 @@ impl Node {
     }
 
     /// Runs until `Command::Quit`, [`Handle::stop`], or until no handle is left.
-    pub async fn run(mut self) {
+    pub(crate) async fn run(mut self) {
         self.api.event_bus.emit(Event::Started(self.who_am_i()));
         self.mail.with(|mail| mail.begin(&mut self.rooms));
         // The short-lived node of a shell command may have received file offers without showing them to

@@ -21,7 +21,7 @@ mod peer_records;
 mod pruner;
 mod settings;
 
-use std::{io, time::Instant};
+use std::time::Instant;
 
 use heapless::LinearMap;
 use libp2p::{
@@ -59,7 +59,7 @@ use crate::{
 };
 
 /// The connection manager's access to the swarm.
-pub trait Network {
+pub(crate) trait Network {
     /// Starts a dial.
     ///
     /// # Errors
@@ -102,7 +102,7 @@ pub trait Network {
 }
 
 /// The connection manager.
-pub struct Connections {
+pub(crate) struct Connections {
     local: PeerId,
     pub table: ConnectionTable,
     /// The address book: the known addresses of peers, and when each peer may be dialled again.
@@ -177,11 +177,9 @@ struct MeshCheck {
 }
 
 /// An event that [`Connections::next`] returns and [`Connections::on_event`] handles.
-pub enum Event {
+pub(crate) enum Event {
     /// Addresses or routes of this machine have changed.
     Network,
-    /// Does not occur: the store writes the address book by itself.
-    Saved(io::Result<()>),
     /// The result of a check.
     Checked(Checked),
     /// An event of the detection of two nodes that run with the same key.
@@ -200,7 +198,7 @@ struct Dial {
 }
 
 /// A new connection.
-pub struct Established {
+pub(crate) struct Established {
     pub peer: PeerId,
     pub id: ConnectionId,
     /// The remote address, with the peer ID at the end if it leads through a relay.
@@ -210,7 +208,7 @@ pub struct Established {
 
 /// The effect of a new connection on a peer's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Change {
+pub(crate) enum Change {
     /// The peer is connected, and was not before.
     Connected,
     /// The peer was connected through relays only.
@@ -316,7 +314,7 @@ impl Connections {
 
     /// Updates the networks of this machine. `local_networks` are the addresses at which this node listens,
     /// with the lengths of their prefixes. `listeners` are the same addresses with their ports.
-    pub fn set_networks<'a>(
+    pub(crate) fn set_networks<'a>(
         &mut self,
         local_networks: impl IntoIterator<Item = (std::net::IpAddr, u8)>,
         listeners: impl IntoIterator<Item = &'a Multiaddr>,
@@ -338,18 +336,18 @@ impl Connections {
     }
 
     /// Sets the networks of `--lan`. This takes effect with the next [`Self::set_networks`].
-    pub fn set_lan(&mut self, lan: Vec<Prefix>) {
+    pub(crate) fn set_lan(&mut self, lan: Vec<Prefix>) {
         self.lan = lan;
     }
 
     /// Replaces the bootstrap peers.
-    pub fn set_bootstrap(&mut self, addrs: impl Iterator<Item = Multiaddr>, now: Instant) {
+    pub(crate) fn set_bootstrap(&mut self, addrs: impl Iterator<Item = Multiaddr>, now: Instant) {
         let table = &self.table;
         self.bootstraps.replace(addrs, |peer: &_| table.has(peer), now);
     }
 
     /// Returns when [`Self::poll`] has something to do.
-    pub fn next_timeout(&self) -> Option<Instant> {
+    pub(crate) fn next_timeout(&self) -> Option<Instant> {
         let always = [Some(self.prune_due), self.store.next_timeout(), self.bootstraps.next_due()];
         let comeback = self.comebacks.next_timeout();
         let others =
@@ -360,7 +358,13 @@ impl Connections {
 
     /// Dials, checks and closes connections as far as that is due. `messages.0` is the number of messages
     /// that this node has sent so far, and `messages.1` the number that it has shown.
-    pub fn poll(&mut self, rooms: &Rooms, messages: (u32, u32), network: &mut dyn Network, now: Instant) {
+    pub(crate) fn poll(
+        &mut self,
+        rooms: &Rooms,
+        messages: (u32, u32),
+        network: &mut dyn Network,
+        now: Instant,
+    ) {
         if features::PRIVATE.is_built {
             self.hurry_key_holders(rooms, now);
         }
@@ -392,7 +396,13 @@ impl Connections {
     }
 
     /// Handles an event of a room.
-    pub fn on_room(&mut self, event: RoomEvent, rooms: &Rooms, network: &mut dyn Network, now: Instant) {
+    pub(crate) fn on_room(
+        &mut self,
+        event: RoomEvent,
+        rooms: &Rooms,
+        network: &mut dyn Network,
+        now: Instant,
+    ) {
         match event {
             RoomEvent::Joined(room) => {
                 self.candidates.joined(&room, now);
@@ -418,7 +428,7 @@ impl Connections {
     }
 
     /// Handles a peer that mDNS has found on the local network.
-    pub fn on_lan_peer(
+    pub(crate) fn on_lan_peer(
         &mut self,
         peer: PeerId,
         addrs: Vec<Multiaddr>,
@@ -440,14 +450,14 @@ impl Connections {
     }
 
     /// Forgets a peer that has left the local network.
-    pub fn on_lan_peer_gone(&mut self, peer: PeerId) {
+    pub(crate) fn on_lan_peer_gone(&mut self, peer: PeerId) {
         logs::debug!("{peer} has left the local network");
         self.book.forget_source(peer, None, Source::Mdns);
         self.candidates.remove_lan_peer(&peer);
     }
 
     /// Records a new connection, and closes others if there are too many.
-    pub fn on_established(
+    pub(crate) fn on_established(
         &mut self,
         Established { peer, id, addr, is_inbound }: Established,
         rooms: &Rooms,
@@ -521,7 +531,7 @@ impl Connections {
 
     /// Handles the close of one of several connections to a peer. Returns a relayed address if the peer has
     /// just lost its last direct connection.
-    pub fn on_closed(&mut self, peer: PeerId, id: ConnectionId) -> Option<Multiaddr> {
+    pub(crate) fn on_closed(&mut self, peer: PeerId, id: ConnectionId) -> Option<Multiaddr> {
         let was_relayed = self.table.is_relayed(&peer);
         let entry = self.table.peers.get_mut(&peer)?;
         // If the peer is gone, its other connections are dead, too, and some transports notice that late.
@@ -532,7 +542,7 @@ impl Connections {
     }
 
     /// Handles the close of the last connection to a peer.
-    pub fn on_disconnected(&mut self, peer: PeerId, now: Instant) {
+    pub(crate) fn on_disconnected(&mut self, peer: PeerId, now: Instant) {
         if HAS_COMEBACKS && self.book.addresses(peer).any(|(addr, _)| scope::is_circuit(addr)) {
             self.comebacks.on_lost(peer, now);
         }
@@ -546,7 +556,7 @@ impl Connections {
     }
 
     /// Waits for the next event, which must be passed to [`Self::on_event`].
-    pub async fn next(&mut self) -> Event {
+    pub(crate) async fn next(&mut self) -> Event {
         let Self { checks, network_watch, same_key, streams, .. } = self;
         let leased = future::poll_fn(|cx| streams.leases.poll_changed(cx).map(|()| Event::Lease));
         let checked = async { Event::Checked(checks.next().await) };
@@ -558,9 +568,8 @@ impl Connections {
         future::or(changed, future::or(checked, future::or(same_key, leased))).await
     }
 
-    pub fn on_event(&mut self, event: Event, network: &mut dyn Network, now: Instant) {
+    pub(crate) fn on_event(&mut self, event: Event, network: &mut dyn Network, now: Instant) {
         match event {
-            Event::Saved(_) => {}
             Event::Network => self.schedule_check(now),
             Event::Checked(checked) => self.on_checked(checked, network),
             Event::SameKey(event) => self.same_key.on_event(event),

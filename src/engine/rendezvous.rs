@@ -11,8 +11,6 @@
 use std::time::{Duration, Instant};
 
 use heapless::LinearMap;
-use sha2::{Digest, Sha256};
-use warren_net::internal::released::KeyOf;
 
 use crate::{
     base::{
@@ -50,7 +48,7 @@ const JITTER_SHARE: f64 = 0.2;
 const PACE: Rate = Rate { burst: limits::DHT_QUERY_BURST, interval: DHT_QUERY_PACE };
 
 /// The rooms of this node, with the times of their next queries.
-pub struct Rendezvous {
+pub(crate) struct Rendezvous {
     /// A pairing, in which two nodes find each other by a short code, counts as a room too. The table is
     /// boxed, since it has 12 kB.
     rooms: Box<LinearMap<Room, RoomTasks, { ROOMS + PAIRINGS }>>,
@@ -153,7 +151,7 @@ impl RoomTasks {
 
 impl Rendezvous {
     /// Creates an empty schedule. `jitter` is a random number in 0..1.
-    pub fn new(jitter: f64) -> Self {
+    pub(crate) fn new(jitter: f64) -> Self {
         let steady_interval = limits::DHT_STEADY.mul_f64(0.5 + jitter.clamp(0.0, 1.0));
         Rendezvous {
             rooms: Box::default(),
@@ -167,7 +165,7 @@ impl Rendezvous {
     }
 
     /// Adds a room, whose members find each other under `key`.
-    pub fn joined(&mut self, room: &Room, key: RoomKey, now: Instant) {
+    pub(crate) fn joined(&mut self, room: &Room, key: RoomKey, now: Instant) {
         let tasks = RoomTasks {
             key,
             announcement: Task::new(now, limits::DHT_PROVIDE_FIRST),
@@ -179,12 +177,12 @@ impl Rendezvous {
     }
 
     /// Removes a room, and returns its key.
-    pub fn left(&mut self, room: &Room) -> Option<RoomKey> {
+    pub(crate) fn left(&mut self, room: &Room) -> Option<RoomKey> {
         self.rooms.remove(room).map(|tasks| tasks.key)
     }
 
     /// Returns the room that has a key in the DHT, if this node is in that room.
-    pub fn room(&self, key: &RoomKey) -> Option<&Room> {
+    pub(crate) fn room(&self, key: &RoomKey) -> Option<&Room> {
         self.rooms.iter().find(|(_, tasks)| tasks.key == *key).map(|(room, _)| room)
     }
 
@@ -196,7 +194,7 @@ impl Rendezvous {
 
     /// Sets whether enough members of a room are neighbours. When they become too few, the room is looked up
     /// again soon.
-    pub fn satisfied(&mut self, room: &Room, is_satisfied: bool, now: Instant) {
+    pub(crate) fn satisfied(&mut self, room: &Room, is_satisfied: bool, now: Instant) {
         if let Some(tasks) = self.rooms.get_mut(room) {
             if tasks.is_satisfied && !is_satisfied {
                 tasks.lookup.delay = limits::DHT_LOOKUP_FIRST;
@@ -208,7 +206,7 @@ impl Rendezvous {
 
     /// Sets the number of known DHT nodes. A query is repeated if that number has doubled since it started,
     /// since other nodes are responsible for the keys now, and the first ones may have been malicious.
-    pub fn routes(&mut self, known_nodes: usize, now: Instant) {
+    pub(crate) fn routes(&mut self, known_nodes: usize, now: Instant) {
         let has_grown = known_nodes > self.known_nodes;
         self.known_nodes = known_nodes;
         if !has_grown {
@@ -225,7 +223,7 @@ impl Rendezvous {
     }
 
     /// Schedules new announcements, because the addresses of this node have changed.
-    pub fn moved(&mut self, now: Instant) {
+    pub(crate) fn moved(&mut self, now: Instant) {
         self.announcements_held_until = None;
         for tasks in self.rooms.values_mut() {
             tasks.announcement.repeat(tasks.min_repeat_interval(self.steady_interval), now);
@@ -262,12 +260,12 @@ impl Rendezvous {
     }
 
     /// Delays announcements until `until`, since an address that other peers can dial may arrive before then.
-    pub fn hold(&mut self, until: Instant) {
+    pub(crate) fn hold(&mut self, until: Instant) {
         self.announcements_held_until = Some(until);
     }
 
     /// Returns the next query to start, if one is due. It counts as in progress until [`Self::done`].
-    pub fn next(&mut self, now: Instant) -> Option<DhtQuery> {
+    pub(crate) fn next(&mut self, now: Instant) -> Option<DhtQuery> {
         let known_nodes = self.known_nodes;
         if known_nodes == 0 || self.running_queries() >= DHT_QUERIES {
             return None;
@@ -296,7 +294,7 @@ impl Rendezvous {
 
     /// Handles the end of a query, and schedules the next one. A failed query is repeated within seconds.
     /// `jitter` is a random number in 0..1.
-    pub fn done(&mut self, query: DhtQuery, succeeded: bool, now: Instant, jitter: f64) {
+    pub(crate) fn done(&mut self, query: DhtQuery, succeeded: bool, now: Instant, jitter: f64) {
         let (DhtQuery::Provide(key) | DhtQuery::Lookup(key)) = query;
         let Some(tasks) = self.rooms.values_mut().find(|tasks| tasks.key == key) else { return };
         let delay_after_growth = tasks.delay_after_growth(self.steady_interval);
@@ -338,7 +336,7 @@ impl Rendezvous {
     }
 
     /// Returns when [`Self::next`] will return a query.
-    pub fn next_due(&self) -> Option<Instant> {
+    pub(crate) fn next_due(&self) -> Option<Instant> {
         if self.known_nodes == 0 || self.running_queries() >= DHT_QUERIES {
             return None;
         }
@@ -369,12 +367,6 @@ impl Rendezvous {
     }
 }
 
-impl KeyOf<Room> for RoomKey {
-    fn key_of(room: &Room) -> RoomKey {
-        RoomKey(Sha256::new_with_prefix(b"warren-room:").chain_update(room.as_str()).finalize().into())
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -385,7 +377,7 @@ mod tests {
 
     fn joined(names: &[&str], now: Instant) -> Rendezvous {
         let mut rendezvous = Rendezvous::new(0.5);
-        names.iter().for_each(|name| rendezvous.joined(&room(name), RoomKey::new(&room(name)), now));
+        names.iter().for_each(|name| rendezvous.joined(&room(name), RoomKey::new(name), now));
         rendezvous
     }
 
@@ -404,7 +396,7 @@ mod tests {
 
     #[test]
     fn the_key_is_written_down() {
-        let key = hex(&RoomKey::new(&room("lobby")).multihash());
+        let key = hex(&RoomKey::new("lobby").multihash());
         // printf 'warren-room:lobby' | sha256sum
         assert_eq!(key, "1220d0b58882f4cc4c89a03ea530af9b7f9bb0ccaddb12c24289e111dd98c016a831");
     }
@@ -556,7 +548,7 @@ mod tests {
     #[test]
     fn strain_delays_the_renewals_of_a_satisfied_room_but_not_for_ever() {
         let (start, den, mut rendezvous) = (Instant::now(), room("den"), Rendezvous::new(0.5));
-        rendezvous.joined(&den, RoomKey::new(&den), start);
+        rendezvous.joined(&den, RoomKey::new("den"), start);
         rendezvous.routes(1, start);
         rendezvous.satisfied(&den, true, start);
         let mut announced = Vec::new();

@@ -31,7 +31,7 @@ mod signature;
 mod weak_key;
 
 pub(crate) use self::service::large::{Claim, Reference, Referrer};
-pub use self::service::{Context, RoomEvent, Rooms, StreamResult};
+pub(crate) use self::service::{Context, RoomEvent, Rooms, StreamResult};
 pub(crate) use self::{
     history::ledger::link_progress::LinkProgress,
     service::{

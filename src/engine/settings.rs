@@ -33,11 +33,11 @@ pub(crate) mod tunnels;
 
 #[cfg(feature = "mqtt")]
 pub(crate) use self::mqtt::AclLine;
-pub use self::{
+pub(crate) use self::{
     addresses::dialable,
     error::{AddressError, ConfigError},
     file_rule::FileRule,
-    grantee::{Grantee, GranteeError},
+    grantee::Grantee,
     mail::MailConfig,
     mqtt::{MqttConfig, MqttUser},
     service::{ControlSocket, control_dirs},
@@ -73,7 +73,7 @@ use libp2p::{Multiaddr, PeerId};
 
 /// Where a node's key comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum IdentitySource {
+pub(crate) enum IdentitySource {
     /// A file that the user has set explicitly. If it cannot be used, the node does not start.
     File(PathBuf),
     /// The file in the state directory. If another node uses that file, this node gets a temporary identity.

@@ -139,7 +139,7 @@ fn a_mention_and_a_direct_message_ring_the_bell() {
 #[test]
 fn a_terminal_is_told_when_there_are_more_earlier_lines_than_it_shows() {
     let (mut ada, mut bob) = family();
-    let most = warren::limits::HISTORY_JOINED;
+    let most = warren::internal::limits::HISTORY_JOINED;
     for count in 1..=most + 1 {
         let text = format!("line {count}.");
         bob.say(&text);

@@ -19,10 +19,10 @@ use libp2p::{
 use libp2p_autonat::v2::{client, server};
 use libp2p_stream::Control;
 use warren::{
-    limits,
-    nat::autonat::{DIAL_BACK, DIAL_REQUEST},
+    internal::limits,
     transport::{self, TransportSet},
 };
+use warren_net::internal::nat::autonat::{DIAL_BACK, DIAL_REQUEST};
 use warren_sim::in_virtual_time;
 
 use crate::net::{LOOPBACK, Node, PATIENCE, until};

@@ -18,7 +18,7 @@ use libp2p::{
 };
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use warren::{
-    limits,
+    internal::limits,
     transport::{self, TransportSet},
 };
 use warren_lab::process::{peak_kb, reset_peak, usage};

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, io::Write, thread};
 
-use warren::limits;
+use warren::internal::limits;
 use warren_sim::in_virtual_time;
 
 use crate::{

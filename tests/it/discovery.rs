@@ -106,11 +106,10 @@ mod dht {
         swarm::{self, NetworkBehaviour, SwarmEvent},
     };
     use warren::{
-        config::DhtNetwork,
-        discovery::rendezvous::{DhtQuery, RoomKey},
-        limits,
+        internal::limits,
         transport::{self, TransportSet},
     };
+    use warren_net::internal::discovery::dht_query::{DhtQuery, RoomKey};
 
     use super::*;
     use crate::net::PATIENCE;
@@ -170,13 +169,6 @@ mod dht {
         until("eve knows ada", || (eve.stat("dhtRoutes") == 1.0).then_some(()));
     }
 
-    /// libp2p's Kademlia, in the behaviour that the library publishes.
-    #[derive(NetworkBehaviour)]
-    struct Upstream {
-        kad: warren::discovery::kad::Behaviour,
-        identify: identify::Behaviour,
-    }
-
     fn swarm_of<B: NetworkBehaviour>(
         executor: &smol::LocalExecutor<'_>,
         key: &Keypair,
@@ -194,31 +186,40 @@ mod dht {
 
     /// Dials `server`, starts all queries at once, and returns the members found when each has succeeded.
     fn ask_upstream(server: &str, queries: &[DhtQuery]) -> Vec<PeerId> {
-        use warren::discovery::{kad::Event, scope::Networks};
-        let (executor, key) = (smol::LocalExecutor::new(), Keypair::generate_ed25519());
-        let mut kad = warren::discovery::kad::Behaviour::new(key.public().to_peer_id(), DhtNetwork::Private);
-        kad.set_networks(Networks::new([([127, 0, 0, 1].into(), 8)], &[]));
-        let identify = identify::Behaviour::new(identify::Config::new("/upstream".into(), key.public()));
-        let mut swarm = swarm_of(&executor, &key, Upstream { kad, identify });
+        use kad::{GetProvidersOk::FoundProviders, QueryResult};
+        let executor = smol::LocalExecutor::new();
+        let key = Keypair::generate_ed25519();
+        let me = key.public().to_peer_id();
+        let config = kad::Config::new(StreamProtocol::new("/warren/kad/1.0.0"));
+        let mut swarm =
+            swarm_of(&executor, &key, kad::Behaviour::with_config(me, MemoryStore::new(me), config));
         swarm.dial(server.parse::<Multiaddr>().expect("a multiaddr")).expect("dials");
-        let (mut found, mut done) = (Vec::new(), 0);
+        let mut found = Vec::new();
         let run = async {
-            while done < queries.len() {
-                let SwarmEvent::Behaviour(event) = swarm.select_next_some().await else { continue };
-                let kad = &mut swarm.behaviour_mut().kad;
-                match event {
-                    UpstreamEvent::Identify(identify::Event::Received { peer_id, connection_id, info }) => {
-                        kad.identified((peer_id, connection_id), &info.protocols, &info.listen_addrs, None);
-                    }
-                    UpstreamEvent::Kad(Event::Routes(1)) => {
-                        queries.iter().for_each(|query| kad.start(*query))
-                    }
-                    UpstreamEvent::Kad(Event::Found { peers, .. }) => found.extend(peers),
-                    UpstreamEvent::Kad(Event::Done { query, succeeded }) => {
-                        assert!(succeeded, "{query}");
-                        done += 1;
-                    }
-                    _ => {}
+            while !matches!(
+                swarm.select_next_some().await,
+                SwarmEvent::Behaviour(kad::Event::RoutingUpdated { .. })
+            ) {}
+            let kad = swarm.behaviour_mut();
+            let mut open = Vec::new();
+            for query in queries {
+                open.push(match query {
+                    DhtQuery::Provide(key) => kad.start_providing(key.multihash().into()).expect("stored"),
+                    DhtQuery::Lookup(key) => kad.get_providers(key.multihash().into()),
+                });
+            }
+            while !open.is_empty() {
+                let SwarmEvent::Behaviour(kad::Event::OutboundQueryProgressed { id, result, stats, step }) =
+                    swarm.select_next_some().await
+                else {
+                    continue;
+                };
+                if step.last && open.contains(&id) {
+                    assert!(stats.num_successes() > 0, "{result:?}");
+                    open.retain(|other| *other != id);
+                }
+                if let QueryResult::GetProviders(Ok(FoundProviders { providers, .. })) = result {
+                    found.extend(providers);
                 }
             }
         };
@@ -227,14 +228,14 @@ mod dht {
             panic!("the queries have not ended");
         };
         smol::block_on(executor.run(smol::future::or(run, late)));
-        found.into_iter().filter(|(_, addrs)| !addrs.is_empty()).map(|(peer, _)| peer).collect()
+        found
     }
 
     #[test]
     fn upstream_kademlia_gets_answers_to_many_queries_at_once() {
         let relay = relay();
         let ada = seeker("ada", &["--room", "den", "--bootstrap", &relay.addr]);
-        let key = |name: &str| RoomKey::new(&name.parse().expect("a room"));
+        let key = |name: &str| RoomKey::new(name);
         let mut queries: Vec<DhtQuery> =
             (0..8).map(|n| DhtQuery::Provide(key(&format!("room{n}")))).collect();
         queries.push(DhtQuery::Lookup(key("den")));
@@ -375,7 +376,7 @@ mod dht {
         config_kad.set_replication_factor(20.try_into().expect("not 0")).set_max_packet_size(1 << 20);
         let mut kad = kad::Behaviour::with_config(me, MemoryStore::with_config(me, config), config_kad);
         kad.set_mode(Some(kad::Mode::Server));
-        let room = RecordKey::from(RoomKey::new(&"den".parse().expect("a room")).multihash());
+        let room = RecordKey::from(RoomKey::new("den").multihash());
         // Names are never dialled, and make each answer 100 kB.
         for n in 0..5 {
             let peer = PeerId::random();

@@ -2,7 +2,7 @@
 
 use std::{fs, sync::Arc};
 
-use warren::rooms::Invitation;
+use warren::internal::Invitation;
 
 use crate::net::{Dir, LOOPBACK, Node, free_port, until};
 

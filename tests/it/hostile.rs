@@ -30,11 +30,10 @@ use libp2p::{
 use prost::Message as _;
 use smol::Executor;
 use warren::{
-    limits,
-    rooms::{
-        Room,
-        clock::Timestamp,
+    internal::{
+        Room, Timestamp,
         envelope::{Body, seal},
+        limits,
     },
     transport::{self, TransportSet},
 };

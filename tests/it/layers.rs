@@ -10,7 +10,7 @@ use std::{
 use crate::tidy::{blank, read};
 
 /// The folders of `src/`, from the top. A module imports from its own folder, without a circle, and from those below.
-const LAYERS: [&str; 6] = ["compat", "app", "embed", "engine", "net", "base"];
+const LAYERS: [&str; 6] = ["internal", "app", "embed", "engine", "net", "base"];
 
 /// The folders of `crates/`. Cargo keeps their dependencies pointing down, so only circles within each are looked for.
 const CRATES: [&str; 3] = ["base", "gossip", "net"];
@@ -85,9 +85,10 @@ fn an_import_from_a_higher_layer_is_named() {
             "{fault}"
         );
     }
-    for (file, line) in
-        [("src/engine/meeting/inert.rs", "use crate::app::cli;"), ("src/app.rs", "use crate::compat::paths;")]
-    {
+    for (file, line) in [
+        ("src/engine/meeting/inert.rs", "use crate::app::cli;"),
+        ("src/app.rs", "use crate::internal::limits;"),
+    ] {
         assert!(first_fault(file, line).starts_with(&format!("{file}:1")), "{line}");
     }
     assert_eq!(first_fault("src/base/model.rs", "// use crate::engine::rooms::Rooms;"), "");

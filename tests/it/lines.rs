@@ -1,6 +1,6 @@
 //! JSON lines: every line gets one answer, and none of them stops the node.
 
-use warren::limits;
+use warren::internal::limits;
 
 #[cfg(feature = "default")]
 use crate::control::{Client, steered};

@@ -3,7 +3,7 @@
 use std::{net::TcpListener, sync::Arc, time::Duration};
 
 use rustix::process::Signal;
-use warren::limits;
+use warren::internal::limits;
 use warren_sim::in_virtual_time;
 
 use crate::net::{Dir, Json, LOOPBACK, Node, finish, free_port, pair, until};

@@ -7,13 +7,11 @@ use std::{fs, sync::Arc, time::Instant};
 use futures::{AsyncReadExt, AsyncWriteExt};
 use libp2p::identity::Keypair;
 use prost::Message as _;
-use warren::{
+use warren::internal::{
+    Timestamp,
+    direct::{self, Card, Request, Verdict},
+    envelope::{Body, seal},
     limits,
-    mail::wire::{self, Card, Request, Verdict},
-    rooms::{
-        clock::Timestamp,
-        envelope::{Body, seal},
-    },
 };
 
 use crate::{
@@ -91,7 +89,7 @@ impl Eve {
     }
 
     fn ask(&mut self, request: &Request) -> Option<Verdict> {
-        let mut stream = smol::block_on(self.1.open(wire::PROTOCOL.as_ref()));
+        let mut stream = smol::block_on(self.1.open(direct::PROTOCOL.as_ref()));
         smol::block_on(self.1.drive(async {
             let mut verdict = [0];
             stream.write_all(&request.encode_length_delimited_to_vec()).await.ok()?;

@@ -47,7 +47,6 @@ mod dns_names;
 mod docs;
 #[cfg(feature = "default")]
 mod editing;
-mod embedded;
 #[cfg(feature = "default")]
 mod exec;
 #[cfg(feature = "default")]

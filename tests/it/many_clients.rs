@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, os::unix::net::UnixStream, process::Stdio, sync::Arc};
 
-use warren::limits;
+use warren::internal::limits;
 use warren_lab::memory_limit::MemoryLimit;
 
 use crate::{

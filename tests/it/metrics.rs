@@ -222,7 +222,7 @@ fn metrics_are_served_while_a_publisher_waits() {
         bob.until_mesh(1);
         // It reads nothing more, so the queue to it fills, and then commands wait.
         ada.program.signal(rustix::process::Signal::STOP);
-        let text = "x".repeat(warren::limits::TEXT_BYTES - 100);
+        let text = "x".repeat(warren::internal::limits::TEXT_BYTES - 100);
         let mut input = bob.program.take_input();
         let writer = thread::spawn(move || {
             for _ in 0..1000 {
@@ -253,7 +253,8 @@ fn an_address_in_use_is_waited_for_and_an_invalid_one_quoted() {
     let taken = TcpListener::bind("127.0.0.1:0").expect("binds");
     let addr = taken.local_addr().expect("bound").to_string();
     let node = Node::start("late", &["--metrics", &addr]);
-    node.program.until_logged(&format!("WARN  warren::program::named] --metrics {addr} does not work yet"));
+    node.program
+        .until_logged(&format!("WARN  warren::app::program::named] --metrics {addr} does not work yet"));
     drop(taken);
     node.program.until_logged(&format!("metrics are at http://{addr}/metrics"));
     for command in ["run", "relay"] {

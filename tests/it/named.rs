@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use warren::rooms::Invitation;
+use warren::internal::Invitation;
 use warren_sim::in_virtual_time;
 
 use crate::{

@@ -4,14 +4,11 @@ use std::{fs, os::unix::fs::MetadataExt as _, path::Path, sync::Arc, thread::sle
 
 use libp2p::identity::Keypair;
 use rustix::process::Signal;
-use warren::{
+use warren::internal::{
+    Invitation, Room, Timestamp,
+    envelope::{Body, seal},
     limits,
-    rooms::{
-        Invitation, Room,
-        clock::Timestamp,
-        envelope::{Body, seal},
-        private::{Access, Identity, stored_rooms},
-    },
+    private::{Access, Identity, stored_rooms},
 };
 use warren_sim::in_virtual_time;
 
@@ -269,7 +266,8 @@ fn secrets_are_neither_in_process_lists_nor_in_logs_nor_for_other_users() {
 
 /// What one knows that has read a member's files: its key, and the room's.
 fn steal(dir: &Dir, name: &str) -> (Keypair, Access) {
-    let key = warren::identity::load(Path::new(&dir.path(&format!("{name}/identity.key")))).expect("a key");
+    let key = warren::internal::identity::load(Path::new(&dir.path(&format!("{name}/identity.key"))))
+        .expect("a key");
     let own = Identity { peer: key.public().to_peer_id(), key: key.clone() };
     let file = dir.path(&format!("{name}/private-rooms"));
     let access = until("a room in the file", || stored_rooms(Path::new(&file), &own).into_iter().next());

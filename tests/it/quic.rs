@@ -3,7 +3,7 @@
 use std::{net::UdpSocket, sync::Arc};
 
 use rustix::process::Signal;
-use warren::limits;
+use warren::internal::limits;
 use warren_sim::in_virtual_time;
 
 use crate::{

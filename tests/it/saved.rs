@@ -2,7 +2,7 @@
 
 use std::{fs, io::Write, process::Command, sync::Arc};
 
-use warren::{Keypair, limits};
+use warren::{Keypair, internal::limits};
 
 use crate::net::{Dir, Ended, LOOPBACK, Node, PATIENCE, Program, finish, finish_command, until, warren};
 

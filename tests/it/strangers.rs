@@ -40,12 +40,10 @@ use libp2p::{
     yamux,
 };
 use socket2::{Domain, Socket, Type};
-use warren::{
+use warren::internal::{
+    Timestamp,
+    envelope::{Body, seal},
     limits,
-    rooms::{
-        clock::Timestamp,
-        envelope::{Body, seal},
-    },
 };
 use warren_sim::in_virtual_time_with_all_addresses;
 

@@ -22,10 +22,10 @@ use libp2p::{
 use multistream_select::{Version, dialer_select_proto};
 use prost::Message as _;
 use warren::{
-    limits,
-    rooms::{
-        clock::Timestamp,
-        history::{Pass, sync::Hello},
+    internal::{
+        Timestamp,
+        history::{Hello, Pass},
+        limits,
     },
     transport::{self, TransportSet},
 };

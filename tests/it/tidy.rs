@@ -115,9 +115,9 @@ fn nothing_unwraps_outside_of_tests() {
     }
 }
 
-/// The macros of the crate `log` would take the module's path as the target, which is not the released one.
+/// The macros of the crate `log` would inline the building of a record at each use.
 #[test]
-fn log_lines_have_their_released_targets() {
+fn log_lines_use_the_small_macros() {
     for (path, code) in sources(&PRODUCT) {
         for word in ["log::error!", "log::warn!", "log::info!", "log::debug!", "log::trace!"] {
             assert!(!code.contains(word), "{path} contains {word}; use the macros of base/logs.rs");
@@ -148,26 +148,9 @@ fn nothing_prints_or_starts_threads_without_a_result() {
     }
 }
 
-/// The unit tests are built without `src/compat/v0_2`, so the compiler finds any use of it in the library. The binary is another
-/// crate, and could reach it by the public paths.
-#[test]
-fn the_program_does_not_use_the_interface_of_0_2() {
-    assert!(read("src/compat.rs").contains("#[cfg(not(test))]\nmod v0_2;"));
-    for (path, code) in
-        sources(&["src/app/process"]).into_iter().chain([("src/main.rs".into(), blank(&read("src/main.rs")))])
-    {
-        let is_entry = code.matches("warren::").count() == code.matches("warren::entry").count();
-        assert!(is_entry, "{path} uses the library by another way than entry");
-    }
-}
-
 #[test]
 fn functions_stay_short() {
     for (path, code) in sources(&["src", "crates", "tests", "bench"]) {
-        // The items of a release are a list that a program wrote, one a line.
-        if path.starts_with("tests/released/rust/") && read(&path).starts_with("//! @generated") {
-            continue;
-        }
         for (name, lines) in functions(&code) {
             assert!(lines <= FUNCTION_LINES, "{path}: {name} has {lines} lines; split it");
         }
@@ -183,7 +166,7 @@ fn every_limit_has_a_reason_and_is_used() {
     words(&code).for_each(|word| *uses.entry(word).or_default() += 1);
     let mut bounds = 0;
     for (path, _) in sources(&PRODUCT) {
-        if path.starts_with("src/compat") || is_for_tests(&path) {
+        if is_for_tests(&path) {
             continue;
         }
         let source = read(&path);
@@ -233,12 +216,7 @@ fn every_feature_is_documented() {
     let above = manifest.lines().nth(header - 1).unwrap_or_default();
     for (i, line) in features.iter().enumerate().filter(|(_, line)| line.contains(" = [")) {
         let before = if i == 0 { above } else { features[i - 1] };
-        // One comment stands for all aliases, which only name features above it.
-        let aliases = features[..i].iter().position(|line| line.starts_with("# Aliases"));
-        let own = &features[..aliases.unwrap_or(0)];
-        let is_feature = |name| own.iter().any(|line| line.starts_with(&format!("{name} = [")));
-        let is_alias = line.contains('"') && line.split('"').skip(1).step_by(2).all(is_feature);
-        assert!(before.starts_with("# ") || is_alias, "Cargo.toml: nothing is said of the feature {line}");
+        assert!(before.starts_with("# "), "Cargo.toml: nothing is said of the feature {line}");
     }
 }
 
@@ -259,7 +237,7 @@ fn features_are_gated_at_the_edges_of_modules() {
             is_exempt |= path.contains("/tests/") || *line == "mod tests {";
             if is_exempt
                 || names.is_empty()
-                || names.iter().any(|name| ["fuzzing", "testing"].contains(name))
+                || names.iter().any(|name| ["fuzzing", "internal", "testing"].contains(name))
                 || !line.starts_with("#[")
             {
                 continue;
@@ -274,26 +252,13 @@ fn features_are_gated_at_the_edges_of_modules() {
     assert!((50..=FEATURE_GATES).contains(&count), "the product has {count} lines that ask for a feature");
 }
 
-/// The default features include no alias, so code or a test behind one would never be built.
 #[test]
-fn nothing_asks_for_an_alias() {
-    let mut known = cargo_features("Cargo.toml").remove("default").expect("a list");
-    known.extend(["default", "fuzzing", "libp2p-log", "member-page"].map(String::from));
-    for (path, _) in sources(&["src", "tests/it", "tests/library", "tests/nat", "tests/transport"]) {
-        for name in read(&path).lines().flat_map(gated_by) {
-            assert!(known.iter().any(|other| other == name), "{path} asks for '{name}'");
-        }
-    }
-}
-
-#[test]
-fn each_released_feature_gives_what_it_gave() {
-    // The name, and all features of today that it turns on. More would open ports or rights, or change stored files.
-    let released = "autonat; completions terminal; control; dns; editor terminal; exec control pairing private; fleet control; foreign-keys web; \
-        forward control; history; kad; mail private; mainline dns private quic stun; mdns; metrics; \
-        moderation terminal; mqtt history; pairing control private; portmap; private; qr terminal; quic; \
-        relay-server; requests control; stun quic; transfers; web; websocket web; webtransport web quic";
-    let others = "fuzzing quic stun; libp2p-log; member-page; minimal; \
+fn each_feature_turns_on_only_what_it_needs() {
+    // The name, and the features that it turns on. More would open ports, give permissions, or change stored files.
+    let released = "autonat; control; dns; exec control pairing private; history; kad; mail private; \
+        mainline dns private quic stun; mdns; metrics; mqtt history; pairing control private; portmap; private; quic; \
+        relay-server; stun quic; terminal; transfers; web";
+    let others = "fuzzing internal quic stun; internal; libp2p-log; member-page; minimal; \
         router autonat control dns mainline mdns pairing private quic stun";
     let features = cargo_features("Cargo.toml");
     for row in released.split("; ").chain(others.split("; ")) {
@@ -305,7 +270,7 @@ fn each_released_feature_gives_what_it_gave() {
         }
         assert_eq!(on, row.split(' ').collect());
     }
-    let all = warren::features::ALL;
+    let all = warren::internal::FEATURES;
     let names: Vec<&str> = released.split("; ").filter_map(|row| row.split(' ').next()).collect();
     assert_eq!(all.iter().map(|part| part.name).collect::<Vec<_>>(), names);
     assert!(!cfg!(feature = "default") || all.iter().all(|part| part.is_built), "{all:?}");

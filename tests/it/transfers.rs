@@ -9,7 +9,7 @@ use std::{fs, os::unix::fs::FileExt, path::PathBuf, sync::Arc};
 use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use libp2p::identity::Keypair;
 use sha2::{Digest, Sha256};
-use warren::limits::{self, PIECE_BYTES};
+use warren::internal::limits::{self, PIECE_BYTES};
 
 use crate::{
     home::reaches,

@@ -3,7 +3,7 @@
 
 use std::{ffi::OsStr, os::unix::ffi::OsStrExt};
 
-use warren::limits;
+use warren::internal::limits;
 
 use crate::net::{Dir, Ended, LOOPBACK, finish, finish_command, warren};
 

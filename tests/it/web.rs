@@ -12,7 +12,7 @@ use std::{
 };
 
 use socket2::{Domain, Socket, Type};
-use warren::limits;
+use warren::internal::limits;
 use warren_sim::in_virtual_time;
 
 use crate::{
@@ -548,7 +548,7 @@ fn an_address_in_use_is_waited_for_and_an_invalid_one_quoted() {
     let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("binds");
     let addr = taken.local_addr().expect("bound").to_string();
     let node = Node::start("late", &["--web", &addr]);
-    node.program.until_logged(&format!("WARN  warren::program::named] --web {addr} does not work yet"));
+    node.program.until_logged(&format!("WARN  warren::app::program::named] --web {addr} does not work yet"));
     drop(taken);
     assert!(get(&page(&node).at, "/", "").starts_with("HTTP/1.1 200 "));
     for command in ["run", "relay"] {

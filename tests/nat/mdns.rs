@@ -142,7 +142,7 @@ fn the_home_comes_before_the_networks_of_containers() -> Result {
     let mut bob = start(world, two, "bob")?;
     let listening = listens(&mut bob, v4(2))?;
     meet("beside many bridges", listening, &mut ada, &mut bob)?;
-    Ok(bob.logs("WARN  warren::discovery::mdns] this machine has more than", PATIENCE)?)
+    Ok(bob.logs("WARN  warren_net::discovery::mdns] this machine has more than", PATIENCE)?)
 }
 
 #[test]

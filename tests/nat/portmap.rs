@@ -8,11 +8,12 @@ use std::{
 };
 
 use async_io::Timer;
-use warren::{
-    api::{Forwarding, RouterReport, Support},
-    nat::portmap::{Config, Event, Method, PortMapper, Protocol, RequestedMapping},
-};
+use warren::internal::Forwarding;
 use warren_lab::{Lab, Scratch};
+use warren_net::internal::nat::{
+    portmap::{Config, Event, Method, PortMapper, Protocol, RequestedMapping},
+    report::{RouterReport, Support},
+};
 
 use crate::{
     alone::{ip, run_alone},
@@ -161,7 +162,7 @@ async fn maps_after_a_crash(home: &mut Home) {
         let launch = crate::warren().launch("node", &["run", "-l", "/ip4/0.0.0.0/tcp/4001"]).with_portmap();
         let node = launch
             .state(files.path("state"))
-            .log_filter("warren::nat::portmap=debug")
+            .log_filter("warren_net::nat::portmap=debug")
             .start()
             .expect("a node");
         let begun = Instant::now();

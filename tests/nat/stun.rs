@@ -13,14 +13,12 @@ use libp2p::{
     multiaddr::Protocol,
 };
 use smol::{LocalExecutor, future::or};
-use warren::{
-    nat::stun::{
-        Family,
-        client::ClientCounters,
-        driver::{self, Config, Event, Handle, Serve},
-        verdict::{Filtering, Mapping, Verdict},
-    },
-    transport::quic::{DatagramKind, Transport},
+use warren::transport::quic::{DatagramKind, Transport};
+use warren_net::internal::nat::stun::{
+    Family,
+    client::ClientCounters,
+    driver::{self, Config, Event, Handle, Serve},
+    verdict::{Filtering, Mapping, Verdict},
 };
 
 /// Runs a test on one thread, and not for ever.

@@ -10,7 +10,7 @@ use libp2p::{
     identity::Keypair,
 };
 use warren::{
-    limits,
+    internal::limits,
     transport::quic::{Connection, Error, Transport},
 };
 

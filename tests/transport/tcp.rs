@@ -17,7 +17,7 @@ use libp2p::{
 };
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use warren::{
-    limits,
+    internal::limits,
     transport::tcp::{Error, Stream, Transport},
 };
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use argh::FromArgs;
-use warren::limits::MQTT_IN_FLIGHT;
+use warren::internal::limits::MQTT_IN_FLIGHT;
 use warren_lab::choice::chosen;
 use warren_lab::home::{self, Home};
 use warren_lab::kind::Kind;

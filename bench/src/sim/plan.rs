@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use warren::limits;
+use warren::internal::limits;
 
 use super::queue::Micros;
 

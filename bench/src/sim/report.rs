@@ -1,6 +1,6 @@
 //! What came of a run, for people.
 
-use warren::limits;
+use warren::internal::limits;
 use warren_lab::table::Table;
 
 use super::plan::Plan;

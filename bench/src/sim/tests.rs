@@ -1,4 +1,4 @@
-use warren::limits;
+use warren::internal::limits;
 
 use super::plan::{Bounds, Plan};
 use super::world::{Event, World};

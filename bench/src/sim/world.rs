@@ -20,10 +20,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow};
 use fastrand::Rng;
 use libp2p::swarm::ConnectionId;
-use warren::limits;
-use warren::mesh::{Router, TopicId};
-use warren::rooms::Nick;
-use warren::rooms::members::{Announcer, Members};
+use warren::internal::Nick;
+use warren::internal::limits;
+use warren::internal::members::{Announcer, Members};
+use warren_gossip::{Router, TopicId};
 
 use self::candidates::Candidates;
 use self::company::{Dht, Hub};

@@ -22,7 +22,7 @@ use crate::{errands::Errands, limits, mutex::Mutex};
 #[macro_export]
 macro_rules! __faults {
     ($list:expr, $kind:expr) => {
-        $list.reporter($kind, $crate::logs::targets::target!())
+        $list.reporter($kind, module_path!())
     };
 }
 pub use __faults as faults;

@@ -1,19 +1,17 @@
-//! The logging macros that all of warren uses. They work like those of the crate `log`, but a module that has
-//! moved keeps its former log target, because users' filters and scripts name the targets.
-
-pub mod targets;
+//! The logging macros that all of warren uses. They work like those of the crate `log`, but take less space in
+//! the binary: see [`write()`].
 
 use std::{fmt, panic::Location};
 
 use log::{Level, Record};
 
-/// Logs at a given level, with the caller's [target](targets).
+/// Logs at a given level, with the caller's module as the target.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __log_at {
     ($level:expr, $($text:tt)+) => {
         if $crate::logs::is_enabled($level) {
-            $crate::logs::write($level, &$crate::logs::targets::target!(), format_args!($($text)+))
+            $crate::logs::write($level, &module_path!(), format_args!($($text)+))
         }
     };
 }

@@ -4,9 +4,9 @@
 // share.
 #![cfg_attr(not(feature = "full"), allow(dead_code, unused_imports))]
 
-// The unit tests include a harness of `tests/fuzz`, which uses the paths of the main crate.
+// The unit tests include a harness of `tests/fuzz`, which uses this crate by its name.
 #[cfg(test)]
-extern crate self as warren;
+extern crate self as warren_net;
 
 mod address;
 mod circuit_limit;
@@ -29,7 +29,6 @@ mod outward;
 mod own_addresses;
 mod protocols;
 mod relay;
-mod released;
 mod resolved;
 mod scope;
 mod server_name;
@@ -79,7 +78,6 @@ pub mod internal {
         own_addresses,
         protocols,
         relay,
-        released,
         resolved,
         scope,
         server_name,

@@ -1,7 +1,5 @@
 //! Results of dials and hole punches, as counted by metrics and shown in status reports.
 
-use std::ops::DerefMut;
-
 /// How a dial ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DialOutcome {
@@ -76,12 +74,4 @@ pub struct Uncounted;
 
 impl PunchCounter for Uncounted {
     fn punched(&mut self, _: PunchMethod, _: PunchOutcome) {}
-}
-
-/// Lets a pointer to a counter, such as a box or a lock guard, serve as a counter. Earlier releases had
-/// methods that took `&mut impl PunchCounter`, so existing callers may pass such a pointer.
-impl<T: DerefMut<Target: PunchCounter>> PunchCounter for T {
-    fn punched(&mut self, method: PunchMethod, outcome: PunchOutcome) {
-        (**self).punched(method, outcome);
-    }
 }

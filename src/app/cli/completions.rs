@@ -14,7 +14,7 @@ use crate::base::features;
 
 /// Why no completion script can be printed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NoCompletions {
+pub(crate) enum NoCompletions {
     #[error("there are no completions for '{0}', only for bash, zsh and fish")]
     Shell(String),
     #[error("this warren was built without {}", features::COMPLETIONS.noun)]

@@ -7,7 +7,6 @@
 //! whether the options are those of `warren run` or of `warren relay`.
 
 use super::{
-    Exit,
     grammar::{Grammar, Values, fill, subcommand},
     spec::{Mode, Needs},
     table::{NodeOptions, PARSER, TABLE},
@@ -41,7 +40,8 @@ impl NodeOptions {
     }
 
     /// Parses the words that follow the name of the subcommand.
-    pub(crate) fn parse(mode: Mode, words: &[&str]) -> Result<Box<Self>, Exit> {
+    #[cfg(test)]
+    pub(crate) fn parse(mode: Mode, words: &[&str]) -> Result<Box<Self>, super::Exit> {
         Ok(Box::new(Self::given(mode, &node_grammar(mode).parse(words)?.own)))
     }
 

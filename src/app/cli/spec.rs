@@ -11,7 +11,7 @@ use crate::base::{features::Feature, model::spelling};
 
 /// The subcommand that runs a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Mode {
+pub(crate) enum Mode {
     /// `warren run`: a node that takes part in rooms.
     #[default]
     Run,
@@ -21,7 +21,7 @@ pub enum Mode {
 
 /// When a changed option takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Needs {
+pub(crate) enum Needs {
     /// At the next start of the node.
     Start,
     /// When a running node reloads its configuration.

@@ -16,7 +16,7 @@ use crate::{
 use libp2p::{Multiaddr, multiaddr::Protocol};
 
 /// The default port of `warren relay`, which most libp2p programs use too.
-pub const RELAY_PORT: u16 = spelling::PEER_PORT;
+pub(crate) const RELAY_PORT: u16 = spelling::PEER_PORT;
 
 pub(super) fn check_relay(mut options: cli::NodeOptions) -> Result<Config, ConfigError> {
     if options.port.is_some() && !options.listen.is_empty() {

@@ -16,7 +16,7 @@ use crate::{
 
 /// The validated options of `warren id`.
 #[derive(Debug)]
-pub struct IdConfig {
+pub(crate) struct IdConfig {
     /// Where the key comes from.
     pub identity: IdentitySource,
     /// Generates a new key.
@@ -31,7 +31,7 @@ pub struct IdConfig {
 
 /// The validated options of `warren nat`.
 #[derive(Debug)]
-pub struct NatConfig {
+pub(crate) struct NatConfig {
     /// The STUN servers to use.
     pub servers: Vec<ServerName>,
     /// The addresses from which to send requests.

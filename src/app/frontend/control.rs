@@ -31,7 +31,7 @@ use rustix::fs::Mode;
 use smol::future;
 use socket2::{Domain, SockAddr, Socket, Type};
 
-pub use self::clients::serve_client;
+pub(crate) use self::clients::serve_client;
 pub(super) use self::clients::{refuse, serve_operator};
 use self::{clients::Clients, slots::Capacity};
 use super::limits;
@@ -54,7 +54,7 @@ use crate::{
 const BACKLOG: i32 = MAX_CLIENTS as i32 + limits::CONTROL_BACKLOG;
 
 /// A listening control socket. Dropping it removes its file.
-pub struct Control {
+pub(crate) struct Control {
     listener: Polled<UnixListener>,
     path: PathBuf,
     /// Identifies the socket file, to detect that it was removed or that another node replaced it.
@@ -83,7 +83,7 @@ impl FileId {
 
 /// An error from creating the control socket.
 #[derive(Debug, thiserror::Error)]
-pub enum ControlError {
+pub(crate) enum ControlError {
     #[error("another warren listens at the control socket '{}'; give this one its own with --control", .0.display())]
     InUse(PathBuf),
     #[error("'{}' exists and is not a socket; name another path with --control", .0.display())]
@@ -95,7 +95,7 @@ pub enum ControlError {
 impl ControlError {
     /// Whether retrying at the same path is pointless. Other errors may go away: a node that listens there
     /// may exit, and a file system may be mounted later.
-    pub fn is_permanent(&self) -> bool {
+    pub(crate) fn is_permanent(&self) -> bool {
         match self {
             ControlError::InUse(_) => false,
             ControlError::NoSocket(_) => true,
@@ -111,7 +111,7 @@ impl Control {
     ///
     /// # Errors
     /// Fails if another node listens there, if the path is another kind of file, or on an I/O error.
-    pub fn new(path: &Path) -> Result<Self, ControlError> {
+    pub(crate) fn new(path: &Path) -> Result<Self, ControlError> {
         let error = |why: io::Error| ControlError::Io { path: path.into(), why };
         let dir = match path.parent() {
             Some(dir) if !dir.as_os_str().is_empty() => dir,
@@ -142,7 +142,7 @@ impl Control {
     }
 
     /// Serves clients until the node has stopped and they have received the last events.
-    pub async fn serve(mut self, handle: Handle) {
+    pub(crate) async fn serve(mut self, handle: Handle) {
         let mut clients = Clients::new(Capacity::of_this_process());
         let mut renewal = Box::pin(renew(self.path.clone(), self.file_id, &handle.faults));
         loop {

@@ -39,7 +39,7 @@ mod transfers;
 mod up;
 mod wake;
 
-pub use self::own_node::OwnNode;
+pub(crate) use self::own_node::OwnNode;
 pub(crate) use self::pairing::{pair_own_node, pair_running_node};
 pub(crate) use self::{
     forward::{forward_port, ssh_arguments},
@@ -55,7 +55,7 @@ pub(crate) use self::{
     },
     wake::wake_device,
 };
-pub use crate::base::spawn::Spawn;
+pub(crate) use crate::base::spawn::Spawn;
 
 use std::{
     fs, io,
@@ -95,7 +95,7 @@ use crate::{
 
 /// An error with which a client subcommand exits.
 #[derive(Debug, thiserror::Error)]
-pub enum CtlError {
+pub(crate) enum CtlError {
     /// An argument is invalid.
     #[error("{0}")]
     Usage(String),
@@ -108,8 +108,6 @@ pub enum CtlError {
     Invitation(#[from] InvitationError),
     #[error("{0}")]
     Address(AddressError),
-    #[error("'{word}' is not a peer ID ({why}); 'warren peers' lists those connected")]
-    Peer { word: String, why: String },
     #[error("{0}")]
     PeerName(#[from] PeerNameError),
     #[error("--undo needs the peer that is to be heard again; 'warren mute' lists the muted ones")]
@@ -182,7 +180,7 @@ pub enum CtlError {
 
 /// A refused command.
 #[derive(Debug)]
-pub struct RefusedCommand {
+pub(crate) struct RefusedCommand {
     /// A message for humans.
     pub(super) why: String,
     /// The node's JSON answer, if the refusal came from the node.
@@ -220,10 +218,10 @@ impl CtlError {
 
     /// Returns the exit code: 2 for an invalid argument, 3 if no node answers, 4 if messages were sent but
     /// may not arrive, and 1 for any other failure.
-    pub fn code(&self) -> u8 {
+    pub(crate) fn code(&self) -> u8 {
         match self {
             CtlError::Usage(_) | CtlError::Invite | CtlError::AcceptAndCancel | CtlError::Private(_) => 2,
-            CtlError::Name(_) | CtlError::Invitation(_) | CtlError::Address(_) | CtlError::Peer { .. } => 2,
+            CtlError::Name(_) | CtlError::Invitation(_) | CtlError::Address(_) => 2,
             CtlError::NoRoom | CtlError::Word(_) | CtlError::PeerName(_) | CtlError::NobodyToUnmute => 2,
             CtlError::NoSubject(_) | CtlError::TwoTexts(_) => 2,
             CtlError::Number { .. } | CtlError::Since(_) => 2,
@@ -240,7 +238,7 @@ impl CtlError {
 }
 
 /// Turns the error of a closed output (a broken pipe) into success.
-pub fn unless_closed(result: Result<(), CtlError>) -> Result<(), CtlError> {
+pub(crate) fn unless_closed(result: Result<(), CtlError>) -> Result<(), CtlError> {
     match result {
         Err(CtlError::Stdio(e)) if e.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         result => result,
@@ -459,7 +457,7 @@ fn invitation(
 }
 
 /// Returns the advice in the status of the local node, if one is running and this user may ask it.
-pub fn advice() -> Option<String> {
+pub(crate) fn advice() -> Option<String> {
     running_node_status_field("advice")
 }
 

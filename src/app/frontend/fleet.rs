@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Registers the control and metrics services, and serves operators until the node stops.
-pub async fn serve(handle: Handle, executor: Arc<Executor<'static>>) {
+pub(crate) async fn serve(handle: Handle, executor: Arc<Executor<'static>>) {
     let (calls, queue) = async_channel::bounded(limits::FLEET_CLIENTS);
     for service in [Service::Control, Service::Metrics] {
         // With an empty `from`, only the peers that the configuration allows may call.

@@ -16,7 +16,10 @@ use super::{
     terminal::parse::{self, ParsedLine},
 };
 use crate::{
-    base::{files::os_text, model::Collector},
+    base::{
+        files::os_text,
+        model::{Collector, Invitation},
+    },
     net::fuzzing::{parsed, round_trip, texts, with_file},
 };
 
@@ -64,7 +67,12 @@ pub(crate) fn json_line(input: &[u8]) -> bool {
     assert_eq!(written.as_ref().map(|object| object.text("text")), Some(&*text));
     let is_upgrade =
         round_trip(input, &|line| Some(Upgrade::parse(str::from_utf8(line).ok()?)?.ok()?.line().into()));
-    commands::parse_line(&text).is_ok() || is_upgrade
+    let Err(bad) = commands::parse_line(&text) else { return true };
+    // A refusal is JSON, too.
+    let refusal = json::read(&json::error(bad.name, bad.id.as_deref(), bad.code, &bad.message));
+    let message = Invitation::hide_secrets(&bad.message);
+    assert_eq!(refusal.as_ref().map(|object| object.text("message")), Some(message.as_str()));
+    is_upgrade
 }
 
 pub(crate) fn json_lines() -> Vec<Vec<u8>> {

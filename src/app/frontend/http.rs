@@ -24,7 +24,8 @@ use async_io::Async;
 use futures::io::{AsyncReadExt, AsyncWriteExt};
 use smol::{Executor, Task, future};
 
-pub use self::message::{Request, Response, take_request};
+pub use self::message::take_request;
+pub(crate) use self::message::{Request, Response};
 use super::limits;
 use crate::{
     base::{delay::Delay, descriptors::Caller, logs, task, timeout::timeout_or},
@@ -32,12 +33,12 @@ use crate::{
 };
 
 /// A listening server.
-pub struct HttpServer {
+pub(crate) struct HttpServer {
     listener: Async<TcpListener>,
 }
 
 /// The result of a request.
-pub enum Outcome {
+pub(crate) enum Outcome {
     /// An ordinary response.
     Response(Response),
     /// A response with status 101, after which the connection is passed to the other protocol.
@@ -46,25 +47,25 @@ pub enum Outcome {
 
 /// Takes over a connection, with the bytes that followed the request. The function has to spawn its own task
 /// and enforce its own limits, because the server no longer counts the connection.
-pub type Upgrade = Box<dyn FnOnce(Async<TcpStream>, Vec<u8>) + Send>;
+pub(crate) type Upgrade = Box<dyn FnOnce(Async<TcpStream>, Vec<u8>) + Send>;
 
 /// A type-erased request handler, so that the server's code is in the binary only once.
 type Handler = Arc<dyn Fn(Request) -> future::Boxed<Outcome> + Send + Sync>;
 
 impl HttpServer {
     /// Listens at this address.
-    pub fn bind(addr: SocketAddr) -> io::Result<Self> {
+    pub(crate) fn bind(addr: SocketAddr) -> io::Result<Self> {
         Ok(Self { listener: Async::new(TcpListener::bind(addr)?)? })
     }
 
     /// Returns the listen address, with the port that the system assigned.
-    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+    pub(crate) fn local_addr(&self) -> io::Result<SocketAddr> {
         self.listener.get_ref().local_addr()
     }
 
     /// Serves requests until the future is dropped. `handler` computes the response to a request, within a
     /// time limit.
-    pub async fn run<H, F>(self, executor: Arc<Executor<'static>>, handler: H)
+    pub(crate) async fn run<H, F>(self, executor: Arc<Executor<'static>>, handler: H)
     where
         H: Fn(Request) -> F + Clone + Send + Sync + 'static,
         F: Future<Output = Outcome> + Send + 'static,

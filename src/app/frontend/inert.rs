@@ -20,38 +20,41 @@ use crate::{
 };
 
 /// Stands in for each server. It has no values, so binding always fails.
-pub enum NoServer {}
+pub(crate) enum NoServer {}
 
-pub use NoServer as MetricsServer;
-pub use NoServer as MqttServer;
-pub use NoServer as WebServer;
+pub(crate) use NoServer as MetricsServer;
+pub(crate) use NoServer as MqttServer;
+pub(crate) use NoServer as WebServer;
 
 impl NoServer {
-    pub fn bind(_: SocketAddr) -> io::Result<Self> {
+    pub(crate) fn bind(_: SocketAddr) -> io::Result<Self> {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    pub fn open(addr: SocketAddr, _: Option<&Path>) -> io::Result<Self> {
+    pub(crate) fn open(addr: SocketAddr, _: Option<&Path>, _: &FaultList) -> io::Result<Self> {
         Self::bind(addr)
-    }
-
-    pub(crate) fn open_for(addr: SocketAddr, token: Option<&Path>, _: &FaultList) -> io::Result<Self> {
-        Self::open(addr, token)
     }
 
     pub(crate) fn with_access_control(self, _: MqttFiles, _: Vec<String>) -> Guarded {
         Guarded
     }
 
-    pub async fn serve(self, _: MqttConfig, _: usize, _: Handle) {}
+    pub(crate) async fn serve(self, _: MqttConfig, _: usize, _: Handle) {}
 
-    pub(crate) async fn run_as(self, _: Vec<WebHost>, _: Handshakes, _: Arc<Executor<'static>>, _: Handle) {}
+    pub(crate) async fn serve_pages(
+        self,
+        _: Vec<WebHost>,
+        _: Handshakes,
+        _: Arc<Executor<'static>>,
+        _: Handle,
+    ) {
+    }
 
-    pub async fn run(self, _: Arc<Executor<'static>>, _: Handle) {}
+    pub(crate) async fn run(self, _: Arc<Executor<'static>>, _: Handle) {}
 }
 
 /// Closes the connection of an operator, a peer that monitors this node remotely, without sending metrics.
-pub async fn serve_operator(_: std::os::fd::OwnedFd, _: Handle) {}
+pub(crate) async fn serve_operator(_: std::os::fd::OwnedFd, _: Handle) {}
 
 /// Stands in for a configured MQTT server. Unlike [`NoServer`] it has a value, so that the compiler does not
 /// warn about unreachable code in the caller.

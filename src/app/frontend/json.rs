@@ -34,7 +34,7 @@ pub(super) use self::lines::{encode_messages, messages_of, push_with_positions};
 pub(crate) use self::object::Object;
 pub(crate) use self::upgrade::{UpgradeLine, upgrade_answer};
 use self::value::string;
-pub use self::{
+pub(crate) use self::{
     reading::{Reading, read},
     upgrade::{Upgrade, fleet_answer, scrape_target, upgraded},
 };
@@ -55,7 +55,7 @@ use crate::{
 
 /// The error for a line that is not a valid command.
 #[derive(Debug)]
-pub struct BadLine {
+pub(crate) struct BadLine {
     /// A code for programs: `bad_json`, `bad_command` or `bad_value`.
     pub code: &'static str,
     /// A message for humans, which quotes what is wrong.
@@ -68,7 +68,7 @@ pub struct BadLine {
 
 impl BadLine {
     /// Creates an error without a command's name and `id`.
-    pub fn new(code: &'static str, message: String) -> Self {
+    pub(crate) fn new(code: &'static str, message: String) -> Self {
         Self { code, message, name: None, id: None }
     }
 }
@@ -165,7 +165,7 @@ pub(crate) fn event_line(event: &Event) -> String {
 }
 
 /// Encodes the number of dropped events as one line.
-pub fn lagged(missed: usize) -> String {
+pub(crate) fn lagged(missed: usize) -> String {
     Object::event("lagged").number("missed", missed).line()
 }
 
@@ -273,12 +273,12 @@ pub fn error(name: Option<&str>, id: Option<&str>, code: &str, message: &str) ->
 }
 
 /// Encodes an identity, for `warren id --json`.
-pub fn identity(peer: &PeerId, kind: &str, public_key: &[u8]) -> String {
+pub(crate) fn identity(peer: &PeerId, kind: &str, public_key: &[u8]) -> String {
     Object::new().show("peerId", peer).text("keyType", kind).text("publicKey", &hex(public_key)).line()
 }
 
 /// Encodes the result of `warren nat`.
-pub fn nat_report(found: &NatReport) -> String {
+pub(crate) fn nat_report(found: &NatReport) -> String {
     uplinks(Object::new(), &found.uplinks)
         .array("interfaces", found.interfaces.iter().map(|(ip, prefix)| string(&format!("{ip}/{prefix}"))))
         .array("nats", found.nats.iter().map(|summary| nat(Object::new(), summary).line()))
@@ -318,7 +318,7 @@ fn router(report: &RouterReport) -> String {
 }
 
 /// Encodes bytes as lower-case hexadecimal.
-pub fn hex(bytes: &[u8]) -> String {
+pub(crate) fn hex(bytes: &[u8]) -> String {
     data_encoding::HEXLOWER.encode(bytes)
 }
 

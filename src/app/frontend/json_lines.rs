@@ -97,7 +97,7 @@ enum Step {
 }
 
 /// A source of commands.
-pub trait LineSource {
+pub(crate) trait LineSource {
     /// Returns the next line, or `None` at the end of the input.
     fn next(&mut self) -> impl Future<Output = io::Result<Option<Line>>> + Send;
 
@@ -108,7 +108,7 @@ pub trait LineSource {
 }
 
 /// A destination of answers and events.
-pub trait Sink {
+pub(crate) trait Sink {
     /// Writes complete lines, and waits while the reader is slow.
     fn write_lines(&self, lines: &str) -> impl Future<Output = io::Result<()>> + Send;
 }
@@ -127,7 +127,7 @@ impl Sink for Output {
 
 /// The type of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Carrier {
+pub(crate) enum Carrier {
     /// Standard input and output. The node stops at the end of the input.
     Stdio,
     /// One of several sockets: when its input ends, earlier commands are answered, and then the connection is closed.
@@ -149,7 +149,7 @@ impl Carrier {
 
 /// Serves JSON lines until the node stops or the input of a socket ends. `events` must have been subscribed
 /// before the node started to run, or when the client connected.
-pub async fn run(
+pub(crate) async fn run(
     handle: &Handle,
     events: EventReader,
     input: Option<impl LineSource>,

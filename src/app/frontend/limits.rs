@@ -23,7 +23,7 @@ use crate::{
 
 /// Maximum size of the HTML file of the *member page*, which makes a browser a member of a room. Each
 /// response holds a copy of the file in memory. The limit is several times the file's actual size.
-pub const PAGE_BYTES: u64 = 512 * 1024;
+pub(crate) const PAGE_BYTES: u64 = 512 * 1024;
 
 // A part of a large payload fits into an input line as base64, with 256 bytes to spare for the other fields.
 const _: () = assert!(PART_BYTES / 3 * 4 + 256 < LINE_BYTES);
@@ -43,18 +43,18 @@ pub(crate) const PAIRING_SEARCH: Duration = Duration::from_secs(60);
 
 /// Maximum number of clients of the control socket that forward, serve, or wait for a tunnel channel. Each
 /// uses a file descriptor.
-pub const CONTROL_UPGRADES: usize = 2 * TUNNEL_CHANNELS;
+pub(crate) const CONTROL_UPGRADES: usize = 2 * TUNNEL_CHANNELS;
 
 /// How long a scrape waits for a node of the fleet. Prometheus gives up after 10 s, and should get the reason
 /// for a failure before that.
-pub const FLEET_SCRAPE: Duration = Duration::from_secs(8);
+pub(crate) const FLEET_SCRAPE: Duration = Duration::from_secs(8);
 
 /// Maximum size of the metrics of one node of a fleet. A node with the maximum number of rooms needs less
 /// than half.
-pub const FLEET_METRICS_BYTES: usize = 512 * 1024;
+pub(crate) const FLEET_METRICS_BYTES: usize = 512 * 1024;
 
 /// Maximum number of operator connections. Each costs as much as a client of the control socket.
-pub const FLEET_CLIENTS: usize = 8;
+pub(crate) const FLEET_CLIENTS: usize = 8;
 
 const _: () = assert!(FLEET_SCRAPE.as_secs() < HTTP_ANSWER_TIME.as_secs() && UDP_FLOWS < TUNNEL_CHANNELS);
 
@@ -74,30 +74,30 @@ pub const JSON_DEPTH: usize = 16;
 /// This bounds the parsing time. A static binary takes some 17 µs to parse a number of 17 digits, four times
 /// that with an exponent, and a router 20 times as long (`cross/build` explains why). A line has room for
 /// 5,000 such numbers.
-pub const COMMAND_COMMAS: usize = 256;
+pub(crate) const COMMAND_COMMAS: usize = 256;
 
 const _: () = assert!(GRANTS <= COMMAND_COMMAS, "the peers of an upgrade are kept");
 
 /// Exclusive upper bound for a count, size or time in a command. Numbers are parsed as `f64`, which cannot
 /// represent all integers from 2^53 on.
-pub const ID_NUMBER: f64 = (1_u64 << 53) as f64;
+pub(crate) const ID_NUMBER: f64 = (1_u64 << 53) as f64;
 
 /// Maximum number of a frontend's commands, other than short messages, that wait for the node. Beyond that,
 /// the frontend waits.
-pub const COMMANDS: usize = 32;
+pub(crate) const COMMANDS: usize = 32;
 
 /// Delay after the start before a terminal explains why no peer is there. Peers need a few seconds to find
 /// each other.
-pub const SOLITUDE: Duration = Duration::from_secs(15);
+pub(crate) const SOLITUDE: Duration = Duration::from_secs(15);
 
 /// Maximum number of lines in the line editor's history.
-pub const EDITOR_LINES: usize = 500;
+pub(crate) const EDITOR_LINES: usize = 500;
 
 /// Size to which the line editor's history file is limited when it is loaded.
-pub const EDITOR_BYTES: usize = 64 * 1024;
+pub(crate) const EDITOR_BYTES: usize = 64 * 1024;
 
 /// Number of recently seen nicknames that the line editor offers as completions.
-pub const COMPLETED_NICKS: usize = 64;
+pub(crate) const COMPLETED_NICKS: usize = 64;
 
 /// Number of clients of the control socket that every node serves. A node with more memory serves more.
 pub const CONTROL_CLIENTS: usize = 8;
@@ -107,27 +107,27 @@ pub const CONTROL_CLIENTS: usize = 8;
 pub const CONTROL_VISITORS: usize = 4;
 
 /// How long each of the [`CONTROL_VISITORS`] is served.
-pub const CONTROL_VISIT: Duration = Duration::from_secs(10);
+pub(crate) const CONTROL_VISIT: Duration = Duration::from_secs(10);
 
 /// Maximum number of responses queued for one client of the control socket. While the queue is full, nothing
 /// is read from the client. The longest response, which lists `ROOMS` rooms with `MEMBERS` members each, has
 /// some MB.
-pub const CONTROL_ANSWERS: usize = 4;
+pub(crate) const CONTROL_ANSWERS: usize = 4;
 
 /// Pause after reading some kB from one client, so that the node and the other clients get their turn. It
 /// limits each client to 16 MB/s. A line that never ends is paced in the same way.
-pub const READ_PAUSE: Duration = Duration::from_millis(1);
+pub(crate) const READ_PAUSE: Duration = Duration::from_millis(1);
 
 /// Number of connections to the control socket that can wait to be accepted, besides one for each client that
 /// the largest node serves.
-pub const CONTROL_BACKLOG: i32 = 64;
+pub(crate) const CONTROL_BACKLOG: i32 = 64;
 
 /// Interval between checks that the control socket's path still leads to the socket. Each check wakes an idle
 /// node.
 pub(crate) const CONTROL_PATH_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Pause after a failed accept on the control socket, as when no file descriptors are left.
-pub const CONTROL_PAUSE: Duration = Duration::from_secs(1);
+pub(crate) const CONTROL_PAUSE: Duration = Duration::from_secs(1);
 
 // ---- HTTP ---------------------------------------------------------------------------------------
 
@@ -136,31 +136,31 @@ pub const CONTROL_PAUSE: Duration = Duration::from_secs(1);
 ///
 /// Even in a flood it takes some milliseconds to open this many, which is enough for an honest client to send
 /// its request. With [`HTTP_HEAD_BYTES`] and a response of some 20 kB each, they need 1.3 MB.
-pub const HTTP_CONNECTIONS: usize = 48;
+pub(crate) const HTTP_CONNECTIONS: usize = 48;
 
 /// Maximum size of a request's head. Scrapers and browsers send about 500 bytes.
-pub const HTTP_HEAD_BYTES: usize = 8 * 1024;
+pub(crate) const HTTP_HEAD_BYTES: usize = 8 * 1024;
 
 /// Maximum number of header fields in a request.
-pub const HTTP_HEADERS: usize = 64;
+pub(crate) const HTTP_HEADERS: usize = 64;
 
 /// How long a request's head may take from its first byte to its last.
-pub const HTTP_HEAD_TIME: Duration = Duration::from_secs(5);
+pub(crate) const HTTP_HEAD_TIME: Duration = Duration::from_secs(5);
 
 /// How long a connection may be idle before its first request, and between two: longer than a scraper's interval.
-pub const HTTP_IDLE: Duration = Duration::from_secs(90);
+pub(crate) const HTTP_IDLE: Duration = Duration::from_secs(90);
 
 /// How long a response may take, from the request to its last byte.
-pub const HTTP_ANSWER_TIME: Duration = Duration::from_secs(10);
+pub(crate) const HTTP_ANSWER_TIME: Duration = Duration::from_secs(10);
 
 /// How long the node may take to return a snapshot before it counts as hung. Shorter than [`HTTP_ANSWER_TIME`], so that
 /// the response can report it.
-pub const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(5);
 
 const _: () = assert!(SNAPSHOT_TIMEOUT.as_secs() < HTTP_ANSWER_TIME.as_secs());
 
 /// Pause after a failed accept, as when there are no file descriptors left.
-pub const HTTP_ACCEPT_PAUSE: Duration = Duration::from_secs(1);
+pub(crate) const HTTP_ACCEPT_PAUSE: Duration = Duration::from_secs(1);
 
 const _: () = assert!(HTTP_IDLE.as_secs() > 60 && HTTP_HEAD_TIME.as_secs() < HTTP_IDLE.as_secs());
 
@@ -168,13 +168,13 @@ const _: () = assert!(HTTP_IDLE.as_secs() > 60 && HTTP_HEAD_TIME.as_secs() < HTT
 
 /// Maximum number of client connections. It leaves the node more than half of the usual 1,024 file
 /// descriptors.
-pub const MQTT_CONNECTIONS: usize = 400;
+pub(crate) const MQTT_CONNECTIONS: usize = 400;
 
 /// Maximum number of sessions, with or without a connection.
-pub const MQTT_SESSIONS: usize = MQTT_CONNECTIONS + 112;
+pub(crate) const MQTT_SESSIONS: usize = MQTT_CONNECTIONS + 112;
 
 /// Maximum time for which a session outlives its connection: a week. MQTT 3.1.1 defines no expiry.
-pub const MQTT_SESSION_SECONDS: u32 = 7 * 24 * 60 * 60;
+pub(crate) const MQTT_SESSION_SECONDS: u32 = 7 * 24 * 60 * 60;
 
 /// First series number for a server that could not load its stored sessions. (A broker numbers the envelopes
 /// that it sends to the room within a *series*, which lasts from its start to its stop.) Messages of such a
@@ -203,18 +203,18 @@ pub(crate) const MQTT_STORE_FAILURE_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) const MQTT_STALE_AGE: Duration = Duration::from_secs(15);
 
 /// How long a new connection may take to send its CONNECT.
-pub const MQTT_CONNECT: Duration = Duration::from_secs(10);
+pub(crate) const MQTT_CONNECT: Duration = Duration::from_secs(10);
 
 /// How long a CONNECT waits for the pending packets of the connection that it takes over. It is longer than a
 /// subscriber can hold them up.
-pub const MQTT_TAKEOVER: Duration = Duration::from_secs(2);
+pub(crate) const MQTT_TAKEOVER: Duration = Duration::from_secs(2);
 
 /// Maximum length of a client identifier. The specification requires at least 23 bytes.
-pub const MQTT_NAME_BYTES: usize = 256;
+pub(crate) const MQTT_NAME_BYTES: usize = 256;
 
 /// Maximum size of a packet with a will, or with a message that fits into an envelope together with the
 /// headers of a series. A larger payload is transferred separately, as a body.
-pub const MQTT_PACKET_BYTES: usize = TEXT_BYTES - 32;
+pub(crate) const MQTT_PACKET_BYTES: usize = TEXT_BYTES - 32;
 
 /// Maximum size of the reference that replaces a large payload.
 pub(crate) const MQTT_REFERENCE_BYTES: usize = 128;
@@ -224,14 +224,14 @@ pub(crate) const MQTT_REFERENCE_BYTES: usize = 128;
 pub(crate) const MQTT_STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Maximum size of a SUBSCRIBE or UNSUBSCRIBE: 500 filters of 128 bytes.
-pub const MQTT_FILTERS_BYTES: usize = 64 * 1024;
+pub(crate) const MQTT_FILTERS_BYTES: usize = 64 * 1024;
 
 /// Size of one read from a client, and of one write unless a packet extends beyond it.
-pub const MQTT_CHUNK_BYTES: usize = 16 * 1024;
+pub(crate) const MQTT_CHUNK_BYTES: usize = 16 * 1024;
 
 /// Maximum total size of the incomplete packets of all connections. Beyond it, the connection that holds most
 /// is closed.
-pub const MQTT_INPUT_BYTES: usize = 1024 * 1024;
+pub(crate) const MQTT_INPUT_BYTES: usize = 1024 * 1024;
 
 /// Maximum number of unacknowledged messages in each direction of a connection: several envelopes full of
 /// small messages.
@@ -239,47 +239,47 @@ pub const MQTT_IN_FLIGHT: usize = 512;
 
 /// Maximum number of QoS 2 messages that an MQTT 3.1.1 client has not released: 8 kB of identifiers. That
 /// version has no way to announce [`MQTT_IN_FLIGHT`] to the client.
-pub const MQTT_UNRELEASED: usize = 4096;
+pub(crate) const MQTT_UNRELEASED: usize = 4096;
 
 /// Size limit of one session's subscriptions. It allows some 3,000, since a large Home Assistant has one for
 /// each entity.
-pub const MQTT_SUBSCRIPTION_BYTES: usize = 384 * 1024;
+pub(crate) const MQTT_SUBSCRIPTION_BYTES: usize = 384 * 1024;
 
 /// Size limit of the subscriptions of all sessions. Beyond it, a session may still use its equal share.
-pub const MQTT_SUBSCRIPTION_BYTES_ALL: usize = 1024 * 1024;
+pub(crate) const MQTT_SUBSCRIPTION_BYTES_ALL: usize = 1024 * 1024;
 
 /// Maximum number of filters with a wildcard in one session, and in one packet. Every message is compared
 /// with each of them.
-pub const MQTT_WILDCARDS: usize = 256;
+pub(crate) const MQTT_WILDCARDS: usize = 256;
 
 /// Overhead that is accounted for each queued message or subscription.
-pub const MQTT_ITEM_BYTES: usize = 80;
+pub(crate) const MQTT_ITEM_BYTES: usize = 80;
 
 /// Maximum size of the messages queued for one session: all that a room remembers by default. Later messages
 /// are dropped, and the loss is logged.
-pub const MQTT_QUEUE_BYTES: usize = 2 * HISTORY_SYNC_BYTES;
+pub(crate) const MQTT_QUEUE_BYTES: usize = 2 * HISTORY_SYNC_BYTES;
 
 /// Maximum size of the queues of all sessions, counting a shared message once for each. Beyond it, the
 /// longest queue loses its latest messages.
-pub const MQTT_QUEUE_BYTES_ALL: usize = 4 * MQTT_QUEUE_BYTES;
+pub(crate) const MQTT_QUEUE_BYTES_ALL: usize = 4 * MQTT_QUEUE_BYTES;
 
 /// Queue size at which a connected client counts as congested, so that publishers are slowed down for it.
-pub const MQTT_CONGESTED_BYTES: usize = 256 * 1024;
+pub(crate) const MQTT_CONGESTED_BYTES: usize = 256 * 1024;
 
 /// How long publishers wait for a congested client to catch up.
-pub const MQTT_CONGESTED: Duration = Duration::from_millis(500);
+pub(crate) const MQTT_CONGESTED: Duration = Duration::from_millis(500);
 
 /// After publishers have waited for a client in vain, they wait neither for that connection nor for a new one
 /// for this long. As one wait lasts `MQTT_CONGESTED`, waiting costs them a twentieth of their time.
-pub const MQTT_IMPATIENT: Duration = Duration::from_secs(10);
+pub(crate) const MQTT_IMPATIENT: Duration = Duration::from_secs(10);
 
 /// Maximum bytes that are queued or compared in one turn (one poll of the server's task), before the broker
 /// yields to the node and to its writes.
-pub const MQTT_TURN_BYTES: usize = 512 * 1024;
+pub(crate) const MQTT_TURN_BYTES: usize = 512 * 1024;
 
 /// Number of full envelopes of 16 kB that may wait for the room. Publishers are slowed down while there are
 /// more.
-pub const MQTT_OUTBOX: usize = 8;
+pub(crate) const MQTT_OUTBOX: usize = 8;
 
 /// Number of small envelopes that may wait for the room, and can share one write to disk: half of the
 /// commands that the node queues.
@@ -287,24 +287,24 @@ pub(crate) const MQTT_ENVELOPES: usize = 64;
 
 /// Pause after the room refuses an envelope, after a failed accept, and for an address that sent a wrong
 /// password.
-pub const MQTT_RETRY: Duration = Duration::from_secs(1);
+pub(crate) const MQTT_RETRY: Duration = Duration::from_secs(1);
 
 /// Limit on the addresses that are blocked after a wrong password. While it is reached, all addresses that
 /// have never sent a right password are blocked.
-pub const MQTT_SUSPECTS: usize = 16;
+pub(crate) const MQTT_SUSPECTS: usize = 16;
 
 /// Overhead of a retained message in a private room, which pads its messages to fixed sizes. The first number
 /// is added before padding, for the envelope and the author's admission to the room. The second is added
 /// after padding, for the frame.
-pub const MQTT_RETAINED_EXTRA_BYTES: [usize; 2] = [ENVELOPE_OVERHEAD_BYTES, FRAME_OVERHEAD_BYTES];
+pub(crate) const MQTT_RETAINED_EXTRA_BYTES: [usize; 2] = [ENVELOPE_OVERHEAD_BYTES, FRAME_OVERHEAD_BYTES];
 
 /// The end of the budget for retained messages is a reserve, of which a *modest* connection may use more than
 /// others. A connection is modest if the retained bytes that it has added are at most
 /// `max(MQTT_RETAINED_MODEST_BYTES, budget / 32)`.
-pub const MQTT_RETAINED_MODEST_BYTES: usize = 8 * 1024;
+pub(crate) const MQTT_RETAINED_MODEST_BYTES: usize = 8 * 1024;
 
 /// Minimum interval between two warnings about clients. Reports in between are logged at the level info.
-pub const MQTT_REPORT: Duration = Duration::from_secs(10);
+pub(crate) const MQTT_REPORT: Duration = Duration::from_secs(10);
 
 const _: () = assert!(MQTT_CONGESTED_BYTES + MQTT_TURN_BYTES < MQTT_QUEUE_BYTES);
 
@@ -318,7 +318,7 @@ pub const WEB_CLIENTS: usize = 8;
 pub const WEB_EVENT_BYTES: usize = 1024 * 1024;
 
 /// Size of a WebSocket's read buffer. A message of up to [`WEB_MESSAGE_BYTES`] is assembled separately.
-pub const WEB_READ_BYTES: usize = 4096;
+pub(crate) const WEB_READ_BYTES: usize = 4096;
 
 /// Maximum size of a WebSocket message. A message above [`LINE_BYTES`] is answered with an error, but one
 /// above this limit closes the connection, because tungstenite cannot skip a message. Its fragments and the
@@ -326,7 +326,7 @@ pub const WEB_READ_BYTES: usize = 4096;
 pub const WEB_MESSAGE_BYTES: usize = 3 * LINE_BYTES;
 
 /// Bytes read from one WebSocket before a pause of [`READ_PAUSE`]: 16 MB/s.
-pub const WEB_TURN_BYTES: usize = 16 * 1024;
+pub(crate) const WEB_TURN_BYTES: usize = 16 * 1024;
 
 /// How long a WebSocket may be silent before it is pinged. A laptop that is shut does not close its connections.
 pub const WEB_PING: Duration = Duration::from_secs(30);
@@ -336,16 +336,16 @@ pub const WEB_PONG: Duration = Duration::from_secs(30);
 
 /// Timeout for one write to a WebSocket, of some 32 kB or one long response. The connection of a browser that
 /// stalls for longer is closed.
-pub const WEB_WRITE: Duration = Duration::from_secs(60);
+pub(crate) const WEB_WRITE: Duration = Duration::from_secs(60);
 
 /// How long the closing of a WebSocket may take.
-pub const WEB_CLOSE: Duration = Duration::from_secs(2);
+pub(crate) const WEB_CLOSE: Duration = Duration::from_secs(2);
 
 /// Number of random bytes in the access token. 16 would be enough.
-pub const WEB_TOKEN_BYTES: usize = 20;
+pub(crate) const WEB_TOKEN_BYTES: usize = 20;
 
 /// Maximum number of URLs that are printed for a page that listens on all interfaces.
-pub const WEB_URLS: usize = 4;
+pub(crate) const WEB_URLS: usize = 4;
 
 const _: () = assert!(WEB_EVENT_BYTES > 16 * ENVELOPE_BYTES && WEB_TOKEN_BYTES >= 16);
 

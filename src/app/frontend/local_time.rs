@@ -9,7 +9,7 @@ use std::{
 use crate::base::features;
 
 /// A function that returns how many seconds local time is ahead of UTC, given a time in seconds since 1970.
-pub type Offset = fn(i64) -> i64;
+pub(crate) type Offset = fn(i64) -> i64;
 
 /// Number of days within which month and day identify a date without the year.
 const YEARLESS_DAYS: i64 = 364;

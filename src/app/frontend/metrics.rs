@@ -15,7 +15,7 @@ use std::{io, net::SocketAddr, sync::Arc, time::Instant};
 
 use smol::Executor;
 
-pub use self::fleet::serve_operator;
+pub(crate) use self::fleet::serve_operator;
 use super::{
     http::{HttpServer, Outcome, Request, Response},
     limits,
@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// The listening server.
-pub struct MetricsServer {
+pub(crate) struct MetricsServer {
     server: HttpServer,
     is_loopback: bool,
 }
@@ -39,7 +39,7 @@ const CLASSIC_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 impl MetricsServer {
     /// Listens at this address.
-    pub fn bind(addr: SocketAddr) -> io::Result<Self> {
+    pub(crate) fn bind(addr: SocketAddr) -> io::Result<Self> {
         let server = HttpServer::bind(addr)?;
         let addr = server.local_addr()?;
         let is_loopback = addr.ip().is_loopback();
@@ -53,7 +53,7 @@ impl MetricsServer {
     }
 
     /// Serves requests until the future is dropped.
-    pub async fn run(self, executor: Arc<Executor<'static>>, handle: Handle) {
+    pub(crate) async fn run(self, executor: Arc<Executor<'static>>, handle: Handle) {
         let Self { server, is_loopback } = self;
         let handler = move |request: Request| {
             let handle = handle.clone();

@@ -73,7 +73,7 @@ use crate::{
 };
 
 /// An MQTT server that is bound to its address, but does not accept clients yet.
-pub struct MqttServer {
+pub(crate) struct MqttServer {
     /// `--mqtt-late`: see [`Self::with_late_if`].
     wants_late: bool,
     /// `--mqtt-site`: see [`Self::with_site_if`].
@@ -132,7 +132,7 @@ impl MqttServer {
     ///
     /// # Errors
     /// Returns the operating system's error if the socket cannot be set up.
-    pub fn bind(addr: SocketAddr) -> io::Result<Self> {
+    pub(crate) fn bind(addr: SocketAddr) -> io::Result<Self> {
         let listener = PolledSocket::new(Arc::new(TcpListener::bind(addr)?.into()))?;
         memory::sockets::bound(listener.get_ref());
         Ok(MqttServer {
@@ -168,7 +168,12 @@ impl MqttServer {
     }
 
     /// Serves clients until the node stops. `retained_bytes` is the room's budget for retained messages.
-    pub fn serve(self, config: MqttConfig, retained_bytes: usize, node: Handle) -> impl Future<Output = ()> {
+    pub(crate) fn serve(
+        self,
+        config: MqttConfig,
+        retained_bytes: usize,
+        node: Handle,
+    ) -> impl Future<Output = ()> {
         let mut broker = Broker::new(config.users, retained_bytes, random_series());
         // Unless messages must be on disk before they are acknowledged, they may wait a millisecond for
         // others to share an envelope with.

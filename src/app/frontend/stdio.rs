@@ -61,7 +61,7 @@ pub enum Line {
 }
 
 /// Writes to a file, such as standard output or a socket.
-pub struct Output {
+pub(crate) struct Output {
     file: File,
     /// Maximum size of a write that does not block once the file is ready.
     max_write_bytes: usize,
@@ -190,7 +190,7 @@ impl Lines {
 
 impl Output {
     /// Writes to this process's standard output.
-    pub fn stdout() -> io::Result<Self> {
+    pub(crate) fn stdout() -> io::Result<Self> {
         let mut fd = io::stdout().as_fd().try_clone_to_owned()?;
         let stat = rustix::fs::fstat(&fd)?;
         let kind = FileType::from_raw_mode(stat.st_mode);
@@ -207,7 +207,7 @@ impl Output {
     }
 
     /// Writes to any open file.
-    pub fn new(fd: OwnedFd) -> Self {
+    pub(crate) fn new(fd: OwnedFd) -> Self {
         let file = File::new(fd);
         Self {
             max_write_bytes: if matches!(file, File::Direct(_)) { usize::MAX } else { WRITE_BYTES },
@@ -227,12 +227,12 @@ impl Output {
     }
 
     /// Whether the output is a terminal.
-    pub fn is_terminal(&self) -> bool {
+    pub(crate) fn is_terminal(&self) -> bool {
         rustix::termios::isatty(self.file.fd())
     }
 
     /// Writes all bytes, and waits while the reader is slow.
-    pub async fn write_all(&self, mut bytes: &[u8]) -> io::Result<()> {
+    pub(crate) async fn write_all(&self, mut bytes: &[u8]) -> io::Result<()> {
         if let Some(background_writer) = &self.background_writer {
             let bytes = bytes.to_vec();
             return background_writer

@@ -98,11 +98,9 @@ const PROTOCOL: &str = "warren";
 const DENY_ALL_POLICY: &str = "default-src 'none'; frame-ancestors 'none'";
 
 /// The listening server.
-pub struct WebServer {
+pub(crate) struct WebServer {
     server: HttpServer,
     site: Site,
-    /// Problems with the token file, if the server was opened without the node's own list of problems.
-    own_faults: Option<FaultList>,
 }
 
 /// The state that all request handlers share.
@@ -130,17 +128,11 @@ type Slots = Sender<Infallible>;
 
 impl WebServer {
     /// Listens at `addr`, and logs the URL of the page. `token` is the file that keeps the access token
-    /// across restarts.
+    /// across restarts. Problems with that file go to `faults`.
     ///
     /// # Errors
     /// The address is in use or not of this machine, or there are no random numbers for a token.
-    pub fn open(addr: SocketAddr, token: Option<&Path>) -> io::Result<Self> {
-        let faults = crate::base::fault_list();
-        Self::open_for(addr, token, &faults).map(|server| Self { own_faults: Some(faults), ..server })
-    }
-
-    /// Like [`Self::open`], but reports problems with the token file to `faults`.
-    pub(crate) fn open_for(addr: SocketAddr, token: Option<&Path>, faults: &FaultList) -> io::Result<Self> {
+    pub(crate) fn open(addr: SocketAddr, token: Option<&Path>, faults: &FaultList) -> io::Result<Self> {
         let server = HttpServer::bind(addr)?;
         let addr = server.local_addr()?;
         let token = Token::load(token, faults)?;
@@ -150,24 +142,13 @@ impl WebServer {
                 "whoever has this URL controls the node; the page is at http://{addr}/#token={token}"
             );
         }
-        Ok(Self {
-            server,
-            site: Site { addr, token, sites: Sites::default(), peers: Handshakes::default() },
-            own_faults: None,
-        })
+        Ok(Self { server, site: Site { addr, token, sites: Sites::default(), peers: Handshakes::default() } })
     }
 
     /// Serves requests until the node has stopped and all pages have received the last events.
-    pub async fn run(self, executor: Arc<Executor<'static>>, handle: Handle) {
-        if let Some(faults) = &self.own_faults {
-            handle.faults.include(faults);
-        }
-        self.run_as(Vec::new(), Handshakes::default(), executor, handle).await;
-    }
-
-    /// Like [`Self::run`], but also serves under the names of `--web-host`. `peers` gets the connections of
-    /// member pages.
-    pub(crate) async fn run_as(
+    ///
+    /// `hosts` are the names of `--web-host`. `peers` gets the connections of member pages.
+    pub(crate) async fn serve_pages(
         self,
         hosts: Vec<WebHost>,
         peers: Handshakes,

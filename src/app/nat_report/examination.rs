@@ -46,7 +46,7 @@ type Verdicts = LinearMap<Family, Verdict, { FAMILIES }>;
 /// # Errors
 /// Fails if no socket can be opened, or the system provides no random numbers. The error is a message for
 /// humans.
-pub fn run(config: &NatConfig) -> Result<NatReport, String> {
+pub(crate) fn run(config: &NatConfig) -> Result<NatReport, String> {
     let executor = Executor::new();
     smol::future::block_on(executor.run(examine(config, &executor)))
 }

@@ -42,7 +42,7 @@ pub(crate) fn hide(args: Vec<String>) -> Vec<String> {
         // would end warren at a closed pipe.
         unsafe { libc::signal(libc::SIGPIPE, libc::SIG_IGN) };
         // `exec` returns only if it fails. The invitation still works then.
-        log::log!(target: "warren::hidden_arguments", log::Level::Debug, "the arguments are not hidden: {error}");
+        log::log!(log::Level::Debug, "the arguments are not hidden: {error}");
     }
     args
 }

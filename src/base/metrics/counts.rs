@@ -14,7 +14,7 @@ use crate::base::model::{Room, limits};
 
 /// A node's counters since it started. A room's counters start when the room is joined.
 #[derive(Default)]
-pub struct Metrics {
+pub(crate) struct Metrics {
     /// Boxed, since a full table has 5 kB.
     rooms: Box<LinearMap<Room, RoomCounters, { limits::ROOMS }>>,
     /// Dials, indexed by their outcome.
@@ -39,7 +39,7 @@ struct RoomCounters {
 
 /// Counters of a room.
 #[derive(Clone, Debug)]
-pub struct RoomCounts {
+pub(crate) struct RoomCounts {
     /// Copies that peers sent, including duplicates.
     pub received: u64,
     /// Total size of the received copies' data.
@@ -65,7 +65,7 @@ const RECALLS: [&str; 3] = ["asked", "answered", "recovered"];
 
 /// A histogram of round-trip times, with the buckets of [`Histogram::BOUNDS`].
 #[derive(Clone, Debug, Default)]
-pub struct Histogram {
+pub(crate) struct Histogram {
     /// The count of each bucket. The last bucket counts the times above all bounds.
     classes: [u64; Self::BOUNDS.len() + 1],
     sum: Duration,
@@ -73,10 +73,10 @@ pub struct Histogram {
 
 impl Histogram {
     /// Upper bounds in seconds, inclusive: a LAN, a country, a continent, the world, and congested links.
-    pub const BOUNDS: [f64; 10] = [0.001, 0.003, 0.01, 0.03, 0.06, 0.1, 0.2, 0.4, 1.0, 3.0];
+    pub(crate) const BOUNDS: [f64; 10] = [0.001, 0.003, 0.01, 0.03, 0.06, 0.1, 0.2, 0.4, 1.0, 3.0];
 
     /// Adds one round-trip time.
-    pub fn observe(&mut self, time: Duration) {
+    pub(crate) fn observe(&mut self, time: Duration) {
         let seconds = time.as_secs_f64();
         let class = Self::BOUNDS.iter().position(|bound| seconds <= *bound).unwrap_or(Self::BOUNDS.len());
         self.classes[class] += 1;
@@ -84,39 +84,39 @@ impl Histogram {
     }
 
     /// Sum of all times, in seconds.
-    pub fn sum(&self) -> f64 {
+    pub(crate) fn sum(&self) -> f64 {
         self.sum.as_secs_f64()
     }
 
-    pub fn count(&self) -> u64 {
+    pub(crate) fn count(&self) -> u64 {
         self.classes.iter().sum()
     }
 
     /// Returns the upper bound and the count of each bucket. Counts are not cumulative. The last bound is
     /// infinite.
-    pub fn classes(&self) -> impl Iterator<Item = (f64, u64)> {
+    pub(crate) fn classes(&self) -> impl Iterator<Item = (f64, u64)> {
         Self::BOUNDS.into_iter().chain([f64::INFINITY]).zip(self.classes)
     }
 }
 
 impl Metrics {
-    pub fn joined(&mut self, room: &Room) {
+    pub(crate) fn joined(&mut self, room: &Room) {
         // The table has a slot for each room that the node may be in, and a room is joined once.
         let _ = self.rooms.insert(room.clone(), RoomCounters::default());
     }
 
-    pub fn left(&mut self, room: &Room) {
+    pub(crate) fn left(&mut self, room: &Room) {
         self.rooms.remove(room);
     }
 
-    pub fn published(&mut self, room: &Room, bytes: usize) {
+    pub(crate) fn published(&mut self, room: &Room, bytes: usize) {
         if let Some(room) = self.rooms.get_mut(room) {
             room.published += 1;
             room.published_bytes += bytes as u64;
         }
     }
 
-    pub fn validated(&mut self, room: &Room, validation: Validation) {
+    pub(crate) fn validated(&mut self, room: &Room, validation: Validation) {
         if let Some(room) = self.rooms.get_mut(room) {
             room.validations[validation as usize] += 1;
         }
@@ -129,30 +129,30 @@ impl Metrics {
         }
     }
 
-    pub fn dialled(&mut self, how: DialOutcome) {
+    pub(crate) fn dialled(&mut self, how: DialOutcome) {
         self.dials[how as usize] += 1;
     }
 
-    pub fn pinged(&mut self, time: Duration) {
+    pub(crate) fn pinged(&mut self, time: Duration) {
         self.rtt.observe(time);
     }
 
-    pub fn punched(&mut self, method: PunchMethod, outcome: PunchOutcome) {
+    pub(crate) fn punched(&mut self, method: PunchMethod, outcome: PunchOutcome) {
         self.punches[method as usize][outcome as usize] += 1;
     }
 
-    pub fn recalled(&mut self, what: Recall) {
+    pub(crate) fn recalled(&mut self, what: Recall) {
         self.recalls[what as usize] += 1;
     }
 
     /// Counts a finished DHT query, which is either a lookup or an announcement.
-    pub fn queried(&mut self, is_lookup: bool, succeeded: bool) {
+    pub(crate) fn queried(&mut self, is_lookup: bool, succeeded: bool) {
         self.queries[usize::from(is_lookup)][usize::from(succeeded)] += 1;
     }
 
     /// Returns the counters of a room. `received` is the number and total size of the copies that peers sent,
     /// which gossipsub counts.
-    pub fn room(&self, room: &Room, received: (u64, u64)) -> RoomCounts {
+    pub(crate) fn room(&self, room: &Room, received: (u64, u64)) -> RoomCounts {
         let zero = RoomCounters::default();
         let counted = self.rooms.get(room).unwrap_or(&zero);
         RoomCounts {
@@ -169,15 +169,15 @@ impl Metrics {
         self.rooms.iter().map(|(room, counted)| (room.clone(), counted.lost)).collect()
     }
 
-    pub fn rtt(&self) -> Histogram {
+    pub(crate) fn rtt(&self) -> Histogram {
         self.rtt.clone()
     }
 
-    pub fn dials(&self) -> Vec<([&'static str; 1], u64)> {
+    pub(crate) fn dials(&self) -> Vec<([&'static str; 1], u64)> {
         DialOutcome::WORDS.iter().zip(self.dials).map(|(name, count)| ([*name], count)).collect()
     }
 
-    pub fn punches(&self) -> Vec<([&'static str; 2], u64)> {
+    pub(crate) fn punches(&self) -> Vec<([&'static str; 2], u64)> {
         let outcomes = |(method, counts): (&&'static str, [u64; OUTCOMES.len()])| {
             let method = *method;
             OUTCOMES.iter().zip(counts).map(move |(outcome, count)| ([method, *outcome], count))
@@ -185,11 +185,11 @@ impl Metrics {
         METHODS.iter().zip(self.punches).flat_map(outcomes).collect()
     }
 
-    pub fn recalls(&self) -> Vec<([&'static str; 1], u64)> {
+    pub(crate) fn recalls(&self) -> Vec<([&'static str; 1], u64)> {
         RECALLS.iter().zip(self.recalls).map(|(name, count)| ([*name], count)).collect()
     }
 
-    pub fn queries(&self) -> Vec<([&'static str; 2], u64)> {
+    pub(crate) fn queries(&self) -> Vec<([&'static str; 2], u64)> {
         let [[provide_failed, provided], [lookup_failed, looked_up]] = self.queries;
         vec![
             (["lookup", "succeeded"], looked_up),

@@ -42,7 +42,7 @@ pub struct Subject(Arc<str>);
 /// A filter for subjects, like an MQTT topic filter: `+` matches one level, and a final `#` matches zero or
 /// more.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Pattern(Arc<str>);
+pub(crate) struct Pattern(Arc<str>);
 
 impl Content {
     /// Returns the size in bytes of the text, or of the subject, payload and series together.
@@ -91,11 +91,11 @@ impl Subject {
 }
 
 impl Pattern {
-    pub fn as_str(&self) -> &str {
+    pub(crate) fn as_str(&self) -> &str {
         &self.0
     }
 
-    pub fn matches(&self, subject: &str) -> bool {
+    pub(crate) fn matches(&self, subject: &str) -> bool {
         let is_slash = |byte: &u8| *byte == b'/';
         let mut levels = subject.as_bytes().split(is_slash);
         for wanted in self.0.as_bytes().split(is_slash) {

@@ -14,7 +14,7 @@ const MAX_UNRETAINED_RESERVE_BYTES: usize = 1024 * 1024;
 
 /// Limits on the age and total size of the messages that a node keeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Keep {
+pub(crate) struct Keep {
     /// Maximum age of a message.
     pub age: Duration,
     /// Maximum total size of the messages of all rooms.
@@ -57,7 +57,7 @@ pub(crate) struct HistoryExtent {
 
 impl Keep {
     /// Returns the maximum total size of the retained messages of all rooms. One room may use all of it.
-    pub fn retained_bytes(&self) -> usize {
+    pub(crate) fn retained_bytes(&self) -> usize {
         self.bytes - (self.bytes / 4).min(MAX_UNRETAINED_RESERVE_BYTES)
     }
 }

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-pub use warren_base::limits::COMMAND_WORD_BYTES;
+pub(crate) use warren_base::limits::COMMAND_WORD_BYTES;
 pub(crate) use warren_gossip::internal::limits::SPANS;
 
 /// Maximum number of rooms that a node is in. Each room has a gossip mesh, which adds work to every
@@ -17,19 +17,19 @@ pub const ROOMS: usize = 64;
 pub const ROOM_NAME_BYTES: usize = 64;
 
 /// Maximum length of a nickname in UTF-8 bytes.
-pub const NICK_BYTES: usize = 32;
+pub(crate) const NICK_BYTES: usize = 32;
 
 /// Maximum length of a message's text in UTF-8 bytes. This allows a few pages; files are sent by other means.
 pub const TEXT_BYTES: usize = 16 * 1024;
 
 /// Maximum length of a subject in UTF-8 bytes. The subject counts towards [`TEXT_BYTES`].
-pub const SUBJECT_BYTES: usize = 256;
+pub(crate) const SUBJECT_BYTES: usize = 256;
 
 /// Maximum number of members that are tracked for each room.
 pub const MEMBERS: usize = 512;
 
 /// Maximum number of addresses in an invitation. The best addresses are chosen.
-pub const INVITATION_ADDRESSES: usize = 4;
+pub(crate) const INVITATION_ADDRESSES: usize = 4;
 
 /// Maximum length of an invitation that is wrapped or among other text: enough for the longest name, a
 /// secret, and 400 bytes for each address.
@@ -41,21 +41,21 @@ pub(crate) const INVITATION_BYTES: usize = 2048;
 pub(crate) const INVITATION_REST: Duration = Duration::from_secs(60);
 
 /// Maximum number of muted peers, at 80 bytes each.
-pub const MUTED: usize = 256;
+pub(crate) const MUTED: usize = 256;
 
 /// Maximum length of a peer ID as text: ed25519 needs 52 characters, and secp256k1 needs 53. Longer words are
 /// not worth the time to decode them.
-pub const PEER_ID_CHARS: usize = 64;
+pub(crate) const PEER_ID_CHARS: usize = 64;
 
 /// Number of trailing characters of a peer ID that frontends show to tell peers apart.
-pub const PEER_ID_END: usize = 6;
+pub(crate) const PEER_ID_END: usize = 6;
 
 /// Maximum number of peer IDs that an error lists when several peers share a nickname.
-pub const NAMESAKES: usize = 8;
+pub(crate) const NAMESAKES: usize = 8;
 
 /// Maximum number of a member's recent nicknames that count as taken while it is in the room, at 16 bytes
 /// each. A higher limit would let a member reserve names in advance.
-pub const NAMES_HELD: usize = 4;
+pub(crate) const NAMES_HELD: usize = 4;
 
 // The shortest text form of a peer ID has 46 characters.
 const _: () = assert!(NICK_BYTES < 46, "a nickname is no peer ID");

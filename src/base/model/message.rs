@@ -11,7 +11,7 @@ use self::links::Links;
 use super::{Content, Nick, Room};
 
 /// SHA-256 of a message's gossip data.
-pub type MessageId = [u8; 32];
+pub(crate) type MessageId = [u8; 32];
 
 /// A message for display.
 #[derive(Clone, Debug)]

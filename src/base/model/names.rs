@@ -16,7 +16,7 @@ use super::{
 
 /// A peer as a user names it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum PeerName {
+pub(crate) enum PeerName {
     Id(PeerId),
     /// A nickname, or the end of a peer ID.
     Word(Nick),
@@ -24,7 +24,7 @@ pub enum PeerName {
 
 /// Why a name cannot be resolved to exactly one peer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum PeerNameError {
+pub(crate) enum PeerNameError {
     #[error("'{0}' is neither a peer ID nor a nickname")]
     Malformed(String),
     #[error("no peer here is called '{0}'; give its peer ID, or wait until it has announced its name")]
@@ -36,7 +36,7 @@ pub enum PeerNameError {
 
 /// Why a peer cannot be muted or unmuted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum MuteError {
+pub(crate) enum MuteError {
     #[error("{0}")]
     Name(#[from] PeerNameError),
     #[error("{0} is this node itself")]
@@ -82,7 +82,7 @@ impl PeerName {
     ///
     /// # Errors
     /// No peer matches the name, or several do.
-    pub fn resolve<'a>(
+    pub(crate) fn resolve<'a>(
         &self,
         known: &mut dyn Iterator<Item = (&'a PeerId, Option<&'a Nick>)>,
     ) -> Result<PeerId, PeerNameError> {

@@ -24,7 +24,7 @@ pub(crate) const NOTHING_TO_DO: &str = "nothing to do";
 
 /// The facts about a node from which the advice is chosen.
 #[derive(Clone, Debug)]
-pub struct Picture<'a> {
+pub(crate) struct Picture<'a> {
     /// The named hosts that the node relies on.
     pub named: &'a [NamedHost],
     /// The first of the rooms that the node has joined.
@@ -66,7 +66,7 @@ pub struct Forwarding {
 
 impl Picture<'_> {
     /// Returns the most urgent advice.
-    pub fn advice(&self) -> String {
+    pub(crate) fn advice(&self) -> String {
         let has_state = |state| move |host: &&NamedHost| host.state == state;
         let is_peer = |host: &&NamedHost| host.kind != HostKind::Stun;
         let hosts_down = || self.named.iter().filter(has_state(HostState::Down));
@@ -203,7 +203,7 @@ pub(crate) fn remedy(host: &NamedHost) -> String {
 
 impl Forwarding {
     /// Takes the addresses from a router's report. The caller fills in the ports and the peer ID.
-    pub fn at(router: &RouterReport) -> Self {
+    pub(crate) fn at(router: &RouterReport) -> Self {
         Forwarding {
             router: router.gateway,
             own: router.own,

@@ -46,7 +46,7 @@ use crate::{
 
 /// Selects which messages of the history a frontend wants.
 #[derive(Clone, Debug)]
-pub enum Earlier {
+pub(crate) enum Earlier {
     /// Chat messages.
     Conversation,
     /// Data under these subjects.
@@ -56,7 +56,7 @@ pub enum Earlier {
 }
 
 impl Earlier {
-    pub fn includes(&self, content: &Content) -> bool {
+    pub(crate) fn includes(&self, content: &Content) -> bool {
         match (self, content.data()) {
             (Earlier::Conversation, data) => data.is_none(),
             (Earlier::Data(pattern), Some(data)) => pattern.matches(data.subject.as_str()),

@@ -39,7 +39,7 @@ const REFILLS_PER_TURN: usize = 16;
 
 /// The sending side of the bus, and the list of its readers.
 #[derive(Clone, Default)]
-pub struct EventBus(Arc<Mutex<Readers>>);
+pub(crate) struct EventBus(Arc<Mutex<Readers>>);
 
 #[derive(Default)]
 struct Readers {
@@ -73,7 +73,7 @@ struct Readers {
 }
 
 /// A subscription to the node's events. Dropping it unsubscribes.
-pub struct EventReader(pub(super) Arc<Mutex<Reader>>);
+pub(crate) struct EventReader(pub(super) Arc<Mutex<Reader>>);
 
 pub(super) struct Reader {
     pub(super) queue: Queue,
@@ -231,7 +231,7 @@ impl EventBus {
     }
 
     /// The number of events that were dropped because of slow readers.
-    pub fn missed(&self) -> u64 {
+    pub(crate) fn missed(&self) -> u64 {
         let mut missed = 0;
         self.visit_readers(&mut |reader| missed += reader.queue.missed_total);
         missed + self.0.lock().missed
@@ -357,7 +357,7 @@ impl EventBus {
     }
 
     /// Closes the event stream of every reader.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         self.0.lock().is_closed = true;
         self.visit_readers(&mut |Reader { queue, feeds, .. }| {
             // A follower can resume from its cursor, so only other readers are notified of unread messages.
@@ -383,7 +383,7 @@ impl EventBus {
 
     /// Marks a client's readers as showing messages to a user. With `own`, they also receive the messages that
     /// the client sends.
-    pub fn listen(&self, client: u32, own: bool) {
+    pub(crate) fn listen(&self, client: u32, own: bool) {
         self.update_queues(client, &|queue| {
             queue.is_listening = true;
             queue.wants_own_messages = own;
@@ -406,7 +406,7 @@ impl EventBus {
     }
 
     /// Records that a client listens to `room` only.
-    pub fn visit(&self, client: u32, room: &Room) {
+    pub(crate) fn visit(&self, client: u32, room: &Room) {
         self.update_queues(client, &|queue| queue.room = Some(room.clone()));
     }
 
@@ -418,7 +418,7 @@ impl EventBus {
     /// Whether a client other than `client` shows the messages of a room to its user.
     ///
     /// If `is_visited`, the node is in the room only for visiting clients, so its other clients do not count.
-    pub fn has_other_listener(&self, client: u32, room: &Room, is_visited: bool) -> bool {
+    pub(crate) fn has_other_listener(&self, client: u32, room: &Room, is_visited: bool) -> bool {
         let mut has_other = false;
         self.visit_readers(&mut |Reader { queue, .. }| {
             let is_in_room = match &queue.room {
@@ -445,7 +445,7 @@ impl EventBus {
     }
 
     /// Adds a reader that receives all events from now on. Its queue holds at most `limit` bytes.
-    pub fn subscribe(&self, limit: usize, client: u32) -> EventReader {
+    pub(crate) fn subscribe(&self, limit: usize, client: u32) -> EventReader {
         self.subscribe_to(limit, client, None)
     }
 
@@ -476,7 +476,7 @@ impl EventBus {
 
 impl EventReader {
     /// Marks this reader as showing messages to a user.
-    pub fn listen(&self) {
+    pub(crate) fn listen(&self) {
         self.0.lock().queue.is_listening = true;
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::engine::limits::BODY_PIECE_BYTES;
 
 /// Maximum number of events queued for one slow reader. Further events are dropped and counted.
-pub const EVENTS: usize = 8192;
+pub(crate) const EVENTS: usize = 8192;
 
 /// Maximum size of the events queued for one slow reader, in bytes, estimated from their texts.
 pub const EVENT_BYTES: usize = 4 * 1024 * 1024;
@@ -31,7 +31,7 @@ pub(crate) const SEND_BYTES: usize = 1024;
 pub(crate) const SEND_LINES_TIME: Duration = Duration::from_secs(5);
 
 /// Default number of messages in the answer to a request for history.
-pub const HISTORY_SHOWN: usize = 50;
+pub(crate) const HISTORY_SHOWN: usize = 50;
 
 /// Maximum number of messages in the answer to a request for history.
 pub const HISTORY_SHOWN_MOST: usize = 1000;

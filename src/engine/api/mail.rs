@@ -9,7 +9,7 @@ use crate::base::model::{MessageId, Nick, PeerName};
 
 /// A command about messages to one peer.
 #[derive(Clone, Debug)]
-pub enum MailCommand {
+pub(crate) enum MailCommand {
     /// Put a text into the outbox. The answer has the message. If the node stores its messages on disk, the
     /// answer waits until this one is written.
     Send(PeerName, String),
@@ -21,7 +21,7 @@ pub enum MailCommand {
 
 /// An event about messages to one peer.
 #[derive(Clone, Debug)]
-pub enum MailEvent {
+pub(crate) enum MailEvent {
     /// A message was received, or a sent message has changed its state.
     Direct(Direct),
     /// A peer is typing to this node.
@@ -32,7 +32,7 @@ pub enum MailEvent {
 
 /// A message between this node and one peer.
 #[derive(Clone, Debug)]
-pub struct Direct {
+pub(crate) struct Direct {
     /// The other peer.
     pub peer: PeerId,
     /// The nickname of that peer.
@@ -48,7 +48,7 @@ pub struct Direct {
 
 /// The delivery state of a message. The state file stores these numbers, so they must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MailState {
+pub(crate) enum MailState {
     /// In the inbox.
     Unread = 1,
     /// Received and shown.
@@ -65,16 +65,16 @@ pub enum MailState {
 }
 
 impl MailState {
-    pub const ALL: [Self; 6] =
+    pub(crate) const ALL: [Self; 6] =
         [Self::Unread, Self::Read, Self::Sent, Self::Held, Self::Delivered, Self::Expired];
 
     /// Whether this node is the recipient.
-    pub fn is_received(self) -> bool {
+    pub(crate) fn is_received(self) -> bool {
         matches!(self, Self::Unread | Self::Read)
     }
 
     /// Returns the state's name, for text output and JSON.
-    pub fn word(self) -> &'static str {
+    pub(crate) fn word(self) -> &'static str {
         match self {
             Self::Unread => "unread",
             Self::Read => "read",

@@ -55,7 +55,7 @@ pub(super) struct RequestSender {
 
 /// The node's end of the queue.
 #[derive(Debug)]
-pub struct Requests {
+pub(crate) struct Requests {
     requests: Receiver<Queued>,
     /// Requests that were overtaken. Each client has only a few here, since it pauses to wait for its answers.
     waiting: VecDeque<Queued>,

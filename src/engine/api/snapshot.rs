@@ -4,7 +4,7 @@ use async_channel::{Receiver, Sender};
 use futures::future::BoxFuture;
 
 use super::{Handle, Stats};
-pub use crate::base::metrics::{Histogram, RoomCounts};
+pub(crate) use crate::base::metrics::{Histogram, RoomCounts};
 use crate::{
     base::model::Room,
     net::{
@@ -14,23 +14,23 @@ use crate::{
 };
 
 /// A request for a snapshot: the channel for the answer.
-pub type SnapshotRequest = Sender<SnapshotAnswer>;
+pub(crate) type SnapshotRequest = Sender<SnapshotAnswer>;
 
 pub(super) type SnapshotSender = Sender<SnapshotRequest>;
 pub(super) type SnapshotReceiver = Receiver<SnapshotRequest>;
 
 /// A snapshot, and a future for its STUN counters, which come from a task other than the node's.
-pub struct SnapshotAnswer {
+pub(crate) struct SnapshotAnswer {
     pub snapshot: Box<Snapshot>,
     pub stun: BoxFuture<'static, Option<StunCounts>>,
 }
 
 /// A list of counts, each with the values of its `N` Prometheus labels.
-pub type By<const N: usize> = Vec<([&'static str; N], u64)>;
+pub(crate) type By<const N: usize> = Vec<([&'static str; N], u64)>;
 
 /// All counters. Those without "since the start" are current values.
 #[derive(Clone, Debug)]
-pub struct Snapshot {
+pub(crate) struct Snapshot {
     /// In the order of joining, at most [`crate::base::model::limits::ROOMS`].
     pub rooms: Vec<RoomSnapshot>,
     /// The open connections, by transport and path.
@@ -66,7 +66,7 @@ pub struct Snapshot {
 
 /// The counters of a room.
 #[derive(Clone, Debug)]
-pub struct RoomSnapshot {
+pub(crate) struct RoomSnapshot {
     pub room: Room,
     /// Other members.
     pub members: u64,
@@ -81,7 +81,7 @@ pub(super) fn snapshot_channel() -> (SnapshotSender, SnapshotReceiver) {
 
 impl Handle {
     /// Returns all counters of the node; `None` when it has ended.
-    pub async fn snapshot(&self) -> Option<Box<Snapshot>> {
+    pub(crate) async fn snapshot(&self) -> Option<Box<Snapshot>> {
         let (request, answer) = async_channel::bounded(1);
         self.snapshots.send(request).await.ok()?;
         let SnapshotAnswer { mut snapshot, stun } = answer.recv().await.ok()?;
@@ -91,7 +91,7 @@ impl Handle {
 }
 
 /// Waits for the next request for a snapshot; for ever if all handles are gone.
-pub async fn next_snapshot_request(requests: &SnapshotReceiver) -> SnapshotRequest {
+pub(crate) async fn next_snapshot_request(requests: &SnapshotReceiver) -> SnapshotRequest {
     match requests.recv().await {
         Ok(request) => request,
         Err(_) => std::future::pending().await,

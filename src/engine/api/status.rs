@@ -10,13 +10,12 @@ use crate::{
         connections::table::{ConnectedPeer, ConnectionTable},
         named_hosts::NamedHost,
         nat::{report::Reachability, uplink_report::UplinkInfo},
-        released::DescribePeer,
     },
 };
 
 /// A connected peer.
 #[derive(Clone, Debug)]
-pub struct PeerInfo {
+pub(crate) struct PeerInfo {
     /// The peer's ID.
     pub peer: PeerId,
     /// The last nickname that the peer used in any room.
@@ -35,7 +34,7 @@ pub struct PeerInfo {
 
 /// A room that the node is in.
 #[derive(Clone, Debug)]
-pub struct RoomInfo {
+pub(crate) struct RoomInfo {
     /// The room's name.
     pub room: Room,
     /// Whether only invited peers can read the room.
@@ -48,7 +47,7 @@ pub struct RoomInfo {
 
 /// The identity and the addresses of the node.
 #[derive(Clone, Debug)]
-pub struct WhoAmI {
+pub(crate) struct WhoAmI {
     /// The node's peer ID.
     pub peer: PeerId,
     /// The node's nickname.
@@ -67,7 +66,7 @@ pub struct WhoAmI {
 
 /// The node's connectivity, and the most urgent advice for improving it.
 #[derive(Clone, Debug)]
-pub struct Diagnosis {
+pub(crate) struct Diagnosis {
     /// The bootstrap peers, relays and STUN servers that the configuration sets explicitly.
     pub named: Vec<NamedHost>,
     /// The node's uplinks, the best first.
@@ -82,7 +81,7 @@ pub struct Diagnosis {
 
 /// Counters since the node's start. They have 32 bits, which every target supports, and wrap around.
 #[derive(Clone, Debug, Default)]
-pub struct Stats {
+pub(crate) struct Stats {
     /// Messages of this node that gossipsub accepted.
     pub sent: u32,
     /// Messages that were delivered to the frontends.
@@ -127,8 +126,15 @@ pub struct Stats {
     pub uptime: Duration,
 }
 
-impl DescribePeer<Nick, PeerInfo> for ConnectionTable {
-    fn describe(peer: PeerId, entry: &ConnectedPeer, nick: Option<Nick>) -> PeerInfo {
+impl PeerInfo {
+    /// Describes all connected peers, in the order of their IDs. `nick` returns the nickname that a peer uses.
+    pub(crate) fn list(table: &ConnectionTable, nick: impl Fn(&PeerId) -> Option<Nick>) -> Vec<Self> {
+        let mut peers: Vec<_> = table.peers.iter().collect();
+        peers.sort_by_key(|(peer, _)| **peer);
+        peers.into_iter().map(|(peer, entry)| Self::new(*peer, entry, nick(peer))).collect()
+    }
+
+    fn new(peer: PeerId, entry: &ConnectedPeer, nick: Option<Nick>) -> Self {
         PeerInfo {
             peer,
             nick,

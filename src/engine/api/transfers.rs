@@ -10,7 +10,7 @@ use crate::base::{
 
 /// A command about files. The answer is `Answer::Transfers`.
 #[derive(Clone, Debug)]
-pub enum FileCommand {
+pub(crate) enum FileCommand {
     /// Offer the regular file or the folder at a path of the node's machine. This is only for frontends that
     /// have the permissions of the node's user.
     Send { peer: PeerName, path: String },
@@ -50,7 +50,7 @@ pub(crate) mod obstacle {
 
 /// A file on its way to or from a peer.
 #[derive(Clone, Debug)]
-pub struct Transfer {
+pub(crate) struct Transfer {
     /// Identifies the transfer at this node, also after a restart.
     pub number: u64,
     pub peer: PeerId,
@@ -98,7 +98,7 @@ impl Pace {
 
 /// The state of a transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TransferState {
+pub(crate) enum TransferState {
     /// The node does not have the whole file to send yet.
     Preparing,
     /// The receiver has not accepted the offer yet.
@@ -114,7 +114,7 @@ pub enum TransferState {
 }
 
 impl TransferState {
-    pub const ALL: [Self; 7] = [
+    pub(crate) const ALL: [Self; 7] = [
         Self::Preparing,
         Self::Offered,
         Self::Waiting,
@@ -125,7 +125,7 @@ impl TransferState {
     ];
 
     /// Returns the state's name in JSON and on disk.
-    pub fn word(self) -> &'static str {
+    pub(crate) fn word(self) -> &'static str {
         match self {
             Self::Preparing => "preparing",
             Self::Offered => "offered",
@@ -137,7 +137,7 @@ impl TransferState {
         }
     }
 
-    pub fn has_ended(self) -> bool {
+    pub(crate) fn has_ended(self) -> bool {
         matches!(self, Self::Done | Self::Cancelled | Self::Failed)
     }
 }

@@ -30,7 +30,7 @@ pub(crate) struct Login {
 }
 
 /// A channel that a peer has opened, as a Unix stream socket in blocking mode.
-pub struct Call {
+pub(crate) struct Call {
     pub peer: PeerId,
     pub service: Service,
     pub socket: Socket,
@@ -38,7 +38,7 @@ pub struct Call {
 
 /// A request to connect a socket to a service of a peer.
 #[derive(Clone, Debug)]
-pub struct OpenChannel {
+pub(crate) struct OpenChannel {
     pub peer: PeerId,
     pub service: Service,
     /// A stream socket, or a connected datagram socket for a UDP port.
@@ -57,7 +57,7 @@ impl OpenChannel {
 }
 
 #[derive(Clone, Debug)]
-pub enum TunnelCommand {
+pub(crate) enum TunnelCommand {
     /// Open a channel. The answer is sent when the peer has accepted or refused, and the answer's queue is
     /// closed when the channel closes. Datagram sockets cannot signal their end, so the frontend can also close
     /// their channel by closing that queue.

@@ -8,78 +8,78 @@ use crate::engine::{limits::MAILBOX_OWNERS, rooms::limits::ENVELOPE_BYTES};
 
 /// Maximum size of each *box*, which is a set of letters and not the same as a mailbox. The boxes are the
 /// unread letters, the outbox, and at a mailbox the letters that it holds for one peer.
-pub const MAIL_BOX_BYTES: usize = 256 * 1024;
+pub(crate) const MAIL_BOX_BYTES: usize = 256 * 1024;
 
 /// Maximum part of a box that one sender may use, or in the outbox one recipient: 64 short letters, or 3 of
 /// the longest.
-pub const MAIL_SHARE_BYTES: usize = MAIL_BOX_BYTES / 4;
+pub(crate) const MAIL_SHARE_BYTES: usize = MAIL_BOX_BYTES / 4;
 
 /// Maximum part of a box that all senders in one network may use together, because peer IDs cost nothing.
-pub const MAIL_NETWORK_BYTES: usize = MAIL_BOX_BYTES / 2;
+pub(crate) const MAIL_NETWORK_BYTES: usize = MAIL_BOX_BYTES / 2;
 
 /// Minimum size that a letter counts as, so that the limits in bytes also bound the number of letters.
-pub const MAIL_LEAST_BYTES: usize = 1024;
+pub(crate) const MAIL_LEAST_BYTES: usize = 1024;
 
 /// Maximum total size of the read and delivered letters, which frontends show as the conversation so far.
-pub const MAIL_ARCHIVE_BYTES: usize = 128 * 1024;
+pub(crate) const MAIL_ARCHIVE_BYTES: usize = 128 * 1024;
 
 /// Maximum number of received letters whose ID is kept after their text is dropped, so that a second copy is
 /// not shown. Each takes 250 bytes.
-pub const MAIL_IDS: usize = 1024;
+pub(crate) const MAIL_IDS: usize = 1024;
 
 /// Maximum size of a *card*, by which a peer names its mailbox: a key, a signature and an address. The card
 /// is part of the *announcement* by which the peer tells its rooms that it is online.
-pub const MAIL_CARD_BYTES: usize = 512;
+pub(crate) const MAIL_CARD_BYTES: usize = 512;
 
 /// Maximum size of a request: an encrypted letter, a peer ID, and the token that the mailbox demands.
-pub const MAIL_REQUEST_BYTES: usize = ENVELOPE_BYTES + 256;
+pub(crate) const MAIL_REQUEST_BYTES: usize = ENVELOPE_BYTES + 256;
 
 /// Maximum number of concurrent *exchanges* (a request with its answer) that this node starts, and of those
 /// that it serves. Each holds one request in memory.
-pub const MAIL_EXCHANGES: usize = 8;
+pub(crate) const MAIL_EXCHANGES: usize = 8;
 
 /// Maximum number of events and acknowledgements that wait for a slow disk before peers have to wait too.
 /// Each holds a text or a stream.
-pub const MAIL_EFFECTS: usize = 64;
+pub(crate) const MAIL_EFFECTS: usize = 64;
 
 /// Timeout of an exchange. It allows for 17 kB through a slow relay, and a write to flash.
-pub const MAIL_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const MAIL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The pause after the first failed attempt, which then doubles. It is short, because a peer that has just
 /// returned may not know its rooms' members yet.
-pub const MAIL_RETRY: Duration = Duration::from_millis(250);
+pub(crate) const MAIL_RETRY: Duration = Duration::from_millis(250);
 
 /// How often [`MAIL_RETRY`] doubles: up to 256 s.
-pub const MAIL_RETRY_DOUBLINGS: u32 = 10;
+pub(crate) const MAIL_RETRY_DOUBLINGS: u32 = 10;
 
 /// Number of consecutive failed attempts after which the user is notified. They take 1.75 s, longer than
 /// [`MAIL_INTERVAL`].
-pub const MAIL_QUIET_FAILURES: u32 = 4;
+pub(crate) const MAIL_QUIET_FAILURES: u32 = 4;
 
 /// How long the node keeps dialling a recipient after a letter to it was written, this node has started, or
 /// the recipient has announced itself. After that, the node waits until it sees the recipient.
-pub const MAIL_SEARCH: Duration = Duration::from_secs(60 * 60);
+pub(crate) const MAIL_SEARCH: Duration = Duration::from_secs(60 * 60);
 
 /// Number of letters that are accepted from a peer in a burst: all that its outbox can hold for this node.
-pub const MAIL_BURST: u32 = (MAIL_SHARE_BYTES / MAIL_LEAST_BYTES) as u32;
+pub(crate) const MAIL_BURST: u32 = (MAIL_SHARE_BYTES / MAIL_LEAST_BYTES) as u32;
 
 /// Interval at which a peer's letters are accepted once the burst is spent. A letter costs a signature check
 /// and a write.
-pub const MAIL_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const MAIL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Minimum interval between two typing notifications to one peer.
 pub const TYPING_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Number of bytes that are appended to the *journal*, the state file of the letters, before it is rewritten
 /// without its obsolete records.
-pub const MAIL_JOURNAL_SLACK_BYTES: usize = 128 * 1024;
+pub(crate) const MAIL_JOURNAL_SLACK_BYTES: usize = 128 * 1024;
 
 /// Maximum number of bytes of the journal that are read.
-pub const MAIL_JOURNAL_BYTES: u64 = 4 * 1024 * 1024;
+pub(crate) const MAIL_JOURNAL_BYTES: u64 = 4 * 1024 * 1024;
 
 /// Minimum interval between two writes to the journal that only announcements cause, because any member can
 /// make up announcements.
-pub const MAIL_CARD_WRITE: Duration = Duration::from_secs(60 * 60);
+pub(crate) const MAIL_CARD_WRITE: Duration = Duration::from_secs(60 * 60);
 
 const _: () = assert!(MAIL_SHARE_BYTES >= MAIL_REQUEST_BYTES);
 

@@ -23,8 +23,10 @@ pub(crate) trait LeafList {
 }
 
 /// The list of a node that cannot be a hub.
+#[cfg(test)]
 pub(crate) struct NoLeaves;
 
+#[cfg(test)]
 impl LeafList for NoLeaves {
     fn all<'a>(&'a self, _: &'a Rooms) -> Vec<LeafEntry<'a>> {
         Vec::new()

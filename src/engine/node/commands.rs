@@ -16,7 +16,8 @@ use crate::{
     base::{accounts::Account, features, model::PeerName},
     engine::{
         api::{
-            Answer, AnswerSender, BodyCommand, Command, MailCommand, Neglected, Refusal, Request, SendMode,
+            Answer, AnswerSender, BodyCommand, Command, MailCommand, Neglected, PeerInfo, Refusal, Request,
+            SendMode,
             internal::{InternalRequest, StreamService},
             reply,
         },
@@ -409,7 +410,7 @@ impl Node {
 
     fn peers_answer(&mut self) -> Answer {
         let directory = Directory::new(&self.rooms, &self.leaves, &mut self.seen);
-        let peers = self.connections.table.infos(|peer| directory.name_of(peer));
+        let peers = PeerInfo::list(&self.connections.table, |peer| directory.name_of(peer));
         let traffic = if features::WEB.is_built {
             peers.iter().map(|info| self.traffic.of(Some(&info.peer))).collect()
         } else {

@@ -115,7 +115,7 @@ impl Dht {
 
     /// Starts to look for the members of a room. They find each other under the name `meeting_point`.
     pub(super) fn on_joined(&mut self, room: &Room, meeting_point: &Room, now: Instant) {
-        self.rendezvous.joined(room, RoomKey::new(meeting_point), now);
+        self.rendezvous.joined(room, RoomKey::new(meeting_point.as_str()), now);
     }
 
     pub(super) fn on_left(&mut self, room: &Room) {

@@ -44,7 +44,7 @@ impl Pairing {
         self.servers_due = now + SERVER_REQUEST_INTERVAL;
         for open in self.open.iter().filter(|open| !open.has_met()) {
             let announced = open.is_host().then(|| (self.local, own_addrs.to_vec()));
-            let request = single::request(RoomKey::new(&open.meeting_point), announced);
+            let request = single::request(RoomKey::new(open.meeting_point.as_str()), announced);
             for server in servers {
                 // Stop if the limit of running tasks is reached.
                 if !self.protocol.has_room() {

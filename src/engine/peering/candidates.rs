@@ -22,7 +22,7 @@ use crate::base::{
 };
 
 /// The state of connections and rooms that [`Candidates`] reads.
-pub trait ConnectionView {
+pub(crate) trait ConnectionView {
     /// Whether a peer is connected.
     fn is_connected(&self, peer: &PeerId) -> bool;
     /// The number of connected peers.
@@ -43,7 +43,7 @@ pub trait ConnectionView {
 
 /// Peers to which a connection may be useful.
 #[derive(Default)]
-pub struct Candidates {
+pub(crate) struct Candidates {
     /// The reported members of this node's rooms, and when each was first reported. Boxed, since a full table
     /// has 2.5 kB.
     rooms: Box<LinearMap<Room, FlatMap<PeerId, Instant>, { ROOMS }>>,
@@ -55,13 +55,13 @@ pub struct Candidates {
 
 impl Candidates {
     /// Creates the list with the peers from the saved address book, the best first.
-    pub fn new(saved: Vec<PeerId>) -> Self {
+    pub(crate) fn new(saved: Vec<PeerId>) -> Self {
         Candidates { saved, ..Candidates::default() }
     }
 
     /// Adds a room that this node has joined. All peers of the local network are checked again, since they
     /// may be members.
-    pub fn joined(&mut self, room: &Room, now: Instant) {
+    pub(crate) fn joined(&mut self, room: &Room, now: Instant) {
         // The table has space for all rooms of a node, which joins each one once.
         let _ = self.rooms.insert(room.clone(), FlatMap::default());
         for next_check in self.lan.values_mut() {
@@ -69,13 +69,13 @@ impl Candidates {
         }
     }
 
-    pub fn left(&mut self, room: &Room) {
+    pub(crate) fn left(&mut self, room: &Room) {
         self.rooms.remove(room);
     }
 
     /// Adds a peer that is reported to be in a room. In a full table, it can only replace a peer that is not
     /// connected and cannot be dialled now.
-    pub fn candidate(&mut self, room: &Room, peer: PeerId, view: &impl ConnectionView, now: Instant) {
+    pub(crate) fn candidate(&mut self, room: &Room, peer: PeerId, view: &impl ConnectionView, now: Instant) {
         let Some(candidates) = self.rooms.get_mut(room) else { return };
         if candidates.contains_key(&peer) {
             return;
@@ -89,7 +89,7 @@ impl Candidates {
     }
 
     /// Removes a member that has left a room.
-    pub fn gone(&mut self, room: &Room, peer: &PeerId) {
+    pub(crate) fn gone(&mut self, room: &Room, peer: &PeerId) {
         if let Some(candidates) = self.rooms.get_mut(room) {
             candidates.remove(peer);
         }
@@ -97,7 +97,7 @@ impl Candidates {
 
     /// Handles a failed dial. A room with enough neighbours forgets the peer. If the peer is there after all,
     /// the next lookup or its own announcement reports it again.
-    pub fn missed(&mut self, peer: &PeerId, view: &impl ConnectionView) {
+    pub(crate) fn missed(&mut self, peer: &PeerId, view: &impl ConnectionView) {
         for (room, candidates) in self.rooms.iter_mut() {
             if view.neighbours(room) >= limits::ROOM_NEIGHBOURS {
                 candidates.remove(peer);
@@ -106,25 +106,25 @@ impl Candidates {
     }
 
     /// Adds a peer of the local network.
-    pub fn lan(&mut self, peer: PeerId, now: Instant) {
+    pub(crate) fn lan(&mut self, peer: PeerId, now: Instant) {
         if self.lan.len() < limits::LAN_KNOWN {
             self.lan.get_or_insert(peer, now);
         }
     }
 
-    pub fn remove_lan_peer(&mut self, peer: &PeerId) {
+    pub(crate) fn remove_lan_peer(&mut self, peer: &PeerId) {
         self.lan.remove(peer);
     }
 
     /// Notes that a peer of the local network is of no use at present, so that it is not dialled again soon.
-    pub fn unused(&mut self, peer: &PeerId, now: Instant) {
+    pub(crate) fn unused(&mut self, peer: &PeerId, now: Instant) {
         if let Some(next_check) = self.lan.get_mut(peer) {
             *next_check = now + limits::UNUSED_BACKOFF;
         }
     }
 
     /// Returns the peer to dial now. `random` is a random number, which decides between equal candidates.
-    pub fn next(&self, view: &impl ConnectionView, now: Instant, random: usize) -> Option<PeerId> {
+    pub(crate) fn next(&self, view: &impl ConnectionView, now: Instant, random: usize) -> Option<PeerId> {
         if let Some(peer) = self.room_candidate(view, now, random) {
             return Some(peer);
         }
@@ -140,7 +140,7 @@ impl Candidates {
     }
 
     /// Returns when [`Self::next`] may have a new result without another event.
-    pub fn next_due(&self, view: &impl ConnectionView, now: Instant) -> Option<Instant> {
+    pub(crate) fn next_due(&self, view: &impl ConnectionView, now: Instant) -> Option<Instant> {
         let lan_peer_due = |(peer, next_check): (&PeerId, &Instant)| {
             let due = view.due(peer)?;
             (!view.is_connected(peer)).then(|| due.max(*next_check))
@@ -156,7 +156,7 @@ impl Candidates {
 
     /// Whether this node looks for more peers: one of its rooms has no neighbour, or it is in no room and
     /// only serves other peers.
-    pub fn is_seeking(&self, view: &impl ConnectionView) -> bool {
+    pub(crate) fn is_seeking(&self, view: &impl ConnectionView) -> bool {
         self.rooms.is_empty() || self.rooms.keys().any(|room| view.neighbours(room) == 0)
     }
 

@@ -37,7 +37,7 @@ impl Connections {
     ///
     /// # Errors
     /// Why it cannot be dialled, in a sentence.
-    pub fn dial(&mut self, addr: Multiaddr, network: &mut dyn Network) -> Result<(), String> {
+    pub(crate) fn dial(&mut self, addr: Multiaddr, network: &mut dyn Network) -> Result<(), String> {
         let opts = dial_opts(std::slice::from_ref(&addr));
         let id = opts.connection_id();
         match network.dial(opts) {
@@ -109,7 +109,7 @@ impl Connections {
     }
 
     /// Adds the members of a room that a DHT lookup has found as candidates.
-    pub fn on_found(
+    pub(crate) fn on_found(
         &mut self,
         room: &Room,
         peers: Vec<(PeerId, Vec<Multiaddr>)>,
@@ -248,7 +248,7 @@ impl Connections {
     }
 
     /// Handles a failed dial. If a frontend had asked for the dial, returns its address and why it failed.
-    pub fn on_dial_failure(
+    pub(crate) fn on_dial_failure(
         &mut self,
         peer: Option<PeerId>,
         id: ConnectionId,

@@ -21,7 +21,7 @@ const _: () = assert!(DHT_PROVIDERS_PER_KEY > 4 * ROOM_NEIGHBOURS);
 
 /// Maximum number of connected relays through which a leased peer is dialled in case it has a reservation
 /// there.
-pub const LEASE_RELAYS: usize = 3;
+pub(crate) const LEASE_RELAYS: usize = 3;
 
 // `MESH` has the usual, the lowest and the highest size of a gossip mesh.
 const _: () = assert!(MESH[1] < MESH[0] && MESH[0] <= ROOM_NEIGHBOURS && MESH[2] <= ROOM_LINKS);
@@ -38,23 +38,23 @@ pub const SURPLUS_QUIET: Duration = Duration::from_secs(2);
 
 /// How often a surplus connection is looked at again while it is kept because it may carry circuits (relayed
 /// connections), which would close with it.
-pub const SURPLUS_CIRCUIT: Duration = Duration::from_secs(30);
+pub(crate) const SURPLUS_CIRCUIT: Duration = Duration::from_secs(30);
 
 /// Minimum interval between two checks of all connections, each a ping of about 200 bytes. Container hosts
 /// add and remove interfaces all the time.
-pub const CHECK_PAUSE: Duration = Duration::from_secs(1);
+pub(crate) const CHECK_PAUSE: Duration = Duration::from_secs(1);
 
 /// Delay of the check of all connections after a change of the network, since addresses and routes change one
 /// after the other.
-pub const CHECK_SETTLE: Duration = Duration::from_millis(250);
+pub(crate) const CHECK_SETTLE: Duration = Duration::from_millis(250);
 
 /// Minimum interval between two checks of the connections that carry this node's messages, while it sends
 /// some. The transports may take `DEAD_LINK` to notice that nothing arrives any more. These checks halve that
 /// time.
-pub const TALK_CHECK: Duration = Duration::from_secs(12);
+pub(crate) const TALK_CHECK: Duration = Duration::from_secs(12);
 
 /// Minimum interval between two checks of bootstrap peers and relays while a user asks for their state.
-pub const NAMED_CHECK: Duration = Duration::from_secs(2);
+pub(crate) const NAMED_CHECK: Duration = Duration::from_secs(2);
 
 const _: () = assert!(2 * CHECK_TIMEOUT.as_millis() < SURPLUS_GRACE.as_millis());
 
@@ -68,19 +68,19 @@ pub const ROOM_NEIGHBOURS: usize = 6;
 pub const CANDIDATES: usize = 64;
 
 /// Maximum number of peers of the local network that a node connects to, whatever rooms they are in.
-pub const LAN_PEERS: usize = 16;
+pub(crate) const LAN_PEERS: usize = 16;
 
 /// Maximum number of peers of the local network that are remembered.
-pub const LAN_KNOWN: usize = 256;
+pub(crate) const LAN_KNOWN: usize = 256;
 
 /// How long a peer of the local network that shares no room with this node is not dialled again.
-pub const UNUSED_BACKOFF: Duration = Duration::from_secs(15 * 60);
+pub(crate) const UNUSED_BACKOFF: Duration = Duration::from_secs(15 * 60);
 
 /// How long a peer that is being dialled or is newly connected counts as a neighbour in a room, although it
 /// has not subscribed yet. After that, another peer is dialled instead.
 ///
 /// A handshake and a subscription take three round trips.
-pub const PENDING_NEIGHBOUR: Duration = Duration::from_secs(2);
+pub(crate) const PENDING_NEIGHBOUR: Duration = Duration::from_secs(2);
 
 /// How long a peer may be reported as a member of a room without sending a message there, before it is
 /// dialled although there are enough neighbours. Its silence may mean that the room is split in two.
@@ -99,13 +99,13 @@ pub(crate) const STRAINED_DIALS: Rate = Rate { burst: 2, interval: SILENT_CANDID
 
 /// Number of connections that a node wants while a room has no known members, since any peer may lead to
 /// them.
-pub const UNDER_CONNECTED: usize = 8;
+pub(crate) const UNDER_CONNECTED: usize = 8;
 
 /// How long this node keeps a connection that it has dialled to a peer without a common room.
 ///
 /// That is long enough for identify, subscriptions and a lookup that asks the peer again. Keeping a
 /// connection until the next lookup costs more than dialling again.
-pub const UNUSED_PEER: Duration = Duration::from_secs(60);
+pub(crate) const UNUSED_PEER: Duration = Duration::from_secs(60);
 
 const _: () = assert!(SILENT_CANDIDATE.as_secs() > PRESENCE_INTERVAL.as_secs() + PRESENCE_DELAY.as_secs());
 

@@ -54,7 +54,7 @@ fn redial(peer: PeerId, addrs: Vec<Multiaddr>, network: &mut dyn Network) -> Opt
 impl Connections {
     /// Schedules a check of all connections, because this machine has slept or the program was stopped. Peers
     /// may have dropped its connections, and its router the NAT mappings.
-    pub fn on_wake(&mut self, now: Instant) {
+    pub(crate) fn on_wake(&mut self, now: Instant) {
         self.is_check_forced = true;
         self.schedule_check(now);
     }
@@ -63,7 +63,7 @@ impl Connections {
     ///
     /// QUIC connections to relays and public peers migrate with the first ping. The NAT of any other peer
     /// does not admit the new address, so neighbours are dialled again without waiting for the checks.
-    pub fn on_other_uplink(&mut self, network: &mut dyn Network, now: Instant) {
+    pub(crate) fn on_other_uplink(&mut self, network: &mut dyn Network, now: Instant) {
         self.is_check_forced = true;
         self.full_check_due = Some(now);
         self.bootstraps.hurry(now);
@@ -135,7 +135,7 @@ impl Connections {
     }
 
     /// Handles the result of a regular ping, and returns the round-trip time if it has succeeded.
-    pub fn on_ping(&mut self, event: ping::Event, network: &mut dyn Network) -> Option<Duration> {
+    pub(crate) fn on_ping(&mut self, event: ping::Event, network: &mut dyn Network) -> Option<Duration> {
         let ping::Event { peer, connection, result } = event;
         match result {
             Ok(rtt) => {
@@ -232,7 +232,7 @@ impl Connections {
     }
 
     /// Checks the connected bootstrap peers and relays, because a user asks for their state.
-    pub fn check_named(&mut self, network: &dyn Network, now: Instant) {
+    pub(crate) fn check_named(&mut self, network: &dyn Network, now: Instant) {
         if self.next_host_check.is_some_and(|due| now < due) {
             return;
         }
@@ -245,7 +245,7 @@ impl Connections {
     }
 
     /// Pings the mesh peers, with each ping queued behind the messages that were sent to that peer.
-    pub fn follow_messages(&mut self, network: &dyn Network) {
+    pub(crate) fn follow_messages(&mut self, network: &dyn Network) {
         for peer in network.mesh() {
             if let Some(entry) = self.table.peers.get(&peer) {
                 self.checks.follow(peer, entry);
@@ -255,7 +255,7 @@ impl Connections {
     }
 
     /// Whether the pings of [`Self::follow_messages`] and all other checks have finished.
-    pub fn is_checked(&mut self) -> bool {
+    pub(crate) fn is_checked(&mut self) -> bool {
         self.checks.poll();
         self.checks.is_done()
     }

@@ -27,7 +27,7 @@ pub(super) mod reserve;
 #[cfg(test)]
 mod tests;
 
-pub use self::persistent::PersistentClock;
+pub(crate) use self::persistent::PersistentClock;
 
 use std::{
     net::IpAddr,
@@ -46,7 +46,7 @@ use crate::base::model::Timestamp;
 /// The hybrid logical clock of one node.
 ///
 /// It does no I/O. Methods take the system clock as `wall`, and the monotonic clock as `now`.
-pub struct Clock {
+pub(crate) struct Clock {
     /// The latest timestamp that was issued or followed.
     latest: Timestamp,
     neighbours: Neighbours,
@@ -77,7 +77,7 @@ struct Estimate {
 
 impl Clock {
     /// Creates a clock that continues from the upper bound persisted before this start, if there is one.
-    pub fn new(bound: Option<Bound>, wall: SystemTime, now: Instant) -> Self {
+    pub(crate) fn new(bound: Option<Bound>, wall: SystemTime, now: Instant) -> Self {
         let persisted = bound.map(|bound| bound.until);
         let wall = Timestamp::from_wall(wall);
         let is_wall_doubtful = persisted.is_some_and(|until| {
@@ -101,17 +101,17 @@ impl Clock {
     }
 
     /// Declares the system clock correct, because it has kept running since the last start or NTP has set it.
-    pub fn trust(&mut self, wall: SystemTime) {
+    pub(crate) fn trust(&mut self, wall: SystemTime) {
         self.resume_at(Timestamp::from_wall(wall));
     }
 
     /// Whether the next timestamp would be hours ahead only because this node is not sure of the time yet.
-    pub fn is_unsure(&self) -> bool {
+    pub(crate) fn is_unsure(&self) -> bool {
         self.persisted_lead.is_some()
     }
 
     /// Checks whether the system clock was set since the start, and if so, resumes from the current time.
-    pub fn check_step(&mut self, wall: SystemTime, now: Instant) {
+    pub(crate) fn check_step(&mut self, wall: SystemTime, now: Instant) {
         let wall = Timestamp::from_wall(wall);
         if self.is_unsure() && self.has_been_set(wall, now) {
             // If the clock was set back, use the time that it would show otherwise: a clock that was fast was
@@ -129,7 +129,7 @@ impl Clock {
     }
 
     /// Returns the best estimate of the current time. The age of forwarded messages is judged by it.
-    pub fn time(&self, wall: SystemTime, now: Instant) -> Timestamp {
+    pub(crate) fn time(&self, wall: SystemTime, now: Instant) -> Timestamp {
         // This is called many times for each message, so the neighbours are consulted only if they can matter.
         let wall_time = Timestamp::from_wall(wall);
         if self.neighbours.len() < limits::CLOCK_NETWORKS
@@ -143,7 +143,7 @@ impl Clock {
 
     /// Returns the estimated time, or the latest timestamp if that is later and the next one would follow it.
     /// Issues no timestamp.
-    pub fn now(&self, wall: SystemTime, now: Instant) -> Timestamp {
+    pub(crate) fn now(&self, wall: SystemTime, now: Instant) -> Timestamp {
         let time = self.time(wall, now);
         if self.must_go_back(time, wall, now) { time } else { self.latest.max(time) }
     }
@@ -156,7 +156,7 @@ impl Clock {
 
     /// Issues the next timestamp. It is later than all earlier ones, unless those were days ahead of a time
     /// that is certain. In that case, peers treat this node as restarted.
-    pub fn tick(&mut self, wall: SystemTime, now: Instant) -> Timestamp {
+    pub(crate) fn tick(&mut self, wall: SystemTime, now: Instant) -> Timestamp {
         self.check_step(wall, now);
         self.persisted_lead = None;
         self.highest_wall = self.highest_wall.max(Timestamp::from_wall(wall));
@@ -169,7 +169,8 @@ impl Clock {
     }
 
     /// Records a timestamp that a neighbour at `ip` has just issued and sent.
-    pub fn on_neighbour(
+    #[cfg(test)]
+    pub(crate) fn on_neighbour(
         &mut self,
         peer: PeerId,
         ip: IpAddr,
@@ -205,13 +206,13 @@ impl Clock {
     }
 
     /// Forgets the clock of a neighbour that has disconnected.
-    pub fn on_disconnected(&mut self, peer: &PeerId) {
+    pub(crate) fn on_disconnected(&mut self, peer: &PeerId) {
         self.neighbours.on_disconnected(peer);
     }
 
     /// Advances the clock to the timestamp of a received message, so that this node's next messages sort
     /// after it. A timestamp that is far ahead of the current time is ignored.
-    pub fn follow(&mut self, other: Timestamp, wall: SystemTime, now: Instant) {
+    pub(crate) fn follow(&mut self, other: Timestamp, wall: SystemTime, now: Instant) {
         let clocks = self.neighbours.clocks(now);
         let time = self.estimate(wall, &clocks, now).time;
         // `clocks` has one clock for each IP network, in ascending order. Pick a time that more than half of
@@ -227,7 +228,7 @@ impl Clock {
 
     /// Returns the upper bound to persist before the first timestamp after a start, or `None` if the
     /// persisted bound holds until then.
-    pub fn begin(&mut self, wall: SystemTime, now: Instant) -> Option<Bound> {
+    pub(crate) fn begin(&mut self, wall: SystemTime, now: Instant) -> Option<Bound> {
         if self.is_unsure() {
             return None;
         }
@@ -236,7 +237,7 @@ impl Clock {
 
     /// Returns the upper bound to persist now, if it has to change. Call it whenever the clock may have
     /// advanced.
-    pub fn wanted_bound(&mut self, wall: SystemTime, now: Instant) -> Option<Renewal> {
+    pub(crate) fn wanted_bound(&mut self, wall: SystemTime, now: Instant) -> Option<Renewal> {
         if self.is_unsure() {
             return None;
         }
@@ -245,7 +246,7 @@ impl Clock {
 
     /// Returns the upper bound to persist at a clean shutdown, after which the node sends only the goodbyes
     /// with which it leaves its rooms. Returns `None` if the persisted bound can stay.
-    pub fn end(&mut self) -> Option<Bound> {
+    pub(crate) fn end(&mut self) -> Option<Bound> {
         self.upper_bound.end(self.latest)
     }
 

@@ -42,9 +42,9 @@ pub(crate) mod sync;
 pub(crate) mod version;
 pub(crate) mod window;
 
-pub use self::{
+pub use self::pass::Pass;
+pub(crate) use self::{
     entry::{Class, Entry, Key},
     log::History,
-    pass::Pass,
     service::Exchanges,
 };

@@ -22,20 +22,20 @@ use crate::{
 };
 
 /// Maximum size of the file of muted peers, in bytes. Each peer takes 53.
-pub const MUTED_FILE_BYTES: u64 = 64 * 1024;
+pub(crate) const MUTED_FILE_BYTES: u64 = 64 * 1024;
 
 /// Maximum value of `--author-rate`, in messages per second.
-pub const AUTHOR_RATE_MOST: u64 = 1000;
+pub(crate) const AUTHOR_RATE_MOST: u64 = 1000;
 
 /// An author may send a burst of `--author-rate` times this many messages. A pasted text has several lines.
-pub const AUTHOR_BURST_SECONDS: u32 = 10;
+pub(crate) const AUTHOR_BURST_SECONDS: u32 = 10;
 
 /// Maximum number of authors whose rate is tracked, at 100 bytes each. An attacker that makes up more authors
 /// gets a burst for each.
-pub const PACED_AUTHORS: usize = 256;
+pub(crate) const PACED_AUTHORS: usize = 256;
 
 /// Minimum time between two log lines about authors that exceed their rate.
-pub const AUTHOR_REPORT: Duration = Duration::from_secs(60);
+pub(crate) const AUTHOR_REPORT: Duration = Duration::from_secs(60);
 
 const _: () = assert!(MUTED_FILE_BYTES as usize >= MUTED * (PEER_ID_CHARS + 2));
 
@@ -45,10 +45,10 @@ const _: () =
 
 /// Maximum bytes of messages that one exchange carries in each direction. An *exchange* is one stream on
 /// which two neighbours compare their histories of a room. If more remain, another exchange follows at once.
-pub const HISTORY_SYNC_BYTES: usize = 1024 * 1024;
+pub(crate) const HISTORY_SYNC_BYTES: usize = 1024 * 1024;
 
 /// Interval between the history exchanges that one peer may begin, once its burst is spent.
-pub const HISTORY_PACE: Duration = Duration::from_secs(2);
+pub(crate) const HISTORY_PACE: Duration = Duration::from_secs(2);
 
 /// Time within which a message has spread by gossip, and each neighbour has sent or announced it. An exchange
 /// in a busy room nearly always fetches a message that is still spreading. If each such message led to
@@ -66,20 +66,20 @@ pub(crate) const ROOM_NAMES_FILE_BYTES: u64 = 64 * 1024;
 // ---- rooms and messages -------------------------------------------------------------------------
 
 /// Maximum bytes of a public key in libp2p's protobuf form. It takes 36 for ed25519, and 37 for secp256k1.
-pub const KEY_BYTES: usize = 64;
+pub(crate) const KEY_BYTES: usize = 64;
 
 /// Maximum bytes of a signature. It takes 64 for ed25519, and up to 72 for secp256k1 (DER).
-pub const SIGNATURE_BYTES: usize = 96;
+pub(crate) const SIGNATURE_BYTES: usize = 96;
 
 /// Maximum bytes of a whole envelope. A longer one is rejected before it is parsed.
 pub const ENVELOPE_BYTES: usize = TEXT_BYTES + 1024;
 
 /// Maximum bytes of the padded envelope in a *frame*, the encrypted form of an envelope in a private room.
 /// The rest of the frame takes 160.
-pub const FRAME_MESSAGE_BYTES: usize = ENVELOPE_BYTES - 160;
+pub(crate) const FRAME_MESSAGE_BYTES: usize = ENVELOPE_BYTES - 160;
 
 /// The sizes in bytes to which messages of a private room are padded, so that most chat lines look the same.
-pub const FRAME_SIZES: [usize; 5] = [512, 1024, 4096, 16 * 1024, FRAME_MESSAGE_BYTES];
+pub(crate) const FRAME_SIZES: [usize; 5] = [512, 1024, 4096, 16 * 1024, FRAME_MESSAGE_BYTES];
 
 /// Maximum number of edits of one line. The message that deletes the line carries a *replacement* (a new
 /// version) for the line and for each edit, and has to fit into one envelope.
@@ -105,12 +105,12 @@ const _: () =
     assert!(ENVELOPE_BYTES >= TEXT_BYTES + NICK_BYTES + ROOM_NAME_BYTES + KEY_BYTES + SIGNATURE_BYTES + 64);
 
 /// Maximum number of messages validated before other events get a turn. Each may cost a signature check.
-pub const VALIDATED_PER_TURN: usize = 16;
+pub(crate) const VALIDATED_PER_TURN: usize = 16;
 
 /// Maximum number of authors whose recent timestamps the replay filter remembers. Of an evicted author only
 /// the latest timestamp is kept, see [`TRACES`]. This takes at most `AUTHORS * (REPLAY_WINDOW * 8 + 120)`
 /// bytes: 1.2 MB.
-pub const AUTHORS: usize = 1024;
+pub(crate) const AUTHORS: usize = 1024;
 
 /// Silence after which the replay filter keeps only an author's latest timestamp. By then, the author's
 /// messages have left a history with the default settings.
@@ -118,16 +118,16 @@ pub(crate) const AUTHOR_SILENCE: Duration = HISTORY_AGE;
 
 /// Number of latest timestamps remembered per author. A message older than all of them is stale, so this is
 /// how far gossip may reorder one author's messages.
-pub const REPLAY_WINDOW: usize = 128;
+pub(crate) const REPLAY_WINDOW: usize = 128;
 
 /// Maximum number of authors of which only the latest timestamp is remembered, at about 27 bytes each: under
 /// 1 MB. To fill the table, an attacker needs as many keys, each with a signature that this node verifies.
 /// A router verifies 500 per second.
-pub const TRACES: usize = 32 * 1024;
+pub(crate) const TRACES: usize = 32 * 1024;
 
 /// Maximum number of messages of plain rooms (those in a format for other libp2p programs) that are
 /// remembered by author and sequence number, at 16 bytes each: half a megabyte.
-pub const PLAIN_SEEN: usize = 32 * 1024;
+pub(crate) const PLAIN_SEEN: usize = 32 * 1024;
 
 /// How far the first message of an unknown author may be behind this node's time. An older message counts as
 /// stale, since a replay cannot be distinguished from a new peer with a wrong clock.
@@ -136,62 +136,62 @@ pub const STALE_AFTER: Duration = Duration::from_secs(10 * 60);
 /// Replaces [`STALE_AFTER`] while the table of [`TRACES`] is full, and then also limits how far the message
 /// may be ahead. Clocks that NTP sets are less than a second off. Within this time, gossipsub remembers the
 /// message itself: see `SEEN_IDS`.
-pub const CLOCK_SLACK: Duration = Duration::from_secs(10);
+pub(crate) const CLOCK_SLACK: Duration = Duration::from_secs(10);
 
 /// How far a received timestamp may be ahead of this node's time and still advance this node's clock, so that
 /// a reply is ordered after the message that it answers.
-pub const CLOCK_FOLLOWED: Duration = Duration::from_secs(60);
+pub(crate) const CLOCK_FOLLOWED: Duration = Duration::from_secs(60);
 
 /// How far the timestamps of honest peers can be ahead. It covers peers that continue from their
 /// [`CLOCK_RESERVE`], and peers that have followed those.
-pub const CLOCK_AHEAD: Duration = Duration::from_secs(24 * 60 * 60);
+pub(crate) const CLOCK_AHEAD: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Minimum number of IP networks whose neighbours can overrule this node's system clock.
-pub const CLOCK_NETWORKS: usize = 3;
+pub(crate) const CLOCK_NETWORKS: usize = 3;
 
 /// Maximum downtime after which a node believes its system clock without a neighbour that agrees.
-pub const CLOCK_PAUSE: Duration = Duration::from_secs(2 * 365 * 24 * 60 * 60);
+pub(crate) const CLOCK_PAUSE: Duration = Duration::from_secs(2 * 365 * 24 * 60 * 60);
 
 /// A node stores an *upper bound* of its timestamps on disk, so that they still increase after a restart.
 /// This is how far ahead of its clock it sets that bound. After a power cut its messages are at most this
 /// much ahead, if it sends one before it knows the time.
-pub const CLOCK_RESERVE: Duration = Duration::from_secs(6 * 60 * 60);
+pub(crate) const CLOCK_RESERVE: Duration = Duration::from_secs(6 * 60 * 60);
 
 /// The possible bounds on how far a node's timestamps are ahead of its system clock. After a crash, the node
 /// continues ahead of the time by the smallest bound that its timestamps had kept to.
-pub const CLOCK_LEADS: [Duration; 2] = [Duration::from_secs(1), CLOCK_FOLLOWED];
+pub(crate) const CLOCK_LEADS: [Duration; 2] = [Duration::from_secs(1), CLOCK_FOLLOWED];
 
 /// How long the first *announcement* (a message that says that its author is online) after a power cut waits
 /// to learn the time from a neighbour's announcement, or from NTP. It is longer than [`PRESENCE_INTERVAL`].
-pub const CLOCK_WAIT: Duration = Duration::from_secs(12);
+pub(crate) const CLOCK_WAIT: Duration = Duration::from_secs(12);
 
 /// The next upper bound is persisted when the clock has come this close to the stored one.
-pub const CLOCK_LEFT: Duration = Duration::from_secs(10 * 60);
+pub(crate) const CLOCK_LEFT: Duration = Duration::from_secs(10 * 60);
 
 /// Replaces `CLOCK_RESERVE` on a node whose wall clock is behind its timestamps, so that each timestamp is
 /// just the previous one plus 1. That lasts long, since each millisecond has 65,536 timestamps.
-pub const CLOCK_COUNT: Duration = Duration::from_secs(1);
+pub(crate) const CLOCK_COUNT: Duration = Duration::from_secs(1);
 
 /// A wall clock that differs this much from its expected value has been set.
-pub const CLOCK_STEP: Duration = Duration::from_secs(60);
+pub(crate) const CLOCK_STEP: Duration = Duration::from_secs(60);
 
 /// Maximum burst of writes of the upper bound, besides the writes at the start and at a clean shutdown. A
 /// clock that is set during boot needs two or three.
-pub const CLOCK_SAVES: u32 = 3;
+pub(crate) const CLOCK_SAVES: u32 = 3;
 
 /// Interval between writes of the upper bound once the burst is spent. So the flash sees five small writes a
 /// day, and at most 15 whatever peers send: timestamps that exceed one of [`CLOCK_LEADS`] cost one more.
-pub const CLOCK_SAVE_EVERY: Duration = Duration::from_secs(5 * 60 * 60);
+pub(crate) const CLOCK_SAVE_EVERY: Duration = Duration::from_secs(5 * 60 * 60);
 
 /// Maximum size of the file that holds the upper bound, in bytes.
-pub const CLOCK_FILE_BYTES: u64 = 1024;
+pub(crate) const CLOCK_FILE_BYTES: u64 = 1024;
 
 const _: () = assert!(CLOCK_SAVE_EVERY.as_secs() < CLOCK_RESERVE.as_secs() - CLOCK_LEFT.as_secs());
 
 const _: () = assert!(CLOCK_RESERVE.as_secs() < CLOCK_AHEAD.as_secs());
 
 /// Minimum time between two presence announcements of this node in one room.
-pub const PRESENCE_INTERVAL: Duration = Duration::from_secs(10);
+pub(crate) const PRESENCE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How often a member repeats its announcement: 30 quiet members cost a node about 5 kB a minute.
 pub const PRESENCE_REPEAT: Duration = Duration::from_secs(10 * 60);
@@ -201,10 +201,10 @@ pub const PRESENCE_REPEAT: Duration = Duration::from_secs(10 * 60);
 pub(crate) const BACKLOG_REPEAT: Duration = Duration::from_secs(60);
 
 /// How long a member that is not a neighbour may be silent before it expires. Two announcements may get lost.
-pub const MEMBER_SILENCE: Duration = Duration::from_secs(32 * 60);
+pub(crate) const MEMBER_SILENCE: Duration = Duration::from_secs(32 * 60);
 
 /// About how many members answer a new member, so that a large room does not answer with a storm.
-pub const PRESENCE_ANSWERS: usize = 16;
+pub(crate) const PRESENCE_ANSWERS: usize = 16;
 
 /// Maximum random delay before a member answers a new member.
 pub const PRESENCE_DELAY: Duration = Duration::from_secs(2);

@@ -16,7 +16,7 @@ use crate::net::gossip::RawMessage;
 const PREFIX: &[u8] = b"libp2p-pubsub:";
 
 /// Signs this node's messages in plain rooms.
-pub struct Signer {
+pub(crate) struct Signer {
     key: Keypair,
     /// This node's peer ID, which contains its public key unless that is long.
     author: Vec<u8>,
@@ -28,7 +28,7 @@ pub struct Signer {
 }
 
 impl Signer {
-    pub fn new(key: &Keypair) -> Self {
+    pub(crate) fn new(key: &Keypair) -> Self {
         let public = key.public();
         let author = public.to_peer_id().to_bytes();
         let encoded = public.encode_protobuf();
@@ -40,7 +40,7 @@ impl Signer {
     ///
     /// # Errors
     /// The key cannot sign.
-    pub fn sign<T>(
+    pub(crate) fn sign<T>(
         &mut self,
         data: &[u8],
         topic: &str,
@@ -66,7 +66,7 @@ impl Signer {
 ///
 /// # Errors
 /// [`OpenError::Forged`] without a valid signature, [`OpenError::WeakKey`] if anybody can sign for the key.
-pub fn verify(message: &RawMessage<'_>) -> Result<(PeerId, u64), OpenError> {
+pub(crate) fn verify(message: &RawMessage<'_>) -> Result<(PeerId, u64), OpenError> {
     let read = || {
         let author = PeerId::from_bytes(message.from).ok()?;
         let seqno = u64::from_be_bytes(message.seqno.try_into().ok()?);

@@ -37,11 +37,9 @@ mod sightings;
 mod stored;
 
 pub use self::{
-    access::{Access, Change, Denied, Opened, Source, Update},
-    admission::Admission,
-    frame::{Frame, FrameError},
+    access::{Access, Change, Source},
+    frame::Frame,
     keys::Identity,
-    service::{Incoming, PROTOCOL, PrivateEvent, PrivateRooms},
 };
 pub(crate) use self::{
     access::{Amendment, Hold},
@@ -49,6 +47,12 @@ pub(crate) use self::{
     expiries::ClockReading,
     ownership::OwnershipChange,
     stored::{is_damaged, left_rooms},
+};
+pub(crate) use self::{
+    access::{Denied, Opened, Update},
+    admission::Admission,
+    frame::FrameError,
+    service::{Incoming, PROTOCOL, PrivateEvent, PrivateRooms},
 };
 
 /// Returns the private rooms in a node's file that the identity `own` can open. For tests.

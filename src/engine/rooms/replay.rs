@@ -36,7 +36,7 @@ const TIMESTAMPS_KEPT_ON_PROOF: usize = 32;
 
 /// The result of the filter for a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Freshness {
+pub(crate) enum Freshness {
     /// Never seen.
     Fresh,
     /// Seen before.
@@ -47,7 +47,7 @@ pub enum Freshness {
 
 /// How a message arrived.
 #[derive(Clone, Copy, Debug)]
-pub struct Arrival {
+pub(crate) struct Arrival {
     /// This node's estimate of the current time: see `super::clock`.
     pub now: Timestamp,
     /// The address of the peer that delivered it.
@@ -58,7 +58,7 @@ pub struct Arrival {
 }
 
 /// The replay filter for envelopes. It remembers the timestamps of recent authors.
-pub struct Replay {
+pub(crate) struct Replay {
     authors: HashMap<PeerId, Window>,
     /// See [`limits::AUTHORS`].
     max_authors: usize,
@@ -76,7 +76,7 @@ pub struct Replay {
 /// Some programs count that number up, and others draw it at random. So this filter can only remember the
 /// latest [`limits::PLAIN_SEEN`] messages, and an attacker that sends as many others can replay a message.
 #[derive(Default)]
-pub struct Seen {
+pub(crate) struct Seen {
     /// The index of each message in the order of arrival, by author and sequence number.
     known: HashedMap,
     /// The number of messages remembered so far, which is the latest index.
@@ -85,7 +85,7 @@ pub struct Seen {
 
 impl Seen {
     /// Remembers a message. Returns `false` if it was known.
-    pub fn insert(&mut self, author: PeerId, number: u64) -> bool {
+    pub(crate) fn insert(&mut self, author: PeerId, number: u64) -> bool {
         if self.known.get(&(author, number)).is_some() {
             return false;
         }
@@ -142,7 +142,7 @@ impl Replay {
     ///
     /// To be called only for messages with a valid signature: otherwise a peer could make the messages of
     /// another author stale.
-    pub fn check(&mut self, author: PeerId, time: Timestamp, arrival: Arrival) -> Freshness {
+    pub(crate) fn check(&mut self, author: PeerId, time: Timestamp, arrival: Arrival) -> Freshness {
         if !self.authors.contains_key(&author) {
             let Some(floor) = self.floor_for_new_window(&author, time, arrival) else {
                 return Freshness::Stale;
@@ -194,7 +194,8 @@ impl Replay {
 
     /// Whether [`Self::check`] would find a forwarded message of `author` at `time` not fresh. It changes
     /// nothing, so the message's signature need not be checked before.
-    pub fn knows(&self, author: &PeerId, time: Timestamp) -> bool {
+    #[cfg(test)]
+    pub(crate) fn knows(&self, author: &PeerId, time: Timestamp) -> bool {
         match self.authors.get(author) {
             Some(window) => time <= window.floor || window.seen.binary_search(&time).is_ok(),
             None => self.traces.latest(author).is_some_and(|latest| time <= latest),
@@ -202,7 +203,7 @@ impl Replay {
     }
 
     /// Whether a message of `author` at `time` was fresh, and is remembered.
-    pub fn has(&self, author: &PeerId, time: Timestamp) -> bool {
+    pub(crate) fn has(&self, author: &PeerId, time: Timestamp) -> bool {
         self.authors.get(author).is_some_and(|window| window.seen.binary_search(&time).is_ok())
     }
 

@@ -20,10 +20,10 @@
 use crate::base::model::{Content, Data, limits};
 
 /// The subject of an envelope with several values.
-pub const BATCH: &str = "$batch";
+pub(crate) const BATCH: &str = "$batch";
 
 /// Bytes of [`Data::series`] without properties: 4 of `id`, 4 of `number` and 1 of `qos`.
-pub const HEADER_BYTES: usize = 9;
+pub(crate) const HEADER_BYTES: usize = 9;
 
 /// A [`Data::series`] has no position if its first 8 bytes (`id` and `number`), read as one `u64`, are at
 /// least this. It then only carries the QoS and the properties of a single value. Nodes before 0.5 read those

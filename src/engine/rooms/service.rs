@@ -43,7 +43,6 @@ mod stray_edits;
 mod writers;
 
 use std::{
-    io,
     net::IpAddr,
     sync::Weak,
     time::{Instant, SystemTime},
@@ -75,7 +74,6 @@ use super::{
     clock::PersistentClock,
     history::{
         Exchanges,
-        disk::Saved,
         exchange::Ended,
         ledger::Checkpoint,
         limits::HISTORY_PER_TURN,
@@ -102,7 +100,7 @@ use crate::{
 };
 
 /// All rooms that a node is in, and what it publishes there.
-pub struct Rooms {
+pub(crate) struct Rooms {
     shared: Shared,
     /// Validates incoming messages.
     intake: Intake,
@@ -122,7 +120,7 @@ pub struct Rooms {
 }
 
 /// The parts of the node that the rooms borrow while they handle an event.
-pub struct Context<'a> {
+pub(crate) struct Context<'a> {
     pub mesh: &'a mut Router,
     pub metrics: &'a mut Metrics,
     pub stats: &'a mut Stats,
@@ -131,20 +129,16 @@ pub struct Context<'a> {
 }
 
 /// An event of the rooms' own protocols, which [`Rooms::next`] returns and [`Rooms::on_stream`] handles.
-pub enum StreamResult {
+pub(crate) enum StreamResult {
     /// An event of an exchange of histories, or a mere wake-up.
     History(Box<StreamEvent<ExchangeResult>>),
     /// An event of the protocol of private rooms.
     Private(Box<Incoming>),
-    /// Never occurs, since the database has a thread of its own. It stays because this type is public.
-    Saved(Saved),
-    /// Never occurs, since the store itself notifies whoever waits for the list of muted peers.
-    Muted(io::Result<()>),
 }
 
 /// A change in a room that concerns the connection manager and the DHT.
 #[derive(Debug)]
-pub enum RoomEvent {
+pub(crate) enum RoomEvent {
     /// This node has joined a room.
     Joined(Room),
     /// This node has left a room.
@@ -204,12 +198,12 @@ impl Rooms {
     }
 
     /// Starts the clock that gives messages their timestamps. Call it once, before a room is joined.
-    pub fn begin(&mut self) {
+    pub(crate) fn begin(&mut self) {
         self.shared.clocks.hybrid_mut().begin();
     }
 
     /// Handles an event of gossip.
-    pub fn on_mesh(&mut self, event: gossip::Event, cx: &mut Context<'_>) {
+    pub(crate) fn on_mesh(&mut self, event: gossip::Event, cx: &mut Context<'_>) {
         match event {
             gossip::Event::Received => self.on_received(cx),
             gossip::Event::Subscribed { peer, topic } => {
@@ -350,7 +344,7 @@ impl Rooms {
     }
 
     /// Waits for the next event of the rooms' own protocols. Pass the event to [`Self::on_stream`].
-    pub async fn next(&mut self) -> StreamResult {
+    pub(crate) async fn next(&mut self) -> StreamResult {
         let Shared { membership, log, exchanges, .. } = &mut self.shared;
         let private =
             async { StreamResult::Private(Box::new(membership.privacy_mut().private_rooms.next().await)) };
@@ -369,7 +363,7 @@ impl Rooms {
     }
 
     /// Handles an event that [`Self::next`] has returned.
-    pub fn on_stream(
+    pub(crate) fn on_stream(
         &mut self,
         result: StreamResult,
         is_connected: impl Fn(&PeerId) -> bool,
@@ -386,7 +380,6 @@ impl Rooms {
             StreamResult::Private(event) => {
                 self.shared.membership.privacy_mut().private_rooms.on_stream(*event, self.shared.clocks.now())
             }
-            StreamResult::Saved(_) | StreamResult::Muted(_) => {}
         }
         self.route(cx);
     }
@@ -439,17 +432,8 @@ impl Rooms {
 
     /// Handles the closing of one of several connections to a peer. Messages may be lost with the connection,
     /// in both directions, since gossipsub sends each message over one connection only.
-    pub fn on_connection_closed(&mut self, peer: PeerId, now: Instant) {
+    pub(crate) fn on_connection_closed(&mut self, peer: PeerId, now: Instant) {
         self.recovery.on_connection_closed(peer, now, &mut self.shared);
-    }
-
-    /// Handles the closing of the last connection to a peer.
-    ///
-    /// In a room where the peer was the only neighbour, no other peer could report that it has left, so it
-    /// counts as gone. But it has sent no goodbye, and remains a candidate to dial.
-    pub fn on_disconnected(&mut self, peer: &PeerId) {
-        let was_in_mesh = true;
-        self.on_lost(peer, was_in_mesh);
     }
 
     /// Like [`Self::on_disconnected`], but the caller knows whether the peer was in a gossip mesh of this
@@ -468,14 +452,14 @@ impl Rooms {
 
     /// Catches up after this machine has slept: owners may have changed keys, and messages may have been
     /// missed.
-    pub fn on_wake(&mut self, now: Instant) {
+    pub(crate) fn on_wake(&mut self, now: Instant) {
         self.shared.clocks.on_wake(now);
         self.shared.compare_all();
         self.shared.membership.privacy_mut().private_rooms.on_wake(now);
     }
 
     /// Returns when [`Self::poll`] has something to do.
-    pub fn next_timeout(&self, now: Instant) -> Option<Instant> {
+    pub(crate) fn next_timeout(&self, now: Instant) -> Option<Instant> {
         let times = [
             self.shared.membership.next_timeout(now),
             self.shared.log.next_timeout(now),
@@ -490,7 +474,7 @@ impl Rooms {
 
     /// Runs all timers and pending work. `addrs` are the addresses at which peers can dial this node, for its
     /// announcements.
-    pub fn poll(&mut self, addrs: &[Multiaddr], now: Instant, cx: &mut Context<'_>) {
+    pub(crate) fn poll(&mut self, addrs: &[Multiaddr], now: Instant, cx: &mut Context<'_>) {
         self.shared.membership.flush();
         self.retry_invitations(cx);
         self.shared.membership.poll_private(now, cx.mesh, &self.shared.clocks);
@@ -595,7 +579,7 @@ impl Rooms {
     }
 
     /// Writes all unsaved state, and waits for the disk.
-    pub async fn save(&mut self) {
+    pub(crate) async fn save(&mut self) {
         features::run_if(|| features::OUTBOX.is_built, self.sending.save_outbox(&self.shared)).await;
         self.shared.membership.moderation().file().flush().await;
         self.shared.membership.privacy_mut().flush_names().await;

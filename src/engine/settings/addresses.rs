@@ -80,7 +80,7 @@ pub(super) fn is_loopback(addr: &Multiaddr) -> bool {
 
 /// Checks that an address can be dialled at all, directly or through a relay. Both `--bootstrap` and
 /// `connect` use this check.
-pub fn dialable(addr: &Multiaddr) -> Result<(), &'static str> {
+pub(crate) fn dialable(addr: &Multiaddr) -> Result<(), &'static str> {
     let is_before_circuit = |part: &Protocol<'_>| *part != Protocol::P2pCircuit;
     let first_hop: Multiaddr = addr.iter().take_while(is_before_circuit).collect();
     check_direct(&first_hop)?;

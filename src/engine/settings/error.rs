@@ -11,7 +11,7 @@ use crate::{
 
 /// An option that cannot be used. Each message quotes the value and says what to do.
 #[derive(Debug, thiserror::Error)]
-pub enum ConfigError {
+pub(crate) enum ConfigError {
     /// The value cannot be parsed as an address.
     #[error("--{option} {0}", AddressError::new(value, why))]
     Address { option: &'static str, value: String, why: String },
@@ -87,7 +87,7 @@ pub enum ConfigError {
 /// An option that this build does not support.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("--{option} cannot be used: this warren was built without {noun}; leave it out")]
-pub struct NotBuilt {
+pub(crate) struct NotBuilt {
     /// The name of the option, with its value if it has one.
     pub option: String,
     /// The missing feature, as the message calls it.
@@ -103,13 +103,13 @@ impl NotBuilt {
 
 /// Why a word is not an address.
 #[derive(Debug)]
-pub struct AddressError {
+pub(crate) struct AddressError {
     value: String,
     why: String,
 }
 
 impl AddressError {
-    pub fn new(value: &str, why: &impl ToString) -> Self {
+    pub(crate) fn new(value: &str, why: &impl ToString) -> Self {
         AddressError { value: value.into(), why: why.to_string() }
     }
 }

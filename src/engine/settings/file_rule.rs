@@ -10,7 +10,7 @@ use crate::{
 /// A rule for incoming files. Written as `[SIZE from] GRANTEE [to DIR]`, for example `100M from room family
 /// to /srv/inbox`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FileRule {
+pub(crate) struct FileRule {
     /// Who may send: one peer, or the members of a private room.
     pub from: Grantee,
     /// The maximum size of a file.

@@ -9,7 +9,7 @@ use crate::base::model::{PeerName, Room, limits, spelling};
 /// The peers that get a permission. Written as a peer ID, or as `room NAME`. A nickname proves nothing, so it
 /// cannot have a permission.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Grantee {
+pub(crate) enum Grantee {
     Peer(PeerId),
     /// The members that the owners of this private room have listed. A public room has none.
     Room(Room),
@@ -20,7 +20,7 @@ pub enum Grantee {
 #[error(
     "'{0}' is neither a contact, a peer ID as 'warren id' prints it, nor 'room NAME' for the members of a private room"
 )]
-pub struct GranteeError(String);
+pub(crate) struct GranteeError(String);
 
 /// Splits a rule `[WHAT from] GRANTEE [to DIR]` into its three parts. `WHAT` is a port or a file size, as in
 /// `22 from PEER`, and is empty if it is left out. The word `to` counts only if the directory after it begins

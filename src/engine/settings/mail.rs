@@ -14,7 +14,7 @@ use crate::{
 
 /// How a node handles direct messages.
 #[derive(Clone, Debug, Default)]
-pub struct MailConfig {
+pub(crate) struct MailConfig {
     /// The node that stores messages while this one is away. The address ends with its peer ID.
     pub mailbox: Option<Multiaddr>,
     /// The peers whose mailbox this node is.
@@ -45,7 +45,7 @@ impl MailConfig {
     }
 
     /// Whether a peer is the mailbox of this node.
-    pub fn is_mailbox(&self, peer: &PeerId) -> bool {
+    pub(crate) fn is_mailbox(&self, peer: &PeerId) -> bool {
         self.mailbox.as_ref().and_then(peer_of) == Some(*peer)
     }
 }

@@ -11,7 +11,7 @@ use crate::base::model::Room;
 
 /// The configuration of the MQTT server.
 #[derive(Clone, Debug)]
-pub struct MqttConfig {
+pub(crate) struct MqttConfig {
     pub addr: SocketAddr,
     /// The room whose subjects are the server's topics.
     pub room: Room,
@@ -32,7 +32,7 @@ pub(crate) struct MqttPaths<'a> {
 /// A line of the password file, as `mosquitto_passwd` writes it: `name:$7$iterations$salt$hash`, the last two
 /// in base64, or the older `name:$6$salt$hash`.
 #[derive(Clone)]
-pub struct MqttUser {
+pub(crate) struct MqttUser {
     pub name: String,
     /// `NonZeroU32::MAX` for `$6$`, whose hash is the SHA-512 of password and salt.
     pub iterations: NonZeroU32,

@@ -7,7 +7,7 @@ use crate::base::{features, logs::Format, model::spelling};
 
 /// Where the control socket is: the Unix socket through which commands and other programs talk to the node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ControlSocket {
+pub(crate) enum ControlSocket {
     /// At a path that the user has set explicitly. If the socket cannot be created, the node does not start.
     At(PathBuf),
     /// At the default path. If the socket cannot be created, the node runs without it.
@@ -38,7 +38,7 @@ pub(crate) fn control(
 }
 
 /// Returns the directories in which a client looks for a control socket, in the order of the search.
-pub fn control_dirs() -> impl Iterator<Item = PathBuf> {
+pub(crate) fn control_dirs() -> impl Iterator<Item = PathBuf> {
     // cron and sudo do not pass `XDG_RUNTIME_DIR` on, so its usual value is tried if it is unset.
     let login_dir = std::env::var_os("XDG_RUNTIME_DIR")
         .is_none()

@@ -15,7 +15,7 @@ pub(crate) const REPLACED_PROGRAM_FAULT: &str = "program";
 /// Information about the options behind a node's `Config`. The default is for a node that is embedded in
 /// another program.
 #[derive(Clone, Debug, Default)]
-pub struct ConfigSource {
+pub(crate) struct ConfigSource {
     /// The program's options. `None` for an embedded node.
     pub(crate) options: Option<Arc<dyn Options>>,
     /// The configuration file, if there is one.
@@ -102,7 +102,7 @@ impl Config {
 
 /// The names of changed options.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct OptionChanges {
+pub(crate) struct OptionChanges {
     /// The options that the running node applies.
     pub live: Vec<String>,
     /// The options that need a restart.
@@ -111,7 +111,7 @@ pub struct OptionChanges {
 
 impl OptionChanges {
     /// Describes the applied changes, for the log.
-    pub fn sentence(&self) -> String {
+    pub(crate) fn sentence(&self) -> String {
         if self.live.is_empty() {
             "nothing has changed".into()
         } else {

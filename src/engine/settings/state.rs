@@ -10,7 +10,7 @@ use crate::base::{features, store};
 
 /// The paths of the files that a node keeps besides its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Kept {
+pub(crate) struct Kept {
     /// The address book.
     pub peers: PathBuf,
     /// The upper bound of the clock that gives messages their timestamps, see `crate::engine::rooms::clock`.
@@ -85,7 +85,7 @@ impl Kept {
     }
 
     /// Returns the paths of all fields except the directories.
-    pub fn all(&self) -> [&PathBuf; 7] {
+    pub(crate) fn all(&self) -> [&PathBuf; 7] {
         let Kept { peers, clock, history, web_token, private_rooms, muted, mail, .. } = self;
         [peers, clock, history, web_token, private_rooms, muted, mail]
     }

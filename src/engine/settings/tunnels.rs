@@ -27,7 +27,7 @@ const SUBNET_PREFIX: &str = "/subnet/";
 
 /// The values of `--allow-forward`, `--operator`, `--allow-exec` and `--fleet`.
 #[derive(Clone, Debug, Default)]
-pub struct TunnelConfig {
+pub(crate) struct TunnelConfig {
     /// The services of this node, each with the peers that may use it.
     pub grants: Vec<(Service, Grantee)>,
     /// The nodes that this node controls.
@@ -37,7 +37,7 @@ pub struct TunnelConfig {
 /// A TCP or UDP port, written `[HOST:]PORT[/udp]`. The host is an IP address, and 127.0.0.1 if it is left
 /// out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Port {
+pub(crate) struct Port {
     pub addr: SocketAddr,
     pub is_udp: bool,
 }
@@ -62,7 +62,7 @@ pub(crate) struct ForwardEnds {
 
 /// The destination of a tunnel's channel at the other peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Service {
+pub(crate) enum Service {
     Port(Port),
     /// A service of a program. The name is a letter, followed by letters, digits and `-_.`.
     Named(String),
@@ -230,7 +230,7 @@ impl Service {
     ///
     /// # Errors
     /// A sentence that quotes the name and says what a valid name consists of.
-    pub fn named(name: &str) -> Result<Self, String> {
+    pub(crate) fn named(name: &str) -> Result<Self, String> {
         let is_valid = name.len() <= limits::SERVICE_NAME_BYTES
             && name.as_bytes().first().is_some_and(u8::is_ascii_alphabetic)
             && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
@@ -304,7 +304,7 @@ impl Service {
             && matches!(self, Service::Named(name) if name == EXEC || name.starts_with(ANY_PREFIX))
     }
 
-    pub fn is_udp(&self) -> bool {
+    pub(crate) fn is_udp(&self) -> bool {
         matches!(self, Service::Port(port) if port.is_udp)
     }
 }

@@ -14,26 +14,26 @@ pub(crate) const TUNNEL_SEEK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Maximum number of tunnels that this node initiates, and of those that peers initiate. Each keeps a
 /// connection from being pruned.
-pub const TUNNELS: usize = FLEET_NODES + 8;
+pub(crate) const TUNNELS: usize = FLEET_NODES + 8;
 
 /// The part of [`TUNNELS`] that remote control and metrics may use. It is therefore the maximum size of a
 /// *fleet*, the nodes that this node controls. The other tunnels are left for ports and requests.
-pub const FLEET_NODES: usize = CONNECTIONS_LOW;
+pub(crate) const FLEET_NODES: usize = CONNECTIONS_LOW;
 
 /// Maximum number of channels in a tunnel to a node that announces no limit of its own. It is also the
 /// maximum number of new channels that wait for the program that serves them.
-pub const TUNNEL_CHANNELS: usize = 128;
+pub(crate) const TUNNEL_CHANNELS: usize = 128;
 
 /// Maximum number of bytes that all tunnels hold: unacknowledged and unread data, and credit that peers have
 /// not used yet. Windows shrink as this fills, and finally new channels are refused.
-pub const TUNNEL_BYTES: usize = 8 * 1024 * 1024;
+pub(crate) const TUNNEL_BYTES: usize = 8 * 1024 * 1024;
 
 /// The initial and minimum window of a channel, in bytes. It is part of the protocol: both ends assume it.
-pub const TUNNEL_WINDOW: usize = 16 * 1024;
+pub(crate) const TUNNEL_WINDOW: usize = 16 * 1024;
 
 /// Maximum window of a channel, and maximum unacknowledged data of a tunnel, in bytes. It allows 150 Mbit/s
 /// at 100 ms.
-pub const TUNNEL_WINDOW_MOST: usize = 2 * 1024 * 1024;
+pub(crate) const TUNNEL_WINDOW_MOST: usize = 2 * 1024 * 1024;
 
 /// Maximum number of bytes in one copy on the *express stream*. Small writes are copied to that second
 /// stream, so that they can overtake bulk data. The limit is part of the protocol.
@@ -41,37 +41,37 @@ pub(crate) const TUNNEL_COPY_BYTES: usize = 2048;
 
 /// Number of unacknowledged bytes at which a tunnel is closed. Only a peer that sends requests and never
 /// acknowledges reaches it.
-pub const TUNNEL_LOG_BYTES: usize = TUNNEL_WINDOW_MOST + TUNNEL_WINDOW_MOST / 4;
+pub(crate) const TUNNEL_LOG_BYTES: usize = TUNNEL_WINDOW_MOST + TUNNEL_WINDOW_MOST / 4;
 
 /// Time without data after which a tunnel frees its buffers.
-pub const TUNNEL_TRIM: Duration = Duration::from_secs(2);
+pub(crate) const TUNNEL_TRIM: Duration = Duration::from_secs(2);
 
 /// Time without a stream or without a channel after which a tunnel is closed. It is also the time without
 /// data after which a half-closed channel is closed. A router restarts in less time, and Prometheus scrapes
 /// more often, so neither loses its tunnel.
-pub const TUNNEL_PATIENCE: Duration = Duration::from_secs(5 * 60);
+pub(crate) const TUNNEL_PATIENCE: Duration = Duration::from_secs(5 * 60);
 
 /// Timeout for opening a channel. It allows for two dials that time out.
-pub const TUNNEL_OPEN: Duration = Duration::from_secs(20);
+pub(crate) const TUNNEL_OPEN: Duration = Duration::from_secs(20);
 
 /// Timeout for connecting to a device in a subnet. It is shorter than [`TUNNEL_OPEN`], so that the caller learns
 /// that the device is silent, and not the router.
 pub(crate) const DEVICE_CONNECT: Duration = Duration::from_secs(10);
 
 /// Minimum interval between two streams of a tunnel on the same connection.
-pub const TUNNEL_REOPEN: Duration = Duration::from_millis(250);
+pub(crate) const TUNNEL_REOPEN: Duration = Duration::from_millis(250);
 
 /// Maximum number of streams on which peers without a permission are sent a refusal at the same time. Further
 /// streams are reset.
-pub const TUNNEL_REFUSALS: usize = 8;
+pub(crate) const TUNNEL_REFUSALS: usize = 8;
 
 /// Maximum delay until a peer that has lost a permission loses its channels.
-pub const TUNNEL_REVIEW: Duration = Duration::from_secs(1);
+pub(crate) const TUNNEL_REVIEW: Duration = Duration::from_secs(1);
 
 /// Maximum number of senders to one UDP port that a node of version 0.2 forwards. Each uses a channel.
-pub const UDP_FLOWS: usize = 48;
+pub(crate) const UDP_FLOWS: usize = 48;
 
 /// Idle timeout of a flow of datagrams, from RFC 4787, REQ-5.
-pub const UDP_FLOW_IDLE: Duration = Duration::from_secs(2 * 60);
+pub(crate) const UDP_FLOW_IDLE: Duration = Duration::from_secs(2 * 60);
 
 const _: () = assert!(2 * TUNNEL_CHANNELS * TUNNEL_WINDOW < TUNNEL_BYTES);

@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, time::Instant};
 
-use warren::nat::stun::{
+use warren_net::internal::nat::stun::{
     Family,
     client::{Client, Depth, Event, Target},
     framed,

@@ -1,16 +1,12 @@
-//! A client of the page's WebSocket, which sends anything and may be slow. The tests of `face::web` run this, too.
+//! A client of the page's WebSocket, which sends anything and may be slow. The tests of `frontend::web` run this, too.
 
 use std::{
     collections::VecDeque,
     io::{self, Read, Write},
 };
 
-use warren::{
-    face::{
-        json,
-        stdio::Line,
-        web::{Frames, Next},
-    },
+use warren::internal::{
+    frontend::{Frames, Line, Next, json_error},
     limits,
 };
 
@@ -62,7 +58,7 @@ pub(crate) fn feed(script: &[u8]) {
         match socket.read() {
             Ok(Next::Line(Line::Text(text))) => {
                 assert!(text.len() <= limits::LINE_BYTES);
-                let reply = json::error(None, None, "bad_json", &text);
+                let reply = json_error(None, None, "bad_json", &text);
                 if socket.push(&reply).and_then(|()| socket.flush()).is_err() {
                     return;
                 }

@@ -3,13 +3,9 @@
 use std::{fs, path::Path, sync::Arc};
 
 use libp2p::{PeerId, identity::Keypair};
-use warren::{
-    limits,
-    rooms::{
-        Role,
-        clock::Timestamp,
-        private::{Access, Change, Frame, Identity, Secret, Source, stored_rooms},
-    },
+use warren::internal::{
+    Role, Timestamp, limits,
+    private::{Access, Change, Frame, Identity, Secret, Source, stored_rooms},
 };
 
 use super::{Machine, fault, until_sound};
@@ -61,7 +57,8 @@ fn store(dir: &Dir, room: &Access, secret: &Secret) -> String {
 fn owner_of_full_room() -> (Machine, PeerId) {
     let (dir, time) = (Arc::new(Dir::new()), now());
     finish(&dir, &["id", "--state-dir", &dir.path("kept")]);
-    let own = identity(warren::identity::load(Path::new(&dir.path("kept/identity.key"))).expect("a key"));
+    let own =
+        identity(warren::internal::identity::load(Path::new(&dir.path("kept/identity.key"))).expect("a key"));
     let (mut room, secret) = found(&own, time);
     let file = store(&dir, &room, &secret);
     let guests: Vec<_> =

@@ -5,14 +5,12 @@ use std::{fs, path::Path};
 use futures::{AsyncReadExt, AsyncWriteExt};
 use libp2p::identity::Keypair;
 use prost::Message as _;
-use warren::{
-    discovery::rendezvous::{DhtQuery, RoomKey},
+use warren::internal::{
+    Timestamp,
+    history::{Hello, Pass},
     limits,
-    rooms::{
-        clock::Timestamp,
-        history::{Pass, sync::Hello},
-    },
 };
+use warren_net::internal::discovery::dht_query::{DhtQuery, RoomKey};
 use warren_sim::in_virtual_time;
 
 use super::{Home, stop};
@@ -220,7 +218,7 @@ fn a_closed_room_is_not_looked_up_in_the_dht() {
         "ada",
         &[&words[..], &["--room", "family", "--room", "zoo"]].concat(),
     );
-    let lookup = |room: &str| DhtQuery::Lookup(RoomKey::new(&room.parse().expect("a name"))).to_string();
+    let lookup = |room: &str| DhtQuery::Lookup(RoomKey::new(room)).to_string();
     ada.program.until_logged(&lookup("zoo"));
     assert!(!ada.program.log().contains(&lookup("family")));
 }

@@ -3,7 +3,7 @@
 use std::{fs, os::unix::fs::symlink, process::Command, sync::Arc};
 
 use futures::AsyncWriteExt;
-use warren::limits::PIECE_BYTES;
+use warren::internal::limits::PIECE_BYTES;
 
 use super::{
     ctl, entries,

@@ -12,7 +12,7 @@ use std::{
 use futures::AsyncWriteExt;
 use libp2p::identity::Keypair;
 use sha2::{Digest, Sha256};
-use warren::limits::PIECE_BYTES;
+use warren::internal::limits::PIECE_BYTES;
 use warren_sim::in_virtual_time;
 
 use super::{Client, DONE, SEND, ctl, entries, named, noise, reaches};

@@ -6,12 +6,12 @@ use std::{
     time::Duration,
 };
 
-use warren::nat::stun::{
+use warren_lab::{Scratch, running::Running};
+use warren_net::internal::nat::stun::{
     Family,
     driver::{Config, Event, Serve},
     verdict::{Filtering, Mapping},
 };
-use warren_lab::{Scratch, running::Running};
 
 use super::{Node, asking, free_ports, helper, loopback, nothing_was_dropped, run};
 

@@ -1,6 +1,6 @@
 //! Whom a node wants to be connected with: warren's `src/engine/peering/candidates.rs`, for one room without a local network.
 
-use warren::limits;
+use warren::internal::limits;
 
 use super::gossip::peer_id;
 use super::links::Links;

@@ -5,10 +5,11 @@ use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use libp2p::swarm::ConnectionId;
-use warren::config::RelayLimits;
-use warren::limits;
-use warren::rooms::Nick;
-use warren::rooms::members::{self, MemberChange, Sign};
+use warren::internal::Nick;
+use warren::internal::limits;
+use warren::internal::members;
+use warren::internal::members::{MemberChange, Sign};
+use warren_net::internal::relay::settings::RelayLimits;
 
 use super::gossip::peer_id;
 use super::links::Link;

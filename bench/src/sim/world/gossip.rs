@@ -1,4 +1,4 @@
-//! How nodes talk: each has warren's own router ([`warren::mesh::Router`]), and its bytes travel over simulated lines.
+//! How nodes talk: each has warren's own router ([`warren_gossip::Router`]), and its bytes travel over simulated lines.
 //!
 //! The simulation follows the messages in those bytes, to know how far they have come. It decides nothing about them.
 
@@ -6,8 +6,8 @@ use std::time::Instant;
 
 use libp2p::PeerId;
 use libp2p::swarm::ConnectionId;
-use warren::limits;
-use warren::mesh::{self, Action, PublishError, RawMessage, Received, Router};
+use warren::internal::limits;
+use warren_gossip::{Action, PublishError, RawMessage, Received, Router};
 
 use super::links::{Bytes, Link};
 use super::wire;
@@ -204,16 +204,16 @@ impl World {
         }
     }
 
-    fn on_event(&mut self, node: NodeId, event: mesh::Event) {
+    fn on_event(&mut self, node: NodeId, event: warren_gossip::Event) {
         match event {
-            mesh::Event::Received => {
+            warren_gossip::Event::Received => {
                 while let Some(received) = self.node(node).router.next_received() {
                     self.receive(node, received);
                 }
             }
-            mesh::Event::Subscribed { peer, .. } => self.on_neighbour(node, node_of(&peer)),
-            mesh::Event::Stalled { .. } => self.tally.faults.stalled += 1,
-            mesh::Event::Unsubscribed { .. } | mesh::Event::Writable => {}
+            warren_gossip::Event::Subscribed { peer, .. } => self.on_neighbour(node, node_of(&peer)),
+            warren_gossip::Event::Stalled { .. } => self.tally.faults.stalled += 1,
+            warren_gossip::Event::Unsubscribed { .. } | warren_gossip::Event::Writable => {}
         }
     }
 

@@ -53,7 +53,7 @@ impl World {
         if !std::mem::replace(&mut state.way.is_neighbour, true) {
             self.tally.newcomers.joined.add(since(state, now));
         }
-        if state.links.len() >= warren::limits::ROOM_NEIGHBOURS
+        if state.links.len() >= warren::internal::limits::ROOM_NEIGHBOURS
             && !std::mem::replace(&mut state.way.is_settled, true)
         {
             self.tally.newcomers.settled.add(since(state, now));

@@ -2,10 +2,11 @@
 
 use anyhow::{Result, anyhow};
 use libp2p::Multiaddr;
-use warren::mesh::RawMessage;
-use warren::rooms::clock::Timestamp;
-use warren::rooms::envelope::{self, Body};
-use warren::rooms::{Nick, Room};
+use warren::internal::Timestamp;
+use warren::internal::envelope;
+use warren::internal::envelope::Body;
+use warren::internal::{Nick, Room};
+use warren_gossip::RawMessage;
 
 use super::MessageId;
 use super::ROOM;
@@ -35,7 +36,7 @@ pub(crate) struct Sizes {
 impl Sizes {
     /// Of a text of `size` bytes, and of an announcement with four addresses.
     pub(crate) fn new(size: usize) -> Result<Self> {
-        let key = warren::identity::from_seed(1);
+        let key = warren::internal::identity::from_seed(1);
         let room: Room = ROOM.parse().map_err(|e| anyhow!("{e:?}"))?;
         let nick: Nick = "node-1234".parse().map_err(|e| anyhow!("{e:?}"))?;
         let addrs: Vec<Multiaddr> = [

@@ -2,11 +2,18 @@
 
 use std::fmt;
 
+use sha2::{Digest, Sha256};
+
 /// The key of a room in the DHT: a hash, so that the nodes that store it do not learn the room's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct RoomKey(#[doc(hidden)] pub [u8; 32]);
+pub struct RoomKey(pub [u8; 32]);
 
 impl RoomKey {
+    /// SHA-256 of `warren-room:` and the room's name.
+    pub fn new(room: &str) -> Self {
+        RoomKey(Sha256::new_with_prefix(b"warren-room:").chain_update(room).finalize().into())
+    }
+
     /// As a multihash (code 0x12 for SHA-256, 32 bytes), the form of provider keys in the IPFS DHT.
     pub fn multihash(&self) -> Vec<u8> {
         [&[0x12, 0x20], &self.0[..]].concat()

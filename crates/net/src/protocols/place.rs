@@ -3,7 +3,7 @@
 
 use std::net::IpAddr;
 
-use libp2p::{Multiaddr, core::ConnectedPoint};
+use libp2p::Multiaddr;
 
 use crate::{
     address::Host,
@@ -26,13 +26,6 @@ impl NextHop {
         let circuit = [local, remote].into_iter().find(|addr| scope::is_circuit(addr));
         let host = Host::read(&mut circuit.unwrap_or(remote).iter());
         NextHop { ip: host.map(|host| host.ip.to_canonical()), is_relayed: circuit.is_some() }
-    }
-
-    pub(super) fn of(endpoint: &ConnectedPoint) -> Self {
-        match endpoint {
-            ConnectedPoint::Dialer { address, .. } => Self::new(address, address),
-            ConnectedPoint::Listener { local_addr, send_back_addr } => Self::new(local_addr, send_back_addr),
-        }
     }
 
     /// Returns the address to charge, or `None` for an exempt peer in a local network. Relayed peers are

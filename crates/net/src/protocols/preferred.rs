@@ -10,25 +10,20 @@ use libp2p::{
 };
 use warren_base::flat::FlatMap;
 
-use super::place::NextHop;
-use crate::{scope::Networks, shares::Origin};
-
-/// The connections of each peer, each with the machine from which its packets come. The preferred connection
-/// is last in its list.
+/// The connections of each peer. The preferred connection is last in its list.
 #[derive(Default)]
-pub struct Preferred(FlatMap<PeerId, Vec<(ConnectionId, NextHop)>>);
+pub struct Preferred(FlatMap<PeerId, Vec<ConnectionId>>);
 
 impl Preferred {
     pub fn on_swarm_event(&mut self, event: &FromSwarm<'_>) {
         match event {
             // A new connection is least preferred until the peer identifies itself on it.
             FromSwarm::ConnectionEstablished(made) => {
-                let connection = (made.connection_id, NextHop::of(made.endpoint));
-                self.0.get_or_insert(made.peer_id, Vec::new()).insert(0, connection);
+                self.0.get_or_insert(made.peer_id, Vec::new()).insert(0, made.connection_id);
             }
             FromSwarm::ConnectionClosed(closed) => {
                 if let Some(ids) = self.0.get_mut(&closed.peer_id) {
-                    ids.retain(|(id, _)| *id != closed.connection_id);
+                    ids.retain(|id| *id != closed.connection_id);
                     if ids.is_empty() {
                         self.0.remove(&closed.peer_id);
                     }
@@ -41,7 +36,7 @@ impl Preferred {
     /// Prefers `connection`, over which the peer has just identified itself.
     pub fn on_identified(&mut self, peer: &PeerId, connection: ConnectionId) {
         if let Some(ids) = self.0.get_mut(peer)
-            && let Some(at) = ids.iter().position(|(id, _)| *id == connection)
+            && let Some(at) = ids.iter().position(|id| *id == connection)
         {
             // Move the connection to the end of the list.
             ids[at..].rotate_left(1);
@@ -54,20 +49,12 @@ impl Preferred {
 
     /// Returns the preferred connection to a peer.
     pub fn get(&self, peer: &PeerId) -> Option<ConnectionId> {
-        self.0.get(peer)?.last().map(|(id, _)| *id)
-    }
-
-    /// Returns the *origin* of a connected peer: the IP address under which it counts for the limits per
-    /// network, or `None` if it is exempt. Only the `v0_2` compatibility layer calls this, and unit tests are
-    /// built without it.
-    #[cfg_attr(test, allow(dead_code))]
-    pub fn origin(&self, peer: &PeerId, networks: &Networks) -> Origin {
-        self.0.get(peer)?.last()?.1.origin(networks)
+        self.0.get(peer)?.last().copied()
     }
 
     /// Whether a peer has this connection.
     pub(crate) fn has(&self, peer: &PeerId, connection: ConnectionId) -> bool {
-        self.0.get(peer).is_some_and(|ids| ids.iter().any(|(id, _)| *id == connection))
+        self.0.get(peer).is_some_and(|ids| ids.contains(&connection))
     }
 }
 

@@ -245,7 +245,7 @@ impl Upgraded {
 }
 
 /// Serves one local client until it disconnects or the node stops.
-pub async fn serve_client(stream: UnixStream, handle: Handle) {
+pub(crate) async fn serve_client(stream: UnixStream, handle: Handle) {
     if let Some(client) = serve_lines(stream, handle.clone(), None, Carrier::Socket).await {
         future::or(handle.ended(), client.serve()).await;
     }

@@ -12,7 +12,7 @@ use crate::app::frontend::json::Object;
 
 /// The settings of the temporary node that a command starts if none is running.
 #[derive(Debug)]
-pub struct OwnNode {
+pub(crate) struct OwnNode {
     /// The addresses of peers to connect to. A node that is running already is asked to dial them too.
     pub bootstrap: Vec<Multiaddr>,
     /// The path of the key file. Without it or `is_user`, the node gets a temporary key.

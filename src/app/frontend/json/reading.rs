@@ -5,12 +5,12 @@ use tinyjson::JsonValue;
 use super::value::{self, field};
 
 /// Parses one line from a node. Returns `None` if it is not a JSON object.
-pub fn read(line: &str) -> Option<JsonValue> {
+pub(crate) fn read(line: &str) -> Option<JsonValue> {
     value::parse(line).ok().filter(|value| matches!(value, JsonValue::Object(_)))
 }
 
 /// Lenient access to the fields of a JSON object. A field that is missing or has another type reads as empty.
-pub trait Reading {
+pub(crate) trait Reading {
     /// Returns a string field.
     fn text(&self, name: &str) -> &str;
 

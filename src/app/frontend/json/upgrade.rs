@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// An upgrade request, such as `{"upgrade":"open","peer":"pi","service":"22"}`. Its answer has the `id` 0.
-pub enum Upgrade {
+pub(crate) enum Upgrade {
     /// The connection becomes a channel to a service of a peer.
     Open(PeerName, Service),
     /// While the connection lasts, the node listens at a port and opens a channel for each client. The node
@@ -176,12 +176,14 @@ impl UpgradeLine {
 
 impl Upgrade {
     /// Parses an upgrade request. Returns `None` if the line is not one.
-    pub fn parse(line: &str) -> Option<Result<Self, BadLine>> {
+    #[cfg(any(test, feature = "fuzzing"))]
+    pub(crate) fn parse(line: &str) -> Option<Result<Self, BadLine>> {
         UpgradeLine::parse(line).map(|line| line.upgrade())
     }
 
     /// Encodes the request. This is the inverse of [`Self::parse`].
-    pub fn line(&self) -> String {
+    #[cfg(any(test, feature = "fuzzing"))]
+    pub(crate) fn line(&self) -> String {
         self.object().line()
     }
 
@@ -202,7 +204,7 @@ impl Upgrade {
 }
 
 /// Encodes the answer to an upgrade that leads to a peer.
-pub fn upgraded(peer: &libp2p::PeerId, listen: Option<&Port>) -> String {
+pub(crate) fn upgraded(peer: &libp2p::PeerId, listen: Option<&Port>) -> String {
     upgrade_answer(peer, listen).line()
 }
 
@@ -211,13 +213,13 @@ pub(crate) fn upgrade_answer(peer: &libp2p::PeerId, listen: Option<&Port>) -> Ob
 }
 
 /// Wraps the answer of one node of a fleet, or an error in its place, with that node's peer ID.
-pub fn fleet_answer(peer: &str, line: &str) -> String {
+pub(crate) fn fleet_answer(peer: &str, line: &str) -> String {
     Object::new().text("peerId", peer).raw("answer", line).line()
 }
 
 /// Encodes a node of the fleet as a target for the HTTP service discovery of Prometheus, which scrapes it at
 /// `host`.
-pub fn scrape_target(host: &str, peer: &str, nick: &str) -> String {
+pub(crate) fn scrape_target(host: &str, peer: &str, nick: &str) -> String {
     let labels = Object::new().text("__metrics_path__", &format!("/fleet/{peer}")).text("instance", peer);
     let labels = labels.text("__meta_warren_nick", nick).line();
     Object::new().raw("targets", &format!("[{}]", string(host))).raw("labels", &labels).line()

@@ -70,7 +70,7 @@ async fn fetch(peer: PeerId, handle: &Handle) -> Result<String, String> {
 }
 
 /// Writes this node's metrics to a tunnel, for an operator that fetches them.
-pub async fn serve_operator(socket: OwnedFd, handle: Handle) {
+pub(crate) async fn serve_operator(socket: OwnedFd, handle: Handle) {
     if let Some(text) = own_metrics(&handle).await {
         // A failed write needs no handling: the operator notices that the text lacks its `# EOF`.
         timeout(limits::FLEET_SCRAPE, Output::new(socket).write_all(text.as_bytes())).await;

@@ -23,7 +23,7 @@ const BYTES: usize = 54;
 const OWNER_BYTES: usize = 14;
 
 /// The random ID that identifies a private room for as long as it exists.
-pub type RoomId = [u8; 16];
+pub(crate) type RoomId = [u8; 16];
 
 /// The secret that admits the holder of an invitation to a private room.
 #[derive(Clone, PartialEq, Eq)]

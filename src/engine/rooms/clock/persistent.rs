@@ -32,7 +32,7 @@ use crate::{
 const MAX_START_OFFSET: Duration = Duration::from_millis(256);
 
 /// A [`Clock`] and its file, if it has one.
-pub struct PersistentClock {
+pub(crate) struct PersistentClock {
     clock: Clock,
     file: StateFile,
     /// Whether upper bounds are persisted, so that the next start continues from them.
@@ -121,14 +121,14 @@ impl PersistentClock {
 
     /// Returns until when a message that is not urgent should wait, because a neighbour or NTP may yet
     /// confirm the time. The wait begins with the first call.
-    pub fn wait_for_time(&mut self, now: Instant) -> Option<Instant> {
+    pub(crate) fn wait_for_time(&mut self, now: Instant) -> Option<Instant> {
         self.clock.check_step(self.clocks().0, now);
         let until = *self.waits_until.get_or_insert(now + limits::CLOCK_WAIT);
         (self.clock.is_unsure() && now < until).then_some(until)
     }
 
     /// Writes the first upper bound, and waits for the write. Call it before anything is sent.
-    pub fn begin(&mut self) {
+    pub(crate) fn begin(&mut self) {
         let (wall, now) = self.clocks();
         if let Some(bound) = self.clock.begin(wall, now) {
             self.persist(Renewal { bound, is_urgent: true });
@@ -136,12 +136,12 @@ impl PersistentClock {
     }
 
     /// See [`Clock::is_unsure`].
-    pub fn is_unsure(&self) -> bool {
+    pub(crate) fn is_unsure(&self) -> bool {
         self.clock.is_unsure()
     }
 
     /// Issues the timestamp of the next message.
-    pub fn tick(&mut self) -> Timestamp {
+    pub(crate) fn tick(&mut self) -> Timestamp {
         let (wall, now) = self.clocks();
         let before = self.clock.latest;
         let time = self.clock.tick(wall, now);
@@ -153,13 +153,13 @@ impl PersistentClock {
     }
 
     /// See [`Clock::now`].
-    pub fn now(&self) -> Timestamp {
+    pub(crate) fn now(&self) -> Timestamp {
         let (wall, now) = self.clocks();
         self.clock.now(wall, now)
     }
 
     /// See [`Clock::time`].
-    pub fn time(&self) -> Timestamp {
+    pub(crate) fn time(&self) -> Timestamp {
         let (wall, now) = self.clocks();
         self.clock.time(wall, now)
     }
@@ -233,19 +233,13 @@ impl PersistentClock {
         self.clock.on_envelope(peer, ip, at, wall, now);
     }
 
-    /// Records a timestamp that a neighbour at `ip` has just issued and sent.
-    pub fn on_neighbour(&mut self, peer: PeerId, ip: IpAddr, time: Timestamp) {
-        let (wall, now) = self.clocks();
-        self.clock.on_neighbour(peer, ip, time, wall, now);
-    }
-
     /// Forgets the clock of a neighbour that has disconnected.
-    pub fn on_disconnected(&mut self, peer: &PeerId) {
+    pub(crate) fn on_disconnected(&mut self, peer: &PeerId) {
         self.clock.on_disconnected(peer);
     }
 
     /// Advances the clock to the timestamp of a received message. See [`Clock::follow`].
-    pub fn follow(&mut self, time: Timestamp) {
+    pub(crate) fn follow(&mut self, time: Timestamp) {
         let (wall, now) = self.clocks();
         self.clock.follow(time, wall, now);
         self.persist_bound();
@@ -263,7 +257,7 @@ impl PersistentClock {
 
     /// Writes a bound that leaves room only for the goodbyes, the messages with which the node leaves its
     /// rooms, and waits for the write. Nothing is written later.
-    pub fn end(&mut self) {
+    pub(crate) fn end(&mut self) {
         if let Some(bound) = self.clock.end() {
             self.persist(Renewal { bound, is_urgent: true });
         }

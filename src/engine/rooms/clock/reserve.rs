@@ -42,7 +42,7 @@ const EXPLANATION: &str = "\
 
 /// The content of the file: the guarantees that a node gives about its timestamps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Bound {
+pub(crate) struct Bound {
     /// All timestamps are earlier than this.
     pub(super) until: Timestamp,
     /// `None` if the timestamps do not follow a plausible system clock.
@@ -52,7 +52,7 @@ pub struct Bound {
 }
 
 /// A bound to persist.
-pub struct Renewal {
+pub(crate) struct Renewal {
     pub(super) bound: Bound,
     /// Whether the latest timestamp violates the previous bound, and so must not be sent before this bound is
     /// written.

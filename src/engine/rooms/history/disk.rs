@@ -35,18 +35,6 @@ pub(crate) const MAGIC: &[u8] = b"warren history 1\n";
 /// Bytes of a record before the room's name: the length, the checksum and the length of the name.
 pub(crate) const HEADER_BYTES: usize = 4 + 8 + 1;
 
-/// The result of a write to the files.
-///
-/// It is defined here and not beside the writer, because `StreamResult::Saved` in the library's published API
-/// contains it.
-#[derive(Debug)]
-#[cfg_attr(test, allow(dead_code, reason = "the unit tests are built without the writer"))]
-pub struct Saved {
-    pub(crate) result: io::Result<()>,
-    /// The numbers of the files that the write has created.
-    pub(crate) numbers: Vec<u32>,
-}
-
 /// Whether a directory has a file that is named like those of 0.2 and 0.3.
 pub(crate) fn has_numbered_files(dir: &Path) -> bool {
     let mut entries = fs::read_dir(dir).into_iter().flatten().flatten();

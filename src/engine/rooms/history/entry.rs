@@ -27,7 +27,7 @@ pub(crate) type RunId = (Author, u64);
 
 /// A stored message of a room.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Entry {
+pub(crate) struct Entry {
     /// The timestamp, by the author's clock.
     pub time: Timestamp,
     /// The SHA-256 of the data.

@@ -35,7 +35,7 @@ use crate::{
 };
 
 /// This node's input to an exchange.
-pub struct Offer {
+pub(crate) struct Offer {
     /// The name of the room on the wire.
     pub topic: Room,
     /// The earliest timestamp of the messages that this node keeps.
@@ -47,7 +47,7 @@ pub struct Offer {
 }
 
 /// The outcome of an exchange. The task fills it in as the exchange proceeds.
-pub struct Ended {
+pub(crate) struct Ended {
     pub peer: PeerId,
     pub room: Room,
     /// The sweep to which the exchange belongs. `None` if the peer began the exchange.
@@ -117,12 +117,12 @@ impl Ended {
     }
 
     /// Whether both sides have accepted each other's proof of access to the room.
-    pub fn is_proven(&self) -> bool {
+    pub(crate) fn is_proven(&self) -> bool {
         self.result.is_ok() || !self.envelopes.is_empty()
     }
 
     /// Whether the peer may have more messages, because it sent as much as one exchange carries.
-    pub fn is_cut(&self) -> bool {
+    pub(crate) fn is_cut(&self) -> bool {
         let max_bytes = if self.sweep.is_some() { HISTORY_SYNC_BYTES } else { limits::HISTORY_PUSH_BYTES };
         // Each envelope has a length prefix of two bytes.
         self.envelopes.iter().map(|envelope| 2 + envelope.len()).sum::<usize>() >= max_bytes

@@ -8,10 +8,10 @@ use prost::Message as _;
 use smol::future::block_on;
 
 use super::{
-    disk,
+    Key, disk,
     exchange::{self, Ended, Offer},
     limits,
-    log::{Entry, History, Key},
+    log::{Entry, History},
     pass::Pass,
     sync::{Hello, Initiator, Responder, Step},
     window::{Terms, Window},

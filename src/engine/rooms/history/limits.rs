@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Maximum number of messages that 0.2 keeps of a room, and so the most that one exchange compares.
-pub const HISTORY_ENTRIES: usize = 5000;
+pub(crate) const HISTORY_ENTRIES: usize = 5000;
 
 /// Maximum number of messages and retained values in one window.
 pub(crate) const HISTORY_WINDOW: usize = HISTORY_ENTRIES - RETAINED_SUBJECTS;
@@ -48,7 +48,7 @@ pub(crate) const HISTORY_FORMER_AUTHORS: usize = 2048;
 
 /// Maximum number of retained values that 0.2 keeps of a room, and so the most that are compared with it.
 /// Later versions limit only their bytes.
-pub const RETAINED_SUBJECTS: usize = 1000;
+pub(crate) const RETAINED_SUBJECTS: usize = 1000;
 
 /// Maximum number of neighbours that a node asks for a subject's *version* before it writes a retained value.
 /// Of two values, the one with the greater version wins. Several neighbours are asked, since some may run an
@@ -85,35 +85,35 @@ pub(crate) const RETAINED_REPORT: Duration = Duration::from_secs(10);
 
 /// Bytes of the random nonce of each side of an exchange. It keeps a peer from crafting a message that fits a
 /// fingerprint.
-pub const HISTORY_NONCE_BYTES: usize = 16;
+pub(crate) const HISTORY_NONCE_BYTES: usize = 16;
 
 /// Maximum bytes of the ranges in one step of an exchange. `negentropy` demands at least 4096.
-pub const HISTORY_RANGE_BYTES: u64 = 32 * 1024;
+pub(crate) const HISTORY_RANGE_BYTES: u64 = 32 * 1024;
 
 /// Maximum number of messages that one step asks for, at 32 bytes each.
-pub const HISTORY_WANTED: usize = 1024;
+pub(crate) const HISTORY_WANTED: usize = 1024;
 
 /// Maximum bytes of the messages in one step: most of yamux's receive window.
-pub const HISTORY_STEP_BYTES: usize = 192 * 1024;
+pub(crate) const HISTORY_STEP_BYTES: usize = 192 * 1024;
 
 /// Maximum bytes of a whole step, with a length of 2 bytes before each message.
-pub const HISTORY_MESSAGE_BYTES: usize =
+pub(crate) const HISTORY_MESSAGE_BYTES: usize =
     HISTORY_STEP_BYTES + HISTORY_RANGE_BYTES as usize + (32 + 2) * HISTORY_WANTED + 2 * HISTORY_ENTRIES;
 
 /// Maximum bytes of messages that the initiator of an exchange sends. The responder fetches the rest in an
 /// exchange of its own, so that no stranger can fill a node's memory.
-pub const HISTORY_PUSH_BYTES: usize = 256 * 1024;
+pub(crate) const HISTORY_PUSH_BYTES: usize = 256 * 1024;
 
 /// Maximum number of steps in one exchange. Finding one message among [`HISTORY_ENTRIES`] takes 3, and
 /// sending them all takes 20.
-pub const HISTORY_STEPS: usize = 64;
+pub(crate) const HISTORY_STEPS: usize = 64;
 
 /// How long a message may wait before it is written to disk with `--sync lazy`, or to the files of 0.2. That
 /// makes at most six small writes an hour, and none in a silent room.
-pub const HISTORY_SAVE: Duration = Duration::from_secs(10 * 60);
+pub(crate) const HISTORY_SAVE: Duration = Duration::from_secs(10 * 60);
 
 /// Bytes of waiting messages beyond which they are written at once.
-pub const HISTORY_SAVE_BYTES: usize = 256 * 1024;
+pub(crate) const HISTORY_SAVE_BYTES: usize = 256 * 1024;
 
 /// The number of history files in the format of 0.2 at which they are compacted. For a large history, the
 /// limit is instead four times the number of files that the history would fill.
@@ -130,7 +130,7 @@ pub(crate) const HISTORY_PAGE_LINE_BYTES: usize = 256;
 
 /// Maximum number of concurrent exchanges that this node begins. Each has a stream and a task, and takes up
 /// to 2 MB: the IDs of a room, and [`HISTORY_SYNC_BYTES`].
-pub const HISTORY_OWN: usize = 2;
+pub(crate) const HISTORY_OWN: usize = 2;
 
 /// Maximum number of concurrent exchanges that peers begin. Each takes up to 1 MB: the IDs, and
 /// [`HISTORY_PUSH_BYTES`].
@@ -140,17 +140,17 @@ pub const HISTORY_EXCHANGES: usize = 4;
 const _: () = assert!(HISTORY_EXCHANGES > STREAMS_PER_PEER);
 
 /// Maximum number of exchanges whose messages wait to be validated. At this number, no other exchange begins.
-pub const HISTORY_RECEIVED: usize = 2;
+pub(crate) const HISTORY_RECEIVED: usize = 2;
 
 /// How long an exchange that a peer has begun keeps its slot, if all slots are taken and another peer needs
 /// one.
-pub const HISTORY_SLOT: Duration = Duration::from_secs(5);
+pub(crate) const HISTORY_SLOT: Duration = Duration::from_secs(5);
 
 /// Maximum duration of an exchange: enough for 1 MB at 128 kbit/s.
-pub const HISTORY_TIMEOUT: Duration = Duration::from_secs(64);
+pub(crate) const HISTORY_TIMEOUT: Duration = Duration::from_secs(64);
 
 /// How long a peer may take for one step. If it takes longer, the next exchange is tried with another peer.
-pub const HISTORY_PATIENCE: Duration = Duration::from_secs(15);
+pub(crate) const HISTORY_PATIENCE: Duration = Duration::from_secs(15);
 
 /// How many times a window's size in bytes, normally about 1 MB, is halved after a slow exchange. It then has
 /// 32 kB, and twice that passes in time at 64 kbit/s.
@@ -163,28 +163,28 @@ const _: () = assert!((HISTORY_SYNC_BYTES - 2 * HISTORY_ENTRIES) >> HISTORY_HALV
 
 /// How long a node that has nothing of a room yet fetches from one neighbour only. Others would send it the
 /// same messages.
-pub const HISTORY_FIRST: Duration = Duration::from_secs(10);
+pub(crate) const HISTORY_FIRST: Duration = Duration::from_secs(10);
 
 /// Maximum random delay before histories are compared with a new neighbour.
-pub const HISTORY_DELAY: Duration = Duration::from_secs(1);
+pub(crate) const HISTORY_DELAY: Duration = Duration::from_secs(1);
 
 /// Of two new neighbours, the one with the greater peer ID begins the exchange. The other one waits this long
 /// and then begins one itself, since the first may be flooded with requests.
-pub const HISTORY_SECOND: Duration = Duration::from_secs(5);
+pub(crate) const HISTORY_SECOND: Duration = Duration::from_secs(5);
 
 /// The additional delay of a node with more than `ROOM_LINKS` neighbours. By then most such connections are
 /// pruned.
 pub(crate) const SURPLUS_NEIGHBOUR_DELAY: Duration = CONNECTION_YOUNG.saturating_add(HISTORY_SECOND);
 
 /// The approximate pause before a failed exchange is repeated. It is twice as long after further failures.
-pub const HISTORY_RETRY: Duration = Duration::from_secs(2);
+pub(crate) const HISTORY_RETRY: Duration = Duration::from_secs(2);
 
 /// The number of failures in a row after which a comparison with a neighbour is given up.
-pub const HISTORY_TRIES: u32 = 12;
+pub(crate) const HISTORY_TRIES: u32 = 12;
 
 /// Interval between comparisons of a room's history with a random neighbour's. One costs 2 to 4 kB if the
 /// histories are equal.
-pub const HISTORY_INTERVAL: Duration = Duration::from_secs(10 * 60);
+pub(crate) const HISTORY_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
 /// While no message and no neighbour arrives, only one in so many of the regular comparisons is made. A
 /// missed message still shows in the number that its author's next announcement carries.
@@ -196,20 +196,20 @@ pub(crate) const BORROWED_TIME_LAG: Duration = PUBLISH_PATIENCE;
 
 /// Maximum number of fetched messages that are validated before other events get their turn. Each costs a
 /// check of a signature.
-pub const HISTORY_PER_TURN: usize = 8;
+pub(crate) const HISTORY_PER_TURN: usize = 8;
 
 /// The burst of exchanges that one peer may begin: one for each room that two nodes share. Each sorts up to
 /// [`HISTORY_ENTRIES`] IDs.
-pub const HISTORY_BURST: u32 = ROOMS as u32;
+pub(crate) const HISTORY_BURST: u32 = ROOMS as u32;
 
 /// The burst of exchanges that all peers together may begin. The peers' networks share it.
-pub const HISTORY_BURST_ALL: u32 = 2 * HISTORY_BURST;
+pub(crate) const HISTORY_BURST_ALL: u32 = 2 * HISTORY_BURST;
 
 /// Interval at which [`HISTORY_BURST_ALL`] refills by one exchange.
-pub const HISTORY_PACE_ALL: Duration = Duration::from_secs(2);
+pub(crate) const HISTORY_PACE_ALL: Duration = Duration::from_secs(2);
 
 /// How long an exchange counts against the share of its peer's network.
-pub const HISTORY_PACE_PER_OWNER: Duration = Duration::from_secs(10);
+pub(crate) const HISTORY_PACE_PER_OWNER: Duration = Duration::from_secs(10);
 
 const _: () = assert!(HISTORY_MESSAGE_BYTES < 1 << 21);
 

@@ -14,22 +14,23 @@ mod comparing;
 mod last;
 mod queues;
 mod replacing;
+#[cfg(any(test, feature = "fuzzing"))]
+mod seeding;
 mod shares;
 mod shedding;
 
 use std::{
     collections::{BTreeMap, VecDeque, vec_deque::Iter},
-    sync::Arc,
     time::Duration,
 };
 
 use libp2p::PeerId;
 
 pub(crate) use self::capacity::{DroppedValues, NewValue, Storage};
-pub use self::comparing::Remembered;
+pub(crate) use self::comparing::Remembered;
 use self::shares::Measure;
 use super::limits;
-pub use super::{Class, Entry, Key};
+pub(crate) use super::{Class, Entry};
 use crate::{
     base::{
         accounts::Account,
@@ -53,7 +54,7 @@ const UNCOUNTED_BYTES: usize =
 
 /// The messages of all rooms that are in memory.
 #[derive(Debug)]
-pub struct History {
+pub(crate) struct History {
     /// The limits: the age, and the budget in bytes.
     keep: Keep,
     /// Bytes of the budget that messages may not use, because the ledgers need them or because the messages
@@ -92,7 +93,7 @@ pub struct History {
 
 /// The messages or the retained values of one room, sorted by timestamp and ID.
 #[derive(Debug, Default)]
-pub struct Log {
+pub(crate) struct Log {
     entries: VecDeque<Entry>,
     /// An index from offsets to timestamps, in ascending order. An *offset* is a message's position in the
     /// order in which this node delivers a room's messages. The index covers each entry that has an offset,
@@ -129,7 +130,7 @@ struct Share {
 }
 
 impl History {
-    pub fn new(keep: Keep) -> Self {
+    pub(crate) fn new(keep: Keep) -> Self {
         History {
             keep,
             reserved: 0,
@@ -152,53 +153,19 @@ impl History {
 
     /// Returns the bytes of memory that the messages and retained values of all rooms take, including their
     /// entries.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         let logs = self.logs.values().chain(self.retained.values());
         logs.map(Log::allocated).sum()
     }
 
     /// Whether the history is enabled.
-    pub fn is_on(&self) -> bool {
+    pub(crate) fn is_on(&self) -> bool {
         self.keep.bytes > 0 && !self.keep.age.is_zero()
     }
 
     /// Returns the earliest timestamp of the messages that are kept at the time `now`.
-    pub fn since(&self, now: Timestamp) -> Timestamp {
+    pub(crate) fn since(&self, now: Timestamp) -> Timestamp {
         now.back(self.keep.age)
-    }
-
-    /// Stores a message, whose signature must have been checked. Returns `false` if it is known or too old.
-    pub fn insert(&mut self, room: &Room, key: Key<'_>, data: &[u8], now: Timestamp) -> bool {
-        self.now = now;
-        let entry = Entry::new(key, Some(data.into()));
-        let since = self.since(now);
-        let _entered = Account::History.enter();
-        if !self.is_on() {
-            return false;
-        }
-        let is_retained = if entry.subject == 0 { false } else { self.retain(room, entry.clone()) };
-        let is_added = self.add(room, entry, since);
-        is_added || is_retained
-    }
-
-    /// Stores only the ID of a message, so that neighbours do not send the message again.
-    pub fn insert_id(&mut self, room: &Room, key: Key<'_>, now: Timestamp) {
-        let _entered = Account::History.enter();
-        if self.is_on() {
-            self.add(room, Entry::new(Key { subject: 0, ..key }, None), self.since(now));
-        }
-    }
-
-    /// Adds a message unless its timestamp is before `since`, and expires the room's messages before that
-    /// time.
-    fn add(&mut self, room: &Room, entry: Entry, since: Timestamp) -> bool {
-        if entry.time < since {
-            return false;
-        }
-        if let Some(log) = self.logs.get_mut(room) {
-            log.expire(since);
-        }
-        self.put(room, entry)
     }
 
     /// Adds a message regardless of its age. Returns `false` if it is known or was evicted before.
@@ -283,7 +250,7 @@ impl History {
     }
 
     /// Drops the envelopes for which `is_unwanted` returns `true`, and keeps their IDs.
-    pub fn drop_data(&mut self, is_unwanted: impl Fn(&Room, &[u8]) -> bool) {
+    pub(crate) fn drop_data(&mut self, is_unwanted: impl Fn(&Room, &[u8]) -> bool) {
         for (room, log) in self.logs.iter_mut().chain(self.retained.iter_mut()) {
             for at in 0..log.entries.len() {
                 if log.entries[at].data.as_deref().is_some_and(|data| is_unwanted(room, data)) {
@@ -297,7 +264,7 @@ impl History {
     }
 
     /// Whether a message is stored, in the room's log or as a retained value.
-    pub fn has(&self, room: &Room, time: Timestamp, id: &MessageId) -> bool {
+    pub(crate) fn has(&self, room: &Room, time: Timestamp, id: &MessageId) -> bool {
         self.is_message(room, time, id) || self.is_retained_value(room, time, id)
     }
 
@@ -307,13 +274,13 @@ impl History {
     }
 
     /// Whether a message with this author and timestamp is stored.
-    pub fn has_of(&self, room: &Room, time: Timestamp, author: &PeerId) -> bool {
+    pub(crate) fn has_of(&self, room: &Room, time: Timestamp, author: &PeerId) -> bool {
         let mut entries = self.entries(room, time).take_while(|entry| entry.time == time);
         entries.any(|entry| entry.author() == author_of(author))
     }
 
     /// Returns the messages of a room from a timestamp on, the oldest first.
-    pub fn entries(&self, room: &Room, since: Timestamp) -> Iter<'_, Entry> {
+    pub(crate) fn entries(&self, room: &Room, since: Timestamp) -> Iter<'_, Entry> {
         self.logs.get(room).map(|log| log.since(since)).unwrap_or_default()
     }
 
@@ -335,28 +302,6 @@ impl History {
             bytes: log.cost() + log.entries.len() * UNCOUNTED_BYTES,
             ..HistoryExtent::default()
         })
-    }
-
-    /// Returns the room and the envelope of each message and retained value, without duplicates.
-    pub fn stored(&self) -> impl Iterator<Item = (Room, Arc<[u8]>)> {
-        let is_only_retained = |room: &Room, entry: &Entry| {
-            let Some(log) = self.logs.get(room) else { return true };
-            let Ok(at) = log.find(entry.time, &entry.id) else { return true };
-            log.entries[at].data.is_none()
-        };
-        let retained = all_entries(&self.retained).filter(move |(room, entry)| is_only_retained(room, entry));
-        let messages = all_entries(&self.logs).chain(retained);
-        messages.filter_map(|(room, entry)| Some((room.clone(), entry.data.clone()?)))
-    }
-
-    /// Removes the messages whose timestamps are too old. Retained values expire only in rooms that this node
-    /// has not joined.
-    pub fn expire(&mut self, now: Timestamp, is_joined: impl Fn(&Room) -> bool) {
-        let since = self.since(now);
-        for log in self.logs.values_mut() {
-            log.expire(since);
-        }
-        self.expire_retained(since, &is_joined);
     }
 
     /// Removes the messages that arrived before `since`, unless `is_undelivered` holds for them. `confirmed`
@@ -382,14 +327,10 @@ impl History {
     }
 
     /// Removes the messages and retained values of a room that this node has left.
-    pub fn forget(&mut self, room: &Room) {
+    pub(crate) fn forget(&mut self, room: &Room) {
         self.logs.remove(room);
         self.retained.remove(room);
     }
-}
-
-fn all_entries(logs: &FlatMap<Room, Log>) -> impl Iterator<Item = (&Room, &Entry)> {
-    logs.iter().flat_map(|(room, log)| log.entries.iter().map(move |entry| (room, entry)))
 }
 
 impl Log {

@@ -367,6 +367,6 @@ fn plan_retry(
 }
 
 /// Returns a random delay, so that a newcomer's neighbours do not all begin an exchange at once.
-pub fn delay() -> Duration {
+pub(crate) fn delay() -> Duration {
     limits::HISTORY_DELAY.mul_f64(fastrand::f64())
 }

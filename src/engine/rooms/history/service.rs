@@ -17,7 +17,7 @@ use libp2p::{PeerId, Stream, StreamProtocol};
 use smol::future;
 
 use self::rates::SyncRates;
-pub use super::{
+pub(crate) use super::{
     exchange::{Ended, Offer},
     schedule::delay,
 };
@@ -36,10 +36,10 @@ use crate::{
 };
 
 /// The protocol of exchanges. A peer offers it if its history is enabled.
-pub const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/history/1.0.0");
+pub(crate) const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/history/1.0.0");
 
 /// The running and planned exchanges with neighbours.
-pub struct Exchanges {
+pub(crate) struct Exchanges {
     protocol: Protocol<ExchangeResult>,
     pub(crate) schedule: Schedule,
     /// Whether this node's history is enabled.
@@ -48,7 +48,7 @@ pub struct Exchanges {
 }
 
 /// The result of a task of the protocol.
-pub enum ExchangeResult {
+pub(crate) enum ExchangeResult {
     /// A peer has opened a stream and sent its greeting.
     Greeted(Caller, Hello, Stream),
     /// An exchange has ended.
@@ -59,24 +59,24 @@ pub enum ExchangeResult {
 
 impl Exchanges {
     /// `is_history_enabled`: whether this node's history is enabled.
-    pub fn new(streams: &Streams, is_history_enabled: bool) -> Self {
+    pub(crate) fn new(streams: &Streams, is_history_enabled: bool) -> Self {
         let protocol = Protocol::new(streams, PROTOCOL, limits::HISTORY_EXCHANGES, is_history_enabled);
         Exchanges { protocol, schedule: Schedule::default(), is_history_enabled, rates: SyncRates::default() }
     }
 
     /// Waits for the next event. Pass it to [`Self::on_event`].
-    pub async fn next(&mut self) -> StreamEvent<ExchangeResult> {
+    pub(crate) async fn next(&mut self) -> StreamEvent<ExchangeResult> {
         self.protocol.next().await
     }
 
     /// Returns when to call [`Self::next_due`].
-    pub fn next_timeout(&self) -> Option<Instant> {
+    pub(crate) fn next_timeout(&self) -> Option<Instant> {
         self.schedule.next_timeout()
     }
 
     /// Schedules a comparison of the whole history with a neighbour for the time `at`, unless one is due
     /// earlier.
-    pub fn request(&mut self, room: &Room, peer: PeerId, at: Instant) {
+    pub(crate) fn request(&mut self, room: &Room, peer: PeerId, at: Instant) {
         self.sweep(room, peer, at, Sweep::ALL);
     }
 
@@ -88,25 +88,19 @@ impl Exchanges {
     }
 
     /// Cancels the planned exchange with a peer that is no longer a neighbour in the room.
-    pub fn on_gone(&mut self, room: &Room, peer: &PeerId) {
+    pub(crate) fn on_gone(&mut self, room: &Room, peer: &PeerId) {
         self.schedule.on_gone(room, peer);
     }
 
     /// Notes that this node may lack much of a room, because it has just joined or has lost its last
     /// neighbour there. The next exchange then runs alone, so that several neighbours do not send the same
     /// messages.
-    pub fn on_alone(&mut self, room: &Room) {
+    pub(crate) fn on_alone(&mut self, room: &Room) {
         self.schedule.on_alone(room);
     }
 
-    /// Notes that the messages from an exchange have been validated, so that other exchanges in the room need
-    /// not wait.
-    pub fn on_validated(&mut self, room: &Room) {
-        self.schedule.on_validated(room);
-    }
-
     /// Cancels the exchanges that this node has planned or begun in a room that it has left.
-    pub fn on_left(&mut self, room: &Room) {
+    pub(crate) fn on_left(&mut self, room: &Room) {
         self.schedule.on_left(room);
     }
 
@@ -116,13 +110,8 @@ impl Exchanges {
     }
 
     /// Returns the room and the neighbour of the next exchange that is due.
-    pub fn next_due(&mut self, now: Instant) -> Option<(Room, PeerId)> {
+    pub(crate) fn next_due(&mut self, now: Instant) -> Option<(Room, PeerId)> {
         self.schedule.next_due(now)
-    }
-
-    /// Begins an exchange.
-    pub fn begin(&mut self, room: Room, peer: PeerId, offer: Offer) {
-        self.begin_at(room, peer, (offer, None), Instant::now());
     }
 
     /// Like [`Self::begin`], but with the present time as an argument, and optionally a *link*: a channel on
@@ -148,20 +137,6 @@ impl Exchanges {
             ended.result = io_timeout(limits::HISTORY_TIMEOUT, future::or(exchange, abort)).await;
             ExchangeResult::Ended(ended)
         });
-    }
-
-    /// Handles an event. Returns the outcome if an exchange has ended, which goes to the schedule once its
-    /// messages are validated.
-    ///
-    /// `offer` is called with the peer, the topic and the proof of a greeting. If this node is in that room
-    /// and may share it, `offer` returns the room's local name and this node's input to the exchange.
-    pub fn on_event(
-        &mut self,
-        event: StreamEvent<ExchangeResult>,
-        now: Instant,
-        offer: impl FnOnce(&PeerId, &Room, &[u8]) -> Option<(Room, Offer)>,
-    ) -> Option<Ended> {
-        self.handle(event, now, None, offer)
     }
 
     /// Like [`Self::on_event`], but optionally with a link through which the task reads the history.

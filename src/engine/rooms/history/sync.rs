@@ -84,7 +84,7 @@ pub struct Hello {
 
 /// Any message after the greetings.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct Step {
+pub(crate) struct Step {
     /// A message of negentropy. Empty once the sides have compared everything.
     #[prost(bytes = "vec", tag = "1")]
     pub(super) ranges: Vec<u8>,
@@ -175,7 +175,7 @@ type SaltedEntry = (u64, Option<Arc<[u8]>>);
 
 /// The state that the initiator and the responder both have: their own messages by salted ID, and counters of
 /// what the peer has sent.
-pub struct Side {
+pub(crate) struct Side {
     set: NegentropyStorageVector,
     /// Sorted by the prefix of the ID.
     entries: Vec<SaltedEntry>,
@@ -188,7 +188,7 @@ pub struct Side {
 }
 
 /// The side that begins an exchange.
-pub struct Initiator {
+pub(crate) struct Initiator {
     side: Side,
     /// `None` once the responder has no more ranges.
     state: Option<Negentropy<'static, NegentropyStorageVector>>,
@@ -202,7 +202,7 @@ pub struct Initiator {
 }
 
 /// The side that answers an exchange.
-pub struct Responder {
+pub(crate) struct Responder {
     side: Side,
     sent_bytes: usize,
 }
@@ -281,7 +281,7 @@ impl Step {
 
 impl Initiator {
     /// Starts a comparison after the greetings. Returns `None` if both sides have the same messages.
-    pub fn new(own: &Hello, other: &Hello, entries: Vec<Entry>) -> Result<Option<Self>, Violation> {
+    pub(crate) fn new(own: &Hello, other: &Hello, entries: Vec<Entry>) -> Result<Option<Self>, Violation> {
         let mut side = Side::new(own, other, entries)?;
         if other.digest == side.digest {
             return Ok(None);
@@ -306,7 +306,7 @@ impl Initiator {
     }
 
     /// Returns the next step to send, or `None` if the exchange is complete.
-    pub fn next_step(&mut self) -> Option<Step> {
+    pub(crate) fn next_step(&mut self) -> Option<Step> {
         if self.side.is_full() {
             self.wanted.clear();
         }
@@ -322,7 +322,7 @@ impl Initiator {
     }
 
     /// Handles the response to the last step, and returns its envelopes.
-    pub fn receive(&mut self, step: Step) -> Result<Vec<Vec<u8>>, Violation> {
+    pub(crate) fn receive(&mut self, step: Step) -> Result<Vec<Vec<u8>>, Violation> {
         let envelopes = self.side.receive(&step, HISTORY_SYNC_BYTES)?;
         let answered_ids = step.handled as usize;
         let makes_no_progress = answered_ids == 0 && !self.wanted.is_empty() && step.ranges.is_empty();
@@ -351,14 +351,14 @@ impl Initiator {
 
 impl Responder {
     /// Creates the responder, and sets the digest in its `own` greeting.
-    pub fn new(own: &mut Hello, other: &Hello, entries: Vec<Entry>) -> Result<Self, Violation> {
+    pub(crate) fn new(own: &mut Hello, other: &Hello, entries: Vec<Entry>) -> Result<Self, Violation> {
         let side = Side::new(other, own, entries)?;
         own.digest = side.digest.to_vec();
         Ok(Responder { side, sent_bytes: 0 })
     }
 
     /// Handles a step. Returns the response, and the envelopes that came with the step.
-    pub fn respond(&mut self, step: Step) -> Result<(Step, Vec<Vec<u8>>), Violation> {
+    pub(crate) fn respond(&mut self, step: Step) -> Result<(Step, Vec<Vec<u8>>), Violation> {
         let received_envelopes = self.side.receive(&step, limits::HISTORY_PUSH_BYTES)?;
         let (ids, rest) = step.wanted.as_chunks::<32>();
         if !rest.is_empty() || ids.len() > limits::HISTORY_WANTED {

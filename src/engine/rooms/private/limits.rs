@@ -16,10 +16,10 @@ pub const PRIVATE_MEMBERS: usize = 256;
 pub(crate) const PRIVATE_REMOVED: usize = PRIVATE_MEMBERS / 2;
 
 /// Maximum bytes of a notice: enough for the maximum numbers of members, invitations and epochs.
-pub const NOTICE_BYTES: usize = 96 * 1024;
+pub(crate) const NOTICE_BYTES: usize = 96 * 1024;
 
 /// Maximum number of earlier epochs whose keys a notice has, so that a newcomer can read their messages.
-pub const PRIVATE_EPOCHS: usize = 32;
+pub(crate) const PRIVATE_EPOCHS: usize = 32;
 
 /// Maximum number of earlier epochs whose keys a member keeps, since its history stays encrypted. It allows a
 /// new key each week for 39 years. Each takes 32 bytes of the file, and about 500 of memory.
@@ -30,40 +30,40 @@ pub(crate) const KEPT_EPOCHS: usize = 2048;
 pub(crate) const PAIRED_WAIT: Duration = Duration::from_secs(2 * 60);
 
 /// Maximum number of private rooms that a node knows, including those that it is not in now.
-pub const PRIVATE_ROOMS: usize = 2 * ROOMS;
+pub(crate) const PRIVATE_ROOMS: usize = 2 * ROOMS;
 
 /// How long an owner waits for more newcomers before it lists them as members in a new notice.
-pub const ADMISSION_DELAY: Duration = Duration::from_secs(2);
+pub(crate) const ADMISSION_DELAY: Duration = Duration::from_secs(2);
 
 /// How long members still receive messages under the former key, from those that do not have the new one yet.
-pub const EPOCH_OVERLAP: Duration = Duration::from_secs(30);
+pub(crate) const EPOCH_OVERLAP: Duration = Duration::from_secs(30);
 
 /// Maximum number of concurrent exchanges of notices that this node begins, and likewise of those that peers
 /// begin.
-pub const NOTICE_EXCHANGES: usize = 16;
+pub(crate) const NOTICE_EXCHANGES: usize = 16;
 
 /// Timeout of one exchange of notices.
-pub const NOTICE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const NOTICE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a node waits for further answers after one peer has proved that it has the same room key, since
 /// another may know a later key. It applies to members that are being dialled, which may be offline, and to
 /// unknown peers. For connected members, the node waits [`NOTICE_TIMEOUT`].
-pub const NOTICE_SETTLE: Duration = Duration::from_secs(1);
+pub(crate) const NOTICE_SETTLE: Duration = Duration::from_secs(1);
 
 /// Maximum burst of requests for notices that this node accepts from one peer.
-pub const NOTICE_BURST: u32 = 2 * PRIVATE_ROOMS as u32;
+pub(crate) const NOTICE_BURST: u32 = 2 * PRIVATE_ROOMS as u32;
 
 /// Interval between the accepted requests of one peer, once its burst is spent.
-pub const NOTICE_PACE: Duration = Duration::from_secs(1);
+pub(crate) const NOTICE_PACE: Duration = Duration::from_secs(1);
 
 /// Initial interval at which peers are asked again for a room that this node cannot open yet.
-pub const NOTICE_RETRY: Duration = Duration::from_secs(10);
+pub(crate) const NOTICE_RETRY: Duration = Duration::from_secs(10);
 
 /// Maximum interval to which [`NOTICE_RETRY`] backs off.
-pub const NOTICE_RETRY_MOST: Duration = Duration::from_secs(5 * 60);
+pub(crate) const NOTICE_RETRY_MOST: Duration = Duration::from_secs(5 * 60);
 
 /// How long a room remembers a closed invitation. 0.2 and 0.3 forget a removed member after that time, too.
-pub const REMOVED_AGE: Duration = Duration::from_secs(90 * 24 * 60 * 60);
+pub(crate) const REMOVED_AGE: Duration = Duration::from_secs(90 * 24 * 60 * 60);
 
 /// Maximum number of forks (notices that have lost against a concurrent one) that a member keeps: one for
 /// each owner that has acted without contact to the others.
@@ -102,7 +102,7 @@ pub(crate) const SIGHTINGS: usize = PRIVATE_MEMBERS + PRIVATE_REMOVED + PRIVATE_
 pub(crate) const APPLICANTS: usize = 16;
 
 /// Maximum bytes of a request for a notice.
-pub const NOTICE_ASK_BYTES: usize = 512;
+pub(crate) const NOTICE_ASK_BYTES: usize = 512;
 
 const _: () = assert!(
     NOTICE_BYTES

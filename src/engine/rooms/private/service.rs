@@ -28,7 +28,7 @@ use std::{
 use libp2p::{PeerId, identity::Keypair};
 use smol::future;
 
-pub use self::exchange::{Incoming, PROTOCOL};
+pub(crate) use self::exchange::{Incoming, PROTOCOL};
 use self::{
     exchange::{Exchanged, Exchanges, Message, Question},
     key_file::KeyFile,
@@ -66,7 +66,7 @@ use crate::{
 const RETRY: Backoff = Backoff { first: limits::NOTICE_RETRY, most: limits::NOTICE_RETRY_MOST };
 
 /// The keys and members of all private rooms that this node knows.
-pub struct PrivateRooms {
+pub(crate) struct PrivateRooms {
     own: Identity,
     rooms: KnownRooms,
     file: KeyFile,
@@ -96,7 +96,7 @@ pub struct PrivateRooms {
 
 /// A change in the state of a private room.
 #[derive(Debug, PartialEq, Eq)]
-pub enum PrivateEvent {
+pub(crate) enum PrivateEvent {
     /// This node can read the room from now on.
     Opened,
     /// The room has a new key.
@@ -133,12 +133,12 @@ impl PrivateRooms {
     }
 
     /// Whether a name is that of a private room.
-    pub fn has(&self, room: &Room) -> bool {
+    pub(crate) fn has(&self, room: &Room) -> bool {
         self.known(room).is_some()
     }
 
     /// Returns this node's access to a room, or `None` if the room is public or this node is not admitted.
-    pub fn get(&self, room: &Room) -> Option<&Access> {
+    pub(crate) fn get(&self, room: &Room) -> Option<&Access> {
         self.known(room)?.access()
     }
 
@@ -151,7 +151,7 @@ impl PrivateRooms {
 
     /// Returns the name of a room on the wire, or `None` if the room is private and this node is not
     /// admitted.
-    pub fn topic(&self, room: &Room) -> Option<Room> {
+    pub(crate) fn topic(&self, room: &Room) -> Option<Room> {
         match self.known(room) {
             Some(known) => known.access().map(|access| access.topic().clone()),
             None => Some(room.clone()),
@@ -160,12 +160,12 @@ impl PrivateRooms {
 
     /// Returns the name under which members find each other without the room's key, or `None` for a public
     /// room.
-    pub fn meeting_point(&self, room: &Room) -> Option<Room> {
+    pub(crate) fn meeting_point(&self, room: &Room) -> Option<Room> {
         base64::encode_url(self.known(room)?.id()).parse().ok()
     }
 
     /// Decrypts a message of a private room.
-    pub fn read(&self, room: &Room, data: &[u8], source: Source) -> Result<Opened, OpenError> {
+    pub(crate) fn read(&self, room: &Room, data: &[u8], source: Source) -> Result<Opened, OpenError> {
         let known = self.known(room).ok_or(OpenError::Unreadable)?;
         // A node that is no longer a member can still read what it has stored.
         let access = if source == Source::Memory { known.last_access() } else { known.access() };
@@ -197,7 +197,7 @@ impl PrivateRooms {
 
     /// Verifies that a member made a message, without decrypting it. Returns its time, and whether to store
     /// it. This serves a *keeper*, a node that stores a room's messages but cannot read them.
-    pub fn check_kept(
+    pub(crate) fn check_kept(
         &self,
         room: &Room,
         data: &[u8],
@@ -209,7 +209,7 @@ impl PrivateRooms {
     }
 
     /// Returns the timestamp that a message claims, without verifying it.
-    pub fn time_of(&self, room: &Room, data: &[u8]) -> Option<Timestamp> {
+    pub(crate) fn time_of(&self, room: &Room, data: &[u8]) -> Option<Timestamp> {
         if self.has(room) {
             Some(Frame::read(data).ok()?.time())
         } else {
@@ -219,14 +219,14 @@ impl PrivateRooms {
 
     /// If this node is a keeper of the room, returns the time of a message, and the peer against whose quota
     /// in the history it counts. That peer is always this node, since a keeper cannot see the authors.
-    pub fn kept(&self, room: &Room, data: &[u8]) -> Option<(Timestamp, PeerId)> {
+    pub(crate) fn kept(&self, room: &Room, data: &[u8]) -> Option<(Timestamp, PeerId)> {
         self.get(room).filter(|access| access.is_keeper())?;
         Some((Frame::read(data).ok()?.time(), self.own.peer))
     }
 
     /// Whether this node may send in a room. A private room needs a confirmed key, and no *hold*: a reason
     /// not to write, such as a dispute between owners.
-    pub fn is_confirmed(&self, room: &Room) -> bool {
+    pub(crate) fn is_confirmed(&self, room: &Room) -> bool {
         self.known(room).is_none_or(|known| known.is_confirmed) && self.hold(room).is_none()
     }
 
@@ -243,7 +243,7 @@ impl PrivateRooms {
 
     /// Whether a peer may send in a private room. If the peer is admitted but not listed, an owner schedules
     /// a new notice.
-    pub fn admits(
+    pub(crate) fn admits(
         &mut self,
         room: &Room,
         peer: &PeerId,
@@ -431,13 +431,13 @@ impl PrivateRooms {
 
     /// Explains to the user why a room does not admit this node. Returns `None` if the room does admit it, or
     /// if no member was reached yet.
-    pub fn why_refused(&self, name: &Room) -> Option<String> {
+    pub(crate) fn why_refused(&self, name: &Room) -> Option<String> {
         let RoomStatus::Closed(closed) = &self.known(name)?.status else { return None };
         (closed.is_refused() || closed.owner_wait == OwnerWait::Reported).then(|| closed.why(name))
     }
 
     /// Records that this node has joined a room, and asks the peers for the room's latest notice.
-    pub fn on_joined(&mut self, name: &Room, now: Instant) {
+    pub(crate) fn on_joined(&mut self, name: &Room, now: Instant) {
         let Some(known) = self.rooms.get_mut(name) else { return };
         known.is_joined = true;
         self.has_audience_changed = true;
@@ -454,7 +454,7 @@ impl PrivateRooms {
     }
 
     /// Records that this node has left a room. It can return without an invitation.
-    pub fn on_left(&mut self, name: &Room) {
+    pub(crate) fn on_left(&mut self, name: &Room) {
         if let Some(known) = self.rooms.get_mut(name) {
             known.on_left();
         }
@@ -513,7 +513,7 @@ impl PrivateRooms {
 
     /// Handles the loss of the last neighbour in a room. The key has to be confirmed again, since it may
     /// change while this node is alone.
-    pub fn on_alone(&mut self, name: &Room, now: Instant) {
+    pub(crate) fn on_alone(&mut self, name: &Room, now: Instant) {
         let Some(known) = self.rooms.get_mut(name).filter(|known| known.is_joined) else { return };
         known.is_confirmed = false;
         known.proven = None;
@@ -522,7 +522,7 @@ impl PrivateRooms {
     }
 
     /// Has all keys confirmed again, after the machine has slept or the process was suspended.
-    pub fn on_wake(&mut self, now: Instant) {
+    pub(crate) fn on_wake(&mut self, now: Instant) {
         if !features::PRIVATE.is_built {
             return;
         }
@@ -532,7 +532,7 @@ impl PrivateRooms {
     }
 
     /// Asks a new peer that speaks the notice protocol about all joined rooms.
-    pub fn on_peer(&mut self, peer: PeerId) {
+    pub(crate) fn on_peer(&mut self, peer: PeerId) {
         if !features::PRIVATE.is_built {
             return;
         }
@@ -544,7 +544,7 @@ impl PrivateRooms {
         }
     }
 
-    pub fn on_disconnected(&mut self, peer: &PeerId) {
+    pub(crate) fn on_disconnected(&mut self, peer: &PeerId) {
         if !features::PRIVATE.is_built {
             return;
         }
@@ -563,7 +563,7 @@ impl PrivateRooms {
     }
 
     /// Waits for the next event, which the caller passes to `Self::on_stream`.
-    pub async fn next(&mut self) -> Incoming {
+    pub(crate) async fn next(&mut self) -> Incoming {
         let Self { exchanges, file, .. } = self;
         // A finished write of the key file yields an empty event, which only wakes the caller.
         let stored = async {
@@ -574,7 +574,7 @@ impl PrivateRooms {
     }
 
     /// Returns the next event, and the room that it is about.
-    pub fn next_event(&mut self) -> Option<(Room, PrivateEvent)> {
+    pub(crate) fn next_event(&mut self) -> Option<(Room, PrivateEvent)> {
         if features::PRIVATE.is_built && self.has_event() { self.events.pop_front() } else { None }
     }
 
@@ -591,7 +591,7 @@ impl PrivateRooms {
     }
 
     /// Returns when [`Self::poll`] next has something to do.
-    pub fn next_timeout(&self, now: Instant) -> Option<Instant> {
+    pub(crate) fn next_timeout(&self, now: Instant) -> Option<Instant> {
         if !features::PRIVATE.is_built {
             return None;
         }
@@ -605,7 +605,7 @@ impl PrivateRooms {
     }
 
     /// Runs the timers that are due, starts queued questions, confirms keys, and stores changes.
-    pub fn poll(&mut self, time: Timestamp, now: Instant) {
+    pub(crate) fn poll(&mut self, time: Timestamp, now: Instant) {
         if !features::PRIVATE.is_built {
             return;
         }
@@ -674,7 +674,7 @@ impl PrivateRooms {
 
     /// Runs the periodic upkeep. As an owner, this node lists newcomers and closes expired invitations. It
     /// also asks one peer for each room's latest notice.
-    pub fn tidy(&mut self, time: Timestamp) {
+    pub(crate) fn tidy(&mut self, time: Timestamp) {
         if !features::PRIVATE.is_built {
             return;
         }
@@ -737,7 +737,7 @@ impl PrivateRooms {
     }
 
     /// Writes all unsaved changes, and waits for the disk.
-    pub async fn save(&mut self) {
+    pub(crate) async fn save(&mut self) {
         self.file.flush(&self.rooms).await;
     }
 }

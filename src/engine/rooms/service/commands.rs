@@ -76,7 +76,7 @@ impl Rooms {
     }
 
     /// Changes this node's nickname in all rooms.
-    pub fn set_nick(&mut self, nick: Nick) {
+    pub(crate) fn set_nick(&mut self, nick: Nick) {
         self.shared.membership.set_nick(nick, &self.shared.clocks);
     }
 
@@ -191,18 +191,18 @@ impl Rooms {
     }
 
     /// Whether a message waits for a slow peer or a slow disk.
-    pub fn is_blocked(&self) -> bool {
+    pub(crate) fn is_blocked(&self) -> bool {
         self.sending.is_blocked(&self.shared)
     }
 
     /// Whether a message was sent a moment ago, and may still be on its way.
-    pub fn has_just_sent(&self) -> bool {
+    pub(crate) fn has_just_sent(&self) -> bool {
         self.sending.has_just_sent(&self.shared)
     }
 
     /// Sets the *card* that describes this node's mailbox, the node that stores its direct messages while it
     /// is offline. Announcements carry the card from now on.
-    pub fn set_card(&mut self, card: Vec<u8>) {
+    pub(crate) fn set_card(&mut self, card: Vec<u8>) {
         self.sending.set_card(card);
     }
 

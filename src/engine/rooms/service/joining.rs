@@ -136,7 +136,7 @@ impl Rooms {
     }
 
     /// Leaves the rooms that only this client visited.
-    pub fn end_visits(&mut self, client: u32, cx: &mut Context<'_>) {
+    pub(crate) fn end_visits(&mut self, client: u32, cx: &mut Context<'_>) {
         while let Some(room) = self.shared.membership.visits_mut().end_one(client) {
             if !self.shared.membership.is_visited(&room) {
                 // The room may have been left already.
@@ -222,7 +222,7 @@ impl Rooms {
     }
 
     /// Says goodbye in all rooms.
-    pub fn end(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn end(&mut self, cx: &mut Context<'_>) {
         self.shared.clocks.hybrid_mut().end();
         self.shared.membership.on_shutdown();
         for room in self.shared.membership.room_names().to_vec() {

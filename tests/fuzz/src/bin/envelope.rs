@@ -1,7 +1,7 @@
 //! The data of a gossip message.
 #![no_main]
 
-use warren::rooms::envelope::open;
+use warren::internal::envelope::open;
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| {
     if let Ok(envelope) = open(data) {

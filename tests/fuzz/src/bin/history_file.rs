@@ -1,4 +1,4 @@
 //! A file of the history on disk.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| warren::rooms::history::fuzzing::file(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| warren::fuzzing::history_file(bytes));

@@ -1,7 +1,7 @@
 //! The heads of HTTP requests, one behind the other, and a browser's request in HTTP/3.
 #![no_main]
 
-use warren::face::http::take_request;
+use warren::internal::frontend::take_request;
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     take_all(bytes);

@@ -1,4 +1,4 @@
-//! What a program writes to a node: lines that should be JSON commands.
+//! How a node splits its input into lines. The target `typed` parses them.
 #![no_main]
 
 use std::{
@@ -8,31 +8,20 @@ use std::{
 
 use futures::executor::block_on;
 use rustix::fs::MemfdFlags;
-use warren::{
-    face::{
-        json::{self, Reading},
-        stdio::{Line, Lines},
-    },
+use warren::internal::{
+    frontend::{Line, Lines},
     limits,
-    rooms::Invitation,
 };
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| {
     let mut lines = lines(data);
     if !is_plain(data) {
-        while let Some(line) = block_on(lines.next()).expect("memory can be read") {
-            if let Line::Text(text) = line {
-                obey(&text);
-            }
-        }
+        while block_on(lines.next()).expect("memory can be read").is_some() {}
         return;
     }
     for expected in data.split_inclusive(|byte| *byte == b'\n') {
         let line = block_on(lines.next()).expect("memory can be read").expect("as many lines as there are");
         check(&line, expected);
-        if let Line::Text(text) = line {
-            obey(&text);
-        }
     }
     assert_eq!(block_on(lines.next()).expect("memory can be read"), None);
 });
@@ -64,38 +53,5 @@ fn check(line: &Line, written: &[u8]) {
         Line::Text(text) => assert_eq!(text.as_bytes(), written),
         Line::TooLong => assert!(is_long, "{} bytes", written.len()),
         Line::NotText => assert!(std::str::from_utf8(written).is_err()),
-    }
-}
-
-/// How deep brackets are nested, counted on what is left without the strings.
-fn depth(json: &str) -> usize {
-    let json = json.replace(r"\\", "").replace("\\\"", "");
-    let brackets = json.split('"').step_by(2).flat_map(str::chars);
-    let depths = brackets.scan(0_usize, |depth, c| {
-        match c {
-            '[' | '{' => *depth += 1,
-            ']' | '}' => *depth -= 1,
-            _ => {}
-        }
-        Some(*depth)
-    });
-    depths.max().unwrap_or_default()
-}
-
-/// A command says the same when it is written again, and a refusal is JSON.
-fn obey(text: &str) {
-    match json::parse(text) {
-        Ok(ask) => {
-            let is_json = text.trim_start().starts_with('{');
-            assert!(!is_json || depth(text) <= limits::JSON_DEPTH, "{} deep", depth(text));
-            let again = json::parse(&json::command(&ask.command, 1)).expect("it is a command");
-            assert_eq!(format!("{:?}", again.command), format!("{:?}", ask.command));
-        }
-        Err(bad) => {
-            let line = json::error(bad.name, bad.id.as_deref(), bad.code, &bad.message);
-            let reading = json::read(&line).expect("one object");
-            let message = Invitation::hide_secrets(&bad.message);
-            assert_eq!((reading.text("event"), reading.text("message")), ("error", message.as_str()));
-        }
     }
 }

@@ -4,6 +4,6 @@
 #[path = "../stun.rs"]
 mod stun;
 
-use warren::limits;
+use warren::internal::limits;
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| stun::datagram(data));

@@ -5,9 +5,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Result, anyhow};
 use libp2p::identity::Keypair;
-use warren::rooms::clock::Timestamp;
-use warren::rooms::envelope::{Body, seal};
-use warren::rooms::{Nick, Room};
+use warren::internal::Timestamp;
+use warren::internal::envelope::{Body, seal};
+use warren::internal::{Nick, Room};
 use warren_lab::program::ROOM;
 
 /// Somebody who is in the room, as far as others can tell.

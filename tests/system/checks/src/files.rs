@@ -32,7 +32,7 @@ const MB: u64 = 1_000_000;
 const PATIENCE: Duration = Duration::from_secs(90);
 
 /// What may be in flight: the largest window of a connection's bulk streams.
-const WINDOW: u64 = warren::limits::UNREAD_BYTES as u64 / 2;
+const WINDOW: u64 = warren::internal::limits::UNREAD_BYTES as u64 / 2;
 
 /// What a transfer may add to the memory of an idle node.
 const GROWTH_KB: u64 = 12_000;

@@ -12,7 +12,6 @@ mod mail;
 mod metrics;
 mod mqtt;
 mod nat;
-mod older;
 mod power_cuts;
 mod private;
 mod relay_siege;
@@ -33,7 +32,6 @@ warren_lab::subcommands! {
     Metrics => metrics,
     Mqtt => mqtt,
     Nat => nat,
-    Older => older,
     PowerCuts => power_cuts,
     Private => private,
     RelaySiege => relay_siege,

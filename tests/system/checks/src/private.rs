@@ -70,8 +70,10 @@ pub(crate) fn run(args: Args) -> Result<()> {
 
 /// Starts a node that logs to which topics it publishes.
 fn start(world: &World, home: &Home, name: &str, words: &[&str]) -> Result<Node> {
-    let mut node =
-        world.launch(&home.host, name, words).log_filter("warren=info,warren::rooms=trace").start()?;
+    let mut node = world
+        .launch(&home.host, name, words)
+        .log_filter("warren=info,warren::engine::rooms=trace")
+        .start()?;
     node.peer()?;
     Ok(node)
 }

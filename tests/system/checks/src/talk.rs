@@ -97,15 +97,6 @@ impl Member {
         Ok(Member { node, peer, author, said: 0, first: 0, receipts })
     }
 
-    /// Ends the node without a word to anybody, and starts it again. It must be the same peer.
-    pub(crate) fn restart(&mut self, launch: Launch) -> Result<()> {
-        self.node.kill()?;
-        self.node = launch.tap(self.receipts.tap()).start()?;
-        let peer = self.node.peer()?;
-        ensure!(peer == self.peer, "{} was {}, and is {peer} now", self.node.name(), self.peer);
-        Ok(())
-    }
-
     /// As a warren it has taken no message for forged, malformed or too long. Three such ones, and it would ignore the
     /// peer that forwarded them.
     pub(crate) fn has_rejected_nothing(&mut self) -> Result<()> {
@@ -194,12 +185,6 @@ pub(crate) fn talk(members: &mut [Member], lines: Lines) -> Result<Outcome> {
     }
     report_losses(members);
     Ok(sum(members))
-}
-
-/// Ends warrens, none of which may have rejected a message.
-pub(crate) fn part(mut members: Vec<Member>) -> Result<()> {
-    members.iter_mut().try_for_each(Member::has_rejected_nothing)?;
-    members.into_iter().try_for_each(|member| member.node.stop())
 }
 
 /// Says on standard error who has missed which lines of whom.

@@ -27,7 +27,7 @@ const EVICTED_RECORD_BYTES: usize = 16;
 
 /// The selection of messages and retained values that one side of an exchange compares.
 #[derive(Clone, Debug, Default)]
-pub struct Remembered {
+pub(crate) struct Remembered {
     /// The messages in the window, the oldest first.
     messages: Vec<Entry>,
     /// The retained values in the window. Some of them are in `messages` too. A *retained value* is the
@@ -83,7 +83,8 @@ impl SelectionRules {
 
 impl History {
     /// Returns the messages to compare with a member that runs 0.2.
-    pub fn remembered(&self, room: &Room, since: Timestamp, with_retained: bool) -> Remembered {
+    #[cfg(test)]
+    pub(crate) fn remembered(&self, room: &Room, since: Timestamp, with_retained: bool) -> Remembered {
         // Decoding no bytes gives the unlimited window of 0.2.
         self.window(room, Window { from: since, ..Window::decode(&[], since) }, usize::MAX, with_retained)
     }
@@ -255,7 +256,7 @@ impl Remembered {
     ///
     /// `with_retained`: both want retained values. Those are included whatever their age, since a member that
     /// returns after a month needs them.
-    pub fn since(self, time: Timestamp, with_retained: bool) -> Vec<Entry> {
+    pub(crate) fn since(self, time: Timestamp, with_retained: bool) -> Vec<Entry> {
         let Remembered { mut messages, mut retained, .. } = self;
         messages.drain(..messages.partition_point(|entry| entry.time < time));
         retained.retain(|value| {

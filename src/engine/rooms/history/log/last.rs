@@ -23,7 +23,7 @@ use crate::{
 
 impl History {
     /// Returns the retained values of a room.
-    pub fn retained(&self, room: &Room) -> Iter<'_, Entry> {
+    pub(crate) fn retained(&self, room: &Room) -> Iter<'_, Entry> {
         self.retained_after(room, &Bookmark::default())
     }
 

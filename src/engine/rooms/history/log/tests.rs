@@ -6,7 +6,10 @@ use super::*;
 use crate::{
     base::model::cursor::SequenceNumber,
     engine::rooms::{
-        history::window::{Terms, Window},
+        history::{
+            Key,
+            window::{Terms, Window},
+        },
         limits::CLOCK_RESERVE,
     },
 };

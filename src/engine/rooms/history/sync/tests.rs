@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use prost::Message as _;
 
 use super::{
-    super::log::{History, Key},
+    super::{Key, log::History},
     *,
 };
 use crate::base::{

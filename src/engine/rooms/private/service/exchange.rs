@@ -53,7 +53,7 @@ use crate::{
     },
 };
 
-pub const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/notice/1.0.0");
+pub(crate) const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/notice/1.0.0");
 
 /// Maximum bytes of an answer or a push: enough for two notices, a lineage, and the admissions.
 const MAX_ANSWER_BYTES: usize =
@@ -63,10 +63,10 @@ const MAX_ANSWER_BYTES: usize =
 const REQUEST_RATE: Rate = Rate { burst: limits::NOTICE_BURST, interval: limits::NOTICE_PACE };
 
 /// An event of the protocol.
-pub type Incoming = StreamEvent<Exchanged>;
+pub(crate) type Incoming = StreamEvent<Exchanged>;
 
 /// The result of a task that has worked on a stream.
-pub enum Exchanged {
+pub(crate) enum Exchanged {
     /// A caller's request was read. The caller waits for the answer on this stream.
     Asked(Caller, Message, Stream),
     /// A caller has pushed its notice after the answer of this node.
@@ -78,7 +78,7 @@ pub enum Exchanged {
 }
 
 /// A responder's answer, or the reason why none came.
-pub struct NoticeAnswer {
+pub(crate) struct NoticeAnswer {
     pub(super) peer: PeerId,
     pub(super) room: Room,
     pub(super) result: io::Result<Message>,
@@ -116,7 +116,7 @@ pub(super) struct Reply {
 
 /// A request, an answer or a push. A field that does not apply is empty.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct Message {
+pub(crate) struct Message {
     /// Random bytes of a request, so that strangers cannot link the hashes of one room.
     #[prost(bytes = "vec", tag = "1")]
     salt: Vec<u8>,

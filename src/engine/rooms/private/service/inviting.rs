@@ -31,6 +31,7 @@ use libp2p::PeerId;
 
 impl PrivateRooms {
     /// Creates an invitation that gives its holders no name, with the default terms.
+    #[cfg(any(test, feature = "fuzzing"))]
     pub(crate) fn invite_to(&mut self, name: &Room, role: Role, time: Timestamp) -> Result<Secret, Refusal> {
         self.invite_with_terms(name, role, None, Terms::default(), time)
     }

@@ -12,7 +12,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use warren::limits::MQTT_IN_FLIGHT;
+use warren::internal::limits::MQTT_IN_FLIGHT;
 use warren_lab::kind::Kind;
 use warren_lab::mqtt::{client, mosquitto};
 use warren_lab::running::Running;

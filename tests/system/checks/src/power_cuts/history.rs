@@ -7,12 +7,11 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use libp2p::futures::executor::block_on;
 use rustix::fs::inotify::WatchFlags;
 use serde_json::json;
-use warren::limits;
-use warren::rooms::envelope::Body;
-use warren::rooms::history::{Disk, History, Keep};
+use sha2::{Digest, Sha256};
+use warren::internal::envelope::Body;
+use warren::internal::limits;
 use warren_lab::Scratch;
 use warren_lab::node::{Node, PROMPTLY};
 
@@ -32,8 +31,10 @@ const DIR: &str = "history";
 /// The room of a node that is told no other.
 const LOBBY: &str = "lobby";
 
-/// What a file begins with, and the bytes of a message's length. Unit: bytes.
-const MAGIC: usize = 17;
+/// What a file begins with.
+const MAGIC: &[u8] = b"warren history 1\n";
+
+/// Bytes of a message's length.
 const LENGTH: usize = 4;
 
 /// Messages of the file in which bytes are flipped.
@@ -72,17 +73,21 @@ impl Past {
     /// `files` files of `count` messages each.
     fn new(dir: PathBuf, files: usize, count: usize) -> Result<Self> {
         let (author, room, now, mut texts) = (Author::new("ada")?, room(LOBBY)?, now()?, Vec::new());
-        let nothing = History::new(Keep { age: Duration::ZERO, bytes: 0 });
-        let mut disk = Disk::open(dir.clone(), &mut |_, _| {})?;
-        for _ in 0..files {
+        for number in 1..=files {
+            let mut content = MAGIC.to_vec();
             for _ in 0..count {
                 let text = format!("old {:03}", texts.len());
                 // Each has a time of its own, which is past.
                 let time = now - Duration::from_millis(10_000 - texts.len() as u64);
-                disk.add(&room, &author.seal_in(&room, time, &Body::text(text.clone()))?, Instant::now());
+                let envelope = author.seal_in(&room, time, &Body::text(text.clone()))?;
+                let record = [&[LOBBY.len() as u8], LOBBY.as_bytes(), &envelope].concat();
+                let checksum = &Sha256::digest(&record)[..8];
+                content.extend(((checksum.len() + record.len()) as u32).to_be_bytes());
+                content.extend(checksum);
+                content.extend(record);
                 texts.push(text);
             }
-            block_on(disk.end(&nothing));
+            fs::write(dir.join(format!("{number:08}.log")), content)?;
         }
         Ok(Past { dir, texts })
     }
@@ -169,9 +174,9 @@ pub(super) fn flips(warren: &Path, scratch: &Scratch, count: usize) -> Result<St
     let victim = Victim { warren, state: scratch.state_dir("flipped")? };
     let (name, bytes) = files(&past.dir)?.pop().context("no file was written")?;
     // Their keys, texts and times are equally long.
-    let size = (bytes.len() - MAGIC) / FLIPPED;
+    let size = (bytes.len() - MAGIC.len()) / FLIPPED;
     // The head of the second message, and places at equal distances.
-    let head = (0..LENGTH + 10).map(|at| MAGIC + size + at);
+    let head = (0..LENGTH + 10).map(|at| MAGIC.len() + size + at);
     let places = head.chain((0..count).map(|number| number * bytes.len() / count));
     let mut flips = 0;
     for at in places {
@@ -180,7 +185,7 @@ pub(super) fn flips(warren: &Path, scratch: &Scratch, count: usize) -> Result<St
         damaged[at] ^= 1 << fastrand::u32(0..8);
         fs::write(victim.dir().join(&name), damaged)?;
         let (texts, log) = victim.remembers().with_context(|| format!("with byte {at} flipped"))?;
-        let rest: Vec<&String> = match at.checked_sub(MAGIC) {
+        let rest: Vec<&String> = match at.checked_sub(MAGIC.len()) {
             None => Vec::new(),
             // Without its length nothing behind it is found.
             Some(at) if at % size < LENGTH => past.texts.iter().take(at / size).collect(),

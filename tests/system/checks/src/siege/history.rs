@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use serde_json::json;
-use warren::rooms::envelope::Body;
+use warren::internal::envelope::Body;
 use warren_lab::node::Node;
 use warren_lab::program::{Carrier, ROOM};
 use warren_lab::table::{Limit, aim};

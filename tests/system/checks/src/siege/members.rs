@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
-use warren::rooms::envelope::Body;
+use warren::internal::envelope::Body;
 use warren_lab::node::{Event, Node, PROMPTLY};
 use warren_lab::program::Carrier;
 

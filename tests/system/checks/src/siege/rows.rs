@@ -7,16 +7,16 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use warren::discovery::rendezvous::RoomKey;
 use warren_lab::program::ROOM;
 use warren_lab::relay_peers::tell;
 use warren_lab::table::{Limit, aim};
 use warren_lab::wait::until;
+use warren_net::internal::discovery::dht_query::RoomKey;
 
 use super::scene::Scene;
 use super::site::{METRICS, NODE, PORT, VICTIM, WEB};
 use super::{Finding, Row, victim};
-use crate::author::{hex, room};
+use crate::author::hex;
 
 pub(super) const ROWS: [Row; 14] = [
     Row { name: "frames", title: "unread streams, frames of 1 byte", play: frames },
@@ -164,7 +164,7 @@ fn providers(scene: &mut Scene<'_>) -> Result<Finding> {
     until("a relay", SEEK, has_relay).with_context(|| provider.complaint("has no relay"))?;
     sleep(SETTLE);
     let in_peace = seek(51)?;
-    let key = hex(&RoomKey::new(&room(DESERTED)?).multihash());
+    let key = hex(&RoomKey::new(DESERTED).multihash());
     let target = format!("{VICTIM}:9");
     victim::swallow(site)?;
     scene.besiege("providers", &["--tasks", "8", "--key", &key, "--target", &target])?;

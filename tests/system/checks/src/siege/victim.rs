@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use libp2p::Multiaddr;
-use warren::rooms::envelope::Body;
+use warren::internal::envelope::Body;
 
 use super::Finding;
 use super::scene::Scene;

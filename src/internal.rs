@@ -1,0 +1,92 @@
+//! What the project's own tests and benchmarks reach of the inside, behind the feature `internal`. Any release may
+//! change it.
+
+pub use crate::{
+    base::{
+        features::ALL as FEATURES,
+        model::{Invitation, Nick, Role, Room, Timestamp},
+    },
+    engine::api::Forwarding,
+};
+
+pub mod direct {
+    pub use crate::engine::direct::wire::{Card, PROTOCOL, Request, Verdict, sign};
+}
+
+pub mod envelope {
+    pub use crate::engine::rooms::envelope::{Body, Envelope, open, read, seal};
+}
+
+#[cfg(feature = "web")]
+pub mod frontend {
+    pub use crate::app::frontend::{
+        http::take_request,
+        json::error as json_error,
+        stdio::{Line, Lines},
+        web::{Frames, Next},
+    };
+}
+
+pub mod history {
+    pub use crate::engine::rooms::history::{Pass, sync::Hello};
+}
+
+pub mod identity {
+    pub use crate::base::identity::{from_seed, load};
+}
+
+pub mod limits {
+    pub use crate::{
+        app::{
+            frontend::limits::{
+                CONTROL_CLIENTS, CONTROL_VISITORS, HISTORY_JOINED, JSON_DEPTH, LINE_BYTES, MQTT_IN_FLIGHT,
+                WEB_CLIENTS, WEB_EVENT_BYTES, WEB_MESSAGE_BYTES, WEB_PING, WEB_PONG,
+            },
+            limits::{CONFIG_FILE_BYTES, PUBLISH_AT_START},
+        },
+        base::model::limits::{INVITATION_AGE, MEMBERS, ROOM_NAME_BYTES, ROOMS, TEXT_BYTES},
+        engine::{
+            api::limits::{EVENT_BYTES, HISTORY_SHOWN_MOST},
+            direct::limits::TYPING_INTERVAL,
+            limits::{
+                CONTROL_EVENT_BYTES, DHT_LOOKUP_FIRST, DHT_LOOKUP_MOST, DHT_LOOKUP_SATISFIED,
+                DHT_PROVIDE_FIRST, DHT_PROVIDE_MOST, FILE_BYTES, KEY_LOCK_OF_CLIENT,
+            },
+            peering::limits::{
+                CANDIDATE_DIALS, CANDIDATES, ROOM_NEIGHBOURS, SILENT_CANDIDATE, SURPLUS_GRACE, SURPLUS_QUIET,
+            },
+            rooms::{
+                history::limits::{HISTORY_EXCHANGES, HISTORY_FILES},
+                limits::{ENVELOPE_BYTES, PRESENCE_DELAY, PRESENCE_REPEAT, STALE_AFTER},
+                private::limits::PRIVATE_MEMBERS,
+            },
+            settings::limits::MQTT_USERS_BYTES,
+            transfers::limits::{FILE_OFFER_BURST, PIECE_BYTES, TRANSFERS, TRANSFERS_PER_PEER},
+        },
+    };
+    pub use warren_gossip::internal::limits::{DEAD_LINK, GOSSIP_HEARTBEAT, MESH, SEEN_TIME};
+    pub use warren_net::internal::{
+        connections::limits::{
+            BOOK_PEERS, BOOK_REDIAL_MOST, BOOK_TRIES, CONNECTION_YOUNG, CONNECTIONS_HIGH, CONNECTIONS_LOW,
+            HUNG_PEER, REDIAL_STEADY, ROOM_LINKS,
+        },
+        discovery::kademlia::limits::{
+            DHT_DIALS, DHT_PROVIDERS_PER_KEY, DHT_REFRESH, DHT_REPLICATION, DHT_UPKEEP_DIALS,
+        },
+        limits::{ADDRESSES, PENDING_INBOUND, REDIAL_FIRST, REDIAL_MOST, STREAM_PATIENCE, UNREAD_BYTES},
+        nat::autonat::limits::AUTONAT_BURST_PER_PEER,
+        relay::limits::CONNECTIONS,
+        transport::limits::{QUIC_KEEP_ALIVE, QUIC_STREAM_WINDOW, TCP_UNACKED},
+    };
+}
+
+pub mod members {
+    pub use crate::engine::rooms::members::{Announcer, MemberChange, Members, Sign, answer_chance};
+}
+
+pub mod private {
+    pub use crate::{
+        base::model::Secret,
+        engine::rooms::private::{Access, Change, Frame, Identity, Source, stored_rooms},
+    };
+}
