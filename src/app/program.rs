@@ -74,7 +74,7 @@ use crate::{
         settings::{self, Config, ConfigError, IdentitySource, name_notes::NameNotes},
         state_dir::{
             NoKey,
-            token_rights::{self, TokenRights},
+            token_permissions::{self, TokenPermissions},
         },
     },
     net::transport::proxy::Proxy,
@@ -487,8 +487,8 @@ fn page_handle(config: &Config, handle: &Handle) -> Handle {
     let has_grants = config.source.has_web_grants;
     let handle = handle.clone().with_may_grant(has_grants);
     let Some(kept) = &config.kept else { return handle };
-    let rights = token_rights::load(kept);
-    let is_limited = rights == TokenRights::Limited && !has_grants;
+    let permissions = token_permissions::load(kept);
+    let is_limited = permissions == TokenPermissions::Limited && !has_grants;
     if is_limited {
         logs::warn!(
             "the page's token may be from warren 0.2, so the page cannot pair, grant permissions or download files; for that, \
@@ -496,7 +496,7 @@ fn page_handle(config: &Config, handle: &Handle) -> Handle {
             kept.web_token.display()
         );
     }
-    handle.limited(is_limited).with_may_edit(rights == TokenRights::Editing)
+    handle.limited(is_limited).with_may_edit(permissions == TokenPermissions::Editing)
 }
 
 /// Starts the MQTT server, if there is one.

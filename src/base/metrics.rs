@@ -1,15 +1,15 @@
 //! The node's counters for Prometheus. Counting an event costs one addition, whether or not anyone scrapes
 //! it. A build without the feature `metrics` counts nothing.
 
-mod bodies;
 #[cfg_attr(not(feature = "metrics"), path = "metrics/inert.rs")]
 mod counts;
+mod payloads;
 
 use warren_net::internal::outcomes::PunchCounter;
 pub(crate) use warren_net::internal::outcomes::{DialOutcome, PunchMethod, PunchOutcome};
 
-pub(crate) use self::bodies::BodyLoss;
 pub(crate) use self::counts::*;
+pub(crate) use self::payloads::PayloadLoss;
 
 /// The result of validating the first copy of a room's message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

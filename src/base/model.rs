@@ -1,6 +1,7 @@
 //! The data types that all layers share: names of rooms and peers, message contents, invitations, timestamps,
 //! and cursors, which record how far a program has read a room. These modules do no I/O.
 
+pub(crate) mod batch;
 pub(crate) mod code;
 mod content;
 pub(crate) mod cursor;
@@ -14,7 +15,6 @@ pub(crate) mod limits;
 mod message;
 pub(crate) mod names;
 mod offline_after;
-pub(crate) mod post;
 pub(crate) mod profile;
 pub(crate) mod recovery_code;
 pub(crate) mod relation;

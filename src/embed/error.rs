@@ -182,7 +182,7 @@ impl From<Refusal> for Error {
             Refusal::NotAdmitted(_) | Refusal::NotOwner(_) | Refusal::Expired(_) | Refusal::IsOwner(_) => {
                 ErrorKind::Denied
             }
-            Refusal::Undelivered(_) | Refusal::NoBody(_) => ErrorKind::Undelivered,
+            Refusal::Undelivered(_) | Refusal::NoPayload(_) => ErrorKind::Undelivered,
             Refusal::NotStored(_) => ErrorKind::Storage,
             Refusal::NotBuilt(_) | Refusal::NoQueue(_) => ErrorKind::Unsupported,
             _ => ErrorKind::Other,

@@ -5,7 +5,7 @@ use std::{fmt, str::FromStr};
 use super::Error;
 use crate::base::model;
 
-/// The name of a room and the means to reach it, as one line of text that begins with `warren:`.
+/// The name of a room and the means to reach it, as one message of text that begins with `warren:`.
 /// [`Room::invite`](crate::Room::invite) creates an invitation, and [`Warren::join`](crate::Warren::join) accepts it or
 /// its text. The program and the web pages accept the same text.
 ///

@@ -1,8 +1,8 @@
 //! Fetches large payloads for subscriptions and for `Room::retained`.
 //!
-//! A message with more than 16 KiB of data carries only a reference to its payload. The library replaces that reference
-//! with the bytes before it returns the message. The engine calls such a payload a *body*. If it cannot be
-//! fetched, the application gets a *gap*: the report of a lost message.
+//! A message with more than 16 KiB of data carries only a reference to its payload. The library replaces that
+//! reference with the bytes before it returns the message. The engine calls such a payload a *large payload*.
+//! If it cannot be fetched, the application gets a *gap*: the report of a lost message.
 
 use std::fmt;
 
@@ -18,13 +18,14 @@ use crate::{
 /// payload is returned unchanged.
 pub(super) fn fetch_payload(node: &Handle, mut message: Message) -> Boxed<Result<Message, Gap>> {
     let model::Message { room, content, .. } = &message.inner;
-    let body = content.data().and_then(|data| data.large()).map(|large| node.body(room.clone(), &large));
+    let payload =
+        content.data().and_then(|data| data.large()).map(|large| node.payload(room.clone(), &large));
     Box::pin(async move {
-        let Some(body) = body else { return Ok(message) };
-        let body = body.await.map_err(|why| Gap::for_large_payload(&message, &why))?;
-        let mut bytes = Vec::with_capacity(body.len());
-        while bytes.len() < body.len() {
-            let part = body.read(bytes.len(), limits::PART_BYTES).await;
+        let Some(payload) = payload else { return Ok(message) };
+        let payload = payload.await.map_err(|why| Gap::for_large_payload(&message, &why))?;
+        let mut bytes = Vec::with_capacity(payload.len());
+        while bytes.len() < payload.len() {
+            let part = payload.read(bytes.len(), limits::PART_BYTES).await;
             bytes.extend(part.map_err(|why| Gap::for_large_payload(&message, &why))?);
             // Let the other tasks of the application's executor run.
             future::yield_now().await;

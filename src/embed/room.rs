@@ -31,9 +31,9 @@ use crate::{
         api::{
             Command, Earlier, Handle, Paging, Refusal, SendMode,
             limits::SEND_BYTES,
-            typed::{Joined, SentLines},
+            typed::{Joined, SentMessages},
         },
-        rooms::limits::BATCH_LINES,
+        rooms::limits::BATCH_MESSAGES,
     },
     net::gossip::limits::PUBLISH_PATIENCE,
 };
@@ -149,7 +149,8 @@ impl Room {
         self.send(data(subject.as_ref(), payload.into(), true)?).await
     }
 
-    /// Sends a line of chat, which terminals and web pages show. It waits and fails as [`publish`](Self::publish) does.
+    /// Sends a message of chat, which terminals and web pages show. It waits and fails as
+    /// [`publish`](Self::publish) does.
     pub async fn say(&self, text: impl Into<String>) -> Result<()> {
         self.send(Content::Text(text.into())).await
     }
@@ -160,10 +161,10 @@ impl Room {
     /// # Errors
     /// [`Undelivered`](crate::ErrorKind::Undelivered) if a neighbour was too slow, and has not caught up in 20 seconds.
     pub async fn flush(&self) -> Result<()> {
-        let lines = self.unconfirmed.load(Relaxed);
-        self.ask(Command::Confirm { room: Some(self.id()), lines }).await?;
+        let messages = self.unconfirmed.load(Relaxed);
+        self.ask(Command::Confirm { room: Some(self.id()), messages }).await?;
         // The subtraction saturates, because a concurrent flush may have confirmed the same messages.
-        let _ = self.unconfirmed.fetch_update(Relaxed, Relaxed, |count| Some(count.saturating_sub(lines)));
+        let _ = self.unconfirmed.fetch_update(Relaxed, Relaxed, |count| Some(count.saturating_sub(messages)));
         Ok(())
     }
 
@@ -322,12 +323,12 @@ impl Room {
         while let Some(first) = all.next() {
             self.send(first).await.map_err(|error| error.after_sending(sent))?;
             sent += 1;
-            let short = std::iter::from_fn(|| all.next_if(|line| line.size() <= SEND_BYTES));
-            let lines: Vec<_> = short.take(BATCH_LINES).collect();
+            let short = std::iter::from_fn(|| all.next_if(|message| message.size() <= SEND_BYTES));
+            let messages: Vec<_> = short.take(BATCH_MESSAGES).collect();
             let mode = self.mode_after(Duration::ZERO);
-            let answer = self.handle().send_lines(self.id(), lines.clone(), mode).await;
-            let SentLines { count, refusal } =
-                answer.map_err(|refusal| Error::of_sending(refusal, lines.len()).after_sending(sent))?;
+            let answer = self.handle().send_messages(self.id(), messages.clone(), mode).await;
+            let SentMessages { count, refusal } =
+                answer.map_err(|refusal| Error::of_sending(refusal, messages.len()).after_sending(sent))?;
             self.add_unconfirmed(count as u32);
             sent += count;
             if let Some(refusal) = refusal
@@ -336,8 +337,8 @@ impl Room {
                 return Err(Error::from(*refusal).after_sending(sent));
             }
             // Send what the node did not accept one by one, which waits for a member again.
-            for line in lines.into_iter().skip(count) {
-                self.send(line).await.map_err(|error| error.after_sending(sent))?;
+            for message in messages.into_iter().skip(count) {
+                self.send(message).await.map_err(|error| error.after_sending(sent))?;
                 sent += 1;
             }
         }

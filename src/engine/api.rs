@@ -9,7 +9,6 @@
 pub(crate) mod advice;
 mod attachments;
 pub(crate) mod boards;
-mod body;
 mod broker;
 mod command;
 mod contacts;
@@ -31,6 +30,7 @@ mod outbox;
 mod paging;
 mod pairing;
 mod part;
+mod payload;
 pub(super) mod queue;
 mod refusal;
 mod requests;
@@ -68,20 +68,20 @@ pub(crate) use self::{
     tunnels::{Call, OpenChannel, TunnelCommand},
 };
 pub(crate) use self::{
-    body::{Body, BodyCommand, Pieces},
     command::ClientTask,
     contacts::{ContactCommand, Holder},
     event::WholeEnvelope,
     mainline::MainlineStatus,
-    outbox::{LineState, OutboxLine},
+    outbox::{OutboxMessage, OutboxState},
     paging::Paging,
     pairing::{PairOutcome, PairRequest},
     part::{Part, Upload},
+    payload::{LargePayload, PayloadCommand, Pieces},
     queue::Item,
-    requests::{Line, Queued, Request},
+    requests::{Queued, Request, Submission},
     transfers::{Pace, UploadDetails, obstacle},
     tunnels::{Calls, Failure, Login, Reason, Session},
-    values::line_id,
+    values::id_in_batch,
 };
 pub(crate) use self::{
     command::Earlier,
@@ -127,9 +127,9 @@ pub(crate) struct Handle {
     /// Whether the client may edit, delete and unsend the node's messages. Access from before 0.4 does not
     /// include that.
     may_edit: bool,
-    /// Maximum size in bytes of a *body* that the node holds. A body is the payload of a large message, which
-    /// peers fetch separately.
-    max_body_bytes: usize,
+    /// Maximum size in bytes of a *large payload* that the node holds. A large payload is the payload of a
+    /// large message, which peers fetch separately.
+    max_large_payload_bytes: usize,
     /// The address at which the node serves its pages, and the origin of the first `--web-host`.
     pub(crate) pages: Arc<OnceLock<(SocketAddr, Option<String>)>>,
 }
@@ -163,7 +163,7 @@ impl Handle {
                 may_grant: false,
                 has_legacy_permissions: false,
                 may_edit: true,
-                max_body_bytes: 0,
+                max_large_payload_bytes: 0,
                 pages: Arc::default(),
             },
             inbox,
@@ -314,8 +314,8 @@ impl Handle {
         let (command, mode) = command.take_mode();
         let prepared = match self.refusal_for(&command) {
             Some(refusal) => Err(refusal),
-            // Some commands need slow work first, such as hashing a body. This client's task does that work,
-            // so that the node is not blocked.
+            // Some commands need slow work first, such as hashing a large payload. This client's task does
+            // that work, so that the node is not blocked.
             None if features::HAS_LARGE && command.needs_preparation() => {
                 self.prepare(command, mode, is_remote).await
             }
@@ -332,9 +332,9 @@ impl Handle {
             }
             // No further check is needed: remote clients may publish large payloads, and `prepare` has rejected
             // the file operations that they may not use.
-            Ok(Prepared::Held(room, body, data)) => {
-                let send = BodyCommand::Send(room, body, data);
-                Queued::Internal(InternalRequest::Body(send, mode, answer), client)
+            Ok(Prepared::Held(room, payload, data)) => {
+                let send = PayloadCommand::Send(room, payload, data);
+                Queued::Internal(InternalRequest::LargePayload(send, mode, answer), client)
             }
             Ok(Prepared::Answered(done)) => Queued::Internal(InternalRequest::Echo(done, answer), client),
             Err(refusal) => {

@@ -1,15 +1,15 @@
-//! Stores the bodies of large values (blobs), and transfers them between peers.
+//! Stores the large payloads of large values (blobs), and transfers them between peers.
 //!
-//! A *large value* is a payload that does not fit into a message, and its *body* is the payload's bytes. The
-//! message carries only a [reference](crate::base::model::large) to the body. Each member pulls the body from
-//! one peer at a time, within its budget ([`cache`]), and so does each keeper: a node that stores a private
-//! room's history but cannot read it. So a body enters each node once, and stays available when its author
-//! has left.
+//! A *large value* is a payload that does not fit into a message, and its *large payload* is the payload's
+//! bytes. The message carries only a [reference](crate::base::model::large) to the large payload. Each member
+//! pulls the large payload from one peer at a time, within its budget ([`cache`]), and so does each keeper: a
+//! node that stores a private room's history but cannot read it. So a large payload enters each node once,
+//! and stays available when its author has left.
 //!
-//! A *retained* value is the current one of its subject, and its body does not expire. A *neighbour* is a
-//! connected peer in the same room.
+//! A *retained* value is the current one of its subject, and its large payload does not expire. A *neighbour*
+//! is a connected peer in the same room.
 //!
-//! `node/bodies.rs` drives [`Blobs`], whose methods are spread over the submodules. In those methods, `at` is
+//! `node/payloads.rs` drives [`Blobs`], whose methods are spread over the submodules. In those methods, `at` is
 //! an index into the entries of the cache.
 
 mod budget;
@@ -43,18 +43,18 @@ use self::{
     losses::Losses,
     offering::{Confirmation, KeeperOffers},
     receipts::Receipt,
-    storing::PendingBody,
+    storing::PendingPayload,
     surveys::Surveys,
 };
 use crate::{
     base::{
         faults::FaultList,
         memory::Share,
-        model::{Room, cursor::author_of, dating::Steady, large::BodyId},
+        model::{Room, cursor::author_of, dating::Steady, large::PayloadId},
         store::Retry,
     },
     engine::{
-        api::{Answer, Body, Refusal, Storage, reply},
+        api::{Answer, LargePayload, Refusal, Storage, reply},
         limits::LARGE_BYTES,
         rooms::{Claim, Reference, Referrer, Rooms},
     },
@@ -64,41 +64,43 @@ use crate::{
     },
 };
 
-/// Maximum number of retained values with the same body that are tracked to keep it from being evicted.
+/// Maximum number of retained values with the same large payload that are tracked to keep it from being
+/// evicted.
 const MAX_CLAIMS: usize = 16;
 
 /// Maximum number of streams that are served at once. Each needs memory for two pieces.
-const BODY_STREAMS: usize = 16;
+const PAYLOAD_STREAMS: usize = 16;
 
 /// The channel on which a client receives the answer to its command.
 type Reply = Sender<Result<Answer, Refusal>>;
 
-/// The bodies that a node stores, and their transfers.
+/// The large payloads that a node stores, and their transfers.
 pub(crate) struct Blobs {
     cache: Cache,
-    /// Maximum total size of the bodies in memory, including those that only clients still hold.
+    /// Maximum total size of the large payloads in memory, including those that only clients still hold.
     memory_budget: usize,
     /// The part of `memory_budget` that the process can currently afford.
     memory_allowed: usize,
-    /// Tracks how much of the process's memory the bodies may use.
+    /// Tracks how much of the process's memory the large payloads may use.
     share: Share,
-    /// The folder on disk, or `None` if bodies are kept in memory only.
+    /// The folder on disk, or `None` if large payloads are kept in memory only.
     folder: Option<Folder>,
     /// Whether there is a folder, and either no write has failed or it is time to retry.
     may_write: bool,
-    /// Set from a failed write until all bodies have been written.
+    /// Set from a failed write until all large payloads have been written.
     write_retry: Option<Retry>,
     /// The error message of the latest failed write.
     write_error: String,
-    /// Whether bodies are acknowledged to clients before they are written to disk.
+    /// Whether large payloads are acknowledged to clients before they are written to disk.
     is_lazy: bool,
-    /// Schedules the scans of the folder, which measure the free space and find stored bodies.
+    /// Schedules the scans of the folder, which measure the free space and find stored large payloads.
     surveys: Surveys,
-    /// The time from which the age of bodies from earlier starts is counted: this start's first clean-up.
+    /// The time from which the age of large payloads from earlier starts is counted: this start's first
+    /// clean-up.
     age_origin: Option<Steady>,
     /// Answers to publishing clients that have not been passed on yet.
     receipts: Vec<Receipt>,
-    /// Whether a task is writing a body from memory to disk. Only one does so at a time.
+    /// Whether a task is writing a large payload from memory to disk. Only one does so at a time.
     is_writing: bool,
     protocol: Protocol<Outcome>,
     streams: Streams,
@@ -106,17 +108,17 @@ pub(crate) struct Blobs {
     open_calls: Vec<PeerId>,
     /// Peers that have failed to answer properly, each with the time until which it is not asked again.
     shunned: Vec<(PeerId, Instant)>,
-    /// Bodies that clients want to publish, and that wait for space in the budget.
-    pending_bodies: Vec<PendingBody>,
-    /// The requests that wait until neighbours have the bodies that this node has published.
+    /// Large payloads that clients want to publish, and that wait for space in the budget.
+    pending_payloads: Vec<PendingPayload>,
+    /// The requests that wait until neighbours have the large payloads that this node has published.
     confirmations: Vec<Confirmation>,
-    /// The state of the offers to each keeper in each room. An *offer* is a list of bodies that a node sends
-    /// to a peer.
+    /// The state of the offers to each keeper in each room. An *offer* is a list of large payloads that a
+    /// node sends to a peer.
     keeper_offers: Vec<KeeperOffers>,
     /// The serial that was last given to a changed entry. Keepers are offered only entries with a serial that
     /// is new to them.
     latest_serial: u32,
-    /// Counts the bodies that were lost or could not be fetched, for warnings.
+    /// Counts the large payloads that were lost or could not be fetched, for warnings.
     losses: Losses,
     /// When [`Self::poll`] next has work to do.
     due: Option<Instant>,
@@ -141,20 +143,20 @@ enum Outcome {
     Hello(Caller, Stream, Vec<u8>),
     /// A peer has sent its question about the room that its hello named.
     Question(Caller, Stream, Room, Vec<u8>),
-    /// This node has served a body. The result is whether the peer has all of it.
-    Served(Room, BodyId, io::Result<bool>),
+    /// This node has served a large payload. The result is whether the peer has all of it.
+    Served(Room, PayloadId, io::Result<bool>),
     /// A peer has answered a question of this node.
     Answered(Call, io::Result<(Stream, Vec<u8>)>),
     /// This node has stopped pulling pieces from a peer. The *draft* has the pieces that have arrived so far,
     /// and may still be incomplete.
     Pulled(Call, Box<Draft>, io::Result<()>),
-    /// The file of a body was opened for a client. The flag is whether the body may be fetched from peers if
-    /// the file is unreadable.
-    Opened(Room, BodyId, bool, Reply, io::Result<Body>),
+    /// The file of a large payload was opened for a client. The flag is whether the large payload may be
+    /// fetched from peers if the file is unreadable.
+    Opened(Room, PayloadId, bool, Reply, io::Result<LargePayload>),
     /// A scan of the folder has finished.
     Surveyed(io::Result<Survey>),
-    /// A body was written from memory to disk.
-    Written(Room, BodyId, io::Result<()>),
+    /// A large payload was written from memory to disk.
+    Written(Room, PayloadId, io::Result<()>),
     /// The node has tried to send the message of a [`Receipt`], and the result has arrived.
     Sent,
     /// The task has left nothing to do.
@@ -176,7 +178,7 @@ impl Blobs {
             Some(history) if budget > 0 => Some(Folder::new(history, faults)),
             _ => None,
         };
-        let total_budget = if folder.is_some() { limits::BODY_DISK_BYTES } else { budget };
+        let total_budget = if folder.is_some() { limits::PAYLOAD_DISK_BYTES } else { budget };
         Blobs {
             write_error: String::new(),
             is_lazy,
@@ -196,11 +198,11 @@ impl Blobs {
             may_write: folder.is_some(),
             folder,
             is_writing: false,
-            protocol: Protocol::new(streams, wire::PROTOCOL, BODY_STREAMS, budget > 0),
+            protocol: Protocol::new(streams, wire::PROTOCOL, PAYLOAD_STREAMS, budget > 0),
             streams: streams.clone(),
             open_calls: Vec::new(),
             shunned: Vec::new(),
-            pending_bodies: Vec::new(),
+            pending_payloads: Vec::new(),
             confirmations: Vec::new(),
             keeper_offers: Vec::new(),
             latest_serial: 1,
@@ -210,7 +212,8 @@ impl Blobs {
         }
     }
 
-    /// Finds the bodies of earlier starts. Blocks until the scan has finished or the disk has timed out.
+    /// Finds the large payloads of earlier starts. Blocks until the scan has finished or the disk has timed
+    /// out.
     pub(crate) fn survey_at_start(&mut self, now: Instant) {
         if let Some(folder) = &self.folder {
             // `true`: list the files, besides measuring the free space.
@@ -219,13 +222,14 @@ impl Blobs {
         }
     }
 
-    /// Returns the size of the largest body that a client may publish. Such a body has to fit in memory.
-    pub(crate) fn max_body_bytes(&self) -> usize {
-        (self.memory_budget / limits::BODY_BUDGET_DIVISOR).min(LARGE_BYTES)
+    /// Returns the size of the largest large payload that a client may publish. Such a large payload has to
+    /// fit in memory.
+    pub(crate) fn max_large_payload_bytes(&self) -> usize {
+        (self.memory_budget / limits::PAYLOAD_BUDGET_DIVISOR).min(LARGE_BYTES)
     }
 
-    /// Whether this node has the complete body.
-    pub(crate) fn has(&self, room: &Room, id: BodyId) -> bool {
+    /// Whether this node has the complete large payload.
+    pub(crate) fn has(&self, room: &Room, id: PayloadId) -> bool {
         self.cache.find(room, id).is_some_and(|at| self.cache.entries[at].is_complete())
     }
 
@@ -233,7 +237,7 @@ impl Blobs {
         self.folder.is_some()
     }
 
-    /// Returns how durably a body is stored when it is acknowledged.
+    /// Returns how durably a large payload is stored when it is acknowledged.
     pub(crate) fn storage(&self) -> Storage {
         match self.folder {
             None => Storage::Memory,
@@ -271,7 +275,7 @@ impl Blobs {
                 self.on_pulled(&call, draft, result, view)
             }
             StreamEvent::Done(Outcome::Opened(room, id, may_fetch, answer, result)) => match result {
-                Ok(body) => self.on_opened(&room, body, &answer, view.now),
+                Ok(payload) => self.on_opened(&room, payload, &answer, view.now),
                 Err(e) => {
                     self.on_unreadable(&room, id, &e, view.now);
                     self.get(room, id, may_fetch, answer, view);
@@ -287,11 +291,11 @@ impl Blobs {
         self.due = Some(view.now);
     }
 
-    /// Handles a message in a room that refers to a body. The reference's *claim* describes that message, for
-    /// whose sake the body is kept.
+    /// Handles a message in a room that refers to a large payload. The reference's *claim* describes that
+    /// message, for whose sake the large payload is kept.
     pub(crate) fn on_reference(&mut self, reference: Reference, view: &View<'_>) {
-        let Reference { room, body, author, claim, own_line_number, is_young } = reference;
-        let at = self.cache.find_or_insert(&room, body, author_of(&author), view.now);
+        let Reference { room, payload, author, claim, own_message_number, is_young } = reference;
+        let at = self.cache.find_or_insert(&room, payload, author_of(&author), view.now);
         let entry = &mut self.cache.entries[at];
         if entry.source.is_none() {
             let attachment_bit = if claim.is_attachment { ATTACHMENT_BIT } else { 0 };
@@ -300,7 +304,8 @@ impl Blobs {
         entry.source = Some(author);
         entry.time = entry.time.max(claim.time);
         entry.add_referrer((author_of(&author), claim.time));
-        // The body expires with one of its messages: an attachment if there is one, and of those the latest.
+        // The large payload expires with one of its messages: an attachment if there is one, and of those the
+        // latest.
         let outlasts =
             |other: Claim| (other.is_attachment, other.arrived) > (claim.is_attachment, claim.arrived);
         if !matches!(entry.expiry, Expiry::Claimed(other) if outlasts(other)) {
@@ -325,34 +330,36 @@ impl Blobs {
             }
         }
         // The message has a number here only if this node has published it.
-        if own_line_number.is_some() {
+        if own_message_number.is_some() {
             // Without neighbours, only this node's clients read the value, so there is no fetch to wait for.
-            entry.unshared_message = if view.neighbours(&room).is_empty() { None } else { own_line_number };
+            entry.unshared_message =
+                if view.neighbours(&room).is_empty() { None } else { own_message_number };
             entry.progress_at = view.now;
         }
         self.latest_serial += 1;
         entry.serial = self.latest_serial;
-        if view.rooms.membership().keeps_bodies(&room) {
+        if view.rooms.membership().keeps_payloads(&room) {
             entry.start_search(view.now);
         }
         self.due = Some(view.now);
     }
 
-    /// Handles a message that was edited or deleted. Its body expires unless another message refers to it.
+    /// Handles a message that was edited or deleted. Its large payload expires unless another message refers
+    /// to it.
     pub(crate) fn on_replaced(&mut self, room: &Room, referrer: Referrer, now: Instant) {
         for entry in self.cache.entries.iter_mut().filter(|entry| entry.room == *room) {
             if entry.remove_referrer(referrer) {
                 entry.expiry = Expiry::Immediate;
                 entry.base_rank = Rank::Spare;
                 entry.search.due = None;
-                entry.answer(&Err(Refusal::NoBody(entry.id.size)));
+                entry.answer(&Err(Refusal::NoPayload(entry.id.size)));
                 self.due = Some(now);
             }
         }
     }
 
-    /// Handles a new neighbour in a room. The peer may have a body that was not found so far, or be a keeper
-    /// that has restarted and needs its offers again.
+    /// Handles a new neighbour in a room. The peer may have a large payload that was not found so far, or be
+    /// a keeper that has restarted and needs its offers again.
     pub(crate) fn on_subscribed(&mut self, peer: &PeerId, topic: TopicId, view: &View<'_>) {
         self.keeper_offers.retain(|offers| offers.keeper != *peer);
         self.shunned.retain(|(other, _)| other != peer);
@@ -361,14 +368,15 @@ impl Blobs {
                 self.due = Some(view.now);
                 let has_searched_in_vain = entry.search.round > 0;
                 let is_wanted = has_searched_in_vain && (entry.is_important() || entry.is_young(view));
-                if is_wanted && view.rooms.membership().keeps_bodies(&entry.room) {
+                if is_wanted && view.rooms.membership().keeps_payloads(&entry.room) {
                     entry.start_search(view.now);
                 }
             }
         }
     }
 
-    /// Stops fetching the bodies of a room that the node has left. They stay for as long as their messages do.
+    /// Stops fetching the large payloads of a room that the node has left. They stay for as long as their
+    /// messages do.
     pub(crate) fn on_left(&mut self, room: &Room) {
         for entry in self.cache.entries.iter_mut().filter(|entry| entry.room == *room) {
             entry.search.due = None;
@@ -376,7 +384,7 @@ impl Blobs {
         }
     }
 
-    /// Expires the bodies of a room whose history was deleted.
+    /// Expires the large payloads of a room whose history was deleted.
     pub(crate) fn on_forgotten(&mut self, room: &Room, now: Instant) {
         for entry in self.cache.entries.iter_mut().filter(|entry| entry.room == *room) {
             entry.expiry = Expiry::Immediate;
@@ -385,9 +393,9 @@ impl Blobs {
         }
     }
 
-    /// Counts a client's value that was refused for being larger than [`Self::max_body_bytes`].
+    /// Counts a client's value that was refused for being larger than [`Self::max_large_payload_bytes`].
     pub(crate) fn on_refused(&mut self, now: Instant) {
-        self.losses.add(crate::base::metrics::BodyLoss::Refused);
+        self.losses.add(crate::base::metrics::PayloadLoss::Refused);
         self.due = Some(now);
     }
 
@@ -410,7 +418,7 @@ impl Blobs {
         self.poll_disk(now);
         self.losses.report(Some(now), &self.faults);
         if !self.cache.entries.is_empty() || self.losses.is_pending() {
-            self.wake_at(now + limits::BODY_CLEANUP_INTERVAL);
+            self.wake_at(now + limits::PAYLOAD_CLEANUP_INTERVAL);
         }
     }
 
@@ -420,7 +428,8 @@ impl Blobs {
 }
 
 impl cache::Entry {
-    /// Starts searching for a peer that has the body, unless the body is complete or a peer is being asked.
+    /// Starts searching for a peer that has the large payload, unless the large payload is complete or a peer
+    /// is being asked.
     fn start_search(&mut self, now: Instant) {
         if !self.is_complete() && !self.search.is_asking {
             self.search = Search {
@@ -432,10 +441,10 @@ impl cache::Entry {
         }
     }
 
-    /// Answers all clients that wait for the body.
-    fn answer(&mut self, result: &Result<Body, Refusal>) {
+    /// Answers all clients that wait for the large payload.
+    fn answer(&mut self, result: &Result<LargePayload, Refusal>) {
         for (answer, _) in self.waiters.drain(..) {
-            reply(&answer, result.clone().map(Answer::Body));
+            reply(&answer, result.clone().map(Answer::LargePayload));
         }
     }
 }

@@ -1,14 +1,14 @@
-//! Direct messages, which go to one peer. The code calls them *letters*, to distinguish them from the
+//! Direct messages, which go to one peer. The code calls them *direct messages*, to distinguish them from the
 //! messages of rooms.
 //!
-//! A letter is a signed envelope that names its recipient ([`wire`]). The sender keeps the letter and offers
-//! it until the recipient acknowledges it. The recipient acknowledges a letter once it is stored, and
-//! remembers its ID, so that it is shown only once, however often and by whichever route it arrives. While
-//! the recipient is offline, the sender also deposits an encrypted copy in the recipient's mailbox: another
-//! node, which offers the letter in the same way.
+//! A direct message is a signed envelope that names its recipient ([`wire`]). The sender keeps the direct
+//! message and offers it until the recipient acknowledges it. The recipient acknowledges a direct message
+//! once it is stored, and remembers its ID, so that it is shown only once, however often and by whichever
+//! route it arrives. While the recipient is offline, the sender also deposits an encrypted copy in the
+//! recipient's mailbox: another node, which offers the direct message in the same way.
 //!
-//! `store` holds the letters within their limits, and `route` decides when to retry; neither does I/O.
-//! `journal` is the state file, which also stores the nicknames and mailboxes of seen peers. [`Mail`]
+//! `store` holds the direct messages within their limits, and `route` decides when to retry; neither does
+//! I/O. `journal` is the state file, which also stores the nicknames and mailboxes of seen peers. [`Mail`]
 //! connects these to the node.
 
 #[cfg(any(test, feature = "fuzzing"))]

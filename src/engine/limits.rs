@@ -53,10 +53,10 @@ pub(crate) const LARGE_BYTES: usize = 16 * 1024 * 1024;
 
 /// Size of the pieces in which a large payload is sent and verified. A piece delays chat by 13 ms at
 /// 10 Mbit/s. Peers depend on this number.
-pub(crate) const BODY_PIECE_BYTES: usize = 16 * 1024;
+pub(crate) const PAYLOAD_PIECE_BYTES: usize = 16 * 1024;
 
 // The hashes of all pieces, of 32 bytes each, must fit into one message.
-const _: () = assert!(LARGE_BYTES / BODY_PIECE_BYTES * 32 < u16::MAX as usize);
+const _: () = assert!(LARGE_BYTES / PAYLOAD_PIECE_BYTES * 32 < u16::MAX as usize);
 
 /// Maximum number of contacts of a node, and of former names of contacts.
 pub(crate) const CONTACTS: usize = 64;

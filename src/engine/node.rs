@@ -10,7 +10,6 @@
 
 mod behaviour;
 mod boards;
-mod bodies;
 mod browsers;
 mod choice;
 mod commands;
@@ -38,6 +37,7 @@ mod network;
 pub(crate) mod paired_rooms;
 mod pairing;
 mod path_events;
+mod payloads;
 mod pings;
 mod pressure;
 mod relaying;
@@ -70,7 +70,6 @@ use smol::{Executor, future};
 
 use self::{
     behaviour::Behaviour,
-    bodies::LargeValues,
     browsers::Browsers,
     choice::Choices,
     connectivity::Connectivity,
@@ -81,6 +80,7 @@ use self::{
     leaf_links::LeafLinks,
     listening::Listening,
     monitoring::Readiness,
+    payloads::LargeValues,
     pings::Pings,
     relaying::Relaying,
     reload::Reloads,
@@ -145,7 +145,7 @@ pub(crate) struct Node {
     paths: Optional<Paths, { paths::IS_BUILT as usize }>,
     /// Boxed, like `traversal`, because a debug build keeps many copies of a node on its stack.
     rooms: Box<Rooms>,
-    /// The payloads that are too large for a message, and that peers fetch separately as *bodies*.
+    /// The payloads that are too large for a message, and that peers fetch separately as *large payloads*.
     large_values: LargeValues,
     /// The links between leaves and their hub. A *leaf* is a device that takes part in a room through one
     /// member, its *hub*.
@@ -283,7 +283,7 @@ impl Node {
         let rooms =
             Rooms::from_settings(&settings::rooms(config), &key, nick, &streams, event_bus.clone(), now);
         let large_values = LargeValues::new(config, &rooms, &streams, now);
-        let handle = handle.with_largest_body(large_values.max_body_bytes());
+        let handle = handle.with_largest_payload(large_values.max_large_payload_bytes());
         let peering = settings::connections(config);
         let given_up = outbound.given_up.clone();
         let bootstrap = without_self(&config.bootstrap, local);
@@ -535,8 +535,8 @@ impl Node {
             Vec::new()
         };
         // Large values are polled twice: they pass confirmations to the rooms, and the rooms then pass
-        // references to bodies back.
-        Account::Bodies.switch();
+        // references to large payloads back.
+        Account::Payloads.switch();
         self.large_values.poll(&mut self.rooms, &self.swarm.behaviour().mesh);
         self.in_rooms(|rooms, cx| rooms.poll(&addrs, now, cx));
         self.large_values.poll(&mut self.rooms, &self.swarm.behaviour().mesh);
@@ -661,7 +661,7 @@ impl Node {
 
     /// Whether a peer or a room has a permission here, from the configuration, the stored list or a running
     /// client.
-    fn has_rights(&self, grantee: &Grantee) -> bool {
+    fn has_permissions(&self, grantee: &Grantee) -> bool {
         self.tunnels.get().is_some_and(|tunnels| tunnels.has_grants_to(grantee))
             || self.reloads.config().file_rules.iter().any(|rule| rule.from == *grantee)
             || self.contacts.stored().has_grants(grantee)

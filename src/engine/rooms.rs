@@ -36,7 +36,7 @@ pub(crate) use self::{
     history::ledger::link_progress::LinkProgress,
     service::{
         Arrival, AwaitedFile, Outcome, Progress,
-        bridge::{Bridge, BridgedLine, FarEnd, Read},
+        bridge::{Bridge, BridgedMessage, FarEnd, Read},
     },
     settings::Settings,
 };

@@ -7,7 +7,7 @@
 //! A *fault* is a problem that the node reports until its cause is gone. `Kept` has the paths of the state
 //! files.
 
-pub(crate) mod token_rights;
+pub(crate) mod token_permissions;
 
 use std::{fs, io, path::Path, time::Duration};
 
@@ -59,7 +59,7 @@ pub(crate) fn open_directory(
             );
             if let Some(kept) = &config.kept {
                 // Record which permissions the access token of the web page has.
-                token_rights::store_if_missing(kept, config.web.is_some(), &config.faults);
+                token_permissions::store_if_missing(kept, config.web.is_some(), &config.faults);
             }
             return Ok((identity::from_seed(*seed), None));
         }
@@ -81,7 +81,7 @@ pub(crate) fn open_directory(
             files::remove_leftovers(path);
             if let Some(kept) = &config.kept {
                 remove_leftovers(kept);
-                token_rights::store_if_missing(kept, config.web.is_some(), &config.faults);
+                token_permissions::store_if_missing(kept, config.web.is_some(), &config.faults);
             }
             return Ok((key, lock));
         }

@@ -85,7 +85,7 @@ impl Eve {
     }
 
     fn letter(&self, to: &str, text: &str) -> Request {
-        Request { letter: self.envelope(to, &Body::Letter(text.into())), ..Request::default() }
+        Request { message: self.envelope(to, &Body::Direct(text.into())), ..Request::default() }
     }
 
     fn ask(&mut self, request: &Request) -> Option<Verdict> {
@@ -236,13 +236,13 @@ fn a_stranger_gets_nothing_and_a_member_its_share_until_it_is_muted() {
     let _neighbour = eve.join(&mut bob);
     let mut ada = Node::beside(&bob, "ada", &[]);
     let mut forged = eve.letter(&to, "forged");
-    *forged.letter.last_mut().expect("a signature") ^= 1;
+    *forged.message.last_mut().expect("a signature") ^= 1;
     let owner = to.parse::<libp2p::PeerId>().expect("a peer ID").to_bytes();
     for request in [
         forged,
         eve.letter(&ada.peer, "to another peer"),
         Eve::stranger(&bob).letter(&to, "of another author"),
-        Request { letter: eve.envelope(&to, &Body::text("said in a room")), ..Request::default() },
+        Request { message: eve.envelope(&to, &Body::text("said in a room")), ..Request::default() },
         Request { owner, ..eve.letter(&to, "as its mailbox") },
     ] {
         assert_eq!(eve.ask(&request), Some(Verdict::Refused));
@@ -314,7 +314,7 @@ fn a_letter_is_not_confirmed_before_the_disk_has_it_and_damage_spares_later_ones
     assert_eq!([(); 2].map(|()| eve.ask(&letter)), [Some(Verdict::Full); 2]);
     fs::remove_dir(&path).expect("removed");
     assert_eq!(eve.ask(&letter), Some(Verdict::Taken));
-    assert!(fs::read(&path).expect("a journal").len() > letter.letter.len());
+    assert!(fs::read(&path).expect("a journal").len() > letter.message.len());
     assert_eq!(eve.ask(&eve.letter(&bob.peer, "two")), Some(Verdict::Taken));
     drop(bob);
 
@@ -357,7 +357,7 @@ fn made_up_authors_behind_a_mailbox_have_one_share() {
     let mut eve = Eve(pi.clone(), smol::block_on(Silent::dial_as(&pi, &bob.addr)));
     let is_taken = |n: &usize| {
         eve.0 = Keypair::generate_ed25519();
-        let letter = eve.letter(&bob.peer, &format!("{n:16000}")).letter;
+        let letter = eve.letter(&bob.peer, &format!("{n:16000}")).message;
         let card = Card::new(&key, &mailbox.parse().expect("an address")).expect("a card");
         eve.ask(&card.deposit(&pi, &key.public().to_peer_id(), &letter).expect("sealed"))
             == Some(Verdict::Taken)
@@ -393,7 +393,7 @@ fn only_present_members_of_private_rooms_write_through_a_mailbox() {
     let mut eve = Eve(pi.clone(), smol::block_on(Silent::dial_as(&pi, &bob.addr)));
     let mut hand_over = |author: &Keypair, text| {
         eve.0 = author.clone();
-        let letter = eve.letter(&id(&key), text).letter;
+        let letter = eve.letter(&id(&key), text).message;
         let card = Card::new(&key, &mailbox.parse().expect("an address")).expect("a card");
         let request = card.deposit(&pi, &key.public().to_peer_id(), &letter).expect("sealed");
         assert_eq!(eve.ask(&request), Some(Verdict::Taken), "the mailbox must not keep '{text}'");

@@ -39,7 +39,7 @@ pub enum Account {
     /// Stored and retained messages, with their indexes.
     History,
     /// The payloads of large messages, which peers fetch separately.
-    Bodies,
+    Payloads,
     /// Direct messages, which go to one peer outside any room.
     Mail,
     /// Files that are sent to one peer, or received from one.

@@ -3,7 +3,7 @@
 //! In warren, an author numbers its messages in a topic from 0. A run is one such numbering, and is
 //! identified by the timestamp at which it began. The router uses these sets for the acknowledgements of
 //! `router/senders.rs`, and warren's history records in them which messages have arrived. Field names call a
-//! message a line. A hole is the missing messages between two ranges.
+//! message a message. A hole is the missing messages between two ranges.
 
 use std::ops::Range;
 
@@ -30,7 +30,7 @@ pub struct Span {
     /// The position of the first message.
     pub first: SequenceNumber,
     /// The number of messages.
-    pub lines: u32,
+    pub messages: u32,
 }
 
 /// A set of messages of one run.
@@ -44,14 +44,14 @@ pub struct Spans {
 }
 
 impl SequenceNumber {
-    /// Returns the position that is `lines` messages later.
-    pub fn after(self, lines: u32) -> SequenceNumber {
-        SequenceNumber { number: self.number.saturating_add(lines), ..self }
+    /// Returns the position that is `messages` messages later.
+    pub fn after(self, messages: u32) -> SequenceNumber {
+        SequenceNumber { number: self.number.saturating_add(messages), ..self }
     }
 
-    /// Returns the position that is `lines` messages earlier.
-    pub fn before(self, lines: u32) -> SequenceNumber {
-        SequenceNumber { number: self.number.saturating_sub(lines), ..self }
+    /// Returns the position that is `messages` messages earlier.
+    pub fn before(self, messages: u32) -> SequenceNumber {
+        SequenceNumber { number: self.number.saturating_sub(messages), ..self }
     }
 
     /// Whether both positions belong to the same run, other than 0.
@@ -78,21 +78,21 @@ impl SequenceNumber {
 impl Span {
     /// Encodes the first position, followed by the number of messages in 4 bytes, big-endian.
     pub(crate) fn encode(self) -> Vec<u8> {
-        [&self.first.encode()[..], &self.lines.to_be_bytes()].concat()
+        [&self.first.encode()[..], &self.messages.to_be_bytes()].concat()
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Span> {
-        let (first_bytes, lines) = bytes.split_last_chunk()?;
+        let (first_bytes, messages) = bytes.split_last_chunk()?;
         let first = SequenceNumber::decode(first_bytes);
         if first.run == 0 {
             return None;
         }
-        Some(Span { first, lines: u32::from_be_bytes(*lines) })
+        Some(Span { first, messages: u32::from_be_bytes(*messages) })
     }
 
     /// Returns the numbers of the span's messages.
     pub fn numbers(self) -> Range<u32> {
-        self.first.number..self.first.after(self.lines).number
+        self.first.number..self.first.after(self.messages).number
     }
 }
 
@@ -179,7 +179,7 @@ impl Spans {
 
     /// Adds a span of this run, and merges it with the ranges that it overlaps or touches.
     fn merge(&mut self, span: Span) {
-        if span.first.run != self.run || span.lines == 0 {
+        if span.first.run != self.run || span.messages == 0 {
             return;
         }
         let mut new = span.numbers();
@@ -196,19 +196,19 @@ impl Spans {
     /// Returns how many messages of a span are not in the set.
     pub fn missing(&self, span: Span) -> u32 {
         if span.first.run != self.run {
-            return span.lines;
+            return span.messages;
         }
         let wanted = span.numbers();
         let overlap =
             |range: &Range<u32>| range.end.min(wanted.end).saturating_sub(range.start.max(wanted.start));
-        span.lines - self.ranges.iter().map(overlap).sum::<u32>()
+        span.messages - self.ranges.iter().map(overlap).sum::<u32>()
     }
 
     /// Returns the ranges of the set in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = Span> {
         self.ranges.iter().map(|range| Span {
             first: SequenceNumber { run: self.run, number: range.start },
-            lines: range.end - range.start,
+            messages: range.end - range.start,
         })
     }
 }
@@ -217,8 +217,8 @@ impl Spans {
 mod tests {
     use super::*;
 
-    fn span(run: u64, number: u32, lines: u32) -> Span {
-        Span { first: SequenceNumber { run, number }, lines }
+    fn span(run: u64, number: u32, messages: u32) -> Span {
+        Span { first: SequenceNumber { run, number }, messages }
     }
 
     #[test]

@@ -164,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_removed_contact_has_no_right_and_stays_denied() {
+    fn a_removed_contact_has_no_permission_and_stays_denied() {
         let (pi, gone, secret) = (PeerId::random(), PeerId::random(), "A".repeat(43));
         let text = format!("contact pi {pi} {secret}\nformer raspi {pi}\nformer old {gone}\n");
         let words = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>();

@@ -16,8 +16,8 @@ fn read(option: &str, value: &str) -> Result<String, String> {
     let c = Config::new(*options).map_err(|e| e.to_string())?;
     let addresses =
         (c.bootstrap, c.listen, c.external, c.relays, c.stun_servers, c.mainline, c.web, c.metrics);
-    let rights = (c.deny, c.file_rules, c.tunnels, c.forwards, c.relay_limits, c.lan);
-    Ok(format!("{:?}", (addresses, rights, c.keep, c.disk, c.rooms, c.dht, c.history)))
+    let permissions = (c.deny, c.file_rules, c.tunnels, c.forwards, c.relay_limits, c.lan);
+    Ok(format!("{:?}", (addresses, permissions, c.keep, c.disk, c.rooms, c.dht, c.history)))
 }
 
 #[test]

@@ -81,7 +81,10 @@ pub(crate) fn json(contents: &Contents, dir: Option<&Path>, replaced: &[PathBuf]
                 .iter()
                 .map(|contact| Object::new().show("name", &contact.name).line()),
         )
-        .array("permissions", contents.contact_list.rights.iter().map(|grant| permission(contents, grant)))
+        .array(
+            "permissions",
+            contents.contact_list.permissions.iter().map(|grant| permission(contents, grant)),
+        )
         .flag("webToken", contents.has_web_token)
         .number("size", contents.bytes)
         .flag("history", contents.has_history)
@@ -102,10 +105,10 @@ pub(crate) fn json(contents: &Contents, dir: Option<&Path>, replaced: &[PathBuf]
 /// Lists all access that a restore brings back, including any that was withdrawn after the backup.
 fn permission_lines(contents: &Contents) -> String {
     let mut lines = String::new();
-    for grant in &contents.contact_list.rights {
+    for grant in &contents.contact_list.permissions {
         let name = name_of(contents, grant).map(|name| format!(" ({name})")).unwrap_or_default();
         let limit = if grant.expiry.is_some() { ", unless it has expired" } else { "" };
-        lines += &format!("permits   {} for {}{name}{limit}\n", grant.right, grant.to);
+        lines += &format!("permits   {} for {}{name}{limit}\n", grant.permission, grant.to);
     }
     if !lines.is_empty() {
         lines += "          a restore brings these back; 'warren allow --undo' withdraws them\n";
@@ -122,7 +125,7 @@ fn permission(contents: &Contents, grant: &Grant) -> String {
         Grantee::Room(room) => Object::new().show("room", room),
     };
     let holder = holder.maybe("name", name_of(contents, grant).as_ref());
-    holder.show("right", &grant.right).flag_if("expiring", grant.expiry.is_some()).line()
+    holder.show("right", &grant.permission).flag_if("expiring", grant.expiry.is_some()).line()
 }
 
 /// Returns the name of a permission's holder, as a contact or else in a private room.

@@ -60,15 +60,15 @@ pub(crate) async fn serve(handle: Handle, executor: Arc<Executor<'static>>) {
 /// In version 0.2, `--operator` gave no access to files, so that option alone still gives none. Contacts
 /// (paired peers) and `warren allow` were introduced later, together with that access.
 async fn may_download(handle: &Handle, peer: libp2p::PeerId) -> bool {
-    use crate::engine::settings::{Grantee, contacts::Right};
+    use crate::engine::settings::{Grantee, contacts::Permission};
 
-    let Ok(holders) = handle.rights().await else { return false };
-    let operator = Right::Operator.to_string();
+    let Ok(holders) = handle.permissions().await else { return false };
+    let operator = Permission::Operator.to_string();
     let entry = holders.iter().find(|holder| holder.grantee == Grantee::Peer(peer));
     // Only a contact has a `name`. `rights` are the stored permissions, and `configured` are those from the
     // command line and the configuration file.
     let is_contact = entry.is_some_and(|entry| entry.name.is_some());
-    let has_stored_permission = entry.is_some_and(|entry| entry.rights.contains(&operator));
+    let has_stored_permission = entry.is_some_and(|entry| entry.permissions.contains(&operator));
     let options_name_an_operator = holders.iter().any(|holder| holder.configured.contains(&operator));
     is_contact || has_stored_permission || !options_name_an_operator
 }

@@ -158,7 +158,7 @@ pub(crate) fn event_line(event: &Event) -> String {
                 .text("message", &outcome.message)
                 .line()
         }
-        Event::Line(line) => outbox::line(Object::event("line_state"), line).line(),
+        Event::Outbox(line) => outbox::line(Object::event("line_state"), line).line(),
         Event::Problem(text) => error(None, None, "trouble", text),
         Event::Stopped => Object::event("stopped").line(),
     }
@@ -183,7 +183,7 @@ fn answer_object(name: &str, id: Option<&str>, answer: &Answer) -> Object {
     let refused = |why| refusal(name, id, why);
     let ok = Object::event("ok").text("cmd", name).id(id);
     match answer {
-        Answer::Done | Answer::Body(_) | Answer::Found(_) => ok,
+        Answer::Done | Answer::LargePayload(_) | Answer::Found(_) => ok,
         Answer::Holders(_) | Answer::Pairing { .. } if !features::PAIRING.is_built => ok,
         Answer::Saved(_) | Answer::Bytes(_) if !features::HAS_LARGE => ok,
         Answer::Qr(_) if !features::QR.is_built => ok,
@@ -192,7 +192,7 @@ fn answer_object(name: &str, id: Option<&str>, answer: &Answer) -> Object {
         Answer::Removed { .. } | Answer::Roster(_) | Answer::Devices(_) if !features::PRIVATE.is_built => ok,
         Answer::Revised { answer, original } => answer_object(name, id, answer).text("original", original),
         Answer::Sent { room, id } => ok.show("room", room).text("messageId", &hex(id)),
-        Answer::SentLines { room, ids, refusal, is_brief } => {
+        Answer::SentMessages { room, ids, refusal, is_brief } => {
             let head = refusal.as_deref().map_or(ok, refused);
             lines::add_sent_ids(head.show("room", room), ids, *is_brief)
         }
@@ -203,7 +203,7 @@ fn answer_object(name: &str, id: Option<&str>, answer: &Answer) -> Object {
         Answer::Left(0) | Answer::Forgotten(0) => ok,
         Answer::Left(kept) => ok.number("kept", kept),
         Answer::Forgotten(dropped) => ok.number("dropped", dropped),
-        Answer::Line(_) | Answer::Outbox(_) => outbox::answer(ok, answer),
+        Answer::OutboxMessage(_) | Answer::Outbox(_) => outbox::answer(ok, answer),
         Answer::Saved(path) => ok.text("path", path),
         Answer::Bytes(bytes) => ok.text("bytes", &base64::encode(bytes)),
         Answer::Qr(rows) => words(ok, "rows", rows),
@@ -536,7 +536,7 @@ fn code(refusal: &Refusal) -> &'static str {
         Refusal::TooLong(_) | Refusal::TooLarge { .. } => "too_long",
         Refusal::NoQueue(_) => "no_queue",
         Refusal::NotWaiting(_) => "not_waiting",
-        Refusal::NoBody(_) => "no_body",
+        Refusal::NoPayload(_) => "no_body",
         Refusal::NoSuchMessage(..) => "no_such_message",
         Refusal::NotAuthor(_) => "not_author",
         Refusal::NotChangeable(_) => "not_changeable",
@@ -563,7 +563,7 @@ fn code(refusal: &Refusal) -> &'static str {
         | Refusal::Private(_) => "private",
         Refusal::Closed(_) | Refusal::NotAdmitted(_) => "closed",
         Refusal::NotBuilt(_) => "not_built",
-        Refusal::NotOwner(_) | Refusal::GrantsRights(_) | Refusal::LocalOnly => "not_owner",
+        Refusal::NotOwner(_) | Refusal::GrantsPermissions(_) | Refusal::LocalOnly => "not_owner",
         Refusal::Expired(_) | Refusal::TooManyInvitations => "invitation",
         Refusal::NotAMember(_) | Refusal::IsOwner(_) | Refusal::OwnerFromAfar(_) => "no_member",
         Refusal::NotStored(_) => "not_stored",

@@ -194,7 +194,7 @@ async fn read(
     while let Some(line) = parts.next_line(&mut input).await? {
         let Some(line) = parse(line) else { continue };
         if let Ok(parsed) = &line.parsed
-            && let Command::Send { .. } | Command::SendLines { .. } = parsed.command.without_mode()
+            && let Command::Send { .. } | Command::SendMessages { .. } = parsed.command.without_mode()
         {
             input.on_message();
         }

@@ -32,9 +32,9 @@ pub(super) mod losses;
 mod mark;
 mod outbox;
 mod packet;
+mod permissions;
 mod publication;
 mod retained;
-mod rights;
 mod room;
 mod session;
 mod site;
@@ -183,7 +183,7 @@ impl MqttServer {
         broker.is_site = self.is_site;
         broker.started_at = boot::BootTime::now();
         // Payloads that are too large for an envelope are stored by the node, as *bodies*.
-        broker.bodies.node = Some((node.clone(), config.room.clone()));
+        broker.payloads.node = Some((node.clone(), config.room.clone()));
         let mut server = Server {
             session_file: self.session_file,
             addr: config.addr,
@@ -227,7 +227,7 @@ impl Future for Server {
             server.broker.on_wake(now, boot::BootTime::now());
         }
         server.broker.begin_turn(now, wall_ms);
-        server.broker.bodies.waker.clone_from(cx.waker());
+        server.broker.payloads.waker.clone_from(cx.waker());
         if let Some(usage) = memory::usage(Instant::now()) {
             server.broker.on_memory(&usage);
             memory::wake_when_full(cx.waker());
@@ -298,7 +298,7 @@ impl Server {
     /// published meanwhile, because the series that `poll_stored` has marked must end.
     fn load_late(&mut self, files: stored::Files, cx: &mut Context<'_>) {
         let Some(session_file) = &mut self.session_file else { return };
-        let Some((node, room)) = self.broker.bodies.node.clone() else { return };
+        let Some((node, room)) = self.broker.payloads.node.clone() else { return };
         let mut broker = self.broker.successor(self.retained_bytes, random_series());
         let mut room = RoomLink::new(node, room, self.room.wants_late);
         session_file.restore(files, &mut broker, &mut room);

@@ -128,7 +128,7 @@ pub(super) fn for_member_removal(roster: &Roster, effects: &RemovalEffects) -> V
             "these invitations stay open, and 'warren revoke ID' ends one".into(),
             invitations(&roster.invitations),
         ),
-        ("these permissions have ended with the name".into(), effects.ended_rights.join(", ")),
+        ("these permissions have ended with the name".into(), effects.ended_permissions.join(", ")),
     ] {
         if !list.is_empty() {
             notes.push(format!("{words}: {list}"));
@@ -165,8 +165,8 @@ pub(super) fn for_removal(removal: &Removal) -> Vec<String> {
         }
     }
     notes.extend(removal.contacts.iter().map(|name| format!("removed the contact {name}")));
-    if !removal.ended_rights.is_empty() {
-        notes.push(format!("these permissions have ended: {}", removal.ended_rights.join(", ")));
+    if !removal.ended_permissions.is_empty() {
+        notes.push(format!("these permissions have ended: {}", removal.ended_permissions.join(", ")));
     }
     notes.extend(services_note(&removal.services));
     for (count, verb, noun) in [
@@ -190,9 +190,9 @@ fn holder_notes(holders: &[Holder]) -> Vec<String> {
     let mut notes = Vec::new();
     for holder in holders {
         notes.extend(holder.name.as_ref().map(contact_note));
-        let rights = [&holder.rights[..], &holder.configured].concat().join(", ");
-        if !rights.is_empty() {
-            notes.push(format!("{} keeps these permissions at this node: {rights}", holder.grantee));
+        let permissions = [&holder.permissions[..], &holder.configured].concat().join(", ");
+        if !permissions.is_empty() {
+            notes.push(format!("{} keeps these permissions at this node: {permissions}", holder.grantee));
         }
     }
     notes
@@ -213,10 +213,10 @@ fn contact_note(name: &Nick) -> String {
     format!("{name} stays a contact until 'warren contacts remove {name}'")
 }
 
-pub(super) fn other_room_note(OtherRoom { room, devices, has_rights }: &OtherRoom) -> String {
-    let rights = if *has_rights { ", whose members have permissions at this node" } else { "" };
+pub(super) fn other_room_note(OtherRoom { room, devices, has_permissions }: &OtherRoom) -> String {
+    let permissions = if *has_permissions { ", whose members have permissions at this node" } else { "" };
     format!(
-        "still in {room}{rights}: {}; an owner ends that with 'warren remove --room {room} NAME'",
+        "still in {room}{permissions}: {}; an owner ends that with 'warren remove --room {room} NAME'",
         labels(devices)
     )
 }

@@ -39,7 +39,7 @@ pub(super) fn of_answer(line: String, answer: &Result<Answer, Refusal>, node: &H
             Answer::History(room, _)
             | Answer::Following(room, ..)
             | Answer::Sent { room, .. }
-            | Answer::SentLines { room, .. },
+            | Answer::SentMessages { room, .. },
         ) => with_private_flag(line, room, node),
         Ok(Answer::Invitation { invitation, .. }) if features::HAS_BROWSERS => {
             Object::continued(line).maybe("link", peer_page::link(invitation, node).as_ref()).line()

@@ -19,7 +19,7 @@ use crate::{
     },
     engine::{
         api::search::Bookmark,
-        settings::{Grantee, Port, Service, contacts::Right, sites::web_hosts},
+        settings::{Grantee, Port, Service, contacts::Permission, sites::web_hosts},
     },
     net::{
         fuzzing::{round_trip, texts, value, with_file},
@@ -85,7 +85,7 @@ pub(super) fn word(input: &[u8]) -> bool {
         value::<Pattern>(input),
         value::<Room>(input),
         value::<Nick>(input),
-        value::<Right>(input),
+        value::<Permission>(input),
         value::<Grantee>(input),
         value::<Port>(input),
         value::<Service>(input),

@@ -17,7 +17,7 @@
 //! floor     = author.0.run+2^63.next                   the reader has read at least this far in a run without a position
 //! mark      = log+1.0.offset.0                         warren 0.3 reads marks and beginnings as positions of authors that never speak
 //! beginning = log+2.start.steady.partial               1 if runs that were read may have no position, or else 0
-//! range     = author+3.2*first+gap.run.end             skipped lines; a position ends the earlier ranges of its author
+//! range     = author+3.2*first+gap.run.end             skipped messages; a position ends the earlier ranges of its author
 //! ```
 
 mod floors;
@@ -141,9 +141,9 @@ impl Position {
     }
 
     /// Returns the position that is `lines` messages earlier in the same envelope.
-    pub(crate) fn before(self, lines: u32) -> Self {
-        let mark = Mark { offset: self.mark.offset.saturating_sub(lines.into()), ..self.mark };
-        Position { next: self.next.before(lines), mark, ..self }
+    pub(crate) fn before(self, messages: u32) -> Self {
+        let mark = Mark { offset: self.mark.offset.saturating_sub(messages.into()), ..self.mark };
+        Position { next: self.next.before(messages), mark, ..self }
     }
 }
 
@@ -409,7 +409,7 @@ mod tests {
 
     const NOW: Timestamp = Timestamp::from_ms(9000);
 
-    /// Behind the line with a number, in a run that began at `run_ms`.
+    /// Behind the message with a number, in a run that began at `run_ms`.
     fn behind(author: Author, time_ms: u64, run_ms: u64, number: u32) -> Position {
         let next = SequenceNumber { run: run_ms << 16, number: number + 1 };
         Position::new(author, Timestamp::from_ms(time_ms), next)

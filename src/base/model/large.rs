@@ -1,5 +1,5 @@
 //! References to large payloads. A payload that does not fit into a message is transferred separately as a
-//! *body*, and the message carries a reference instead.
+//! *large payload*, and the message carries a reference instead.
 //!
 //! ```text
 //! reference = size u32 (big-endian), hash (32 bytes), key, media type, name      (the last three behind a length u8)
@@ -21,13 +21,13 @@ use crate::base::features;
 /// in a conversation.
 pub(crate) const ATTACHMENT: &str = "attachment";
 
-/// Identifies a body, and allows each of the pieces in which it is transferred to be verified.
+/// Identifies a large payload, and allows each of the pieces in which it is transferred to be verified.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct BodyId {
+pub(crate) struct PayloadId {
     /// Size of the payload in bytes, never 0. A peer may claim more than
     /// [`crate::engine::limits::LARGE_BYTES`].
     pub(crate) size: usize,
-    /// SHA-256 of the hashes of the body's pieces. In a private room, the pieces are encrypted.
+    /// SHA-256 of the hashes of the large payload's pieces. In a private room, the pieces are encrypted.
     pub(crate) hash: [u8; 32],
 }
 
@@ -37,13 +37,13 @@ pub(crate) struct Large {
     /// Size of the payload in bytes, never 0. A peer may claim more than
     /// [`crate::engine::limits::LARGE_BYTES`].
     pub(crate) size: usize,
-    /// See [`BodyId::hash`].
+    /// See [`PayloadId::hash`].
     pub(crate) hash: [u8; 32],
     /// A media type such as `image/jpeg`, or empty. It is untrusted, and may contain anything.
     pub(crate) media_type: String,
     /// A file name, or empty. It is untrusted, and not safe to use as a path.
     pub(crate) name: String,
-    /// In a private room, the key that encrypts this body and no other.
+    /// In a private room, the key that encrypts this large payload and no other.
     pub(crate) key: Option<[u8; 32]>,
 }
 
@@ -76,8 +76,8 @@ impl Large {
         [&process_marker().to_ne_bytes()[..], &self.encode()].concat()
     }
 
-    pub(crate) fn id(&self) -> BodyId {
-        BodyId { size: self.size, hash: self.hash }
+    pub(crate) fn id(&self) -> PayloadId {
+        PayloadId { size: self.size, hash: self.hash }
     }
 
     /// Encodes the reference for the wire or a file. The media type and the name must have at most
@@ -94,7 +94,7 @@ impl Large {
 
     /// Decodes the output of [`Self::encode`]. Returns `None` for malformed input.
     pub(crate) fn decode(mut bytes: &[u8]) -> Option<Self> {
-        let BodyId { size, hash } = BodyId::read(&mut bytes)?;
+        let PayloadId { size, hash } = PayloadId::read(&mut bytes)?;
         let key = match read_short(&mut bytes)? {
             [] => None,
             key => Some(key.try_into().ok()?),
@@ -111,7 +111,7 @@ impl fmt::Debug for Large {
     }
 }
 
-impl BodyId {
+impl PayloadId {
     pub(crate) fn write(&self, bytes: &mut Vec<u8>) {
         bytes.extend_from_slice(&(self.size as u32).to_be_bytes());
         bytes.extend_from_slice(&self.hash);
@@ -120,7 +120,7 @@ impl BodyId {
     /// Reads an ID from the start of `bytes`, and advances the slice.
     pub(crate) fn read(bytes: &mut &[u8]) -> Option<Self> {
         let size = u32::from_be_bytes(*bytes.split_off(..4)?.first_chunk()?) as usize;
-        (size > 0).then_some(BodyId { size, hash: *bytes.split_off(..32)?.first_chunk()? })
+        (size > 0).then_some(PayloadId { size, hash: *bytes.split_off(..32)?.first_chunk()? })
     }
 }
 

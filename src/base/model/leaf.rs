@@ -146,7 +146,7 @@ impl Message {
     }
 
     /// If this message is a loss report, returns the number of messages lost between a leaf and its hub.
-    pub(crate) fn lost_lines(&self) -> Option<u32> {
+    pub(crate) fn lost_messages(&self) -> Option<u32> {
         let data = self.taken_ms.as_ref().and(self.content.data())?;
         data.subject.as_str().strip_suffix(GAP)?.strip_suffix('/')?;
         str::from_utf8(&data.bytes).ok()?.parse().ok()

@@ -5,7 +5,7 @@
 //! clients.
 //!
 //! An *attachment* is a file for all members of a room. Its message carries only a reference, and members
-//! fetch its bytes, the *body*, separately. A *transfer* takes a file to one peer instead.
+//! fetch its bytes, the *large payload*, separately. A *transfer* takes a file to one peer instead.
 
 use std::{
     fs::{self, File},
@@ -17,8 +17,8 @@ use std::{
 use futures::future::BoxFuture;
 
 use super::{
-    Answer, Body, Command, Earlier, Handle, Paging, Refusal, Transfer, TransferState, command::ClientTask,
-    large::Prepared, limits,
+    Answer, Command, Earlier, Handle, LargePayload, Paging, Refusal, Transfer, TransferState,
+    command::ClientTask, large::Prepared, limits,
 };
 use crate::{
     base::{
@@ -71,13 +71,13 @@ impl Handle {
                 ClientTask::Search(search) => self.search(search).await?,
                 _ if is_remote => return Err(Refusal::LocalOnly),
                 ClientTask::Attach { room, path, is_original } => {
-                    // `hold_as_body` below turns the file into a body that the node stores, and that is yet to be
-                    // published.
-                    let most = self.max_body_bytes;
+                    // `hold_as_payload` below turns the file into a large payload that the node stores, and
+                    // that is yet to be published.
+                    let most = self.max_large_payload_bytes;
                     let command = on_thread::run(move || attach(room, &path, most, is_original))
                         .await
                         .map_err(no_thread)??;
-                    return self.hold_as_body(command).await;
+                    return self.hold_as_payload(command).await;
                 }
                 ClientTask::Save { room, name, dir } => {
                     let wanted = Earlier::Data(ATTACHMENT.parse().map_err(|_| Refusal::Ended)?);
@@ -92,11 +92,12 @@ impl Handle {
                     let why =
                         || format!("'{room}' has no such attachment as '{name}'; its history lists them");
                     let large = found.ok_or_else(|| Refusal::File(why()))?;
-                    let body = self.body(room, &large).await?;
+                    let payload = self.payload(room, &large).await?;
                     let target_dir = dir.clone();
                     let name = name::safe(&large.name);
-                    let saved =
-                        on_thread::run(move || save(&body, &target_dir, &name)).await.map_err(no_thread)?;
+                    let saved = on_thread::run(move || save(&payload, &target_dir, &name))
+                        .await
+                        .map_err(no_thread)?;
                     Answer::Saved(saved.map_err(|e| Refusal::File(format!("cannot save in '{dir}': {e}")))?)
                 }
             };
@@ -123,7 +124,7 @@ fn attach(room: Option<Room>, path: &str, most: usize, is_original: bool) -> Res
         return Err(Refusal::TooLarge { size, most });
     }
     let mut bytes = Vec::with_capacity(size);
-    // The file may have grown. Reading one byte beyond the limit lets `hold_as_body` detect that.
+    // The file may have grown. Reading one byte beyond the limit lets `hold_as_payload` detect that.
     let read_bytes = file.take(most as u64 + 1).read_to_end(&mut bytes).map_err(|e| refuse(&e))?;
     if read_bytes == 0 {
         return Err(refuse(&"it is empty"));
@@ -146,8 +147,8 @@ fn attach(room: Option<Room>, path: &str, most: usize, is_original: bool) -> Res
     })
 }
 
-/// Writes a body to a new file, and returns the path. If the name is taken, a number is added.
-fn save(body: &Body, dir: &str, name: &str) -> io::Result<String> {
+/// Writes a large payload to a new file, and returns the path. If the name is taken, a number is added.
+fn save(payload: &LargePayload, dir: &str, name: &str) -> io::Result<String> {
     for attempt in 1..=FILE_NAME_TRIES {
         let text = name::numbered(dir.trim_end_matches('/'), name::split(name), attempt);
         let path = os_text::decode(&text);
@@ -156,16 +157,16 @@ fn save(body: &Body, dir: &str, name: &str) -> io::Result<String> {
             file => file?,
         };
         // Report the write error even if removing the partial file fails, too.
-        write_body(file, &path, body).inspect_err(|_| drop(fs::remove_file(&path)))?;
+        write_payload(file, &path, payload).inspect_err(|_| drop(fs::remove_file(&path)))?;
         return Ok(text);
     }
     Err(io::ErrorKind::AlreadyExists.into())
 }
 
-/// Copies a body into a new file, and syncs the file to disk.
-fn write_body(mut file: File, path: &Path, body: &Body) -> io::Result<()> {
-    for offset in (0..body.len()).step_by(limits::PART_BYTES) {
-        file.write_all(&smol::block_on(body.read(offset, limits::PART_BYTES))?)?;
+/// Copies a large payload into a new file, and syncs the file to disk.
+fn write_payload(mut file: File, path: &Path, payload: &LargePayload) -> io::Result<()> {
+    for offset in (0..payload.len()).step_by(limits::PART_BYTES) {
+        file.write_all(&smol::block_on(payload.read(offset, limits::PART_BYTES))?)?;
     }
     durable::settle(&file, path)
 }

@@ -14,8 +14,7 @@ use libp2p::{Multiaddr, PeerId};
 
 pub(crate) use self::mode::SendMode;
 use super::{
-    Diagnosis, OutboxLine, PeerInfo, Refusal, RoomInfo, Stats, WhoAmI,
-    body::Body,
+    Diagnosis, OutboxMessage, PeerInfo, Refusal, RoomInfo, Stats, WhoAmI,
     contacts::{ContactCommand, Holder},
     devices::{DeviceRole, DeviceStatus, LeafAlerts, NoLeaf},
     filter::SubjectFilter,
@@ -24,7 +23,8 @@ use super::{
     paging::Paging,
     pairing::PairRequest,
     part::Part,
-    revising::{FoundLine, ReviseRequest},
+    payload::LargePayload,
+    revising::{FoundMessage, ReviseRequest},
     roster::{IfPrivate, IssuedInvitation, Removal, RemoveOptions, RosterAnswer, RosterCommand},
     route::Pong,
     search::Search,
@@ -77,8 +77,8 @@ pub(crate) enum Command {
     /// signed form in which a message travels, is sent as a *large payload*, which peers fetch separately.
     Send { room: Option<Room>, content: Content },
     /// Send messages that each fit an envelope, and stop at the first that is refused. The command also stops
-    /// after [`SEND_LINES_TIME`](crate::engine::api::limits::SEND_LINES_TIME).
-    SendLines { room: Option<Room>, lines: Vec<Content> },
+    /// after [`SEND_MESSAGES_TIME`](crate::engine::api::limits::SEND_LINES_TIME).
+    SendMessages { room: Option<Room>, messages: Vec<Content> },
     /// Send data of any size as a large payload. The media type and the file name may be empty. Unless
     /// `is_original`, an attachment loses its location.
     SendLarge { room: Option<Room>, data: Data, media_type: String, name: String, is_original: bool },
@@ -195,7 +195,7 @@ pub(crate) enum Command {
     },
     /// Wait until the neighbours in a room (the members that are connected to this node) have the latest
     /// `lines` messages that this node has sent there.
-    Confirm { room: Option<Room>, lines: u32 },
+    Confirm { room: Option<Room>, messages: u32 },
     /// Fail if the node has dropped messages that this client has queued in a room.
     ConfirmQueued(Room),
     /// Return the node's peer ID, nickname, addresses and rooms.
@@ -225,7 +225,9 @@ impl Command {
     /// a remote client names another owner.
     pub(crate) fn changes_permissions(&self) -> bool {
         match self {
-            Command::Contact(command) => !matches!(command, ContactCommand::List | ContactCommand::Rights(_)),
+            Command::Contact(command) => {
+                !matches!(command, ContactCommand::List | ContactCommand::Permissions(_))
+            }
             Command::Pair(_) => true,
             _ if !features::PRIVATE.is_built => false,
             // Accepting a leaf's invitation sets the contact `hub`, which may have permissions.
@@ -275,7 +277,7 @@ impl Command {
             self,
             Command::Qr(_)
                 | Command::Send { .. }
-                | Command::SendLines { .. }
+                | Command::SendMessages { .. }
                 | Command::SendLarge { .. }
                 | Command::Revise(_)
                 | Command::Outbox
@@ -343,19 +345,19 @@ pub(crate) enum Answer {
         /// At a leaf: why the leaf has no link although it has reached its hub.
         hub_refusal: Option<String>,
     },
-    /// To `Command::SendLines`: the IDs of the messages that were sent, and why the next one was not. With
+    /// To `Command::SendMessages`: the IDs of the messages that were sent, and why the next one was not. With
     /// `is_brief`, the client wants only the number of the IDs.
-    SentLines { room: Room, ids: Vec<MessageId>, refusal: Option<Box<Refusal>>, is_brief: bool },
+    SentMessages { room: Room, ids: Vec<MessageId>, refusal: Option<Box<Refusal>>, is_brief: bool },
     /// To the first step of `Command::Revise`: the message that was found.
-    Found(Box<FoundLine>),
+    Found(Box<FoundMessage>),
     /// To `Command::Revise`: the answer to sending the reply or correction, and the original text.
     Revised { answer: Box<Answer>, original: String },
     /// To a message that went into the outbox, and to `Command::Unsend`.
-    Line(Box<OutboxLine>),
+    OutboxMessage(Box<OutboxMessage>),
     /// To `Command::Outbox`.
-    Outbox(Vec<OutboxLine>),
-    /// To `InternalRequest::Body`.
-    Body(Body),
+    Outbox(Vec<OutboxMessage>),
+    /// To `InternalRequest::LargePayload`.
+    LargePayload(LargePayload),
     /// To `ClientTask::Save`: the path.
     Saved(String),
     /// To `ClientTask::Download`.

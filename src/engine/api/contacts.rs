@@ -1,14 +1,14 @@
 //! The commands and answers about contacts and permissions.
 //!
-//! A contact is a peer that this node knows by a local name. A [`Right`] is a permission at this node, and
-//! its *holder* is the peer or the private room that has it. A *roster* is the member list of a private room,
-//! with the names that the room's owners have given.
+//! A contact is a peer that this node knows by a local name. A [`Permission`] is a permission at this node,
+//! and its *holder* is the peer or the private room that has it. A *roster* is the member list of a private
+//! room, with the names that the room's owners have given.
 
 use std::time::Duration;
 
 use crate::{
     base::model::Nick,
-    engine::settings::{Grantee, contacts::Right, naming::Naming},
+    engine::settings::{Grantee, contacts::Permission, naming::Naming},
 };
 
 /// A command about contacts or permissions. Each string is the name of a contact or a device, a peer ID, or
@@ -22,11 +22,11 @@ pub(crate) enum ContactCommand {
     /// Remove a contact and its stored permissions.
     Remove(String),
     /// List the permissions of one holder, or of all.
-    Rights(Option<String>),
+    Permissions(Option<String>),
     /// Grant and store these permissions. With a duration, they expire.
-    Allow(String, Vec<Right>, Option<Duration>),
+    Allow(String, Vec<Permission>, Option<Duration>),
     /// Revoke these stored permissions, or all if the list is empty.
-    Disallow(String, Vec<Right>),
+    Disallow(String, Vec<Permission>),
 }
 
 /// A contact, another peer or a private room, with its permissions at this node.
@@ -43,11 +43,11 @@ pub(crate) struct Holder {
     pub(crate) leaf: Option<String>,
     pub(crate) is_connected: bool,
     /// The stored permissions that currently apply.
-    pub(crate) rights: Vec<String>,
+    pub(crate) permissions: Vec<String>,
     /// The stored permissions that are tied to the holder's roster name, whether they currently apply or not.
     pub(crate) by_name: Vec<String>,
     /// The stored permissions that expire, each with the time that it has left.
-    pub(crate) expiring: Vec<(Right, Duration)>,
+    pub(crate) expiring: Vec<(Permission, Duration)>,
     /// The roster names to which the name in the command resolved.
     pub(crate) namings: Vec<Naming>,
     /// The permissions from the command line and the configuration file.

@@ -1,7 +1,7 @@
 //! One entry of a room's log on its way to all readers of the event bus.
 //!
-//! The entry, a *post*, has one message or a *batch* of them (its *lines*). Whatever the readers need of the
-//! post is computed once and shared, so that a message costs little more for each further reader.
+//! The entry, a *batch*, has one message or a *batch* of them (its *messages*). Whatever the readers need of
+//! the batch is computed once and shared, so that a message costs little more for each further reader.
 
 use std::{rc::Rc, sync::Arc, time::Duration};
 
@@ -9,27 +9,27 @@ use super::{
     Event, WholeEnvelope,
     filter::{Coverage, SubjectFilter},
     queue::Queue,
-    start_point::LineInfo,
+    start_point::MessageInfo,
     unpacking::event_of,
 };
 use crate::base::{
     features,
     model::{
         Message, Room, Timestamp,
+        batch::{Appended, Batch},
         cursor::{Author, Position, Step},
-        post::{Appended, Post},
     },
 };
 
-/// An appended post, with the values that are computed once for all readers.
+/// An appended batch, with the values that are computed once for all readers.
 pub(crate) struct Delivery<'a> {
     pub(crate) room: &'a Room,
     pub(crate) appended: &'a Appended,
-    /// A reader that has read this post has read the log up to this offset.
+    /// A reader that has read this batch has read the log up to this offset.
     pub(crate) mark: u64,
     /// The present time.
     pub(crate) now: Timestamp,
-    /// The time since the post was sent.
+    /// The time since the batch was sent.
     pub(crate) age: Duration,
     /// Whether an author may have begun one run before another. Returns `None` if the node has forgotten either.
     pub(crate) may_precede: &'a dyn Fn(Author, u64, u64) -> Option<bool>,
@@ -39,119 +39,123 @@ pub(crate) struct Delivery<'a> {
 /// The values that a [`Delivery`] computes when the first reader needs them.
 #[derive(Default)]
 pub(crate) struct Cache<'a> {
-    /// The event for the whole post.
+    /// The event for the whole batch.
     event: Option<Arc<Event>>,
-    /// An event for each line.
-    line_events: Option<Rc<Vec<LineEvent>>>,
-    /// The subjects of the lines, without immediate repetitions.
+    /// An event for each message.
+    message_events: Option<Rc<Vec<MessageEvent>>>,
+    /// The subjects of the messages, without immediate repetitions.
     subjects: Option<Vec<&'a str>>,
-    /// The position after the last line.
+    /// The position after the last message.
     end: Option<Position>,
 }
 
-/// The event for one line of a post.
-pub(super) struct LineEvent {
+/// The event for one message of a batch.
+pub(super) struct MessageEvent {
     pub(super) event: Arc<Event>,
-    /// How many line numbers the event uses. It is more than 1 only for a batch that cannot be unpacked.
-    pub(super) lines: u32,
-    /// How many lines of the post follow.
-    pub(super) lines_after: u32,
+    /// How many message numbers the event uses. It is more than 1 only for a batch that cannot be unpacked.
+    pub(super) messages: u32,
+    /// How many messages of the batch follow.
+    pub(super) messages_after: u32,
 }
 
 impl<'a> Delivery<'a> {
-    pub(super) fn post(&self) -> &'a Post {
-        &self.appended.post
+    pub(super) fn batch(&self) -> &'a Batch {
+        &self.appended.batch
     }
 
     fn message(&self) -> Option<&'a Message> {
-        self.post().message.as_deref()
+        self.batch().message.as_deref()
     }
 
-    /// Returns the position after the post's last line, without a mark.
+    /// Returns the position after the batch's last message, without a mark.
     pub(super) fn end(&mut self) -> Position {
-        let post = self.post();
-        *self.cache.end.get_or_insert_with(|| LineInfo::of(post, None).end)
+        let batch = self.batch();
+        *self.cache.end.get_or_insert_with(|| MessageInfo::of(batch, None).end)
     }
 
-    /// Returns the event for the whole post, or `None` if the post has no message to show.
+    /// Returns the event for the whole batch, or `None` if the batch has no message to show.
     pub(super) fn event(&mut self) -> Option<Arc<Event>> {
         let message = self.message()?;
-        let origin = self.post().origin;
+        let origin = self.batch().origin;
         Some(self.cache.event.get_or_insert_with(|| Arc::new(event_of(message, origin))).clone())
     }
 
-    /// Returns an event for each line of the post.
-    pub(super) fn line_events(&mut self) -> Rc<Vec<LineEvent>> {
-        let events = self.cache.line_events.take().unwrap_or_else(|| Rc::new(self.unpack()));
-        self.cache.line_events.insert(events).clone()
+    /// Returns an event for each message of the batch.
+    pub(super) fn message_events(&mut self) -> Rc<Vec<MessageEvent>> {
+        let events = self.cache.message_events.take().unwrap_or_else(|| Rc::new(self.unpack()));
+        self.cache.message_events.insert(events).clone()
     }
 
-    fn unpack(&mut self) -> Vec<LineEvent> {
-        let post = self.post();
+    fn unpack(&mut self) -> Vec<MessageEvent> {
+        let batch = self.batch();
         let mut events = Vec::new();
         if let Some(message) = self.message()
             && message.content.batch().is_some()
         {
-            let mut lines_after = post.lines;
-            message.unpack(&mut |line| {
+            let mut messages_after = batch.messages;
+            message.unpack(&mut |single| {
                 // `unpack` passes on the batch itself if it has no valid payload.
-                let lines = if line.content.batch().is_some() { post.lines } else { 1 };
-                lines_after -= lines;
-                events.push(LineEvent { event: Arc::new(event_of(line, post.origin)), lines, lines_after });
+                let messages = if single.content.batch().is_some() { batch.messages } else { 1 };
+                messages_after -= messages;
+                events.push(MessageEvent {
+                    event: Arc::new(event_of(single, batch.origin)),
+                    messages,
+                    messages_after,
+                });
             });
         } else if let Some(event) = self.event() {
-            events.push(LineEvent { event, lines: 1, lines_after: 0 });
+            events.push(MessageEvent { event, messages: 1, messages_after: 0 });
         }
         events
     }
 
-    /// Returns how many of the post's lines pass a filter.
+    /// Returns how many of the batch's messages pass a filter.
     pub(super) fn coverage_by(&mut self, filter: &SubjectFilter) -> Coverage {
-        let Some(message) = self.message() else { return Coverage::NoLines };
+        let Some(message) = self.message() else { return Coverage::NoMessages };
         // A report of lost messages from a leaf or its hub becomes a gap, which every reader gets.
-        if features::LEAVES.is_built && message.lost_lines().is_some() {
-            return Coverage::AllLines;
+        if features::LEAVES.is_built && message.lost_messages().is_some() {
+            return Coverage::AllMessages;
         }
         filter.coverage(self.cache.subjects.get_or_insert_with(|| subjects_of(message)))
     }
 
-    /// Whether the post is a retained message that has already been replaced.
+    /// Whether the batch is a retained message that has already been replaced.
     pub(super) fn is_outdated(&self) -> bool {
-        self.post().is_outdated(self.appended.offset.unwrap_or_default())
+        self.batch().is_outdated(self.appended.offset.unwrap_or_default())
     }
 
-    /// Queues the post's events for a reader that does not follow the room, if the reader wants the post.
+    /// Queues the batch's events for a reader that does not follow the room, if the reader wants the batch.
     pub(super) fn push_without_cursor(&mut self, queue: &mut Queue) {
-        if !queue.wants(self.post()) {
+        if !queue.wants(self.batch()) {
             return;
         }
         if !queue.wants_batches {
-            for line in self.line_events().iter() {
-                queue.push(&line.event);
+            for message in self.message_events().iter() {
+                queue.push(&message.event);
             }
         } else if let Some(event) = self.event() {
             queue.push(&event);
         }
     }
 
-    /// Queues the post as one [`WholeEnvelope`], for the MQTT server.
+    /// Queues the batch as one [`WholeEnvelope`], for the MQTT server.
     pub(super) fn push_envelope(&self, position: Option<Step>, queue: &mut Queue) {
-        let post = self.post();
+        let batch = self.batch();
         let Some(message) = self.message().cloned() else { return };
         let envelope = WholeEnvelope {
             message,
-            rank: post.standing.rank,
+            rank: batch.standing.rank,
             position,
-            offsets: self.appended.offset.map_or(0..0, |offset| offset..offset + u64::from(post.lines)),
+            offsets: self.appended.offset.map_or(0..0, |offset| offset..offset + u64::from(batch.messages)),
             age: self.age,
-            is_earlier: post.is_earlier(),
+            is_earlier: batch.is_earlier(),
             is_outdated: self.is_outdated(),
         };
         queue.push(&Arc::new(Event::Envelope(Box::new(envelope))));
     }
 }
 
-/// Lists the subjects of a message's lines, without immediate repetitions. Chat has none.
+/// Lists the subjects of a message's messages, without immediate repetitions. Chat has none.
 fn subjects_of(message: &Message) -> Vec<&str> {
     let mut subjects = Vec::new();
     if let Some(data) = message.content.data()

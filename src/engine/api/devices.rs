@@ -76,7 +76,7 @@ pub(crate) struct LeafAlerts {
 }
 
 /// Maximum number of leaves of one kind that `status` lists by name. Five names of usual length fit on one
-/// line.
+/// message.
 const MAX_LISTED_LEAVES: usize = 5;
 
 /// A number of leaves, and the names of the first few.

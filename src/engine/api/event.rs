@@ -8,7 +8,7 @@ use std::{ops::Range, sync::Arc, time::Duration};
 use libp2p::{Multiaddr, PeerId};
 
 use super::{
-    OutboxLine, Pace, WhoAmI,
+    OutboxMessage, Pace, WhoAmI,
     mail::MailEvent,
     pairing::PairOutcome,
     roster::{IfPrivate, OwnersChanged},
@@ -91,7 +91,7 @@ pub(crate) enum Event {
     Broker(PeerId, Option<Nick>),
     /// A chat message was added to the outbox, where it waits until another member has it, or has changed its
     /// state there.
-    Line(Box<OutboxLine>),
+    Outbox(Box<OutboxMessage>),
     /// An event about direct messages.
     Mail(Box<MailEvent>),
     /// A file transfer has changed. If `is_progress`, only its offset has changed.
@@ -114,7 +114,7 @@ pub(crate) enum Event {
 pub(crate) struct WholeEnvelope {
     pub(crate) message: Message,
     /// Of two retained messages with the same subject, the one with the higher rank wins. See
-    /// [`Standing::rank`](crate::base::model::post::Standing::rank).
+    /// [`Standing::rank`](crate::base::model::batch::Standing::rank).
     pub(crate) rank: u64,
     /// The cursor's step past the last payload. A late message can have one, with [`Step::is_late`] set.
     /// `None` for a late message outside the cursor's skipped ranges, and for an entry of a log page.

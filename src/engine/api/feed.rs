@@ -1,32 +1,35 @@
 //! Tracks how far one reader has read the messages of one room. It does no I/O and takes the time as an argument.
 //!
-//! The room's *log* has its messages (*lines*) in delivery order, each at an *offset*. A *post* is an entry of
-//! the log with any number of lines of one author, and a *run* is the lines that an author has numbered since
-//! one start. The rooms service offers each post to the feeds, which push events into the readers' queues.
+//! The room's *log* has its messages (*messages*) in delivery order, each at an *offset*. A *batch* is an
+//! entry of the log with any number of messages of one author, and a *run* is the messages that an author has
+//! numbered since one start. The rooms service offers each batch to the feeds, which push events into the
+//! readers' queues.
 //!
-//! A reader that keeps up receives each message when it is appended to the log. A reader whose queue is full is
-//! **behind**: it receives nothing new, catches up from the history at its own pace, and loses only what the
-//! history has dropped. A **follower** is a reader that has a cursor from the start, receives each line with its
-//! position, and is notified of gaps.
+//! A reader that keeps up receives each message when it is appended to the log. A reader whose queue is full
+//! is **behind**: it receives nothing new, catches up from the history at its own pace, and loses only what
+//! the history has dropped. A **follower** is a reader that has a cursor from the start, receives each
+//! message with its position, and is notified of gaps.
 //!
-//! A *cursor* records how far a reader has read. It has a *position* (the number of the next line) for each
-//! run, and a *mark*, which is an offset in one node's log. A *gap* is a report of lost lines. In the code,
-//! `post.place` is the run and number of a post's first line, and run 0 means that lines are unnumbered.
+//! A *cursor* records how far a reader has read. It has a *position* (the number of the next message) for
+//! each run, and a *mark*, which is an offset in one node's log. A *gap* is a report of lost messages. In the
+//! code, `post.place` is the run and number of a batch's first message, and run 0 means that messages are
+//! unnumbered.
 //!
-//! For example, a follower has read the lines 0 to 3 of a run, so its position there is 4. Its queue is full
-//! when line 4 is appended, so the feed records that offset as its `bookmark`. When the follower catches up,
-//! the history has dropped the lines 4 to 6. The follower receives a gap of 3 lines, and then line 7.
+//! For example, a follower has read the messages 0 to 3 of a run, so its position there is 4. Its queue is
+//! full when message 4 is appended, so the feed records that offset as its `bookmark`. When the follower
+//! catches up, the history has dropped the messages 4 to 6. The follower receives a gap of 3 messages, and
+//! then message 7.
 //!
-//! A position whose `time` is the default was set without reading a line: see [`Feed::leave_out`].
+//! A position whose `time` is the default was set without reading a message: see [`Feed::leave_out`].
 
 use std::sync::Arc;
 
 use super::{
     Event,
-    delivery::{Delivery, LineEvent},
+    delivery::{Delivery, MessageEvent},
     filter::{Coverage, Rejected, SubjectFilter},
     queue::Queue,
-    start_point::{LineInfo, StartPoint},
+    start_point::{MessageInfo, StartPoint},
     unpacking::event_of,
     walk::Walk,
 };
@@ -34,10 +37,10 @@ use crate::base::{
     features,
     model::{
         Room, Timestamp,
+        batch::{Appended, Batch, Origin},
         cursor::{Author, Cursor, Mark, Position, SequenceNumber, SkippedRange, Step, author_of},
         dating::Steady,
         limits::CLOCK_SET_BACK,
-        post::{Appended, Origin, Post},
     },
 };
 
@@ -58,16 +61,16 @@ pub(crate) struct Feed {
     pub(crate) first_gap: Option<Box<Event>>,
     /// Whether the reader is waiting for a page of the history from the disk.
     pub(crate) is_waiting_for_page: bool,
-    /// A bookmark and a length of the log. They record that a search for late lines, made at that bookmark
-    /// and up to that length, has given the reader nothing, so that the search is not repeated. A line is
-    /// *late* if it arrives after later lines of its author.
+    /// A bookmark and a length of the log. They record that a search for late messages, made at that bookmark
+    /// and up to that length, has given the reader nothing, so that the search is not repeated. A message is
+    /// *late* if it arrives after later messages of its author.
     pub(crate) fruitless_search: Option<(u64, u64)>,
     /// Identifies this feed's page of the history. The page is dropped once the token is gone.
     pub(crate) page_token: Arc<()>,
     /// The offset at which the reader fell behind.
     behind_since_offset: u64,
-    /// The number of lines since `behind_since_offset` that the reader has yet to receive. For a follower,
-    /// this counts only unnumbered lines, since line numbers reveal the loss of the others.
+    /// The number of messages since `behind_since_offset` that the reader has yet to receive. For a follower,
+    /// this counts only unnumbered messages, since message numbers reveal the loss of the others.
     undelivered_count: u32,
 }
 
@@ -78,7 +81,7 @@ struct Follower {
     filter: Option<SubjectFilter>,
     /// Number of offsets that the follower has just skipped, and that no gap has reported.
     skipped_offsets: u64,
-    /// Whether the follower has reached the end of the history, and was offered each post since.
+    /// Whether the follower has reached the end of the history, and was offered each batch since.
     has_caught_up: bool,
     /// Number of skipped offsets that no gap has reported, and whose runs the node may have forgotten.
     unreported_offsets: u32,
@@ -90,14 +93,14 @@ struct Follower {
 }
 
 impl Delivery<'_> {
-    /// Offers the post to one reader. It goes through the reader's [`Feed`] if the reader has a cursor (as
+    /// Offers the batch to one reader. It goes through the reader's [`Feed`] if the reader has a cursor (as
     /// `warren sub` has) or is behind. If `is_ending`, the node is leaving, and readers with a cursor receive
-    /// the post when they resume.
+    /// the batch when they resume.
     pub(crate) fn offer_to(&mut self, feeds: &mut Vec<Feed>, queue: &mut Queue, is_ending: bool) {
-        let post = self.post();
-        // The *broker* is the node's MQTT server. A post is *earlier* if it comes from a history, and was
+        let batch = self.batch();
+        // The *broker* is the node's MQTT server. A batch is *earlier* if it comes from a history, and was
         // written before this node joined, or long ago.
-        if queue.is_broker() && post.is_earlier() && queue.room.as_ref() == Some(self.room) {
+        if queue.is_broker() && batch.is_earlier() && queue.room.as_ref() == Some(self.room) {
             queue.has_new_earlier_message = true;
             queue.wake();
         }
@@ -106,8 +109,8 @@ impl Delivery<'_> {
                 feed.offer(self, queue);
             }
         } else if let Some(offset) = self.appended.offset
-            && queue.wants(post)
-            && !queue.has_space_for(post)
+            && queue.wants(batch)
+            && !queue.has_space_for(batch)
         {
             let mut feed = Feed::new(self.room.clone(), offset);
             feed.offer(self, queue);
@@ -194,25 +197,25 @@ impl Feed {
         }
     }
 
-    /// Queues a retained message from the follower's walk, unless the follower receives it as a line of the log.
-    /// `is_in_history` says whether the history also has it among its ordinary messages.
+    /// Queues a retained message from the follower's walk, unless the follower receives it as a message of
+    /// the log. `is_in_history` says whether the history also has it among its ordinary messages.
     pub(crate) fn queue_retained(
         &self,
-        post: &Post,
-        line: &LineInfo,
+        batch: &Batch,
+        info: &MessageInfo,
         is_in_history: bool,
         queue: &mut Queue,
     ) {
         let Some(Follower { start_point, walk, .. }) = &self.follower else { return };
-        let Some(message) = &post.message else { return };
+        let Some(message) = &batch.message else { return };
         let comes_from_log = is_in_history
-            && line.offset.is_none_or(|(offset, _)| offset >= start_point.offset)
-            && start_point.wants(line);
+            && info.offset.is_none_or(|(offset, _)| offset >= start_point.offset)
+            && start_point.wants(info);
         let is_first_pass = walk.is_some_and(|walk| walk.from.is_none());
-        let was_appended_as_new = line.offset.is_some_and(|(_, origin)| origin != Origin::Earlier);
+        let was_appended_as_new = info.offset.is_some_and(|(_, origin)| origin != Origin::Earlier);
         // After the first pass, the walk adds only the messages that were not appended to the log as new.
         let belongs_to_walk = is_first_pass || !was_appended_as_new;
-        if !comes_from_log && !post.is_outdated(0) && belongs_to_walk {
+        if !comes_from_log && !batch.is_outdated(0) && belongs_to_walk {
             let event = event_of(message, Origin::Earlier);
             if self.filter().is_none_or(|filter| filter.accepts(&event)) {
                 queue.push_at(Arc::new(event), None);
@@ -238,35 +241,35 @@ impl Feed {
         self.follower.is_some()
     }
 
-    /// Whether the reader has yet to receive a line.
-    pub(crate) fn wants(&self, line: &LineInfo) -> bool {
-        // The cursor has passed this line without reading it. The reader wants it if a gap has reported it as
-        // lost, or if it does not precede the follower's beginning.
-        if let Some(range) = self.cursor.skipped.find(line.end) {
+    /// Whether the reader has yet to receive a message.
+    pub(crate) fn wants(&self, message: &MessageInfo) -> bool {
+        // The cursor has passed this message without reading it. The reader wants it if a gap has reported it
+        // as lost, or if it does not precede the follower's beginning.
+        if let Some(range) = self.cursor.skipped.find(message.end) {
             return range.is_gap
-                || self.start_point().is_some_and(|start_point| start_point.is_since_beginning(line));
+                || self.start_point().is_some_and(|start_point| start_point.is_since_beginning(message));
         }
         let Some(start_point) = self.start_point() else { return true };
-        let is_unread = self.next_number_in(line.end).is_none_or(|next| next < line.end.next.number);
-        // Once the reader has received a line of a run, it wants all later lines, whatever their times.
-        is_unread && (self.has_begun_run(line.end) || start_point.wants(line))
+        let is_unread = self.next_number_in(message.end).is_none_or(|next| next < message.end.next.number);
+        // Once the reader has received a message of a run, it wants all later messages, whatever their times.
+        is_unread && (self.has_begun_run(message.end) || start_point.wants(message))
     }
 
-    /// Whether the reader has received a line of the run of `line`, or has to receive all further lines of
-    /// that run for another reason.
-    fn has_begun_run(&self, line: Position) -> bool {
-        let run = self.cursor.position(line.author, line.next.run);
+    /// Whether the reader has received a message of the run of `line`, or has to receive all further messages
+    /// of that run for another reason.
+    fn has_begun_run(&self, message: Position) -> bool {
+        let run = self.cursor.position(message.author, message.next.run);
         run.is_some_and(|read| read.next.run != 0 && read.time > Timestamp::default())
     }
 
-    /// Moves the cursor past an unwanted line, so that nothing up to there counts as missed. The position gets
-    /// no time, which records that the reader has read nothing of the run.
-    pub(crate) fn leave_out(&mut self, line: Position, now: Timestamp) {
-        self.advance_cursor(Position { time: Timestamp::default(), ..line }, now);
+    /// Moves the cursor past an unwanted message, so that nothing up to there counts as missed. The position
+    /// gets no time, which records that the reader has read nothing of the run.
+    pub(crate) fn leave_out(&mut self, message: Position, now: Timestamp) {
+        self.advance_cursor(Position { time: Timestamp::default(), ..message }, now);
     }
 
-    /// Prepares for the cursor's first position in a run. If the reader wants late lines, the lines before
-    /// `first` are recorded as skipped, because they may still arrive.
+    /// Prepares for the cursor's first position in a run. If the reader wants late messages, the messages
+    /// before `first` are recorded as skipped, because they may still arrive.
     fn enter_run(&mut self, first: Position) {
         if self.cursor.wants_late && self.has_read_nothing_of(first) {
             let is_gap = false;
@@ -274,18 +277,18 @@ impl Feed {
         }
     }
 
-    /// Whether the cursor has no position in the run of a line, and cannot have lost one. An author's
+    /// Whether the cursor has no position in the run of a message, and cannot have lost one. An author's
     /// `horizon` is set if the reader may have read earlier runs of that author which have no position.
-    fn has_read_nothing_of(&self, line: Position) -> bool {
-        self.next_number_in(line).is_none()
+    fn has_read_nothing_of(&self, message: Position) -> bool {
+        self.next_number_in(message).is_none()
             && !self.cursor.has_forgotten
-            && self.cursor.horizon(line.author).is_none()
+            && self.cursor.horizon(message.author).is_none()
     }
 
-    /// Records the `lines` lines before a position as skipped, if the reader wants late lines.
-    fn record_skipped(&mut self, Position { author, next, .. }: Position, lines: u32, is_gap: bool) {
+    /// Records the `lines` messages before a position as skipped, if the reader wants late messages.
+    fn record_skipped(&mut self, Position { author, next, .. }: Position, messages: u32, is_gap: bool) {
         if self.cursor.wants_late && next.run != 0 {
-            let numbers = next.before(lines).number..next.number;
+            let numbers = next.before(messages).number..next.number;
             self.cursor.skipped.insert(SkippedRange { author, run: next.run, numbers, is_gap });
         }
     }
@@ -298,7 +301,7 @@ impl Feed {
     }
 
     /// Moves the bookmark to `end`, over offsets that the history lacks. Before the offset `forgotten_before`, the node
-    /// may not even know to which runs the skipped lines belonged.
+    /// may not even know to which runs the skipped messages belonged.
     pub(crate) fn skip_to(&mut self, end: u64, forgotten_before: u64) {
         let previous = self.bookmark.replace(end);
         if let Some(start) = previous
@@ -316,19 +319,21 @@ impl Feed {
         }
     }
 
-    /// Whether a follower had begun by `offset`, and would want a line of the run of `head` that was written
-    /// at the time `written_by`. A *head* is a post without lines, which says how far its author has counted.
-    pub(crate) fn was_present_for(&self, head: &Post, offset: u64, written_by: Steady) -> bool {
-        let line = LineInfo { end: LineInfo::of(head, None).end, ..first_line_at(head, Some(offset)) }
-            .redated_to(written_by);
+    /// Whether a follower had begun by `offset`, and would want a message of the run of `head` that was
+    /// written at the time `written_by`. A *head* is a batch without messages, which says how far its author
+    /// has counted.
+    pub(crate) fn was_present_for(&self, head: &Batch, offset: u64, written_by: Steady) -> bool {
+        let message =
+            MessageInfo { end: MessageInfo::of(head, None).end, ..first_line_at(head, Some(offset)) }
+                .redated_to(written_by);
         self.start_point()
-            .is_some_and(|start_point| start_point.had_begun_at(offset) && start_point.wants(&line))
+            .is_some_and(|start_point| start_point.had_begun_at(offset) && start_point.wants(&message))
     }
 
-    /// Records that the follower was present for the run of `head` from line `number` on, so that missing lines
-    /// from there on count as a loss.
-    pub(crate) fn record_presence(&mut self, head: &Post, number: u32, now: Timestamp) {
-        let first = LineInfo::first_of(head);
+    /// Records that the follower was present for the run of `head` from message `number` on, so that missing
+    /// messages from there on count as a loss.
+    pub(crate) fn record_presence(&mut self, head: &Batch, number: u32, now: Timestamp) {
+        let first = MessageInfo::first_of(head);
         if !self.has_begun_run(first.end)
             && !self.start_point().is_some_and(|start_point| start_point.wants(&first))
         {
@@ -339,44 +344,46 @@ impl Feed {
         }
     }
 
-    /// Whether a follower may have missed an unknown number of lines at the start of a post's run, which this
-    /// node did not see.
-    pub(crate) fn misses_start(&self, post: &Post, unseen_until: Steady) -> bool {
-        let last_unseen = LineInfo::of(post, None).redated_to(unseen_until);
+    /// Whether a follower may have missed an unknown number of messages at the start of a batch's run, which
+    /// this node did not see.
+    pub(crate) fn misses_start(&self, batch: &Batch, unseen_until: Steady) -> bool {
+        let last_unseen = MessageInfo::of(batch, None).redated_to(unseen_until);
         let Some(start_point) = self.start_point() else { return false };
         let would_want_start =
             start_point.was_following(last_unseen.written) && start_point.wants(&last_unseen);
-        // If the missing lines can be counted, an ordinary gap reports them.
-        would_want_start && self.has_read_nothing_of(last_unseen.end) && self.missed_lines_before(post) == 0
+        // If the missing messages can be counted, an ordinary gap reports them.
+        would_want_start
+            && self.has_read_nothing_of(last_unseen.end)
+            && self.missed_messages_before(batch) == 0
     }
 
     /// Reports a gap of unknown size before `first` to a follower, and moves the cursor there. `offset` is
     /// stored in the cursor's mark.
     pub(crate) fn report_unseen_start(
         &mut self,
-        first: &Post,
+        first: &Batch,
         offset: u64,
         now: Timestamp,
         queue: &mut Queue,
     ) {
         let Some(log) = self.start_point().map(|start_point| start_point.mark().log) else { return };
         let start =
-            Position { mark: Mark { log, offset }, next: first.place, ..LineInfo::first_of(first).end };
+            Position { mark: Mark { log, offset }, next: first.place, ..MessageInfo::first_of(first).end };
         self.enter_run(start);
         self.cursor.advance(start, now);
-        // If a crash cut the run short, the gap for that crash follows, and covers these lines too. A post
-        // has no nickname if its author is muted, and then gets no gap either.
+        // If a crash cut the run short, the gap for that crash follows, and covers these messages too. A
+        // batch has no nickname if its author is muted, and then gets no gap either.
         if first.nick.is_some() && !first.is_cut {
             self.queue_gap(first, UNKNOWN_COUNT, start, queue);
         }
     }
 
-    /// Queues a gap of `count` lines before a post. `position` is where the cursor stands after the gap.
-    fn queue_gap(&self, post: &Post, count: u32, position: Position, queue: &mut Queue) {
+    /// Queues a gap of `count` messages before a batch. `position` is where the cursor stands after the gap.
+    fn queue_gap(&self, batch: &Batch, count: u32, position: Position, queue: &mut Queue) {
         let gap = Event::Gap {
             room: self.room.clone(),
-            peer: Some(post.author),
-            nick: post.nick.clone(),
+            peer: Some(batch.author),
+            nick: batch.nick.clone(),
             count,
             is_of_leaf: false,
         };
@@ -384,21 +391,21 @@ impl Feed {
         queue.push_at(Arc::new(gap), Some(self.cursor.step_to(position, is_late)));
     }
 
-    /// Finishes a [`Self::skip_to`], after all runs with lines at the skipped offsets have been handled.
+    /// Finishes a [`Self::skip_to`], after all runs with messages at the skipped offsets have been handled.
     pub(crate) fn end_skip(&mut self) {
         if let Some(follower) = &mut self.follower {
             follower.skipped_offsets = 0;
         }
     }
 
-    /// Returns how many lines of its run the reader has missed before a post of the history.
-    pub(crate) fn missed_lines_before(&self, post: &Post) -> u32 {
-        // Whether so many offsets were just skipped that all previous lines of the run fit into them.
+    /// Returns how many messages of its run the reader has missed before a batch of the history.
+    pub(crate) fn missed_messages_before(&self, batch: &Batch) -> u32 {
+        // Whether so many offsets were just skipped that all previous messages of the run fit into them.
         let may_have_skipped_start = self
             .follower
             .as_ref()
-            .is_some_and(|follower| u64::from(post.place.number) <= follower.skipped_offsets);
-        let first = first_line_at(post, if may_have_skipped_start { self.bookmark } else { None });
+            .is_some_and(|follower| u64::from(batch.place.number) <= follower.skipped_offsets);
+        let first = first_line_at(batch, if may_have_skipped_start { self.bookmark } else { None });
         // Without a position in the run, the start point decides where the reader begins. But a cursor that
         // has forgotten positions may have read the run, so then nothing is missing, unless it was skipped.
         let may_have_read_run = self.cursor.has_forgotten && !may_have_skipped_start;
@@ -409,113 +416,118 @@ impl Feed {
         {
             next = start_point.first_unread(&first);
         }
-        next.map_or(0, |next| post.place.number.saturating_sub(next))
+        next.map_or(0, |next| batch.place.number.saturating_sub(next))
     }
 
-    /// Passes a newly appended post to [`Self::queue_post`] if the reader wants it. If the queue is full, the reader
-    /// falls behind.
+    /// Passes a newly appended batch to [`Self::queue_batch`] if the reader wants it. If the queue is full,
+    /// the reader falls behind.
     pub(super) fn offer(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) {
         if self.pass_rejected(delivery, queue) {
             return;
         }
-        let Appended { post, gap, written_by, is_continued, unseen_until, offset, .. } = delivery.appended;
-        let line = LineInfo::of(post, *offset);
-        let is_wanted = self.wants(&line);
+        let Appended { batch, gap, written_by, is_continued, unseen_until, offset, .. } = delivery.appended;
+        let message = MessageInfo::of(batch, *offset);
+        let is_wanted = self.wants(&message);
         let offset = match *offset {
-            Some(offset) if is_wanted || post.lines == 0 => offset,
-            _ => return self.offer_unwanted(delivery, &line, queue),
+            Some(offset) if is_wanted || batch.messages == 0 => offset,
+            _ => return self.offer_unwanted(delivery, &message, queue),
         };
         let has_caught_up = self.follower.as_ref().is_none_or(|follower| follower.has_caught_up);
         let is_new_run = || {
-            post.place.run != 0
-                && self.next_number_in(line.end).is_none()
-                && self.cursor.skipped.find(line.end).is_none()
-                && !unseen_until.is_some_and(|until| self.misses_start(post, until))
+            batch.place.run != 0
+                && self.next_number_in(message.end).is_none()
+                && self.cursor.skipped.find(message.end).is_none()
+                && !unseen_until.is_some_and(|until| self.misses_start(batch, until))
         };
-        let wants_post_or_gap =
-            if *gap > 0 { self.wants(&line.redated_to(*written_by)) } else { is_wanted && post.lines > 0 };
-        // Give the cursor a position in a run that is new to the reader, at the first line that it is due.
-        // Lines that it then fails to receive count as missing, even if it falls behind now.
-        if has_caught_up && wants_post_or_gap && is_new_run() {
+        let wants_batch_or_gap = if *gap > 0 {
+            self.wants(&message.redated_to(*written_by))
+        } else {
+            is_wanted && batch.messages > 0
+        };
+        // Give the cursor a position in a run that is new to the reader, at the first message that it is due.
+        // Messages that it then fails to receive count as missing, even if it falls behind now.
+        if has_caught_up && wants_batch_or_gap && is_new_run() {
             let number = match self.start_point() {
-                // The follower is due the lines of the gap before the post, too.
-                Some(_) if *is_continued || *gap > 0 => Some(post.place.before(*gap).number),
-                Some(start_point) => start_point.first_unread(&LineInfo::first_of(post)),
+                // The follower is due the messages of the gap before the batch, too.
+                Some(_) if *is_continued || *gap > 0 => Some(batch.place.before(*gap).number),
+                Some(start_point) => start_point.first_unread(&MessageInfo::first_of(batch)),
                 None => None,
             };
 
             let first = Position::new(
-                line.end.author,
-                Timestamp::before_run(post.place.run),
-                SequenceNumber { number: number.unwrap_or(post.place.number), ..post.place },
+                message.end.author,
+                Timestamp::before_run(batch.place.run),
+                SequenceNumber { number: number.unwrap_or(batch.place.number), ..batch.place },
             );
             self.enter_run(first);
             self.cursor.advance(first, delivery.now);
         }
-        if self.bookmark.is_none() && queue.has_space_for(post) {
-            return self.queue_post(delivery, queue);
+        if self.bookmark.is_none() && queue.has_space_for(batch) {
+            return self.queue_batch(delivery, queue);
         }
         self.fall_behind(offset.saturating_sub(delivery.appended.lost_offsets().into()));
-        self.undelivered_count = self.undelivered_count.saturating_add(self.countable_lines(post, queue));
+        self.undelivered_count = self.undelivered_count.saturating_add(self.countable_messages(batch, queue));
     }
 
-    /// Moves the cursor past a post that the filter rejects, if the post directly continues what the reader
+    /// Moves the cursor past a batch that the filter rejects, if the batch directly continues what the reader
     /// has read. Returns whether it has done so.
     ///
     /// This is a shortcut for the commonest case among many readers. It has the same result as the rest of
-    /// [`Self::offer`], in which no gap and no new run can occur for such a post.
+    /// [`Self::offer`], in which no gap and no new run can occur for such a batch.
     fn pass_rejected(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) -> bool {
         let Some((filter, start_point)) = self.filter().zip(self.start_point()) else { return false };
-        let post = delivery.post();
-        let is_ordinary = delivery.appended.offset.is_some() && post.lines > 0 && !post.is_cut;
+        let batch = delivery.batch();
+        let is_ordinary = delivery.appended.offset.is_some() && batch.messages > 0 && !batch.is_cut;
         if !is_ordinary || self.bookmark.is_some() || queue.progress.is_full() {
             return false;
         }
         let end =
             Position { mark: Mark { log: start_point.mark().log, offset: delivery.mark }, ..delivery.end() };
-        let continues_run = self.has_begun_run(end) && self.next_number_in(end) == Some(post.place.number);
+        let continues_run = self.has_begun_run(end) && self.next_number_in(end) == Some(batch.place.number);
         if !continues_run
-            || delivery.coverage_by(filter) != Coverage::NoLines
+            || delivery.coverage_by(filter) != Coverage::NoMessages
             || self.cursor.skipped.find(end).is_some()
         {
             return false;
         }
-        self.record_rejected(delivery, self.cursor.step_to(end, false), post.lines, queue);
+        self.record_rejected(delivery, self.cursor.step_to(end, false), batch.messages, queue);
         self.cursor.advance(end, delivery.now);
         true
     }
 
-    /// Records the position after lines that the filter has rejected, if the reader needs it to resume.
-    fn record_rejected(&self, delivery: &Delivery<'_>, step: Step, lines: u32, queue: &mut Queue) {
+    /// Records the position after messages that the filter has rejected, if the reader needs it to resume.
+    fn record_rejected(&self, delivery: &Delivery<'_>, step: Step, messages: u32, queue: &mut Queue) {
         if self.filter().is_some_and(|filter| filter.is_resumable) {
-            let post = delivery.post();
-            let post_bytes = post.message.as_ref().map_or(0, |message| message.content.size());
-            let bytes = post_bytes / post.lines.max(1) as usize * lines as usize;
-            let rejected = Rejected { room: &self.room, author: &post.author, step, lines, bytes };
+            let batch = delivery.batch();
+            let batch_bytes = batch.message.as_ref().map_or(0, |message| message.content.size());
+            let bytes = batch_bytes / batch.messages.max(1) as usize * messages as usize;
+            let rejected = Rejected { room: &self.room, author: &batch.author, step, messages, bytes };
             queue.record_progress(rejected, delivery.now);
         }
     }
 
-    /// Queues a post from the history. Returns `false`, without queueing it, if a loss had to be reported first.
+    /// Queues a batch from the history. Returns `false`, without queueing it, if a loss had to be reported
+    /// first.
     pub(crate) fn catch_up(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) -> bool {
-        let post = &delivery.appended.post;
-        let missing = self.missed_lines_before(post);
+        let batch = &delivery.appended.batch;
+        let missing = self.missed_messages_before(batch);
         let lost = missing.min(self.undelivered_count);
         // A reader without a cursor gets no gap. It learns of the loss as a number of dropped events.
-        if !self.is_follower() && lost > 0 && !post.is_earlier() {
+        if !self.is_follower() && lost > 0 && !batch.is_earlier() {
             self.undelivered_count -= lost;
-            self.advance_cursor(LineInfo::of(post, None).end.before(post.lines), delivery.now);
+            self.advance_cursor(MessageInfo::of(batch, None).end.before(batch.messages), delivery.now);
             queue.miss(lost as usize);
             return false;
         }
         if delivery.appended.offset >= Some(self.behind_since_offset) {
-            self.undelivered_count = self.undelivered_count.saturating_sub(self.countable_lines(post, queue));
+            self.undelivered_count =
+                self.undelivered_count.saturating_sub(self.countable_messages(batch, queue));
         }
         if missing > 0 || delivery.appended.offset >= Some(delivery.mark) {
             // Keep the position in this run from being evicted until the reader has caught up.
-            self.cursor.pin((author_of(&post.author), post.place.run));
+            self.cursor.pin((author_of(&batch.author), batch.place.run));
         }
-        self.queue_post(delivery, queue);
+        self.queue_batch(delivery, queue);
         true
     }
 
@@ -526,7 +538,7 @@ impl Feed {
         }
     }
 
-    /// Finishes catching up, and reports the lines that the reader did not receive as lost.
+    /// Finishes catching up, and reports the messages that the reader did not receive as lost.
     pub(crate) fn finish_catching_up(&mut self, queue: &mut Queue) {
         let undelivered_count = std::mem::take(&mut self.undelivered_count);
         let bookmark = self.bookmark.take();
@@ -545,22 +557,22 @@ impl Feed {
         queue.report_progress();
     }
 
-    /// Reports to a follower how many lines it has missed before a post, and whether a crash has left the end of
-    /// the post's run unknown.
+    /// Reports to a follower how many messages it has missed before a batch, and whether a crash has left the
+    /// end of the batch's run unknown.
     ///
     /// `offset` is stored in the cursor's mark. If `was_listening`, the run may have continued until now, however
     /// long ago it began.
     pub(crate) fn report_gap(
         &mut self,
-        post: &Post,
+        batch: &Batch,
         was_listening: bool,
         offset: u64,
         now: Timestamp,
         queue: &mut Queue,
     ) {
-        let count = self.missed_lines_before(post);
-        let first = first_line_at(post, Some(offset));
-        if count == 0 && !post.is_cut {
+        let count = self.missed_messages_before(batch);
+        let first = first_line_at(batch, Some(offset));
+        if count == 0 && !batch.is_cut {
             return;
         }
         let Some(Follower { start_point, unreported_offsets, skipped_offsets, .. }) = &mut self.follower
@@ -569,10 +581,10 @@ impl Feed {
         };
         let author = first.end.author;
         let mark = Mark { log: start_point.mark().log, offset };
-        let read_position = self.cursor.position(author, post.place.run).copied();
-        let run_start = Position::new(author, Timestamp::before_run(post.place.run), post.place);
+        let read_position = self.cursor.position(author, batch.place.run).copied();
+        let run_start = Position::new(author, Timestamp::before_run(batch.place.run), batch.place);
         let mut position = Position { mark, ..read_position.unwrap_or(run_start) };
-        position.next.number = position.next.number.max(post.place.number);
+        position.next.number = position.next.number.max(batch.place.number);
 
         let has_read_in_run = read_position.is_some_and(|read| read.time > Timestamp::default());
         let cares_about_run = || {
@@ -581,45 +593,45 @@ impl Feed {
                 || start_point.wants(&first)
                 || start_point.is_since_start(&first)
         };
-        let must_report_crash = post.is_cut
-            && !was_crash_reported(&self.cursor, start_point, author, post.place.run)
+        let must_report_crash = batch.is_cut
+            && !was_crash_reported(&self.cursor, start_point, author, batch.place.run)
             && cares_about_run();
 
         *unreported_offsets = unreported_offsets.saturating_sub(count);
         // The report of a crash takes one offset of the log.
-        *skipped_offsets = skipped_offsets.saturating_sub(u64::from(count) + u64::from(post.is_cut));
+        *skipped_offsets = skipped_offsets.saturating_sub(u64::from(count) + u64::from(batch.is_cut));
         let is_gap = true;
         self.record_skipped(position, count, is_gap);
         if count > 0 {
-            self.pass_gap(post, count, position, now, queue);
+            self.pass_gap(batch, count, position, now, queue);
         }
         if must_report_crash {
-            let after_run = Position { next: just_after_run(post.place.run), ..position };
-            self.pass_gap(post, UNKNOWN_COUNT, after_run, now, queue);
+            let after_run = Position { next: just_after_run(batch.place.run), ..position };
+            self.pass_gap(batch, UNKNOWN_COUNT, after_run, now, queue);
         }
     }
 
-    /// Moves the cursor over a gap to `position`, and reports the gap unless the post's author is muted.
-    fn pass_gap(&mut self, post: &Post, count: u32, position: Position, now: Timestamp, queue: &mut Queue) {
+    /// Moves the cursor over a gap to `position`, and reports the gap unless the batch's author is muted.
+    fn pass_gap(&mut self, batch: &Batch, count: u32, position: Position, now: Timestamp, queue: &mut Queue) {
         self.cursor.advance(position, now);
-        // A post has no nickname if its author is muted.
-        if post.nick.is_some() {
-            self.queue_gap(post, count, position, queue);
+        // A batch has no nickname if its author is muted.
+        if batch.nick.is_some() {
+            self.queue_gap(batch, count, position, queue);
         }
     }
 
-    /// Handles a post that the cursor has already passed, or that is not in the log.
-    fn offer_unwanted(&mut self, delivery: &mut Delivery<'_>, line: &LineInfo, queue: &mut Queue) {
-        let Appended { post, is_late, offset, .. } = delivery.appended;
+    /// Handles a batch that the cursor has already passed, or that is not in the log.
+    fn offer_unwanted(&mut self, delivery: &mut Delivery<'_>, info: &MessageInfo, queue: &mut Queue) {
+        let Appended { batch, is_late, offset, .. } = delivery.appended;
         let Some(follower) = &mut self.follower else { return delivery.push_without_cursor(queue) };
-        let is_data = post.message.as_ref().is_some_and(|message| message.content.data().is_some());
+        let is_data = batch.message.as_ref().is_some_and(|message| message.content.data().is_some());
         follower.needs_retained_pass |= follower.walk.is_some() && is_data;
         let needs_retained_pass = follower.needs_retained_pass;
-        if queue.is_broker() && *is_late && follower.start_point.wants(line) {
+        if queue.is_broker() && *is_late && follower.start_point.wants(info) {
             delivery.push_envelope(None, queue);
         }
         if self.bookmark.is_none() && offset.is_some() {
-            self.leave_out(line.end, delivery.now);
+            self.leave_out(info.end, delivery.now);
         }
         if needs_retained_pass {
             self.fall_behind(delivery.mark);
@@ -634,102 +646,104 @@ impl Feed {
         }
     }
 
-    /// Queues the events of a post, and moves the cursor. For `warren sub`, the queue is read by `write` in
+    /// Queues the events of a batch, and moves the cursor. For `warren sub`, the queue is read by `write` in
     /// `app/frontend/json_lines.rs`.
-    fn queue_post(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) {
-        let post = &delivery.appended.post;
+    fn queue_batch(&mut self, delivery: &mut Delivery<'_>, queue: &mut Queue) {
+        let batch = &delivery.appended.batch;
         let now = delivery.now;
-        let line = LineInfo::of(post, delivery.appended.offset);
+        let message = MessageInfo::of(batch, delivery.appended.offset);
         let Some(log) = self.start_point().map(|start_point| start_point.mark().log) else {
             delivery.push_without_cursor(queue);
-            return self.advance_cursor(line.end, now);
+            return self.advance_cursor(message.end, now);
         };
-        let end = Position { mark: Mark { log, offset: delivery.mark }, ..line.end };
-        if post.lines > 0 && self.cursor.skipped.find(end).is_some() {
-            return self.queue_late_lines(delivery, end, queue);
+        let end = Position { mark: Mark { log, offset: delivery.mark }, ..message.end };
+        if batch.messages > 0 && self.cursor.skipped.find(end).is_some() {
+            return self.queue_late_messages(delivery, end, queue);
         }
         let is_late = self.is_late(end, delivery);
-        let offset = end.before(post.lines).mark.offset;
-        if delivery.appended.unseen_until.is_some_and(|until| self.misses_start(post, until)) {
-            self.report_unseen_start(post, offset, now, queue);
+        let offset = end.before(batch.messages).mark.offset;
+        if delivery.appended.unseen_until.is_some_and(|until| self.misses_start(batch, until)) {
+            self.report_unseen_start(batch, offset, now, queue);
         }
-        self.report_gap(post, delivery.appended.was_listening, offset, now, queue);
-        if post.lines == 0 {
+        self.report_gap(batch, delivery.appended.was_listening, offset, now, queue);
+        if batch.messages == 0 {
             return;
         }
-        self.enter_run(end.before(post.lines));
+        self.enter_run(end.before(batch.messages));
         if queue.is_broker() {
             delivery.push_envelope(Some(self.cursor.step_to(end, is_late)), queue);
         } else if !self.is_withheld_as_outdated(delivery) {
-            self.queue_unread_lines(delivery, &LineInfo { end, ..line }, is_late, queue);
+            self.queue_unread_messages(delivery, &MessageInfo { end, ..message }, is_late, queue);
         }
         self.cursor.advance(end, now);
     }
 
-    /// Queues the lines of a post that the follower has not read, and that pass its filter. `last` describes
-    /// the post's last line.
-    fn queue_unread_lines(
+    /// Queues the messages of a batch that the follower has not read, and that pass its filter. `last`
+    /// describes the batch's last message.
+    fn queue_unread_messages(
         &self,
         delivery: &mut Delivery<'_>,
-        last: &LineInfo,
+        last: &MessageInfo,
         is_late: bool,
         queue: &mut Queue,
     ) {
-        let post = delivery.post();
-        let is_unread = |end: Position| self.wants(&LineInfo { end, ..*last });
+        let batch = delivery.batch();
+        let is_unread = |end: Position| self.wants(&MessageInfo { end, ..*last });
         let step_to = |end: Position| self.cursor.step_to(end, is_late);
-        let coverage = self.filter().map_or(Coverage::AllLines, |filter| delivery.coverage_by(filter));
-        // If the first line of a batch is unread, all its lines are.
-        let stays_whole = queue.takes_whole_batches() && is_unread(last.end.before(post.lines - 1));
+        let coverage = self.filter().map_or(Coverage::AllMessages, |filter| delivery.coverage_by(filter));
+        // If the first message of a batch is unread, all its messages are.
+        let stays_whole = queue.takes_whole_batches() && is_unread(last.end.before(batch.messages - 1));
         match coverage {
-            Coverage::NoLines => self.record_rejected(delivery, step_to(last.end), post.lines, queue),
-            Coverage::AllLines if stays_whole => {
+            Coverage::NoMessages => self.record_rejected(delivery, step_to(last.end), batch.messages, queue),
+            Coverage::AllMessages if stays_whole => {
                 if let Some(event) = delivery.event() {
                     queue.push_at(event, Some(step_to(last.end)));
                 }
             }
-            Coverage::AllLines | Coverage::SomeLines => {
-                for line in delivery.line_events().iter() {
-                    let end = last.end.before(line.lines_after);
+            Coverage::AllMessages | Coverage::SomeMessages => {
+                for message in delivery.message_events().iter() {
+                    let end = last.end.before(message.messages_after);
                     if is_unread(end) {
-                        self.queue_line(delivery, line, step_to(end), queue);
+                        self.queue_message(delivery, message, step_to(end), queue);
                     }
                 }
             }
         }
     }
 
-    /// Queues the event for one line of a post, unless the filter rejects it.
-    fn queue_line(&self, delivery: &Delivery<'_>, line: &LineEvent, step: Step, queue: &mut Queue) {
-        if self.filter().is_none_or(|filter| filter.accepts(&line.event)) {
-            queue.push_at(line.event.clone(), Some(step));
+    /// Queues the event for one message of a batch, unless the filter rejects it.
+    fn queue_message(&self, delivery: &Delivery<'_>, message: &MessageEvent, step: Step, queue: &mut Queue) {
+        if self.filter().is_none_or(|filter| filter.accepts(&message.event)) {
+            queue.push_at(message.event.clone(), Some(step));
         } else {
-            self.record_rejected(delivery, step, line.lines, queue);
+            self.record_rejected(delivery, step, message.messages, queue);
         }
     }
 
-    /// Queues late lines that a follower's cursor lists as skipped. Each line shrinks a skipped range, and the
-    /// author's position does not move.
-    fn queue_late_lines(&mut self, delivery: &mut Delivery<'_>, end: Position, queue: &mut Queue) {
-        let post = delivery.post();
+    /// Queues late messages that a follower's cursor lists as skipped. Each message shrinks a skipped range,
+    /// and the author's position does not move.
+    fn queue_late_messages(&mut self, delivery: &mut Delivery<'_>, end: Position, queue: &mut Queue) {
+        let batch = delivery.batch();
         let latest = self.cursor.latest(end.author).copied().unwrap_or(end);
-        // Removes lines from the skipped ranges, and returns the cursor's step if they were listed there.
-        let mark_as_read = |cursor: &mut Cursor, end: Position, lines| {
+        // Removes messages from the skipped ranges, and returns the cursor's step if they were listed there.
+        let mark_as_read = |cursor: &mut Cursor, end: Position, messages| {
             cursor.skipped.find(end)?;
-            cursor.skipped.remove(end, lines);
+            cursor.skipped.remove(end, messages);
             let is_late = true;
             Some(cursor.step_to(Position { mark: end.mark, ..latest }, is_late))
         };
         if queue.is_broker() {
-            delivery.push_envelope(mark_as_read(&mut self.cursor, end, post.lines), queue);
+            delivery.push_envelope(mark_as_read(&mut self.cursor, end, batch.messages), queue);
         } else if !self.is_withheld_as_outdated(delivery) {
-            for line in delivery.line_events().iter() {
-                if let Some(step) = mark_as_read(&mut self.cursor, end.before(line.lines_after), line.lines) {
-                    self.queue_line(delivery, line, step, queue);
+            for message in delivery.message_events().iter() {
+                if let Some(step) =
+                    mark_as_read(&mut self.cursor, end.before(message.messages_after), message.messages)
+                {
+                    self.queue_message(delivery, message, step, queue);
                 }
             }
         }
-        self.cursor.skipped.remove(end, post.lines);
+        self.cursor.skipped.remove(end, batch.messages);
     }
 
     /// Whether to withhold a retained message that has been replaced. All followers of retained messages must
@@ -738,12 +752,12 @@ impl Feed {
         self.follower.as_ref().is_some_and(|follower| follower.walk.is_some()) && delivery.is_outdated()
     }
 
-    /// Whether the reader has already read lines of a later run of the same author.
+    /// Whether the reader has already read messages of a later run of the same author.
     fn is_late(&self, end: Position, Delivery { appended, may_precede, .. }: &Delivery<'_>) -> bool {
-        // After a power cut with a wrong clock, timestamps can go back by hours. For a live line, the node's
-        // own order is more reliable.
+        // After a power cut with a wrong clock, timestamps can go back by hours. For a live message, the
+        // node's own order is more reliable.
         let is_numbered = end.next.run != 0;
-        let arrived_in_order = !appended.is_late && appended.post.is_live();
+        let arrived_in_order = !appended.is_late && appended.batch.is_live();
         let trusts_arrival_order = (self.bookmark.is_none() || is_numbered) && arrived_in_order;
         let is_in_later_run = |read: &Position| {
             let is_dated_later = read.time > end.time && read.time < end.time.ahead(CLOCK_SET_BACK);
@@ -752,8 +766,8 @@ impl Feed {
                 .unwrap_or(is_dated_later && !trusts_arrival_order)
         };
         let was_read_in_other_run = |read: &&Position| {
-            let has_read_lines = read.next.number > 0 && read.time > Timestamp::default();
-            has_read_lines && !read.next.shares_run(end.next)
+            let has_read_messages = read.next.number > 0 && read.time > Timestamp::default();
+            has_read_messages && !read.next.shares_run(end.next)
         };
         // The cursor may have lost its position in the later run.
         if appended.is_late && self.cursor.horizon(end.author).is_some() {
@@ -762,28 +776,29 @@ impl Feed {
         self.cursor.of_author(end.author).filter(was_read_in_other_run).any(is_in_later_run)
     }
 
-    /// Returns the number of the reader's next line in the run of `line`, if the cursor has a position there.
-    fn next_number_in(&self, line: Position) -> Option<u32> {
-        if line.next.run == 0 {
+    /// Returns the number of the reader's next message in the run of `line`, if the cursor has a position
+    /// there.
+    fn next_number_in(&self, message: Position) -> Option<u32> {
+        if message.next.run == 0 {
             return None;
         }
-        self.cursor.position(line.author, line.next.run).map(|read| read.next.number)
+        self.cursor.position(message.author, message.next.run).map(|read| read.next.number)
     }
 
-    /// Returns the number of lines that a post adds to [`Self::undelivered_count`].
-    fn countable_lines(&self, post: &Post, queue: &Queue) -> u32 {
+    /// Returns the number of messages that a batch adds to [`Self::undelivered_count`].
+    fn countable_messages(&self, batch: &Batch, queue: &Queue) -> u32 {
         let is_counted = if self.is_follower() {
-            post.place.run == 0 && post.message.is_some()
+            batch.place.run == 0 && batch.message.is_some()
         } else {
             // Earlier messages are not a loss, because the reader can request them.
-            !post.is_earlier() && queue.wants(post)
+            !batch.is_earlier() && queue.wants(batch)
         };
-        if is_counted { post.lines } else { 0 }
+        if is_counted { batch.messages } else { 0 }
     }
 }
 
 /// Returns the sequence number with which a cursor records that the crash of a run was reported to the
-/// reader: line 0 of the run with the next ID.
+/// reader: message 0 of the run with the next ID.
 fn just_after_run(run: u64) -> SequenceNumber {
     SequenceNumber { run: run.wrapping_add(1), number: 0 }
 }
@@ -805,7 +820,8 @@ fn was_crash_reported(cursor: &Cursor, start_point: &StartPoint, author: Author,
     may_have_lost_position && initial_cursor.latest(author).is_some_and(|read| read.next.run > after_run.run)
 }
 
-/// Describes the first line of a post's run. `offset` is where in the log the node missed that line, if it did.
-fn first_line_at(post: &Post, offset: Option<u64>) -> LineInfo {
-    LineInfo { offset: offset.map(|offset| (offset, Origin::Earlier)), ..LineInfo::first_of(post) }
+/// Describes the first message of a batch's run. `offset` is where in the log the node missed that message,
+/// if it did.
+fn first_line_at(batch: &Batch, offset: Option<u64>) -> MessageInfo {
+    MessageInfo { offset: offset.map(|offset| (offset, Origin::Earlier)), ..MessageInfo::first_of(batch) }
 }

@@ -36,13 +36,13 @@ pub(crate) struct SubjectFilter {
     pub(super) is_resumable: bool,
 }
 
-/// How many lines of a batch pass a filter.
+/// How many messages of a batch pass a filter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(clippy::enum_variant_names, reason = "`None` and `Some` would read like an `Option`")]
 pub(super) enum Coverage {
-    NoLines,
-    SomeLines,
-    AllLines,
+    NoMessages,
+    SomeMessages,
+    AllMessages,
 }
 
 impl SubjectFilter {
@@ -57,13 +57,13 @@ impl SubjectFilter {
     /// Returns how many of the subjects pass.
     pub(super) fn coverage(&self, subjects: &[&str]) -> Coverage {
         match subjects.iter().filter(|subject| self.matches(subject)).count() {
-            0 => Coverage::NoLines,
-            count if count == subjects.len() => Coverage::AllLines,
-            _ => Coverage::SomeLines,
+            0 => Coverage::NoMessages,
+            count if count == subjects.len() => Coverage::AllMessages,
+            _ => Coverage::SomeMessages,
         }
     }
 
-    /// Whether the event for one line passes. A report of lost messages always does.
+    /// Whether the event for one message passes. A report of lost messages always does.
     pub(super) fn accepts(&self, event: &Event) -> bool {
         let has_subject = |message: &Message| {
             message.content.data().is_some_and(|data| self.matches(data.subject.as_str()))
@@ -98,17 +98,17 @@ struct Unreported {
     room: Room,
     author: PeerId,
     step: Step,
-    /// The offset in the log before the run's oldest unreported line.
+    /// The offset in the log before the run's oldest unreported message.
     since_offset: u64,
 }
 
-/// Lines of one envelope that a filter has rejected.
+/// Messages of one envelope that a filter has rejected.
 pub(super) struct Rejected<'a> {
     pub(super) room: &'a Room,
     pub(super) author: &'a PeerId,
-    /// The step after the last of the lines.
+    /// The step after the last of the messages.
     pub(super) step: Step,
-    pub(super) lines: u32,
+    pub(super) messages: u32,
     /// The size of their payloads.
     pub(super) bytes: usize,
 }
@@ -129,16 +129,16 @@ impl Progress {
         self.len() >= UNREPORTED_POSITIONS
     }
 
-    /// Records the position after rejected lines. Returns whether a regular report is due.
+    /// Records the position after rejected messages. Returns whether a regular report is due.
     pub(super) fn record(&mut self, rejected: Rejected<'_>, now: Timestamp) -> bool {
-        let Rejected { room, author, step, lines, bytes } = rejected;
+        let Rejected { room, author, step, messages, bytes } = rejected;
         match self.unreported.last_mut() {
             // Usually the same author has also sent the previous message.
             Some(last) if is_same_run(&last.step, &step) => last.step = step,
             _ => {
                 let since_offset = match self.remove_run_of(&step) {
                     Some(earlier) => earlier.since_offset,
-                    None => step.position.before(lines).mark.offset,
+                    None => step.position.before(messages).mark.offset,
                 };
                 self.unreported.push(Unreported { room: room.clone(), author: *author, step, since_offset });
             }
@@ -167,8 +167,8 @@ impl Progress {
         let replaced = next.and_then(|step| self.remove_run_of(step));
         let mut remaining = std::mem::take(&mut self.unreported).into_iter();
         while let Some(Unreported { room, author, mut step, .. }) = remaining.next() {
-            // The reader may stop after any event. If its mark had passed lines whose position it has yet to
-            // get, these would seem to be lost when it resumes.
+            // The reader may stop after any event. If its mark had passed messages whose position it has yet
+            // to get, these would seem to be lost when it resumes.
             let mark = &mut step.position.mark;
             for later in remaining.as_slice().iter().chain(&replaced) {
                 if later.step.position.mark.log == mark.log {
@@ -195,17 +195,19 @@ mod tests {
     const ADA: Author = 4;
     const BOB: Author = 8;
 
-    /// Returns the step after the line that ends at `offset` in the log.
+    /// Returns the step after the message that ends at `offset` in the log.
     fn step(author: Author, offset: u64) -> Step {
         let position = Position { author, mark: Mark { log: 4, offset }, ..Position::default() };
         Step { position, ..Step::default() }
     }
 
-    /// Rejects one line, and returns whether a report is due.
+    /// Rejects one message, and returns whether a report is due.
     fn reject(progress: &mut Progress, step: Step, bytes: usize) -> bool {
         let room = &"den".parse().expect("a room");
-        progress
-            .record(Rejected { room, author: &PeerId::random(), step, lines: 1, bytes }, Timestamp::default())
+        progress.record(
+            Rejected { room, author: &PeerId::random(), step, messages: 1, bytes },
+            Timestamp::default(),
+        )
     }
 
     #[test]
@@ -217,7 +219,7 @@ mod tests {
         }
     }
 
-    /// Rejects one line of each of `authors`, and returns the authors and marks that are then reported.
+    /// Rejects one message of each of `authors`, and returns the authors and marks that are then reported.
     fn reported(authors: &[Author], next: Option<Step>) -> Vec<(Author, u64)> {
         let mut progress = Progress::default();
         for (offset, author) in (1..).zip(authors) {
@@ -233,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_passes_no_line_whose_position_is_reported_later() {
+    fn a_mark_passes_no_message_whose_position_is_reported_later() {
         assert_eq!(reported(&[ADA, BOB], None), [(ADA, 1), (BOB, 2)]);
         assert_eq!(reported(&[ADA, BOB, ADA], None), [(BOB, 0), (ADA, 3)]);
         assert_eq!(reported(&[BOB, ADA, BOB], Some(step(ADA, 4))), [(BOB, 1)]);

@@ -15,9 +15,9 @@ use futures::channel::oneshot;
 use super::{
     Answer, AnswerSender, Handle, Refusal, SendMode,
     boards::{BoardEvent, Candidates, Scope, Suspect, Terms},
-    body::BodyCommand,
     mail::Direct,
     monitoring::Monitoring,
+    payload::PayloadCommand,
     reply,
     search::Search,
     tunnels::{Calls, Failure, OpenChannel},
@@ -38,9 +38,9 @@ pub(crate) enum InternalRequest {
     Disconnected(AnswerSender),
     /// Returns an answer that the client's own task has computed, in order with the client's other answers.
     Echo(Box<Answer>, AnswerSender),
-    /// Fetches, stores or publishes the *body* of a large payload: the bytes that do not fit into its
-    /// message.
-    Body(BodyCommand, SendMode, AnswerSender),
+    /// Fetches, stores or publishes the *large payload* of a large payload: the bytes that do not fit into
+    /// its message.
+    LargePayload(PayloadCommand, SendMode, AnswerSender),
     /// Continues a search with the next slice of the history.
     Scan(Box<Search>, AnswerSender),
     /// Joins a private room, and creates it first if it does not exist.
@@ -103,7 +103,7 @@ impl InternalRequest {
         match self {
             Self::Disconnected(answer)
             | Self::Echo(_, answer)
-            | Self::Body(.., answer)
+            | Self::LargePayload(.., answer)
             | Self::Scan(_, answer)
             | Self::CreatePrivate(_, answer)
             | Self::OpenStream(.., answer) => reply(&answer, Err(refusal)),

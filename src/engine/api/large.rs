@@ -1,8 +1,8 @@
 //! Publishes and fetches large payloads on behalf of a client.
 //!
-//! A payload that does not fit a message is stored as a [`Body`], and the message carries a reference to it.
-//! The client's own task encrypts and hashes the body, so that the node is not blocked. Other commands that
-//! need several steps, such as edits, are prepared here in the same way.
+//! A payload that does not fit a message is stored as a [`LargePayload`], and the message carries a reference
+//! to it. The client's own task encrypts and hashes the large payload, so that the node is not blocked. Other
+//! commands that need several steps, such as edits, are prepared here in the same way.
 
 use std::sync::Arc;
 
@@ -10,9 +10,8 @@ use futures::future::BoxFuture;
 use smol::future;
 
 use super::{
-    Answer, Command, Handle, Refusal, SendMode,
-    body::{Body, BodyCommand, Pieces, cipher},
-    limits,
+    Answer, Command, Handle, Refusal, SendMode, limits,
+    payload::{LargePayload, PayloadCommand, Pieces, cipher},
     revising::{MessageSelector, ReviseRequest},
 };
 use crate::{
@@ -27,15 +26,16 @@ use crate::{
             recovery_code::{CodeGuard, Scanner},
         },
     },
-    engine::limits::BODY_PIECE_BYTES,
+    engine::limits::PAYLOAD_PIECE_BYTES,
 };
 
 /// The work that remains for the node after the client's task has prepared a command.
 pub(super) enum Prepared {
     /// The node has to carry out this command.
     Command(Command),
-    /// The node holds the body of a large payload, and has yet to publish the data that refers to it.
-    Held(Room, Body, Data),
+    /// The node holds the large payload of a large payload, and has yet to publish the data that refers to
+    /// it.
+    Held(Room, LargePayload, Data),
     /// The command is done. Its answer only has to stay in order with the client's other answers.
     Answered(Box<Answer>),
 }
@@ -43,39 +43,44 @@ pub(super) enum Prepared {
 impl Handle {
     /// Returns the maximum size of a payload that this node publishes or fetches. This does not wait for the node.
     pub(crate) fn largest_value(&self) -> usize {
-        if features::HAS_LARGE { self.max_body_bytes.max(TEXT_BYTES) } else { TEXT_BYTES }
+        if features::HAS_LARGE { self.max_large_payload_bytes.max(TEXT_BYTES) } else { TEXT_BYTES }
     }
 
-    /// Sets the maximum size of a body that the node holds, in bytes.
-    pub(crate) fn with_largest_body(self, largest_body: usize) -> Self {
-        Handle { max_body_bytes: largest_body, ..self }
+    /// Sets the maximum size of a large payload that the node holds, in bytes.
+    pub(crate) fn with_largest_payload(self, largest_payload: usize) -> Self {
+        Handle { max_large_payload_bytes: largest_payload, ..self }
     }
 
-    /// Waits until the node has the body of a large payload. This neither blocks nor waits for other commands.
+    /// Waits until the node has the large payload of a large payload. This neither blocks nor waits for other
+    /// commands.
     ///
     /// # Errors
-    /// [`Refusal::TooLarge`] if the body exceeds this node's budget, and [`Refusal::NoBody`] if no reachable
-    /// member has it.
-    pub(crate) fn body(&self, room: Room, large: &Large) -> BoxFuture<'static, Result<Body, Refusal>> {
+    /// [`Refusal::TooLarge`] if the large payload exceeds this node's budget, and [`Refusal::NoPayload`] if
+    /// no reachable member has it.
+    pub(crate) fn payload(
+        &self,
+        room: Room,
+        large: &Large,
+    ) -> BoxFuture<'static, Result<LargePayload, Refusal>> {
         let may_fetch = true;
-        self.find_body(room, large, may_fetch)
+        self.find_payload(room, large, may_fetch)
     }
 
-    /// Like [`Self::body`], but unless `may_fetch`, fails at once if the node lacks the body.
-    pub(crate) fn find_body(
+    /// Like [`Self::body`], but unless `may_fetch`, fails at once if the node lacks the large payload.
+    pub(crate) fn find_payload(
         &self,
         room: Room,
         large: &Large,
         may_fetch: bool,
-    ) -> BoxFuture<'static, Result<Body, Refusal>> {
+    ) -> BoxFuture<'static, Result<LargePayload, Refusal>> {
         if !features::HAS_LARGE {
             return Box::pin(future::ready(Err(Refusal::NotBuilt("large values"))));
         }
         // A clone is a separate client, so its request does not wait behind a message of this client.
         let node = self.clone();
         let key = large.key;
-        let command = BodyCommand::Get(room, large.clone(), may_fetch);
-        Box::pin(async move { Ok(Body { key, ..node.request_body(command).await? }) })
+        let command = PayloadCommand::Get(room, large.clone(), may_fetch);
+        Box::pin(async move { Ok(LargePayload { key, ..node.request_body(command).await? }) })
     }
 
     /// Does the client's part of a command that needs preparation, and returns what remains for the node.
@@ -88,7 +93,7 @@ impl Handle {
         match command {
             Command::ClientTask(task) => self.run_client_task(task, is_remote),
             Command::Revise(request) => self.revise(request, mode),
-            command => self.hold_as_body(command),
+            command => self.hold_as_payload(command),
         }
     }
 
@@ -117,22 +122,25 @@ impl Handle {
         })
     }
 
-    /// Like [`Self::hold_as_body`], but also stores the body, for a client that sends the reference in a message of its
-    /// own. Returns the body and the data that refers to it, or `None` if the payload needs no body.
-    pub(crate) fn store_as_body(
+    /// Like [`Self::hold_as_payload`], but also stores the large payload, for a client that sends the
+    /// reference in a message of its own. Returns the large payload and the data that refers to it, or `None`
+    /// if the payload needs no large payload.
+    pub(crate) fn store_as_payload(
         &self,
         command: Command,
-    ) -> BoxFuture<'_, Result<Option<(Body, Data)>, Refusal>> {
+    ) -> BoxFuture<'_, Result<Option<(LargePayload, Data)>, Refusal>> {
         Box::pin(async move {
-            let Prepared::Held(room, body, data) = self.hold_as_body(command).await? else { return Ok(None) };
-            self.request_body(BodyCommand::Store(room, body.clone())).await?;
-            Ok(Some((body, data)))
+            let Prepared::Held(room, payload, data) = self.hold_as_payload(command).await? else {
+                return Ok(None);
+            };
+            self.request_body(PayloadCommand::Store(room, payload.clone())).await?;
+            Ok(Some((payload, data)))
         })
     }
 
-    /// Converts the payload of a sending command to a body that the node holds, and returns
+    /// Converts the payload of a sending command to a large payload that the node holds, and returns
     /// what remains to be published. This runs in the client's own task, so that no other client waits for it.
-    pub(super) fn hold_as_body(&self, command: Command) -> BoxFuture<'_, Result<Prepared, Refusal>> {
+    pub(super) fn hold_as_payload(&self, command: Command) -> BoxFuture<'_, Result<Prepared, Refusal>> {
         Box::pin(async move {
             let (room, mut data, media_type, name, is_original) = match command {
                 Command::Send { room, content: Content::Data(data) } => {
@@ -144,14 +152,14 @@ impl Handle {
                 other => return Ok(Prepared::Command(other)),
             };
             let size = data.bytes.len();
-            let most = self.max_body_bytes;
-            // An empty payload has no body, and deletes a retained message.
+            let most = self.max_large_payload_bytes;
+            // An empty payload has no large payload, and deletes a retained message.
             if size == 0 || data.is_large() {
                 return Ok(Prepared::Command(Command::Send { room, content: Content::Data(data) }));
             }
             if size > most {
                 // `Refused` only counts the rejection. It has no answer, so the result is always an error.
-                let _ = self.request_body(BodyCommand::Refused).await;
+                let _ = self.request_body(PayloadCommand::Refused).await;
                 return Err(Refusal::TooLarge { size, most });
             }
             if media_type.len().max(name.len()) > limits::LARGE_LABEL_BYTES {
@@ -179,7 +187,7 @@ impl Handle {
             let mut bytes = std::mem::take(&mut data.bytes);
             let mut hashes = Vec::new();
             bytes.shrink_to_fit();
-            for (number, piece) in bytes.chunks_mut(BODY_PIECE_BYTES).enumerate() {
+            for (number, piece) in bytes.chunks_mut(PAYLOAD_PIECE_BYTES).enumerate() {
                 let text = piece.utf8_chunks().next().map_or("", |chunk| chunk.valid());
                 // Refuse to leak an invitation, as for small payloads. One that spans two pieces is not
                 // detected.
@@ -193,11 +201,13 @@ impl Handle {
                 future::yield_now().await;
             }
             let large = Large { size: bytes.len(), hash: sha256(&hashes), media_type, name, key };
-            let body = Body { pieces: Arc::new(Pieces { id: large.id(), hashes, bytes, file: None }), key };
+            let payload =
+                LargePayload { pieces: Arc::new(Pieces { id: large.id(), hashes, bytes, file: None }), key };
             let subject_hash = if data.is_retained { data.subject.hash() } else { 0 };
             data.bytes = large.to_bytes();
-            let body = self.request_body(BodyCommand::Hold(room.clone(), body, subject_hash)).await?;
-            Ok(Prepared::Held(room, Body { key, ..body }, data))
+            let payload =
+                self.request_body(PayloadCommand::Hold(room.clone(), payload, subject_hash)).await?;
+            Ok(Prepared::Held(room, LargePayload { key, ..payload }, data))
         })
     }
 
@@ -210,14 +220,15 @@ impl Handle {
     }
 }
 
-/// Rejects a body that contains a recovery code: the secret that makes any node an owner of a private room.
+/// Rejects a large payload that contains a recovery code: the secret that makes any node an owner of a
+/// private room.
 async fn reject_recovery_code(bytes: &[u8]) -> Result<(), Refusal> {
     if CodeGuard::is_note_with_code(&[bytes]) {
         return Err(Refusal::RecoveryCode);
     }
     let mut scanner = Scanner::new();
     // The scanner may detect a code at the very end only when a separator follows, so append a newline.
-    for piece in bytes.chunks(BODY_PIECE_BYTES).chain([&b"\n"[..]]) {
+    for piece in bytes.chunks(PAYLOAD_PIECE_BYTES).chain([&b"\n"[..]]) {
         if !scanner.feed(piece, &[]).is_empty() {
             return Err(Refusal::RecoveryCode);
         }
@@ -227,8 +238,8 @@ async fn reject_recovery_code(bytes: &[u8]) -> Result<(), Refusal> {
 }
 
 impl Command {
-    /// Whether the client's task must prepare the command: it has a payload that needs a body, is a `ClientTask`, or
-    /// names a message that must be looked up.
+    /// Whether the client's task must prepare the command: it has a payload that needs a large payload, is a
+    /// `ClientTask`, or names a message that must be looked up.
     pub(super) fn needs_preparation(&self) -> bool {
         match self {
             Command::Send { content: content @ Content::Data(data), .. } => {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::engine::limits::BODY_PIECE_BYTES;
+use crate::engine::limits::PAYLOAD_PIECE_BYTES;
 
 /// Maximum number of events queued for one slow reader. Further events are dropped and counted.
 pub(crate) const EVENTS: usize = 8192;
@@ -14,9 +14,9 @@ pub const EVENT_BYTES: usize = 4 * 1024 * 1024;
 pub(crate) const LARGE_LABEL_BYTES: usize = 255;
 
 /// Maximum number of bytes of a large payload in one JSON line. Such a payload is stored in pieces of a fixed
-/// size, and this limit is a whole number of pieces. In base64, it still fits into the longest line that
+/// size, and this limit is a whole number of pieces. In base64, it still fits into the longest message that
 /// warren 0.2 accepts.
-pub(crate) const PART_BYTES: usize = 4 * BODY_PIECE_BYTES;
+pub(crate) const PART_BYTES: usize = 4 * PAYLOAD_PIECE_BYTES;
 
 /// Maximum number of messages that a frontend sends before it waits for an answer. This is also the length of
 /// the node's command queue.
@@ -28,7 +28,7 @@ pub(crate) const SEND_BYTES: usize = 1024;
 
 /// Time after which a command that sends several messages is answered even if it has sent only some of them,
 /// so that its client knows that the node is alive.
-pub(crate) const SEND_LINES_TIME: Duration = Duration::from_secs(5);
+pub(crate) const SEND_MESSAGES_TIME: Duration = Duration::from_secs(5);
 
 /// Default number of messages in the answer to a request for history.
 pub(crate) const HISTORY_SHOWN: usize = 50;

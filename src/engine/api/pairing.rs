@@ -6,7 +6,7 @@ use libp2p::PeerId;
 
 use crate::{
     base::model::{Nick, Room, code::Code, roster_name::RosterName},
-    engine::settings::contacts::Right,
+    engine::settings::contacts::Permission,
 };
 
 /// The parameters of a pairing that a user requests.
@@ -17,7 +17,7 @@ pub(crate) struct PairRequest {
     /// The contact name for the other machine. With `None`, the name that it gives itself is used.
     pub(crate) name: Option<Nick>,
     /// The permissions to grant to the other machine.
-    pub(crate) rights: Vec<Right>,
+    pub(crate) permissions: Vec<Permission>,
     /// A private room to which the other machine is admitted.
     pub(crate) room: Option<Room>,
     /// The other machine's name in the roster (member list) of that room.
@@ -37,6 +37,7 @@ pub(crate) struct PairOutcome {
     pub(crate) room: Option<Room>,
     /// Whether the contact, a permission or the room is missing or could not be stored.
     pub(crate) is_incomplete: bool,
-    /// A text for the user, of one or more lines: who was paired with which permissions, or why nobody was.
+    /// A text for the user, of one or more messages: who was paired with which permissions, or why nobody
+    /// was.
     pub(crate) message: String,
 }

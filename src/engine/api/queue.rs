@@ -1,7 +1,7 @@
 //! The bounded queue of events for one reader of the event bus, and that reader's preferences.
 //!
-//! The node pushes events, and the reader pops them. Events that do not fit are dropped and counted. A *post*
-//! is an entry of a room's log, with one or more messages.
+//! The node pushes events, and the reader pops them. Events that do not fit are dropped and counted. A
+//! *batch* is an entry of a room's log, with one or more messages.
 //!
 //! A reader that *follows* a room reads its messages in order, with a cursor that records how far it has
 //! read. *Earlier* messages are those from before the node joined the room, or from long ago.
@@ -20,8 +20,8 @@ use crate::{
         features,
         model::{
             Room, Timestamp,
+            batch::{Batch, Origin},
             cursor::Step,
-            post::{Origin, Post},
         },
         task::wake,
     },
@@ -118,16 +118,16 @@ pub(crate) struct Queue {
 }
 
 impl Queue {
-    /// Whether the reader wants a post of a room that it does not follow.
-    pub(super) fn wants(&self, post: &Post) -> bool {
-        let Some(message) = &post.message else { return false };
+    /// Whether the reader wants a batch of a room that it does not follow.
+    pub(super) fn wants(&self, batch: &Batch) -> bool {
+        let Some(message) = &batch.message else { return false };
         if self.wants_only_chat && !message.content.is_conversation() {
             return false;
         }
         if self.filter.is_some() || !self.wants_unfollowed_rooms() {
             return false;
         }
-        match post.origin {
+        match batch.origin {
             Origin::Gossip | Origin::Recovered => true,
             Origin::Earlier => self.wants_all_earlier && !self.skips_earlier,
             Origin::Client(client) => self.wants_own_messages || client != self.client,
@@ -145,7 +145,8 @@ impl Queue {
         self.has_fixed_limit && self.max_bytes < SMALL_QUEUE_BYTES
     }
 
-    /// Whether a follower gets a batch as one event. Its client then holds the JSON for all the lines at once.
+    /// Whether a follower gets a batch as one event. Its client then holds the JSON for all the messages at
+    /// once.
     pub(super) fn takes_whole_batches(&self) -> bool {
         self.wants_batches && !self.is_small()
     }
@@ -155,16 +156,16 @@ impl Queue {
         if self.is_small() { self.max_bytes - self.refill_target() } else { usize::MAX }
     }
 
-    /// Whether a post fits into 7/8 of the queue. The rest is reserved for events that cannot be recovered
-    /// from the history. An empty queue takes any post, and a queue with unreported drops takes none.
-    pub(super) fn has_space_for(&self, post: &Post) -> bool {
+    /// Whether a batch fits into 7/8 of the queue. The rest is reserved for events that cannot be recovered
+    /// from the history. An empty queue takes any batch, and a queue with unreported drops takes none.
+    pub(super) fn has_space_for(&self, batch: &Batch) -> bool {
         if self.missed > 0 {
             return false;
         }
-        let content_bytes = post.message.as_ref().map_or(0, |message| message.content.size());
-        // A filter may split a batch, and a post may be preceded by the unreported positions.
+        let content_bytes = batch.message.as_ref().map_or(0, |message| message.content.size());
+        // A filter may split a batch, and a batch may be preceded by the unreported positions.
         let stays_whole = self.takes_whole_batches() && !self.has_subject_filter;
-        let new_events = self.progress.len() + if stays_whole { 1 } else { post.lines as usize };
+        let new_events = self.progress.len() + if stays_whole { 1 } else { batch.messages as usize };
         let fits_count = self.events.len() + new_events <= limits::EVENTS / 8 * 7;
         // Each event counts twice, because a follower's event is wrapped in an `Event::At`.
         let fits_bytes =
@@ -190,7 +191,7 @@ impl Queue {
     /// Queues an event for a reader that follows a room, with the update of the reader's cursor.
     ///
     /// The event is never dropped, since the cursor moves past it. Callers check for space beforehand, with
-    /// [`Self::has_space_for`] or [`Self::is_filled`], so the queue exceeds its limit by one post at most.
+    /// [`Self::has_space_for`] or [`Self::is_filled`], so the queue exceeds its limit by one batch at most.
     pub(crate) fn push_at(&mut self, event: Arc<Event>, position: Option<Step>) {
         if position.is_some() {
             self.report_progress_before(position.as_ref());
@@ -205,7 +206,7 @@ impl Queue {
         }
     }
 
-    /// Records the position after lines that the reader's filter has rejected.
+    /// Records the position after messages that the reader's filter has rejected.
     pub(super) fn record_progress(&mut self, rejected: Rejected<'_>, now: Timestamp) {
         if self.progress.is_full() {
             self.report_progress();
@@ -288,7 +289,7 @@ pub(super) fn size(event: &Event) -> usize {
             size_of_val(&**transfer) + size_of_val(&**pace) + text_bytes
         }
         Event::Problem(text) | Event::Withdrawn(text) => text.len(),
-        Event::Line(line) => size_of_val(&**line) + line.content.size(),
+        Event::Outbox(unsent) => size_of_val(&**unsent) + unsent.content.size(),
         Event::Pairing(outcome) => size_of_val(&**outcome) + outcome.message.len(),
         Event::At(event, step) => size(event) + step.as_ref().map_or(0, |step| step.skipped.bytes()),
         Event::Envelope(envelope) => size_of::<WholeEnvelope>() + envelope.message.content.size(),

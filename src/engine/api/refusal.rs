@@ -35,7 +35,7 @@ pub(crate) enum Refusal {
     TooLarge { size: usize, most: usize },
     /// No reachable member has the bytes of a large payload of this size.
     #[error("no member that this node reaches has the value of {0} bytes")]
-    NoBody(usize),
+    NoPayload(usize),
     /// The message to reply to, edit or delete was not found. The text describes the wanted message.
     #[error("'{0}' has no message {1}; its history lists the messages")]
     NoSuchMessage(Room, String),
@@ -133,7 +133,7 @@ pub(crate) enum Refusal {
     #[error(
         "members of '{0}' have permissions on the node's machine; do this there, with 'warren invite' or 'warren join'"
     )]
-    GrantsRights(Room),
+    GrantsPermissions(Room),
     #[error("the invitation to '{0}' has expired; ask for a new one, or check the clocks at both ends")]
     Expired(Room),
     #[error("the room has {most} open invitations; revoke them first", most = limits::PRIVATE_INVITATIONS)]

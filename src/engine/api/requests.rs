@@ -14,7 +14,7 @@ use std::{
 
 use async_channel::{Receiver, Sender};
 
-use super::{AnswerSender, BodyCommand, Command, Refusal, SendMode, internal::InternalRequest, reply};
+use super::{AnswerSender, Command, PayloadCommand, Refusal, SendMode, internal::InternalRequest, reply};
 use crate::base::model::{Content, Room};
 
 /// An entry of the queue.
@@ -42,7 +42,7 @@ pub(crate) struct Request {
 }
 
 /// A message, with the channel for its answer if it has one of its own.
-pub(crate) type Line = (Content, Option<AnswerSender>);
+pub(crate) type Submission = (Content, Option<AnswerSender>);
 
 /// A client's end of the queue. Each clone gets a new client number.
 pub(super) struct RequestSender {
@@ -90,9 +90,9 @@ impl Queued {
         matches!(
             self,
             Queued::Command(Request {
-                command: Command::Send { .. } | Command::SendLines { .. } | Command::Revise(_),
+                command: Command::Send { .. } | Command::SendMessages { .. } | Command::Revise(_),
                 ..
-            }) | Queued::Internal(InternalRequest::Body(BodyCommand::Send(..), ..), _)
+            }) | Queued::Internal(InternalRequest::LargePayload(PayloadCommand::Send(..), ..), _)
         )
     }
 }
@@ -165,7 +165,11 @@ impl Requests {
 
     /// Takes the next request if it is already queued, and is another message of the latest sender for the same
     /// room and in the same mode. The node sends such messages as a batch.
-    pub(crate) fn next_line(&mut self, batch_room: &Option<Room>, batch_mode: SendMode) -> Option<Line> {
+    pub(crate) fn next_message(
+        &mut self,
+        batch_room: &Option<Room>,
+        batch_mode: SendMode,
+    ) -> Option<Submission> {
         match self.waiting.pop_front().or_else(|| self.requests.try_recv().ok())? {
             Queued::Command(Request {
                 command: Command::Send { room, content },
@@ -250,8 +254,8 @@ mod tests {
         }
         for together in [&["1", "2"][..], &["Rooms", "3"], &["4"]] {
             let first = next(&mut requests, false);
-            let rest = std::iter::from_fn(|| requests.next_line(&None, SendMode::default()))
-                .map(|line| line.0.text().0.to_owned());
+            let rest = std::iter::from_fn(|| requests.next_message(&None, SendMode::default()))
+                .map(|message| message.0.text().0.to_owned());
             assert_eq!(first.into_iter().chain(rest).collect::<Vec<_>>(), together);
         }
     }

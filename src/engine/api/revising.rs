@@ -1,10 +1,10 @@
-//! The parameters of the commands that reply to, edit or delete a chat message (a *line*).
+//! The parameters of the commands that reply to, edit or delete a chat message (a *message*).
 
 use std::{fmt, sync::Arc};
 
 use data_encoding::HEXLOWER_PERMISSIVE;
 
-use crate::base::model::{Message, MessageId, Room, limits::NICK_BYTES, links::LineRef, words::Words};
+use crate::base::model::{Message, MessageId, Room, limits::NICK_BYTES, links::MessageRef, words::Words};
 
 /// A request to reply to, edit or delete a message. The node receives it twice: first to find the message, and
 /// then to send the change.
@@ -16,7 +16,7 @@ pub(crate) struct ReviseRequest {
     /// What to do with the message.
     pub(crate) action: ReviseAction,
     /// The node's answer to the first step, which the `Handle` fills in.
-    pub(crate) found: Option<Box<FoundLine>>,
+    pub(crate) found: Option<Box<FoundMessage>>,
 }
 
 /// The action on a message, with the new text.
@@ -43,7 +43,7 @@ pub(crate) enum MessageSelector {
 
 /// The message that the node has found in the first step.
 #[derive(Clone, Debug)]
-pub(crate) struct FoundLine {
+pub(crate) struct FoundMessage {
     pub(crate) room: Room,
     pub(crate) message: Message,
     /// The message's envelope (its signed form), as the history stores it.
@@ -72,11 +72,11 @@ impl MessageSelector {
     }
 
     /// Whether this selector matches a message.
-    pub(crate) fn fits(&self, line: &Message) -> bool {
+    pub(crate) fn fits(&self, message: &Message) -> bool {
         match self {
-            MessageSelector::Id(id) => line.id == *id,
-            MessageSelector::Word(word, _) if line.handle().eq_ignore_ascii_case(word) => true,
-            _ => !line.is_deleted() && self.fits_text(&line.words()),
+            MessageSelector::Id(id) => message.id == *id,
+            MessageSelector::Word(word, _) if message.handle().eq_ignore_ascii_case(word) => true,
+            _ => !message.is_deleted() && self.fits_text(&message.words()),
         }
     }
 
@@ -103,9 +103,9 @@ impl fmt::Display for MessageSelector {
     }
 }
 
-impl FoundLine {
-    pub(crate) fn line(&self) -> LineRef {
-        LineRef { id: self.message.id, time_ms: self.message.time_ms }
+impl FoundMessage {
+    pub(crate) fn message(&self) -> MessageRef {
+        MessageRef { id: self.message.id, time_ms: self.message.time_ms }
     }
 }
 

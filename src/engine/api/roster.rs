@@ -241,7 +241,7 @@ pub(crate) struct Removal {
     pub(crate) rooms: Vec<RosterAnswer>,
     /// The names of the removed contacts.
     pub(crate) contacts: Vec<Nick>,
-    pub(crate) ended_rights: Vec<String>,
+    pub(crate) ended_permissions: Vec<String>,
     /// The services of running clients that had named one of the devices.
     pub(crate) services: Vec<String>,
     /// The number of closed connections that the devices had opened to ports and services.
@@ -263,7 +263,7 @@ impl Removal {
             name,
             rooms: Vec::new(),
             contacts: Vec::new(),
-            ended_rights: Vec::new(),
+            ended_permissions: Vec::new(),
             services: Vec::new(),
             connections: 0,
             transfers: 0,
@@ -274,10 +274,10 @@ impl Removal {
     }
 
     /// Adds the permissions that are not listed yet.
-    pub(crate) fn add_ended_rights(&mut self, rights: Vec<String>) {
-        for right in rights {
-            if !self.ended_rights.contains(&right) {
-                self.ended_rights.push(right);
+    pub(crate) fn add_ended_permissions(&mut self, permissions: Vec<String>) {
+        for permission in permissions {
+            if !self.ended_permissions.contains(&permission) {
+                self.ended_permissions.push(permission);
             }
         }
     }
@@ -285,7 +285,7 @@ impl Removal {
     pub(crate) fn has_ended_anything(&self) -> bool {
         self.rooms.len()
             + self.contacts.len()
-            + self.ended_rights.len()
+            + self.ended_permissions.len()
             + self.services.len()
             + self.transfers
             > 0
@@ -321,7 +321,7 @@ pub(crate) struct RosterAnswer {
 pub(crate) struct RemovalEffects {
     pub(crate) closed_invitations: Vec<OpenInvitation>,
     /// The permissions that were tied to the devices' roster names.
-    pub(crate) ended_rights: Vec<String>,
+    pub(crate) ended_permissions: Vec<String>,
     /// The devices that are still contacts, or still have permissions.
     pub(crate) holders: Vec<Holder>,
     /// The other private rooms that list one of the devices, or a device of a person who is gone from this room.
@@ -369,19 +369,19 @@ pub(crate) struct OtherRoom {
     pub(crate) room: Room,
     pub(crate) devices: Vec<Device>,
     /// Whether this node grants permissions to the members of that room.
-    pub(crate) has_rights: bool,
+    pub(crate) has_permissions: bool,
 }
 
 /// The effect of a command on a roster.
 #[derive(Clone, Debug)]
 pub(crate) enum RosterChange {
     None,
-    /// Devices were removed. `companions` are members that joined by the same invitations. `has_rights` means
-    /// that one of the devices has a permission at this node that does not depend on the room.
+    /// Devices were removed. `companions` are members that joined by the same invitations. `has_permissions`
+    /// means that one of the devices has a permission at this node that does not depend on the room.
     Removed {
         devices: Vec<Device>,
         companions: Vec<PeerId>,
-        has_rights: bool,
+        has_permissions: bool,
         effects: Box<RemovalEffects>,
     },
     Revoked(InvitationId),

@@ -9,7 +9,7 @@ use crate::base::{
 };
 
 /// Total size of the hits at which a search stops, in bytes. JSON's escapes can make them six times as large.
-/// Even then the answer fits into the line that is sent to an operator, a peer that controls this node.
+/// Even then the answer fits into the message that is sent to an operator, a peer that controls this node.
 const SEARCH_HIT_BYTES: usize = 128 * 1024;
 
 /// A search, and what it has found so far.
@@ -37,7 +37,7 @@ pub(crate) struct Bookmark {
     /// users are shown for it, its timestamp, and its ID.
     pub(crate) before: (u64, Timestamp, MessageId),
     /// How many messages of the next older envelope were scanned already, counted from its end.
-    pub(crate) lines: u32,
+    pub(crate) messages: u32,
 }
 
 impl Search {
@@ -47,16 +47,16 @@ impl Search {
 
     /// Adds a message to the hits if its text or file name has the words. Returns whether the scan should go
     /// on: `false` only if the message matches but does not fit.
-    pub(crate) fn add_if_match(&mut self, line: Message) -> bool {
-        let file = line.content.attachment();
-        let text = file.as_ref().map_or(line.content.text().0, |file| &file.name);
-        if line.is_deleted() || !self.words.are_in(text.as_bytes()) {
+    pub(crate) fn add_if_match(&mut self, message: Message) -> bool {
+        let file = message.content.attachment();
+        let text = file.as_ref().map_or(message.content.text().0, |file| &file.name);
+        if message.is_deleted() || !self.words.are_in(text.as_bytes()) {
             return true;
         }
         self.is_full = self.hits.len() >= self.limit || self.hit_bytes >= SEARCH_HIT_BYTES;
         if !self.is_full {
-            self.hit_bytes += line.content.size();
-            self.hits.push(line);
+            self.hit_bytes += message.content.size();
+            self.hits.push(message);
         }
         !self.is_full
     }
@@ -65,24 +65,24 @@ impl Search {
 impl Bookmark {
     /// Returns the position before a time in milliseconds since 1970.
     pub(crate) fn before(time_ms: u64) -> Self {
-        Bookmark { before: (time_ms, Timestamp::default(), [0; _]), lines: 0 }
+        Bookmark { before: (time_ms, Timestamp::default(), [0; _]), messages: 0 }
     }
 
     /// Encodes the position as text, so that a client can continue the search from there.
     pub(crate) fn encode(&self) -> String {
         let (shown, time, id) = &self.before;
-        let lines = self.lines.to_be_bytes();
-        base64::encode(&[&shown.to_be_bytes()[..], &time.bits().to_be_bytes(), id, &lines].concat())
+        let messages = self.messages.to_be_bytes();
+        base64::encode(&[&shown.to_be_bytes()[..], &time.bits().to_be_bytes(), id, &messages].concat())
     }
 
     pub(crate) fn decode(text: &str) -> Option<Self> {
         let bytes = base64::decode(text)?;
         let (shown, rest) = bytes.split_first_chunk()?;
         let (time, rest) = rest.split_first_chunk()?;
-        let (id, lines) = rest.split_first_chunk()?;
+        let (id, messages) = rest.split_first_chunk()?;
         Some(Bookmark {
             before: (u64::from_be_bytes(*shown), Timestamp::from_bits(u64::from_be_bytes(*time)), *id),
-            lines: u32::from_be_bytes(lines.try_into().ok()?),
+            messages: u32::from_be_bytes(messages.try_into().ok()?),
         })
     }
 }

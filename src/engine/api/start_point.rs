@@ -1,13 +1,14 @@
-//! Decides which messages (*lines*) are meant for a follower of a room, given where the follower began. It does
-//! no I/O and takes the time as an argument. `feed.rs` uses it.
+//! Decides which messages (*messages*) are meant for a follower of a room, given where the follower began. It
+//! does no I/O and takes the time as an argument. `feed.rs` uses it.
 //!
-//! Within a run of which the reader has read something, line numbers decide. Any other line is meant for the
-//! reader unless it was written before the reader began. The node at which the reader began knows that without
-//! a wall clock. Any other node omits a line only if the author's clock and its own both date it earlier.
+//! Within a run of which the reader has read something, message numbers decide. Any other message is meant
+//! for the reader unless it was written before the reader began. The node at which the reader began knows
+//! that without a wall clock. Any other node omits a message only if the author's clock and its own both date
+//! it earlier.
 //!
-//! A *follower* is a reader with a *cursor*, which records how far it has read. A *run* is the lines that an
-//! author has numbered since one start, and the cursor has a *position* for each run. The room's *log* has
-//! the lines in this node's order of delivery, each at an *offset*.
+//! A *follower* is a reader with a *cursor*, which records how far it has read. A *run* is the messages that
+//! an author has numbered since one start, and the cursor has a *position* for each run. The room's *log* has
+//! the messages in this node's order of delivery, each at an *offset*.
 //!
 //! Two moments must not be confused. A reader's *beginning* is when it first followed this node, by the
 //! node's steady clock. Its *start* is the wall-clock time from which it wants messages, which lies before
@@ -16,10 +17,10 @@
 use super::Start;
 use crate::base::model::{
     Timestamp,
+    batch::{Batch, Origin},
     cursor::{Author, Beginning, Cursor, Mark, Position, SequenceNumber, Skipped, author_of},
     dating::{Dating, Steady},
     limits::{CLOCK_SET_BACK, CLOCKS_AGREE},
-    post::{Origin, Post},
 };
 
 /// How far a cursor's start can seem to lie from the moment at which it was set. The start is the millisecond
@@ -45,7 +46,7 @@ pub(crate) struct StartPoint {
     beginning: Beginning,
     /// The first offset that was appended after a restart of the node since the reader began, or `u64::MAX`
     /// if there was no restart. The node was off for an unknown time, so the steady clock cannot tell whether
-    /// lines from this offset on were written before the reader began. They count as new.
+    /// messages from this offset on were written before the reader began. They count as new.
     restart_offset: u64,
     /// The end of the log and the clocks when this start point was created.
     present: Present,
@@ -54,7 +55,7 @@ pub(crate) struct StartPoint {
 /// The end of a room's log and the node's clocks, at one moment.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Present {
-    /// The point just after the latest line. A *mark* is an offset together with the ID of its log.
+    /// The point just after the latest message. A *mark* is an offset together with the ID of its log.
     pub(crate) mark: Mark,
     pub(crate) time: Timestamp,
     /// The *steady* clock: this node's count of milliseconds, which nobody can set and which stands still
@@ -62,16 +63,16 @@ pub(crate) struct Present {
     pub(crate) steady: Steady,
 }
 
-/// The facts about a line that decide whether it is meant for a reader.
+/// The facts about a message that decide whether it is meant for a reader.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct LineInfo {
-    /// The position just after the line.
+pub(crate) struct MessageInfo {
+    /// The position just after the message.
     pub(crate) end: Position,
-    /// The line's time as it is shown to users, in milliseconds since 1970.
+    /// The message's time as it is shown to users, in milliseconds since 1970.
     pub(crate) shown_ms: u64,
-    /// The latest time at which the line can have been written, by this node's steady clock.
+    /// The latest time at which the message can have been written, by this node's steady clock.
     pub(crate) written: Dating,
-    /// The line's offset and how the line reached this node, or `None` if it is not in the log.
+    /// The message's offset and how the message reached this node, or `None` if it is not in the log.
     pub(crate) offset: Option<(u64, Origin)>,
 }
 
@@ -83,7 +84,7 @@ impl StartPoint {
         StartPoint::with_late_choice(start, wants_late, present, length_of)
     }
 
-    /// Like `new`. With `wants_late`, the reader also wants lines that arrive after it has passed their
+    /// Like `new`. With `wants_late`, the reader also wants messages that arrive after it has passed their
     /// place.
     fn with_late_choice(
         start: Start,
@@ -152,7 +153,7 @@ impl StartPoint {
         began_earlier || was_appended_since
     }
 
-    /// Whether the reader was already following when a line that it wants was written.
+    /// Whether the reader was already following when a message that it wants was written.
     pub(super) fn was_following(&self, written: Dating) -> bool {
         written.at >= self.beginning.steady || (self.is_resumed && !self.first_began_from_now())
     }
@@ -171,61 +172,61 @@ impl StartPoint {
         is_past.then(|| self.steady_at(time))
     }
 
-    /// Whether a line was unread when the reader began.
-    pub(crate) fn wants(&self, line: &LineInfo) -> bool {
-        // The floor is the number of lines that the reader has at least read in a run whose position the
+    /// Whether a message was unread when the reader began.
+    pub(crate) fn wants(&self, message: &MessageInfo) -> bool {
+        // The floor is the number of messages that the reader has at least read in a run whose position the
         // cursor has lost.
-        let is_below_floor = (1..=self.cursor.floor(line.end)).contains(&line.end.next.number);
-        !is_below_floor && self.wants_above_floor(line)
+        let is_below_floor = (1..=self.cursor.floor(message.end)).contains(&message.end.next.number);
+        !is_below_floor && self.wants_above_floor(message)
     }
 
-    /// Whether a line was unread when the reader began, judged only by positions, marks and clocks.
-    fn wants_above_floor(&self, line: &LineInfo) -> bool {
-        let LineInfo { end, written, offset, .. } = *line;
+    /// Whether a message was unread when the reader began, judged only by positions, marks and clocks.
+    fn wants_above_floor(&self, message: &MessageInfo) -> bool {
+        let MessageInfo { end, written, offset, .. } = *message;
         // `written.at` is the latest possible time, so it is proof only if it is exact.
         let is_dated_after_beginning = written.at >= self.beginning.steady;
         let follows_restart = offset.is_some_and(|(offset, _)| offset >= self.restart_offset);
         let may_be_new = is_dated_after_beginning || follows_restart;
-        // Whether the line has reached this node since this start point was created, and not as history.
+        // Whether the message has reached this node since this start point was created, and not as history.
         let has_arrived_live = offset
             .is_some_and(|(offset, origin)| origin != Origin::Earlier && offset >= self.present.mark.offset);
         let is_certainly_new = (written.is_exact && is_dated_after_beginning) || has_arrived_live;
-        // Whether the line lies beyond what the reader has read of this node's log.
+        // Whether the message lies beyond what the reader has read of this node's log.
         let is_after_mark = self.is_native && offset.is_some_and(|(offset, _)| offset >= self.offset);
         let is_unread_by_log = is_certainly_new || (may_be_new && is_after_mark);
         let is_numbered = end.next.run != 0;
-        // Timestamps decide only for an author that does not number its lines (run 0), and for runs that the
-        // cursor may have forgotten. `horizon` is the author's earliest position, if the cursor may have
+        // Timestamps decide only for an author that does not number its messages (run 0), and for runs that
+        // the cursor may have forgotten. `horizon` is the author's earliest position, if the cursor may have
         // dropped earlier ones.
         let reference_position = match end.next.run {
             0 => self.cursor.latest(end.author),
             _ => self.cursor.horizon(end.author),
         };
-        let precedes_line = |read: &Position| read.time > Timestamp::default() && end.time > read.time;
+        let precedes_message = |read: &Position| read.time > Timestamp::default() && end.time > read.time;
         match (self.cursor.position(end.author, end.next.run), reference_position) {
-            // Numbers decide within a run, and within one envelope of unnumbered lines.
+            // Numbers decide within a run, and within one envelope of unnumbered messages.
             (Some(read), _) if is_numbered || read.time == end.time => end.next.number > read.next.number,
             _ if is_unread_by_log && is_numbered => true,
             (_, Some(read)) if end.time > read.time => true,
             (_, Some(read)) => {
-                // By its timestamp, the line precedes what the reader has read. It can be unread only if the
-                // author's clock has been set back since.
+                // By its timestamp, the message precedes what the reader has read. It can be unread only if
+                // the author's clock has been set back since.
                 let is_set_back = self.author_time(end.time, written).ahead(CLOCK_SET_BACK) < read.time;
                 let has_usable_age = written.is_exact || !written.is_shown_time_trusted;
-                is_set_back && (may_be_new || (has_usable_age && self.is_since_start(line)))
+                is_set_back && (may_be_new || (has_usable_age && self.is_since_start(message)))
             }
             (_, None) => {
                 is_certainly_new
                     || may_be_new
-                    || self.cursor.of_author(end.author).any(precedes_line)
-                    || self.is_since_start(line)
+                    || self.cursor.of_author(end.author).any(precedes_message)
+                    || self.is_since_start(message)
             }
         }
     }
 
-    /// Returns the reader's first unread number in a run, given the run's first line. Returns `None` if the
-    /// reader has no position in the run, and is not owed all of it.
-    pub(crate) fn first_unread(&self, first: &LineInfo) -> Option<u32> {
+    /// Returns the reader's first unread number in a run, given the run's first message. Returns `None` if
+    /// the reader has no position in the run, and is not owed all of it.
+    pub(crate) fn first_unread(&self, first: &MessageInfo) -> Option<u32> {
         let read = self.cursor.position(first.end.author, first.end.next.run);
         // Even correct clocks differ a little, so a cursor from another node is also owed a run that seems to
         // have begun just before the cursor did.
@@ -241,25 +242,26 @@ impl StartPoint {
         }
     }
 
-    /// Whether a line was written since the reader began, judged by its age or by one of the clocks.
-    pub(super) fn is_since_beginning(&self, line: &LineInfo) -> bool {
-        line.written.at >= self.beginning.steady || self.is_since_start(line)
+    /// Whether a message was written since the reader began, judged by its age or by one of the clocks.
+    pub(super) fn is_since_beginning(&self, message: &MessageInfo) -> bool {
+        message.written.at >= self.beginning.steady || self.is_since_start(message)
     }
 
-    /// Whether the author's clock or this node's dates a line after the time from which the reader wants
+    /// Whether the author's clock or this node's dates a message after the time from which the reader wants
     /// messages. This is never so for a reader that wants no earlier messages.
-    pub(super) fn is_since_start(&self, LineInfo { shown_ms, written, .. }: &LineInfo) -> bool {
+    pub(super) fn is_since_start(&self, MessageInfo { shown_ms, written, .. }: &MessageInfo) -> bool {
         let start = self.beginning.start;
         let shown = Timestamp::from_ms(*shown_ms);
-        // The line's age counts if it is exact. An inexact age counts only if the line's displayed time is
-        // not trusted, and either the reader has resumed or that time is implausible.
+        // The message's age counts if it is exact. An inexact age counts only if the message's displayed time
+        // is not trusted, and either the reader has resumed or that time is implausible.
         let may_use_inexact_age =
             !written.is_shown_time_trusted && (self.is_resumed || !shown.is_plausible());
         let has_usable_age = written.is_exact || may_use_inexact_age;
         // If the start is still in the future by the author's clock, that clock cannot show what preceded it.
         let is_author_clock_behind =
             self.is_resumed && start > self.author_time(shown, *written).ahead(CLOCKS_AGREE);
-        // By this node's clock, the line has to be later than the start, and clearly later than it is shown.
+        // By this node's clock, the message has to be later than the start, and clearly later than it is
+        // shown.
         let is_after_start_by_age =
             is_author_clock_behind || written.at > self.steady_at(start.max(shown.ahead(CLOCKS_AGREE)));
         if self.is_from_now {
@@ -268,7 +270,7 @@ impl StartPoint {
         shown > start || (has_usable_age && is_after_start_by_age)
     }
 
-    /// Returns what the author's clock showed when this start point was created, given a line's `time`.
+    /// Returns what the author's clock showed when this start point was created, given a message's `time`.
     fn author_time(&self, time: Timestamp, written: Dating) -> Timestamp {
         time.ahead(written.age(self.present.steady))
     }
@@ -279,31 +281,31 @@ impl StartPoint {
     }
 }
 
-impl LineInfo {
-    /// Describes the last line of a *post*, which is one entry of the log and can have several lines.
-    pub(crate) fn of(post: &Post, offset: Option<u64>) -> Self {
-        let end = Position::new(author_of(&post.author), post.time, post.place.after(post.lines));
-        let offset = offset.map(|offset| (offset, post.origin));
-        LineInfo { end, shown_ms: post.time.shown_ms(post.lead), written: post.written, offset }
+impl MessageInfo {
+    /// Describes the last message of a *batch*, which is one entry of the log and can have several messages.
+    pub(crate) fn of(batch: &Batch, offset: Option<u64>) -> Self {
+        let end = Position::new(author_of(&batch.author), batch.time, batch.place.after(batch.messages));
+        let offset = offset.map(|offset| (offset, batch.origin));
+        MessageInfo { end, shown_ms: batch.time.shown_ms(batch.lead), written: batch.written, offset }
     }
 
-    /// Returns this line redated to `at`, the latest time at which it can have been written.
+    /// Returns this message redated to `at`, the latest time at which it can have been written.
     pub(crate) fn redated_to(self, at: Steady) -> Self {
         let shown_ms = self.shown_ms.saturating_add_signed(at - self.written.at);
-        LineInfo { shown_ms, written: Dating { at, ..self.written }, ..self }
+        MessageInfo { shown_ms, written: Dating { at, ..self.written }, ..self }
     }
 
-    /// Describes the first line of a post's run.
-    pub(crate) fn first_of(post: &Post) -> Self {
-        let shown_ms = post.time.shown_ms(post.lead).saturating_sub(post.run_age.cast_unsigned());
-        let written = Dating { at: post.began(), ..post.written };
-        LineInfo { shown_ms, ..LineInfo::first(author_of(&post.author), post.place.run, written) }
+    /// Describes the first message of a batch's run.
+    pub(crate) fn first_of(batch: &Batch) -> Self {
+        let shown_ms = batch.time.shown_ms(batch.lead).saturating_sub(batch.run_age.cast_unsigned());
+        let written = Dating { at: batch.began(), ..batch.written };
+        MessageInfo { shown_ms, ..MessageInfo::first(author_of(&batch.author), batch.place.run, written) }
     }
 
-    /// Describes the first line of a run of which no post is at hand.
+    /// Describes the first message of a run of which no batch is at hand.
     pub(crate) fn first(author: Author, run: u64, written: Dating) -> Self {
         let time = Timestamp::from_bits(run);
-        LineInfo {
+        MessageInfo {
             end: Position::new(author, time, SequenceNumber { run, number: 1 }),
             shown_ms: time.ms(),
             written,

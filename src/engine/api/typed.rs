@@ -7,10 +7,10 @@ use libp2p::PeerId;
 
 use super::{
     Answer, Command, ContactCommand, Diagnosis, Direct, Earlier, FileCommand, Handle, Holder, MailCommand,
-    MainlineStatus, OutboxLine, Paging, PeerInfo, Refusal, RoomInfo, SendMode, Start, Transfer,
+    MainlineStatus, OutboxMessage, Paging, PeerInfo, Refusal, RoomInfo, SendMode, Start, Transfer,
     TunnelCommand, UploadDetails, WhoAmI,
-    body::{Body, BodyCommand},
     internal::InternalRequest,
+    payload::{LargePayload, PayloadCommand},
     roster::{RosterAnswer, RosterCommand, if_private},
     search::Search,
 };
@@ -26,8 +26,8 @@ pub(crate) struct Joined {
     pub(crate) is_private: bool,
 }
 
-/// The result of [`Handle::send_lines`].
-pub(crate) struct SentLines {
+/// The result of [`Handle::send_messages`].
+pub(crate) struct SentMessages {
     pub(crate) count: usize,
     /// Why the message after the first `count` was refused, if it was.
     pub(crate) refusal: Option<Box<Refusal>>,
@@ -105,20 +105,20 @@ impl Handle {
         answer!(self.request(Command::Rooms).await, Answer::Rooms { rooms, .. } => rooms)
     }
 
-    /// Sends [`Command::SendLines`].
-    pub(crate) async fn send_lines(
+    /// Sends [`Command::SendMessages`].
+    pub(crate) async fn send_messages(
         &self,
         room: Room,
-        lines: Vec<Content>,
+        messages: Vec<Content>,
         mode: SendMode,
-    ) -> Result<SentLines, Refusal> {
-        let result = self.request(mode.apply(Command::SendLines { room: Some(room), lines })).await;
-        answer!(result, Answer::SentLines { ids, refusal, .. } => SentLines { count: ids.len(), refusal })
+    ) -> Result<SentMessages, Refusal> {
+        let result = self.request(mode.apply(Command::SendMessages { room: Some(room), messages })).await;
+        answer!(result, Answer::SentMessages { ids, refusal, .. } => SentMessages { count: ids.len(), refusal })
     }
 
     /// Sends [`Command::Outbox`].
-    pub(crate) async fn outbox(&self) -> Result<Vec<OutboxLine>, Refusal> {
-        answer!(self.request(Command::Outbox).await, Answer::Outbox(lines) => lines)
+    pub(crate) async fn outbox(&self) -> Result<Vec<OutboxMessage>, Refusal> {
+        answer!(self.request(Command::Outbox).await, Answer::Outbox(messages) => messages)
     }
 
     /// Sends [`Command::History`] for the latest messages. Returns them with their room, the oldest first.
@@ -165,8 +165,8 @@ impl Handle {
     }
 
     /// Sends [`ContactCommand::Rights`] for all peers.
-    pub(crate) async fn rights(&self) -> Result<Vec<Holder>, Refusal> {
-        let command = Command::Contact(ContactCommand::Rights(None));
+    pub(crate) async fn permissions(&self) -> Result<Vec<Holder>, Refusal> {
+        let command = Command::Contact(ContactCommand::Permissions(None));
         answer!(self.request(command).await, Answer::Holders(holders) => holders)
     }
 
@@ -217,11 +217,11 @@ impl Handle {
         answer!(result, Answer::Search(search) => search)
     }
 
-    /// Sends a command about the body of a large payload (the bytes that do not fit into its message), and
-    /// returns that body.
-    pub(super) async fn request_body(&self, command: BodyCommand) -> Result<Body, Refusal> {
-        let request = |answer| InternalRequest::Body(command, SendMode::default(), answer);
-        answer!(self.ask_internal(request).await, Answer::Body(body) => body)
+    /// Sends a command about the large payload of a large payload (the bytes that do not fit into its
+    /// message), and returns that large payload.
+    pub(super) async fn request_body(&self, command: PayloadCommand) -> Result<LargePayload, Refusal> {
+        let request = |answer| InternalRequest::LargePayload(command, SendMode::default(), answer);
+        answer!(self.ask_internal(request).await, Answer::LargePayload(payload) => payload)
     }
 }
 

@@ -6,15 +6,16 @@
 use super::Event;
 use crate::base::{
     features,
-    model::{Message, leaf, post::Origin},
+    model::{Message, batch::Origin, leaf},
 };
 
 /// Returns the event that delivers a message. A report of lost messages from a leaf or its hub becomes an
 /// `Event::Gap`.
 pub(super) fn event_of(message: &Message, origin: Origin) -> Event {
-    // `lost_lines` is set only for such a report. `device` is the leaf's name, or `None` if the hub reports.
+    // `lost_messages` is set only for such a report. `device` is the leaf's name, or `None` if the hub
+    // reports.
     if features::LEAVES.is_built
-        && let Some(count) = message.lost_lines()
+        && let Some(count) = message.lost_messages()
     {
         let nick = message.device().unwrap_or(leaf::HUB).parse().ok();
         let is_of_leaf = message.device().is_some();

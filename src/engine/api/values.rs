@@ -4,7 +4,7 @@ use crate::base::model::{Content, Data, Message, MessageId};
 
 impl Message {
     /// Calls `visit` with one message for each payload of a batch, or with this message if it is not a batch.
-    /// See [`line_id`] for their IDs.
+    /// See [`id_in_batch`] for their IDs.
     pub(crate) fn unpack(&self, visit: &mut dyn FnMut(&Message)) {
         let Some(batch) = self.content.batch() else { return visit(self) };
         let mut single = self.clone();
@@ -25,7 +25,7 @@ impl Message {
                     *content = Content::Data(Data::new(subject, value.bytes.to_vec(), false));
                 }
             }
-            single.id = line_id(self.id, index);
+            single.id = id_in_batch(self.id, index);
             // `taken_ms` lists when each payload was first published. Keep only this payload's time.
             single.taken_ms = self.taken_ms.as_ref().and_then(|all| all.get(index..=index)).map(Into::into);
             visit(&single);
@@ -40,7 +40,7 @@ impl Message {
 
 /// Returns the ID of a message in a batch: the ID of the whole batch, with `index` XORed into the last two
 /// bytes.
-pub(crate) fn line_id(mut id: MessageId, index: usize) -> MessageId {
+pub(crate) fn id_in_batch(mut id: MessageId, index: usize) -> MessageId {
     id[30] ^= (index >> 8) as u8;
     id[31] ^= index as u8;
     id

@@ -1,11 +1,11 @@
-//! Adjusts the budgets for bodies to the memory and the disk space that are available.
+//! Adjusts the budgets for large payloads to the memory and the disk space that are available.
 //!
-//! A *body* is the payload of a large message, which peers fetch separately. The *cache* is the table of the
-//! bodies that the node knows of, and `at` and `new` are indices into it.
+//! A *large payload* is the payload of a large message, which peers fetch separately. The *cache* is the
+//! table of the large payloads that the node knows of, and `at` and `new` are indices into it.
 //!
 //! The memory budget follows the memory usage of the process. The disk budget follows `--keep-disk` and the
 //! free space, which a periodic scan of the folder (a survey) measures. A disk that fills up or fails never
-//! causes stored bodies to be evicted.
+//! causes stored large payloads to be evicted.
 
 use std::{io, time::Instant};
 
@@ -32,12 +32,13 @@ impl Blobs {
         let Some(allowed) = self.share.allowed_bytes(usage, LARGE_VALUES, &held) else { return };
         self.memory_allowed = allowed.min(self.memory_budget);
 
-        // With a folder on disk, there is too much if bodies could be written and take more than half of the
-        // allowed memory. Without one, the cache's own budget is the memory, so that budget is reduced.
+        // With a folder on disk, there is too much if large payloads could be written and take more than half
+        // of the allowed memory. Without one, the cache's own budget is the memory, so that budget is
+        // reduced.
         let has_too_much = match self.folder {
             Some(_) => {
                 self.may_write
-                    && self.cache.memory_bytes() > self.memory_allowed / limits::BODY_BUDGET_DIVISOR
+                    && self.cache.memory_bytes() > self.memory_allowed / limits::PAYLOAD_BUDGET_DIVISOR
             }
             None => {
                 self.cache.withheld_bytes = self.memory_budget - self.memory_allowed;
@@ -66,8 +67,9 @@ impl Blobs {
         for at in 0..self.cache.entries.len() {
             if self.cache.entries[at].is_complete() {
                 for (answer, _) in std::mem::take(&mut self.cache.entries[at].waiters) {
-                    // `true` is `may_fetch`: if the file turns out to be unusable, the body is fetched again.
-                    self.answer_with_body(at, true, answer, now);
+                    // `true` is `may_fetch`: if the file turns out to be unusable, the large payload is
+                    // fetched again.
+                    self.answer_with_payload(at, true, answer, now);
                 }
             }
         }
@@ -93,26 +95,26 @@ impl Blobs {
     /// Sets the cache's budget to the space that is available on disk, up to `--keep-disk`.
     fn update_disk_budget(&mut self, view: &View<'_>) {
         let stored_bytes = self.cache.stored_bytes();
-        // After a failed write, new bodies have only the memory.
+        // After a failed write, new large payloads have only the memory.
         let available_bytes = match self.write_retry {
             Some(_) => stored_bytes + self.memory_allowed as u64,
             None => self.surveys.usable_bytes().max(stored_bytes),
         };
         // Even without disk space, the largest value must be able to pass through memory.
-        let largest_body = self.max_body_bytes() as u64;
-        let available_bytes = available_bytes.max(largest_body);
-        // The cache admits a body only up to a part of its budget. So the budget stays large enough for the
-        // largest body, and the part for which there is no space at present is withheld.
-        let min_budget = limits::BODY_BUDGET_DIVISOR as u64 * largest_body;
-        let configured_bytes = view.rooms.log().disk_bytes().unwrap_or(limits::BODY_DISK_BYTES as u64);
+        let largest_payload = self.max_large_payload_bytes() as u64;
+        let available_bytes = available_bytes.max(largest_payload);
+        // The cache admits a large payload only up to a part of its budget. So the budget stays large enough
+        // for the largest large payload, and the part for which there is no space at present is withheld.
+        let min_budget = limits::PAYLOAD_BUDGET_DIVISOR as u64 * largest_payload;
+        let configured_bytes = view.rooms.log().disk_bytes().unwrap_or(limits::PAYLOAD_DISK_BYTES as u64);
         self.cache.is_disk_short = available_bytes < configured_bytes;
         let budget = available_bytes.max(min_budget).min(configured_bytes);
         self.cache.budget = budget.min(MAX_DISK_BUDGET_BYTES as u64) as usize;
         self.cache.withheld_bytes = (self.cache.budget as u64).saturating_sub(available_bytes) as usize;
     }
 
-    /// Returns the indices of the bodies to evict so that the one at `new` fits in memory. This is needed
-    /// only while the disk fails, because the disk budget then does not limit the memory.
+    /// Returns the indices of the large payloads to evict so that the one at `new` fits in memory. This is
+    /// needed only while the disk fails, because the disk budget then does not limit the memory.
     pub(super) fn victims_in_memory(&self, new: usize, need: Need) -> Result<Vec<usize>, NoSpace> {
         if self.may_write || self.folder.is_none() {
             return Ok(Vec::new());

@@ -1,12 +1,12 @@
-//! The table of the bodies that a node knows of, and the policy for evicting them when the budget is used up.
-//! It does no I/O and takes the time as an argument.
+//! The table of the large payloads that a node knows of, and the policy for evicting them when the budget is
+//! used up. It does no I/O and takes the time as an argument.
 //!
-//! A *body* is the payload of a large message, which carries only a *reference* to it. Peers fetch the body
-//! separately, in pieces. A *retained* value is the current one of its subject.
+//! A *large payload* is the payload of a large message, which carries only a *reference* to it. Peers fetch
+//! the large payload separately, in pieces. A *retained* value is the current one of its subject.
 //!
-//! Bodies of replaced values are evicted first, and those of other members' retained values last. Among bodies of
-//! equal [`Rank`], the room that uses the most bytes loses one; within that room, the author who uses the
-//! most; and of that author's bodies, the oldest.
+//! Large payloads of replaced values are evicted first, and those of other members' retained values last.
+//! Among large payloads of equal [`Rank`], the room that uses the most bytes loses one; within that room, the
+//! author who uses the most; and of that author's large payloads, the oldest.
 
 use std::{
     io,
@@ -21,7 +21,7 @@ use libp2p::PeerId;
 use super::{Reply, limits};
 use crate::{
     base::{
-        model::{Room, Timestamp, cursor::Author, dating::Steady, large::BodyId},
+        model::{Room, Timestamp, cursor::Author, dating::Steady, large::PayloadId},
         store::DriveFile,
     },
     engine::{
@@ -31,20 +31,20 @@ use crate::{
     },
 };
 
-/// The cache may have `budget / BODY_ENTRY_BYTES` entries, within [`limits::BODY_ENTRY_BOUNDS`]. An entry
-/// takes about 300 bytes, and at most half of the entries have their bodies stored.
-const BODY_ENTRY_BYTES: usize = 8 * 1024;
+/// The cache may have `budget / PAYLOAD_ENTRY_BYTES` entries, within [`limits::PAYLOAD_ENTRY_BOUNDS`]. An
+/// entry takes about 300 bytes, and at most half of the entries have their large payloads stored.
+const PAYLOAD_ENTRY_BYTES: usize = 8 * 1024;
 
-/// Size from which a body is written to disk soon and requested from each new *neighbour* (connected peer in
-/// the room), even if it is not retained.
-const BODY_IMPORTANT_BYTES: usize = 1024 * 1024;
+/// Size from which a large payload is written to disk soon and requested from each new *neighbour* (connected
+/// peer in the room), even if it is not retained.
+const PAYLOAD_IMPORTANT_BYTES: usize = 1024 * 1024;
 
-/// How long a file counts as intact after it was verified as a whole. Clients ask for a body once for each of
-/// its parts, and the file should not be verified every time.
+/// How long a file counts as intact after it was verified as a whole. Clients ask for a large payload once
+/// for each of its parts, and the file should not be verified every time.
 const VERIFICATION_LIFETIME: Duration = Duration::from_secs(10);
 
-/// Maximum number of messages with the same body that are tracked, at 16 bytes each. A body that was sent
-/// this often stays until it expires.
+/// Maximum number of messages with the same large payload that are tracked, at 16 bytes each. A large payload
+/// that was sent this often stays until it expires.
 const MAX_REFERRERS: usize = 8;
 
 /// The bit of [`Entry::author`] that marks an attachment. It is always 0 in the ID of an author.
@@ -55,15 +55,16 @@ pub(super) const ATTACHMENT_BIT: Author = 1;
 
 pub(super) struct Cache {
     pub(super) entries: Vec<Entry>,
-    /// Maximum total size of all bodies, in memory or on disk.
+    /// Maximum total size of all large payloads, in memory or on disk.
     pub(super) budget: usize,
     /// The part of the budget that is unusable because memory or disk space is short.
     pub(super) withheld_bytes: usize,
-    /// Whether the disk's free space limits the bodies, and not `--keep-disk`. Queued bodies then stay.
+    /// Whether the disk's free space limits the large payloads, and not `--keep-disk`. Queued large payloads
+    /// then stay.
     pub(super) is_disk_short: bool,
 }
 
-/// The priority of a body. Lower ranks are evicted first.
+/// The priority of a large payload. Lower ranks are evicted first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Rank {
     /// The value was replaced, or is not published yet.
@@ -74,74 +75,76 @@ pub(super) enum Rank {
     Retained,
 }
 
-/// A body that the node knows of, whether it has the bytes or not.
+/// A large payload that the node knows of, whether it has the bytes or not.
 pub(super) struct Entry {
     pub(super) room: Room,
-    pub(super) id: BodyId,
-    /// The author against whose share the body counts. [`ATTACHMENT_BIT`] is set for an attachment.
+    pub(super) id: PayloadId,
+    /// The author against whose share the large payload counts. [`ATTACHMENT_BIT`] is set for an attachment.
     pub(super) author: Author,
-    /// The peer to ask first: the author of the latest reference, or the member that offered the body.
+    /// The peer to ask first: the author of the latest reference, or the member that offered the large
+    /// payload.
     pub(super) source: Option<PeerId>,
-    /// The timestamp of the latest message that refers to the body.
+    /// The timestamp of the latest message that refers to the large payload.
     pub(super) time: Timestamp,
     pub(super) expiry: Expiry,
     /// When a freshly sent reference last arrived, as opposed to one from the history.
     pub(super) published_at: Option<Instant>,
-    /// Whether the answer to a client waits until the body is on disk.
+    /// Whether the answer to a client waits until the large payload is on disk.
     pub(super) is_write_awaited: bool,
     /// Whether this node has queued the value for absent members, none of which has fetched that queue yet.
     pub(super) is_queued_for_absent: bool,
-    /// The retained values that have this body, for as long as they are current. A `Claim` is the message for
-    /// whose sake a body is kept.
+    /// The retained values that have this large payload, for as long as they are current. A `Claim` is the
+    /// message for whose sake a large payload is kept.
     pub(super) claims: Vec<Claim>,
     /// The subjects among `claims` whose values this node has published itself.
     pub(super) own_subjects: Vec<u64>,
     /// The rank that applies while `claims` is empty. A *keeper*, which stores a private room's history but
-    /// cannot read it, takes the rank from the members' *offers*: lists of the bodies that it should fetch.
+    /// cannot read it, takes the rank from the members' *offers*: lists of the large payloads that it should
+    /// fetch.
     pub(super) base_rank: Rank,
-    /// The messages that refer to the body. A full list may be incomplete, so nothing is ever removed from
-    /// it.
+    /// The messages that refer to the large payload. A full list may be incomplete, so nothing is ever
+    /// removed from it.
     referrers: Vec<Referrer>,
     pub(super) state: State,
-    /// The complete body, if it is in memory.
+    /// The complete large payload, if it is in memory.
     pub(super) memory: Option<Arc<Pieces>>,
-    /// Whether everything that the node has of the body is in its file.
+    /// Whether everything that the node has of the large payload is in its file.
     pub(super) has_file: bool,
-    /// When the body became complete, or its search last started or made progress.
+    /// When the large payload became complete, or its search last started or made progress.
     pub(super) progress_at: Instant,
-    /// When a client last asked for the body.
+    /// When a client last asked for the large payload.
     pub(super) read_at: Option<Instant>,
     /// When the whole file was last known to be intact.
     pub(super) verified_at: Option<Instant>,
-    /// Counts the streams that serve the body: each holds a clone.
+    /// Counts the streams that serve the large payload: each holds a clone.
     pub(super) readers: Arc<()>,
-    /// The number of the message in which this node published the body, until a neighbour is known to have
-    /// the body.
+    /// The number of the message in which this node published the large payload, until a neighbour is known
+    /// to have the large payload.
     pub(super) unshared_message: Option<u32>,
     /// The number of the entry's latest change. A keeper is offered the entries whose number is greater than
     /// the last one offered to it.
     pub(super) serial: u32,
     pub(super) search: Search,
-    /// Clients that wait for the body, each with its deadline.
+    /// Clients that wait for the large payload, each with its deadline.
     pub(super) waiters: Vec<(Reply, Instant)>,
 }
 
-/// Determines when a body expires, unless a current retained value has it.
+/// Determines when a large payload expires, unless a current retained value has it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Expiry {
-    /// The body can go at once: it was never published, its messages were replaced, or the node has left its
-    /// room.
+    /// The large payload can go at once: it was never published, its messages were replaced, or the node has
+    /// left its room.
     Immediate,
-    /// A client published or read the body at this time, and the message that refers to it may still be on
-    /// its way.
+    /// A client published or read the large payload at this time, and the message that refers to it may still
+    /// be on its way.
     Awaited(Instant),
-    /// The body is from an earlier start, and no reference is known. Its age counts from this start.
+    /// The large payload is from an earlier start, and no reference is known. Its age counts from this start.
     Stored,
-    /// The body expires with this message, its latest reference.
+    /// The large payload expires with this message, its latest reference.
     Claimed(Claim),
 }
 
-/// How much of a body the node has.
+/// How much of a large payload the node has.
 pub(super) enum State {
     Absent,
     /// Some pieces have arrived, and the node is looking for a peer that has the rest.
@@ -151,10 +154,10 @@ pub(super) enum State {
     Complete,
 }
 
-/// A body that is being assembled from its pieces, in order.
+/// A large payload that is being assembled from its pieces, in order.
 pub(super) struct Draft {
     pub(super) pieces: Pieces,
-    /// The path of the body's file, or `None` if the pieces stay in memory.
+    /// The path of the large payload's file, or `None` if the pieces stay in memory.
     pub(super) path: Option<PathBuf>,
     /// Creates that file when the first piece is added.
     pub(super) creation: Option<BoxFuture<'static, io::Result<DriveFile>>>,
@@ -164,41 +167,42 @@ pub(super) struct Draft {
     pub(super) has_grown: bool,
 }
 
-/// The state of the search for a peer that has a body.
+/// The state of the search for a peer that has a large payload.
 #[derive(Default)]
 pub(super) struct Search {
     /// When to ask the next peer, or `None` if there is no search.
     pub(super) due: Option<Instant>,
-    /// Whether a task is asking a peer for the body, or pulling it.
+    /// Whether a task is asking a peer for the large payload, or pulling it.
     pub(super) is_asking: bool,
-    /// The number of finished rounds. In each round, the node asks the peers that may have the body in turn.
+    /// The number of finished rounds. In each round, the node asks the peers that may have the large payload
+    /// in turn.
     pub(super) round: u32,
     /// The number of peers that have been tried in this round.
     pub(super) peers_tried: usize,
-    /// Whether one of those peers is fetching the body itself.
+    /// Whether one of those peers is fetching the large payload itself.
     pub(super) is_neighbour_fetching: bool,
-    /// Whether the failure to get the body has been counted as a loss.
+    /// Whether the failure to get the large payload has been counted as a loss.
     pub(super) is_loss_reported: bool,
 }
 
-/// Why a body needs space in the budget.
+/// Why a large payload needs space in the budget.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Need {
-    /// The node stores the body so that it stays available without its author.
+    /// The node stores the large payload so that it stays available without its author.
     Keeping,
-    /// A client waits for the body.
+    /// A client waits for the large payload.
     Reading,
-    /// A client publishes the body. The number is the hash of the subject if the value is retained, or else
-    /// 0.
+    /// A client publishes the large payload. The number is the hash of the subject if the value is retained,
+    /// or else 0.
     Publishing(u64),
 }
 
-/// The error for a body that does not fit in the budget.
+/// The error for a large payload that does not fit in the budget.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct NoSpace {
     /// The number of bytes that are free, or can be freed now.
     pub(super) available_bytes: usize,
-    /// Whether the body will fit once some bodies that are in use can be evicted.
+    /// Whether the large payload will fit once some large payloads that are in use can be evicted.
     pub(super) is_temporary: bool,
 }
 
@@ -220,14 +224,14 @@ impl Entry {
         if self.claims.is_empty() { self.base_rank } else { Rank::Retained }
     }
 
-    /// Whether the body must stay, because this node has acknowledged it as a retained value that is still
-    /// current, and that the newcomer for which space is needed does not replace.
+    /// Whether the large payload must stay, because this node has acknowledged it as a retained value that is
+    /// still current, and that the newcomer for which space is needed does not replace.
     pub(super) fn is_promised(&self, need: Need) -> bool {
         let is_promise = |claim: &Claim| self.own_subjects.contains(&claim.subject);
         self.claims.iter().any(|claim| is_promise(claim) && need != Need::Publishing(claim.subject))
     }
 
-    /// Returns the rank with which the body competes for space.
+    /// Returns the rank with which the large payload competes for space.
     fn rank_as_newcomer(&self, need: Need) -> Rank {
         match need {
             Need::Keeping => self.rank(),
@@ -237,13 +241,14 @@ impl Entry {
         }
     }
 
-    /// Returns a key that sorts older bodies first. Arrival decides, and the authors' timestamps only break
-    /// ties.
+    /// Returns a key that sorts older large payloads first. Arrival decides, and the authors' timestamps only
+    /// break ties.
     pub(super) fn recency(&self) -> (Steady, Timestamp) {
         (self.arrived(), self.time)
     }
 
-    /// Returns when the message arrived with which the body expires, or the earliest time if there is none.
+    /// Returns when the message arrived with which the large payload expires, or the earliest time if there
+    /// is none.
     pub(super) fn arrived(&self) -> Steady {
         if let Expiry::Claimed(claim) = self.expiry { claim.arrived } else { Steady::MIN }
     }
@@ -282,7 +287,7 @@ impl Entry {
         count > 0 && self.referrers.is_empty()
     }
 
-    /// Keeps the body from expiring for a while, because a client knows of a reference to it.
+    /// Keeps the large payload from expiring for a while, because a client knows of a reference to it.
     pub(super) fn await_reference(&mut self, now: Instant) {
         if matches!(self.expiry, Expiry::Immediate | Expiry::Awaited(_)) {
             self.expiry = Expiry::Awaited(now);
@@ -293,10 +298,10 @@ impl Entry {
         self.rank() > Rank::Spare || self.is_write_awaited || matches!(self.expiry, Expiry::Awaited(_))
     }
 
-    /// Whether the body is retained, an attachment or large, and so matters more than, say, one of a camera's
-    /// snapshots.
+    /// Whether the large payload is retained, an attachment or large, and so matters more than, say, one of a
+    /// camera's snapshots.
     pub(super) fn is_important(&self) -> bool {
-        self.rank() == Rank::Retained || self.is_attachment() || self.id.size >= BODY_IMPORTANT_BYTES
+        self.rank() == Rank::Retained || self.is_attachment() || self.id.size >= PAYLOAD_IMPORTANT_BYTES
     }
 
     pub(super) fn is_complete(&self) -> bool {
@@ -308,29 +313,30 @@ impl Entry {
         self.verified_at.is_some_and(|time| now < time + VERIFICATION_LIFETIME)
     }
 
-    /// Whether the node has any of the body, which then counts against the budget in full.
+    /// Whether the node has any of the large payload, which then counts against the budget in full.
     pub(super) fn uses_space(&self) -> bool {
         !matches!(self.state, State::Absent)
     }
 
-    /// Whether a task or a client holds the body or waits for it. The entry and its memory must then stay.
+    /// Whether a task or a client holds the large payload or waits for it. The entry and its memory must then
+    /// stay.
     pub(super) fn is_pinned(&self) -> bool {
         self.search.is_asking
             || !self.waiters.is_empty()
             || self.memory.as_ref().is_some_and(|pieces| Arc::strong_count(pieces) > 1)
     }
 
-    /// Whether a peer is pulling the body from this node.
+    /// Whether a peer is pulling the large payload from this node.
     pub(super) fn is_served(&self) -> bool {
         Arc::strong_count(&self.readers) > 1
     }
 
-    /// Whether the body must not be evicted at the moment. `is_serving` is whether neighbours are fetching
-    /// any body, and so may want this one next.
+    /// Whether the large payload must not be evicted at the moment. `is_serving` is whether neighbours are
+    /// fetching any large payload, and so may want this one next.
     fn is_protected(&self, is_serving: bool, now: Instant) -> bool {
         let is_wanted = self.is_served() || is_serving && self.unshared_message.is_some();
         let grace_period =
-            if is_wanted { limits::BODY_SERVING_GRACE_PERIOD } else { limits::BODY_GRACE_PERIOD };
+            if is_wanted { limits::PAYLOAD_SERVING_GRACE_PERIOD } else { limits::PAYLOAD_GRACE_PERIOD };
         let last_used_at = self.read_at.map_or(self.progress_at, |read_at| read_at.max(self.progress_at));
         let is_worth_keeping = self.is_complete() && self.expiry != Expiry::Immediate;
         self.is_pinned() || is_worth_keeping && now < last_used_at + grace_period
@@ -338,24 +344,30 @@ impl Entry {
 }
 
 impl Cache {
-    /// Returns the size of the largest body that the budget admits.
+    /// Returns the size of the largest large payload that the budget admits.
     pub(super) fn largest_bytes(&self) -> usize {
-        (self.budget / limits::BODY_BUDGET_DIVISOR).min(LARGE_BYTES)
+        (self.budget / limits::PAYLOAD_BUDGET_DIVISOR).min(LARGE_BYTES)
     }
 
-    /// Returns the total size of the bodies in memory.
+    /// Returns the total size of the large payloads in memory.
     pub(super) fn memory_bytes(&self) -> usize {
         let is_in_memory = |entry: &&Entry| entry.memory.is_some() || entry.uses_space() && !entry.has_file;
         self.entries.iter().filter(is_in_memory).map(|entry| entry.id.size).sum()
     }
 
-    pub(super) fn find(&self, room: &Room, id: BodyId) -> Option<usize> {
+    pub(super) fn find(&self, room: &Room, id: PayloadId) -> Option<usize> {
         self.entries.iter().position(|entry| entry.id == id && entry.room == *room)
     }
 
-    /// Returns the index of a body's entry, which is created if it is missing. That may change the indices of
-    /// other entries.
-    pub(super) fn find_or_insert(&mut self, room: &Room, id: BodyId, author: Author, now: Instant) -> usize {
+    /// Returns the index of a large payload's entry, which is created if it is missing. That may change the
+    /// indices of other entries.
+    pub(super) fn find_or_insert(
+        &mut self,
+        room: &Room,
+        id: PayloadId,
+        author: Author,
+        now: Instant,
+    ) -> usize {
         if let Some(at) = self.find(room, id) {
             return at;
         }
@@ -405,9 +417,10 @@ impl Cache {
         self.entries.len() - 1
     }
 
-    /// Returns the indices of the bodies to evict so that the one at `new` fits.
+    /// Returns the indices of the large payloads to evict so that the one at `new` fits.
     ///
-    /// Unless it is [promised](Entry::is_promised), a body may be evicted for that newcomer if its rank, compared with the newcomer's, is:
+    /// Unless it is [promised](Entry::is_promised), a large payload may be evicted for that newcomer if its
+    /// rank, compared with the newcomer's, is:
     ///
     /// - lower: always;
     /// - higher: only for a client, and only from another room that uses more than half of the space;
@@ -415,8 +428,9 @@ impl Cache {
     ///   the newcomer. Otherwise only if it is not retained, and either is older than the newcomer or a
     ///   client publishes the newcomer.
     ///
-    /// The body with the smallest key (`order`) goes first. So retained bodies go last, queued
-    /// ones before those, and a protected body goes only after the unprotected ones of its group.
+    /// The large payload with the smallest key (`order`) goes first. So retained large payloads go last,
+    /// queued ones before those, and a protected large payload goes only after the unprotected ones of its
+    /// group.
     pub(super) fn victims(&self, new: usize, need: Need, now: Instant) -> Result<Vec<usize>, NoSpace> {
         let newcomer = &self.entries[new];
         if newcomer.id.size > self.largest_bytes() {
@@ -429,8 +443,8 @@ impl Cache {
         let newcomer_share = shares.add(newcomer, self.cost(newcomer));
         for (at, entry) in self.entries.iter().enumerate() {
             if at != new && entry.uses_space() {
-                // Whether the newcomer replaces all retained values that have this body, so that they no
-                // longer raise its rank.
+                // Whether the newcomer replaces all retained values that have this large payload, so that
+                // they no longer raise its rank.
                 let is_replaced = entry.room == newcomer.room
                     && entry.claims.iter().all(|claim| need == Need::Publishing(claim.subject));
                 let rank = if is_replaced { entry.base_rank } else { entry.rank() };
@@ -492,17 +506,17 @@ impl Cache {
         }
     }
 
-    /// Whether a body stays for absent members, so that a new one is refused if it needs the space.
+    /// Whether a large payload stays for absent members, so that a new one is refused if it needs the space.
     pub(super) fn keeps_queued(&self, entry: &Entry) -> bool {
         self.is_disk_short && entry.is_queued_for_absent && entry.base_rank == Rank::Transient
     }
 
-    /// Whether the bodies exceed the budget, which can happen when it shrinks.
+    /// Whether the large payloads exceed the budget, which can happen when it shrinks.
     pub(super) fn is_overfull(&self) -> bool {
         self.used_bytes() > self.usable_bytes() as u64
     }
 
-    /// Returns how much of the budget all bodies use.
+    /// Returns how much of the budget all large payloads use.
     pub(super) fn used_bytes(&self) -> u64 {
         self.entries.iter().filter(|entry| entry.uses_space()).map(|entry| self.cost(entry) as u64).sum()
     }
@@ -511,30 +525,30 @@ impl Cache {
         self.budget - self.withheld_bytes
     }
 
-    /// Returns how much of the budget the bodies on disk use.
+    /// Returns how much of the budget the large payloads on disk use.
     pub(super) fn stored_bytes(&self) -> u64 {
         self.entries.iter().filter(|entry| entry.has_file).map(|entry| self.cost(entry) as u64).sum()
     }
 
     fn max_entries(&self) -> usize {
-        let (min_entries, max_entries) = limits::BODY_ENTRY_BOUNDS;
-        (self.budget / BODY_ENTRY_BYTES).clamp(min_entries, max_entries)
+        let (min_entries, max_entries) = limits::PAYLOAD_ENTRY_BOUNDS;
+        (self.budget / PAYLOAD_ENTRY_BYTES).clamp(min_entries, max_entries)
     }
 
-    /// Returns how much of the budget a body uses. Small bodies are rounded up, so that the budget also
-    /// shares out the limited number of entries.
+    /// Returns how much of the budget a large payload uses. Small large payloads are rounded up, so that the
+    /// budget also shares out the limited number of entries.
     fn cost(&self, entry: &Entry) -> usize {
         entry.id.size.max(2 * self.budget / self.max_entries())
     }
 }
 
-/// A stored body that is considered for eviction.
+/// A stored large payload that is considered for eviction.
 struct Candidate<'a> {
     at: usize,
     entry: &'a Entry,
     rank: Rank,
     share: ShareIndices,
-    /// Whether the body must not be evicted at the moment.
+    /// Whether the large payload must not be evicted at the moment.
     is_protected: bool,
 }
 
@@ -542,7 +556,7 @@ struct Candidate<'a> {
 #[derive(Default)]
 struct Shares<'a>(Vec<Share<'a>>);
 
-/// The indices in [`Shares`] of the share of a body's room, and of the share of its author.
+/// The indices in [`Shares`] of the share of a large payload's room, and of the share of its author.
 #[derive(Clone, Copy)]
 struct ShareIndices {
     room: usize,
@@ -557,7 +571,7 @@ struct Share<'a> {
 }
 
 impl<'a> Shares<'a> {
-    /// Counts a body, and returns the indices of its room's share and its author's share.
+    /// Counts a large payload, and returns the indices of its room's share and its author's share.
     fn add(&mut self, entry: &'a Entry, bytes: usize) -> ShareIndices {
         let [room, author] = [None, Some(entry.author)].map(|author| {
             let found = self.0.iter().position(|share| share.author == author && *share.room == entry.room);

@@ -1,16 +1,16 @@
-//! Stores bodies in the folder `bodies` of the history's directory, one per file.
+//! Stores large payloads in the folder `bodies` of the history's directory, one per file.
 //!
-//! A *body* is the payload of a large message, which peers fetch separately, in *pieces* that each have their
-//! own hash. A *draft* is a body whose pieces are still being added. A body's *rank* is its priority against
-//! eviction.
+//! A *large payload* is the payload of a large message, which peers fetch separately, in *pieces* that each
+//! have their own hash. A *draft* is a large payload whose pieces are still being added. A large payload's
+//! *rank* is its priority against eviction.
 //!
 //! ```text
-//!   NAME.body     "warren body 1\n", size u32, hash, time u64, rank u8, the end of the author's peer ID u64,
+//!   NAME.body     "warren large payload 1\n", size u32, hash, time u64, rank u8, the end of the author's peer ID u64,
 //!                 length of the room's name u8, the name, the hash of each piece, the pieces as peers exchange them
 //! ```
-//! NAME is the SHA-256 of the body's hash and the room's name, in URL-safe Base64. A file counts as warren's
-//! only if it has both that name and that first line, and no other file is removed. A file is synced when its
-//! last piece is written, and each piece is verified whenever it is read.
+//! NAME is the SHA-256 of the large payload's hash and the room's name, in URL-safe Base64. A file counts as
+//! warren's only if it has both that name and that first line, and no other file is removed. A file is synced
+//! when its last piece is written, and each piece is verified whenever it is read.
 
 use std::{
     fs, io,
@@ -37,27 +37,27 @@ use crate::{
         model::{
             Room,
             cursor::Author,
-            large::{BodyId, read_short, write_short},
+            large::{PayloadId, read_short, write_short},
         },
         mutex::Mutex,
         store::{self, Drive, DriveFile},
     },
     engine::{
         api::Pieces,
-        limits::{BODY_PIECE_BYTES, LARGE_BYTES},
+        limits::{LARGE_BYTES, PAYLOAD_PIECE_BYTES},
     },
 };
 
 /// Timeout for one operation on the disk. A hard disk takes up to 10 s to spin up.
-const BODY_DISK_TIMEOUT: Duration = Duration::from_secs(16);
+const PAYLOAD_DISK_TIMEOUT: Duration = Duration::from_secs(16);
 
 const MAGIC: &[u8] = b"warren body 1\n";
 
 /// An upper bound on the size of a header.
 const HEADER_BYTES: u64 = 256;
 
-/// A handle to the folder of bodies. Clones share their state. After the start, only the thread of the
-/// [`Drive`] touches the disk.
+/// A handle to the folder of large payloads. Clones share their state. After the start, only the thread of
+/// the [`Drive`] touches the disk.
 #[derive(Clone)]
 pub(super) struct Folder {
     pub(super) path: Arc<Path>,
@@ -67,12 +67,12 @@ pub(super) struct Folder {
     unwanted: Arc<Mutex<Vec<PathBuf>>>,
 }
 
-/// The file of a body, which need not exist.
-pub(super) struct BodyFile {
+/// The file of a large payload, which need not exist.
+pub(super) struct PayloadFile {
     folder: Folder,
     path: PathBuf,
     header: Vec<u8>,
-    id: BodyId,
+    id: PayloadId,
 }
 
 /// The result of a scan of the folder.
@@ -83,18 +83,18 @@ pub(super) struct Survey {
     pub(super) files: Option<Vec<(Header, u64)>>,
 }
 
-/// The header of a body's file.
+/// The header of a large payload's file.
 pub(super) struct Header {
-    /// The body's size, hash, time and rank.
-    body: Offered,
-    /// The short ID of the author, with [`ATTACHMENT_BIT`] if the body is an attachment.
+    /// The large payload's size, hash, time and rank.
+    payload: Offered,
+    /// The short ID of the author, with [`ATTACHMENT_BIT`] if the large payload is an attachment.
     author: Author,
     room: Room,
 }
 
 impl Folder {
     pub(super) fn new(history: &Path, faults: &FaultList) -> Self {
-        let drive = Drive::new(BODY_DISK_TIMEOUT);
+        let drive = Drive::new(PAYLOAD_DISK_TIMEOUT);
         Folder {
             path: history.join("bodies").into(),
             drive,
@@ -112,9 +112,9 @@ impl Folder {
         })
     }
 
-    /// Adds the stored bodies that the cache lacks to it, and removes incomplete files.
+    /// Adds the stored large payloads that the cache lacks to it, and removes incomplete files.
     pub(super) fn add_to_cache(&self, files: Vec<(Header, u64)>, cache: &mut Cache, now: Instant) {
-        for (Header { body: Offered { id, time, rank }, author, room }, length) in files {
+        for (Header { payload: Offered { id, time, rank }, author, room }, length) in files {
             let at = cache.find_or_insert(&room, id, author, now);
             let entry = &mut cache.entries[at];
             if entry.uses_space() {
@@ -136,21 +136,21 @@ impl Folder {
             entry.state = State::Complete;
             entry.has_file = true;
             entry.search.due = None;
-            // At its start the node reads only the latest messages that refer to bodies, and may miss the one
-            // that has this body as an attachment. So that message's author and time are restored from the
-            // header.
+            // At its start the node reads only the latest messages that refer to large payloads, and may miss
+            // the one that has this large payload as an attachment. So that message's author and time are
+            // restored from the header.
             if author & ATTACHMENT_BIT != 0 {
                 entry.add_referrer((author & !ATTACHMENT_BIT, time));
             }
         }
     }
 
-    pub(super) fn file(&self, entry: &Entry) -> BodyFile {
-        BodyFile {
+    pub(super) fn file(&self, entry: &Entry) -> PayloadFile {
+        PayloadFile {
             folder: self.clone(),
             path: self.path_of(entry.id, &entry.room),
             header: write_header(&Header {
-                body: Offered { id: entry.id, time: entry.time, rank: entry.base_rank },
+                payload: Offered { id: entry.id, time: entry.time, rank: entry.base_rank },
                 author: entry.author,
                 room: entry.room.clone(),
             }),
@@ -158,13 +158,13 @@ impl Folder {
         }
     }
 
-    /// Removes a body's file before any later operation on the folder. If the disk is missing, the removal
-    /// waits for its return.
+    /// Removes a large payload's file before any later operation on the folder. If the disk is missing, the
+    /// removal waits for its return.
     pub(super) fn remove(&self, entry: &Entry) {
         let mut unwanted = self.unwanted.lock();
         let is_first = unwanted.is_empty();
         // If the list is full, the file stays. It only takes space, until it expires.
-        let (_, max_entries) = limits::BODY_ENTRY_BOUNDS;
+        let (_, max_entries) = limits::PAYLOAD_ENTRY_BOUNDS;
         if unwanted.len() < max_entries {
             unwanted.push(self.path_of(entry.id, &entry.room));
         }
@@ -227,7 +227,7 @@ impl Folder {
     async fn list(&self) -> io::Result<Vec<(Header, u64)>> {
         let paths = self.call(|folder| {
             store::report_damaged_copy(&folder.path, &folder.faults);
-            // The folder does not exist until the first body is written.
+            // The folder does not exist until the first large payload is written.
             let entries = ignore_file_error(fs::read_dir(&folder.path))?.into_iter().flatten().flatten();
             Ok(entries.map(|entry| entry.path()).collect::<Vec<_>>())
         });
@@ -238,11 +238,11 @@ impl Folder {
         Ok(files)
     }
 
-    /// Returns the header and the length of a file, or `None` if it is not a body.
+    /// Returns the header and the length of a file, or `None` if it is not a large payload.
     fn examine(&self, path: &Path) -> io::Result<Option<(Header, u64)>> {
         let header =
             ignore_file_error(store::read(path, HEADER_BYTES))?.and_then(|bytes| read_header(&bytes));
-        let header = header.filter(|header| path == self.path_of(header.body.id, &header.room));
+        let header = header.filter(|header| path == self.path_of(header.payload.id, &header.room));
         Ok(header.zip(path.metadata().ok().map(|metadata| metadata.len())))
     }
 
@@ -251,16 +251,16 @@ impl Folder {
         store::Disk::of(&self.path).map_or(u64::MAX, |disk| disk.allows(0))
     }
 
-    fn path_of(&self, id: BodyId, room: &Room) -> PathBuf {
+    fn path_of(&self, id: PayloadId, room: &Room) -> PathBuf {
         let name = sha256([&id.hash, room.as_str().as_bytes()].concat());
         self.path.join(base64::encode_url(&name) + ".body")
     }
 }
 
-impl BodyFile {
-    /// Opens the file of a complete body. Its pieces are verified when they are read.
+impl PayloadFile {
+    /// Opens the file of a complete large payload. Its pieces are verified when they are read.
     pub(super) fn open(self) -> BoxFuture<'static, io::Result<Arc<Pieces>>> {
-        let BodyFile { folder, path, header, id } = self;
+        let PayloadFile { folder, path, header, id } = self;
         folder.call(move |folder| {
             let file = files::open(&path)?;
             let mut hashes = vec![0; Pieces::hash_bytes(id)];
@@ -323,8 +323,8 @@ impl Draft {
             self.pieces.file = Some(creation.await?);
         }
         if let (Some(file), Some(path)) = (&self.pieces.file, &self.path) {
-            file.write(self.piece_count * BODY_PIECE_BYTES, piece.into()).await?;
-            if (self.piece_count + 1) * BODY_PIECE_BYTES >= self.pieces.id.size {
+            file.write(self.piece_count * PAYLOAD_PIECE_BYTES, piece.into()).await?;
+            if (self.piece_count + 1) * PAYLOAD_PIECE_BYTES >= self.pieces.id.size {
                 file.settle(path.clone()).await?;
             }
         } else {
@@ -343,17 +343,18 @@ pub(crate) fn is_intact_file(file: &fs::File) -> bool {
         file.read_exact_at(&mut bytes, offset as u64).map(|()| bytes)
     };
     let verify = || -> io::Result<bool> {
-        let Some(header) =
-            read_header(&read(0, HEADER_BYTES as usize)?).filter(|header| header.body.id.size <= LARGE_BYTES)
+        let Some(header) = read_header(&read(0, HEADER_BYTES as usize)?)
+            .filter(|header| header.payload.id.size <= LARGE_BYTES)
         else {
             return Ok(false);
         };
-        let id = header.body.id;
+        let id = header.payload.id;
         let start = write_header(&header).len();
         let Some(pieces) = Pieces::new(id, read(start, Pieces::hash_bytes(id))?) else { return Ok(false) };
         let mut is_intact = true;
         for number in 0..pieces.count() {
-            let piece = read(start + pieces.hashes.len() + number * BODY_PIECE_BYTES, pieces.length(number))?;
+            let piece =
+                read(start + pieces.hashes.len() + number * PAYLOAD_PIECE_BYTES, pieces.length(number))?;
             is_intact = is_intact && pieces.verify_piece(number, &piece);
         }
         Ok(is_intact)
@@ -377,9 +378,9 @@ fn ignore_file_error<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
-fn write_header(Header { body, author, room }: &Header) -> Vec<u8> {
+fn write_header(Header { payload, author, room }: &Header) -> Vec<u8> {
     let mut bytes = MAGIC.to_vec();
-    body.write(&mut bytes);
+    payload.write(&mut bytes);
     bytes.extend_from_slice(&author.to_be_bytes());
     write_short(room.as_str().as_bytes(), &mut bytes);
     bytes
@@ -388,8 +389,8 @@ fn write_header(Header { body, author, room }: &Header) -> Vec<u8> {
 /// Parses a header, or returns `None` if it is malformed.
 pub(super) fn read_header(bytes: &[u8]) -> Option<Header> {
     let mut bytes = bytes.strip_prefix(MAGIC)?;
-    let body = Offered::read(&mut bytes)?;
+    let payload = Offered::read(&mut bytes)?;
     let author = Author::from_be_bytes(*bytes.split_off(..8)?.first_chunk()?);
     let room = str::from_utf8(read_short(&mut bytes)?).ok()?.parse().ok()?;
-    Some(Header { body, author, room })
+    Some(Header { payload, author, room })
 }

@@ -1,12 +1,12 @@
-//! Fetches missing bodies: decides which peer is asked for which body, and when.
+//! Fetches missing large payloads: decides which peer is asked for which large payload, and when.
 //!
-//! A *body* is the payload of a large message, which peers fetch separately, in pieces. A *draft* is a body
-//! whose pieces are still arriving. A *retained* value is the current one of its subject. `at` is the index
-//! of a body's entry in the cache.
+//! A *large payload* is the payload of a large message, which peers fetch separately, in pieces. A *draft* is
+//! a large payload whose pieces are still arriving. A *retained* value is the current one of its subject.
+//! `at` is the index of a large payload's entry in the cache.
 //!
 //! A search proceeds in rounds. Each round asks the author if it is a neighbour (a connected peer in the
 //! room), and then the other neighbours. From the second round on, it also dials the author and one more
-//! member, because the neighbours may run an old version or lack the space for the body.
+//! member, because the neighbours may run an old version or lack the space for the large payload.
 
 use std::{cmp::Reverse, io, sync::Arc, time::Duration};
 
@@ -22,7 +22,7 @@ use crate::{
     base::{
         backoff::Backoff,
         logs,
-        metrics::BodyLoss,
+        metrics::PayloadLoss,
         model::{Room, cursor::author_of},
         timeout::io_timeout,
     },
@@ -33,23 +33,24 @@ use crate::{
     net::{limits::STREAMS_PER_PEER, protocols::Lease, unread::bulk::mark_bulk},
 };
 
-/// Maximum number of bodies that are fetched at once. The limit is doubled for bodies that clients wait for.
+/// Maximum number of large payloads that are fetched at once. The limit is doubled for large payloads that
+/// clients wait for.
 const MAX_CONCURRENT_FETCHES: usize = 3;
 
-/// The pause after the first round of a search. It doubles [`BODY_ROUNDS`] times, which takes seven minutes
-/// in all. After that, only a new neighbour or a client makes the node ask again.
-const BODY_RETRY: Duration = Duration::from_millis(100);
+/// The pause after the first round of a search. It doubles [`PAYLOAD_ROUNDS`] times, which takes seven
+/// minutes in all. After that, only a new neighbour or a client makes the node ask again.
+const PAYLOAD_RETRY: Duration = Duration::from_millis(100);
 
-/// Number of rounds in which a node searches for a body on its own. They outlast the reboot of a router that
-/// has the body.
-const BODY_ROUNDS: u32 = 12;
+/// Number of rounds in which a node searches for a large payload on its own. They outlast the reboot of a
+/// router that has the large payload.
+const PAYLOAD_ROUNDS: u32 = 12;
 
 /// Number of rounds, ten minutes in all, for which a node waits for a neighbour that claims to be fetching
-/// the body. Other members are dialled after [`BODY_ROUNDS`] of them.
+/// the large payload. Other members are dialled after [`PAYLOAD_ROUNDS`] of them.
 const NEIGHBOUR_WAIT_ROUNDS: u32 = 300;
 
 /// How long a peer is not asked after it sent invalid data, lacked the protocol, or could not be reached. A
-/// neighbour that timed out is skipped only for [`limits::BODY_SILENCE`].
+/// neighbour that timed out is skipped only for [`limits::PAYLOAD_SILENCE`].
 const SHUN_DURATION: Duration = Duration::from_secs(60);
 
 /// Maximum number of members that are dialled in one round: the author and one more. Each failed dial delays
@@ -57,7 +58,7 @@ const SHUN_DURATION: Duration = Duration::from_secs(60);
 const MAX_DIALS_PER_ROUND: usize = 2;
 
 /// The pauses between the rounds of a search.
-const RETRY: Backoff = Backoff::with_doublings(BODY_RETRY, BODY_ROUNDS);
+const RETRY: Backoff = Backoff::with_doublings(PAYLOAD_RETRY, PAYLOAD_ROUNDS);
 
 /// A question that this node has sent to a peer.
 pub(super) struct Call {
@@ -79,14 +80,14 @@ impl Blobs {
             let entry = &mut self.cache.entries[at];
             entry.waiters.retain(|(answer, _)| !answer.is_closed());
             if entry.waiters.first().is_some_and(|(_, deadline)| *deadline <= now) {
-                entry.answer(&Err(Refusal::NoBody(entry.id.size)));
+                entry.answer(&Err(Refusal::NoPayload(entry.id.size)));
             }
             if entry.search.is_asking {
                 running += 1;
                 continue;
             }
             match entry.search.due {
-                // No client waits for the body, and its value was replaced or is not published yet.
+                // No client waits for the large payload, and its value was replaced or is not published yet.
                 Some(_) if entry.need() == Need::Keeping && entry.rank() == Rank::Spare => {
                     entry.search.due = None
                 }
@@ -114,7 +115,7 @@ impl Blobs {
         }
     }
 
-    /// Asks the next peer for a body, or finishes the round. Returns whether a peer is being asked.
+    /// Asks the next peer for a large payload, or finishes the round. Returns whether a peer is being asked.
     fn ask_next_peer(&mut self, at: usize, view: &View<'_>) -> bool {
         let entry = &self.cache.entries[at];
         // The peers are numbered from 1, so a peer's number is how many have been tried once it is asked.
@@ -126,7 +127,8 @@ impl Blobs {
         if self.is_busy(&peer) {
             return false;
         }
-        // This only checks that the body would fit. Nothing is evicted until a peer is found that has it.
+        // This only checks that the large payload would fit. Nothing is evicted until a peer is found that
+        // has it.
         if !entry.uses_space()
             && let Err(no_space) = self.cache.victims(at, entry.need(), view.now)
         {
@@ -134,7 +136,7 @@ impl Blobs {
             return false;
         }
         let room = entry.room.clone();
-        // If the node has a part of the body (`uses_space`), it has the hashes of all its pieces.
+        // If the node has a part of the large payload (`uses_space`), it has the hashes of all its pieces.
         let question = Question::Get { id: entry.id, has_hashes: entry.uses_space() };
         let search = &mut self.cache.entries[at].search;
         search.is_asking = true;
@@ -149,15 +151,15 @@ impl Blobs {
         let round = entry.search.round as usize;
         // The members that are not neighbours, and so have to be dialled.
         let mut to_dial = Vec::new();
-        let waits_for_neighbour = entry.search.is_neighbour_fetching && entry.search.round < BODY_ROUNDS;
+        let waits_for_neighbour = entry.search.is_neighbour_fetching && entry.search.round < PAYLOAD_ROUNDS;
         if round > 0 && !waits_for_neighbour {
             let members =
                 view.rooms.membership().members(&entry.room).into_iter().flat_map(|members| members.iter());
             to_dial.extend(members.map(|(peer, _)| *peer).filter(|peer| !peers.contains(peer)));
         }
         // Each node starts with a different peer, chosen by its own short ID, whose lowest two bits are
-        // always 0. In both lists, the body's `source` (its author, or the member that offered it) then moves
-        // to the front.
+        // always 0. In both lists, the large payload's `source` (its author, or the member that offered it)
+        // then moves to the front.
         let start = author_of(&view.rooms.membership().local()) as usize >> 2;
         for (peers, max_peers) in [(&mut peers, usize::MAX), (&mut to_dial, MAX_DIALS_PER_ROUND)] {
             let turn = (start + round) % peers.len().max(1);
@@ -170,50 +172,50 @@ impl Blobs {
         interleave_dials(peers, &to_dial, entry.is_young(view))
     }
 
-    /// Finishes a round in which no peer has sent the rest of a body, and schedules the next round or gives
-    /// up.
+    /// Finishes a round in which no peer has sent the rest of a large payload, and schedules the next round
+    /// or gives up.
     fn end_round(&mut self, at: usize, view: &View<'_>) {
         let now = view.now;
         let entry = &mut self.cache.entries[at];
         let is_young = entry.is_young(view);
         let is_retained = entry.rank() == Rank::Retained;
-        // Waiting does not help with an old body. But a recent one may still be on its way to a neighbour,
-        // and the neighbours may not have connected yet.
+        // Waiting does not help with an old large payload. But a recent one may still be on its way to a
+        // neighbour, and the neighbours may not have connected yet.
         let is_neighbour_fetching = std::mem::take(&mut entry.search.is_neighbour_fetching)
             && entry.search.round < NEIGHBOUR_WAIT_ROUNDS;
         let may_come = is_young || is_neighbour_fetching || view.neighbours(&entry.room).is_empty();
         if is_neighbour_fetching {
             entry.progress_at = now;
         }
-        // The body is *missing* from the second round on, if there is no reason to expect it or the search
-        // has made no progress for too long. Waiting clients are then refused. That counts as a *loss* only
-        // if the body is recent, retained or awaited by a client.
-        let is_stalled = now >= entry.progress_at + limits::BODY_PATIENCE;
+        // The large payload is *missing* from the second round on, if there is no reason to expect it or the
+        // search has made no progress for too long. Waiting clients are then refused. That counts as a *loss*
+        // only if the large payload is recent, retained or awaited by a client.
+        let is_stalled = now >= entry.progress_at + limits::PAYLOAD_PATIENCE;
         let is_missing = entry.search.round > 0 && (!may_come || is_stalled);
         let is_loss = is_missing && entry.is_worth_reporting(view);
         if is_missing {
-            entry.answer(&Err(Refusal::NoBody(entry.id.size)));
+            entry.answer(&Err(Refusal::NoPayload(entry.id.size)));
         }
         let search = &mut entry.search;
-        // The pauses stay short while a client waits or a neighbour is fetching the body.
+        // The pauses stay short while a client waits or a neighbour is fetching the large payload.
         let max_pause = if entry.waiters.is_empty() && !is_neighbour_fetching {
             RETRY.most
         } else {
-            limits::BODY_GRACE_PERIOD
+            limits::PAYLOAD_GRACE_PERIOD
         };
         let due = now + RETRY.nth(search.round).min(max_pause);
-        let is_worth_retrying = (is_young || is_retained) && search.round < BODY_ROUNDS;
+        let is_worth_retrying = (is_young || is_retained) && search.round < PAYLOAD_ROUNDS;
         let continues = !is_missing || is_worth_retrying;
         search.due = continues.then_some(due);
         search.round += 1;
         search.peers_tried = 0;
         if is_loss && !search.is_loss_reported {
             search.is_loss_reported = true;
-            self.losses.add(BodyLoss::Missing);
+            self.losses.add(PayloadLoss::Missing);
         }
         if !continues && !is_loss {
-            // Peers evict the oldest bodies first, so this author's earlier bodies are gone too. There may be
-            // thousands, such as a camera's snapshots.
+            // Peers evict the oldest large payloads first, so this author's earlier large payloads are gone
+            // too. There may be thousands, such as a camera's snapshots.
             let author = entry.author;
             let time = entry.time;
             for other in &mut self.cache.entries {
@@ -226,8 +228,8 @@ impl Blobs {
         self.wake_at(due);
     }
 
-    /// Handles a body that does not fit in the budget: retries if the obstacle is temporary, or else gives
-    /// up.
+    /// Handles a large payload that does not fit in the budget: retries if the obstacle is temporary, or else
+    /// gives up.
     fn on_no_space(
         &mut self,
         at: usize,
@@ -236,10 +238,10 @@ impl Blobs {
     ) {
         let now = view.now;
         let entry = &mut self.cache.entries[at];
-        if is_temporary && now < entry.progress_at + limits::BODY_SERVING_GRACE_PERIOD {
-            entry.search.due = Some(now + limits::BODY_LOOK);
+        if is_temporary && now < entry.progress_at + limits::PAYLOAD_SERVING_GRACE_PERIOD {
+            entry.search.due = Some(now + limits::PAYLOAD_LOOK);
             entry.search.peers_tried = 0;
-            return self.wake_at(now + limits::BODY_LOOK);
+            return self.wake_at(now + limits::PAYLOAD_LOOK);
         }
         // It is normal that older values do not fit in a budget, so they do not count as losses.
         let is_loss = entry.is_worth_reporting(view);
@@ -247,7 +249,7 @@ impl Blobs {
         entry.answer(&Err(Refusal::TooLarge { size: entry.id.size, most: available_bytes }));
         if is_loss && !entry.search.is_loss_reported {
             entry.search.is_loss_reported = true;
-            self.losses.add(BodyLoss::Skipped);
+            self.losses.add(PayloadLoss::Skipped);
         }
     }
 
@@ -266,12 +268,12 @@ impl Blobs {
                 let answer = wire::ask(&mut stream, &topic, &pass, &call.question.encode()).await?;
                 Ok((stream, answer))
             };
-            let answer = io_timeout(limits::BODY_SILENCE, ask).await;
+            let answer = io_timeout(limits::PAYLOAD_SILENCE, ask).await;
             Outcome::Answered(call, answer)
         });
     }
 
-    /// Handles a peer's answer, and starts pulling pieces if the peer has the requested body.
+    /// Handles a peer's answer, and starts pulling pieces if the peer has the requested large payload.
     pub(super) fn on_answer(&mut self, call: Call, answer: io::Result<(Stream, Vec<u8>)>, view: &View<'_>) {
         let Question::Get { id, .. } = call.question else {
             self.on_offer_answered(&call, answer.as_ref().ok().map(|(_, statuses)| &**statuses), view.now);
@@ -297,8 +299,8 @@ impl Blobs {
         });
     }
 
-    /// Returns the draft to which the peer's pieces are to be added, or `None` if the peer lacks the body or
-    /// there is no space for it.
+    /// Returns the draft to which the peer's pieces are to be added, or `None` if the peer lacks the large
+    /// payload or there is no space for it.
     fn draft_for_answer(
         &mut self,
         at: usize,
@@ -322,7 +324,7 @@ impl Blobs {
         Ok(self.begin_draft(at, pieces))
     }
 
-    /// Handles the end of a pull, which may have left the body incomplete.
+    /// Handles the end of a pull, which may have left the large payload incomplete.
     pub(super) fn on_pulled(
         &mut self,
         call: &Call,
@@ -361,7 +363,7 @@ impl Blobs {
         let shun_for = match error.kind() {
             io::ErrorKind::InvalidData | io::ErrorKind::Unsupported => SHUN_DURATION,
             io::ErrorKind::TimedOut if view.neighbours(&call.room).contains(&call.peer) => {
-                limits::BODY_SILENCE
+                limits::PAYLOAD_SILENCE
             }
             io::ErrorKind::TimedOut => SHUN_DURATION,
             _ => return,
@@ -383,8 +385,8 @@ impl Blobs {
 
 /// Returns the neighbours, followed by the `to_dial` members, which have to be dialled.
 ///
-/// A failed dial takes [`limits::BODY_SILENCE`]. A recent body may reach a neighbour in that time, so the
-/// neighbours are then asked again after each dial.
+/// A failed dial takes [`limits::PAYLOAD_SILENCE`]. A recent large payload may reach a neighbour in that
+/// time, so the neighbours are then asked again after each dial.
 pub(super) fn interleave_dials(
     mut neighbours: Vec<PeerId>,
     to_dial: &[PeerId],
@@ -399,16 +401,16 @@ pub(super) fn interleave_dials(
 }
 
 impl Entry {
-    /// Whether a peer that asks for the body should wait for this node rather than dial others.
+    /// Whether a peer that asks for the large payload should wait for this node rather than dial others.
     ///
-    /// That is so while this node pulls the body, and in the first round of its search, when it asks the
-    /// author. Later rounds do not count, or two nodes would wait for each other.
+    /// That is so while this node pulls the large payload, and in the first round of its search, when it asks
+    /// the author. Later rounds do not count, or two nodes would wait for each other.
     pub(super) fn is_being_fetched(&self) -> bool {
         matches!(self.state, State::Pulling) || self.search.is_asking && self.search.round == 0
     }
 
-    /// Whether it counts as a loss if the node cannot get the body: its value is recent or retained, or a
-    /// client waits for it.
+    /// Whether it counts as a loss if the node cannot get the large payload: its value is recent or retained,
+    /// or a client waits for it.
     fn is_worth_reporting(&self, view: &View<'_>) -> bool {
         self.is_young(view) || self.rank() == Rank::Retained || !self.waiters.is_empty()
     }

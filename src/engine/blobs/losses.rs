@@ -1,7 +1,7 @@
-//! Counts the bodies that a node loses or cannot get, and warns of them. Each kind of loss has its own
-//! warning and rate limit.
+//! Counts the large payloads that a node loses or cannot get, and warns of them. Each kind of loss has its
+//! own warning and rate limit.
 //!
-//! A *body* is the payload of a large message, which peers fetch separately.
+//! A *large payload* is the payload of a large message, which peers fetch separately.
 
 use std::time::Instant;
 
@@ -9,12 +9,12 @@ use super::limits;
 use crate::base::{
     faults::{FaultList, Kind, faults},
     logs,
-    metrics::BodyLoss,
+    metrics::PayloadLoss,
     rate_limit::Tally,
 };
 
-/// The text of the warning for each [`BodyLoss`], in the order of its variants.
-const WARNINGS: [&str; BodyLoss::WORDS.len()] = [
+/// The text of the warning for each [`PayloadLoss`], in the order of its variants.
+const WARNINGS: [&str; PayloadLoss::WORDS.len()] = [
     "not published, for want of room; raise --keep-bytes or --keep-disk",
     "not fetched, for want of room; raise --keep-bytes or --keep-disk",
     "evicted although they are retained; raise --keep-bytes or --keep-disk",
@@ -28,7 +28,7 @@ const WARNINGS: [&str; BodyLoss::WORDS.len()] = [
 pub(super) struct Losses([Tally; WARNINGS.len()]);
 
 impl Losses {
-    pub(super) fn add(&mut self, kind: BodyLoss) {
+    pub(super) fn add(&mut self, kind: PayloadLoss) {
         kind.count();
         self.0[kind as usize].add(1);
     }
@@ -37,13 +37,13 @@ impl Losses {
     pub(super) fn report(&mut self, now: Option<Instant>, faults: &FaultList) {
         for (kind, (tally, text)) in self.0.iter_mut().zip(WARNINGS).enumerate() {
             let due = match now {
-                Some(now) => tally.take(now, now + limits::BODY_CLEANUP_INTERVAL),
+                Some(now) => tally.take(now, now + limits::PAYLOAD_CLEANUP_INTERVAL),
                 None => tally.flush(),
             };
             if let Some(count) = due {
                 let message = format!("{count} large values were {text}");
                 // A budget that is too small is reported as a fault, which `warren status` shows.
-                if kind == BodyLoss::Skipped as usize || kind == BodyLoss::Evicted as usize {
+                if kind == PayloadLoss::Skipped as usize || kind == PayloadLoss::Evicted as usize {
                     faults!(faults, Kind::OverBudget).report_intermittent(&"large values", message);
                 } else {
                     logs::warn!("{message}");

@@ -1,12 +1,12 @@
-//! Sends offers: lists of bodies, which a peer answers with its status for each.
+//! Sends offers: lists of large payloads, which a peer answers with its status for each.
 //!
-//! A *body* is the payload of a large message, which peers fetch separately. A *neighbour* is a connected
-//! peer in the room. A node *stays* in a room that its user has joined, and only *visits* a room that it has
-//! joined for one client.
+//! A *large payload* is the payload of a large message, which peers fetch separately. A *neighbour* is a
+//! connected peer in the room. A node *stays* in a room that its user has joined, and only *visits* a room
+//! that it has joined for one client.
 //!
 //! Offers have two uses. A keeper stores a private room's history but cannot read it, so it learns from
-//! offers which bodies to fetch. And a publisher learns from the answers when a neighbour has its body, so
-//! that it may exit.
+//! offers which large payloads to fetch. And a publisher learns from the answers when a neighbour has its
+//! large payload, so that it may exit.
 
 use std::time::{Duration, Instant};
 
@@ -27,10 +27,10 @@ use crate::{
     },
 };
 
-/// Maximum number of neighbours that are asked at once whether they have a publisher's bodies.
+/// Maximum number of neighbours that are asked at once whether they have a publisher's large payloads.
 const MAX_NEIGHBOURS_ASKED: usize = 8;
 
-/// A request to wait until each of the bodies that this node has published is at some neighbour.
+/// A request to wait until each of the large payloads that this node has published is at some neighbour.
 pub(super) struct Confirmation {
     room: Room,
     /// The sequence number of the first message that the request covers.
@@ -39,12 +39,12 @@ pub(super) struct Confirmation {
     message_count: u32,
     /// The client's channel, or `None` if the node itself waits before it shuts down.
     answer: Option<Reply>,
-    /// Whether the request comes from a client of a node that stays in the room. Such a node keeps the body
-    /// for members that come later, so it waits only briefly, and a timeout is no failure.
+    /// Whether the request comes from a client of a node that stays in the room. Such a node keeps the large
+    /// payload for members that come later, so it waits only briefly, and a timeout is no failure.
     node_stays: bool,
-    /// How long to wait while no neighbour is fetching a body.
+    /// How long to wait while no neighbour is fetching a large payload.
     patience: Duration,
-    /// When a neighbour last reported that it has or is fetching a body.
+    /// When a neighbour last reported that it has or is fetching a large payload.
     last_activity: Instant,
     /// When to stop waiting, even if neighbours are still fetching.
     deadline: Instant,
@@ -63,14 +63,14 @@ pub(super) struct KeeperOffers {
 }
 
 impl Blobs {
-    /// Starts waiting until each body among this node's latest `message_count` messages is at some neighbour.
-    /// [`Self::next_confirmed`] then returns the request, unless it is refused.
+    /// Starts waiting until each large payload among this node's latest `message_count` messages is at some
+    /// neighbour. [`Self::next_confirmed`] then returns the request, unless it is refused.
     pub(crate) fn confirm(&mut self, room: Room, message_count: u32, answer: Option<Reply>, view: &View<'_>) {
         let now = view.now;
-        let first_message = view.rooms.next_line_number(&room).saturating_sub(message_count);
+        let first_message = view.rooms.next_message_number(&room).saturating_sub(message_count);
         let node_stays = answer.is_some() && !view.rooms.membership().is_visited(&room);
-        let patience = if node_stays { limits::BODY_GRACE_PERIOD } else { CONFIRM_PATIENCE };
-        let deadline = now + limits::BODY_PATIENCE_MOST;
+        let patience = if node_stays { limits::PAYLOAD_GRACE_PERIOD } else { CONFIRM_PATIENCE };
+        let deadline = now + limits::PAYLOAD_PATIENCE_MOST;
         self.confirmations.push(Confirmation {
             room,
             first_message,
@@ -85,20 +85,20 @@ impl Blobs {
         self.due = Some(now);
     }
 
-    /// Whether the node's shutdown still waits for a neighbour to fetch a body.
+    /// Whether the node's shutdown still waits for a neighbour to fetch a large payload.
     pub(crate) fn is_confirming(&self) -> bool {
         self.confirmations.iter().any(|confirmation| confirmation.answer.is_none())
     }
 
-    /// Returns the next request of [`Self::confirm`] that no longer waits for a body. Requests that have
-    /// timed out are refused here.
+    /// Returns the next request of [`Self::confirm`] that no longer waits for a large payload. Requests that
+    /// have timed out are refused here.
     pub(crate) fn next_confirmed(&mut self, view: &View<'_>) -> Option<(Room, u32, Reply)> {
         loop {
             let is_unconfirmed = |confirmation: &Confirmation| {
                 self.cache.entries.iter().any(|entry| confirmation.awaits(entry, view))
             };
-            // The wait ends at a timeout, or when each body is at a neighbour. It also ends early if no
-            // neighbour can be asked: a *shunned* peer has recently failed to answer properly.
+            // The wait ends at a timeout, or when each large payload is at a neighbour. It also ends early if
+            // no neighbour can be asked: a *shunned* peer has recently failed to answer properly.
             let is_over = |confirmation: &Confirmation| {
                 let is_idle_for = |time: Duration| view.now >= confirmation.last_activity + time;
                 if view.now >= confirmation.deadline || is_idle_for(confirmation.patience) {
@@ -106,14 +106,14 @@ impl Blobs {
                 }
                 let are_all_shunned =
                     view.neighbours(&confirmation.room).iter().all(|peer| self.is_shunned(peer));
-                are_all_shunned && is_idle_for(limits::BODY_GRACE_PERIOD) || !is_unconfirmed(confirmation)
+                are_all_shunned && is_idle_for(limits::PAYLOAD_GRACE_PERIOD) || !is_unconfirmed(confirmation)
             };
             let at = self.confirmations.iter().position(is_over)?;
             let confirmation = self.confirmations.remove(at);
             let is_unconfirmed = is_unconfirmed(&confirmation);
             let node_stays = confirmation.node_stays;
             if !node_stays {
-                // A body that no neighbour has fetched is reported once, and not again at shutdown.
+                // A large payload that no neighbour has fetched is reported once, and not again at shutdown.
                 for entry in &mut self.cache.entries {
                     if confirmation.awaits(entry, view) {
                         entry.unshared_message = None;
@@ -124,7 +124,7 @@ impl Blobs {
             let why =
                 "no neighbour has taken a large value: each is too old for that, or needs more --keep-bytes";
             match answer {
-                // A node that stays in the room keeps the body for members that come later.
+                // A node that stays in the room keeps the large payload for members that come later.
                 Some(answer) if !is_unconfirmed || node_stays => {
                     return Some((room, message_count, answer));
                 }
@@ -141,23 +141,23 @@ impl Blobs {
         self.poll_keepers(view);
     }
 
-    /// Asks neighbours whether they have the bodies that the pending confirmations wait for.
+    /// Asks neighbours whether they have the large payloads that the pending confirmations wait for.
     fn poll_confirmations(&mut self, view: &View<'_>) {
         let now = view.now;
         for at in 0..self.confirmations.len() {
             let confirmation = &mut self.confirmations[at];
             if confirmation.due <= now {
-                confirmation.due = now + limits::BODY_LOOK;
-                // Only peers that stay or read are asked. Another publisher may have the same body, but will
-                // leave with it.
+                confirmation.due = now + limits::PAYLOAD_LOOK;
+                // Only peers that stay or read are asked. Another publisher may have the same large payload,
+                // but will leave with it.
                 let topic = view.rooms.membership().topic_of(&confirmation.room);
                 let mut peers: Vec<PeerId> =
                     topic.into_iter().flat_map(|topic| view.mesh.receivers(topic).copied()).collect();
                 fastrand::shuffle(&mut peers);
                 for peer in peers.into_iter().take(MAX_NEIGHBOURS_ASKED) {
                     let confirmation = &self.confirmations[at];
-                    let (bodies, _) = self.build_offer(&|entry| confirmation.awaits(entry, view));
-                    self.send_offer(peer, confirmation.room.clone(), bodies, view);
+                    let (payloads, _) = self.build_offer(&|entry| confirmation.awaits(entry, view));
+                    self.send_offer(peer, confirmation.room.clone(), payloads, view);
                 }
             }
             self.wake_at(self.confirmations[at].due);
@@ -188,62 +188,65 @@ impl Blobs {
         }
     }
 
-    /// Offers a keeper the bodies that are new or replaced since the last offer.
+    /// Offers a keeper the large payloads that are new or replaced since the last offer.
     fn offer_to_keeper(&mut self, mut offers: KeeperOffers, view: &View<'_>) {
-        // A body of rank `Spare`, such as a replaced value, is offered even if this node lacks some of it.
+        // A large payload of rank `Spare`, such as a replaced value, is offered even if this node lacks some
+        // of it.
         let is_new_to_keeper = |entry: &Entry| {
             let has_changed = entry.room == offers.room && entry.serial > offers.serial;
             let can_offer = entry.is_complete() || entry.rank() == Rank::Spare;
             has_changed && can_offer && entry.source.is_some()
         };
-        let (bodies, serial) = self.build_offer(&is_new_to_keeper);
-        if !bodies.is_empty() {
+        let (payloads, serial) = self.build_offer(&is_new_to_keeper);
+        if !payloads.is_empty() {
             let is_sent =
-                offers.due <= view.now && self.send_offer(offers.keeper, offers.room.clone(), bodies, view);
+                offers.due <= view.now && self.send_offer(offers.keeper, offers.room.clone(), payloads, view);
             if is_sent {
                 offers.serial = serial;
             } else {
-                self.wake_at(offers.due.max(view.now + limits::BODY_GRACE_PERIOD));
+                self.wake_at(offers.due.max(view.now + limits::PAYLOAD_GRACE_PERIOD));
             }
         }
         self.keeper_offers.push(offers);
     }
 
-    /// Returns as many of the selected bodies as fit in an offer, in the order of their serials, and the
-    /// serial of the last one.
+    /// Returns as many of the selected large payloads as fit in an offer, in the order of their serials, and
+    /// the serial of the last one.
     fn build_offer(&self, selects: &dyn Fn(&Entry) -> bool) -> (Vec<Offered>, u32) {
         let mut entries: Vec<&Entry> = self.cache.entries.iter().filter(|entry| selects(entry)).collect();
         entries.sort_by_key(|entry| entry.serial);
-        entries.truncate(limits::BODY_OFFERED);
+        entries.truncate(limits::PAYLOAD_OFFERED);
         let offered = |entry: &&Entry| Offered { id: entry.id, time: entry.time, rank: entry.rank() };
         (entries.iter().map(offered).collect(), entries.last().map_or(0, |entry| entry.serial))
     }
 
     /// Sends an offer, unless it is empty or the peer cannot be asked now. Returns whether it was sent.
-    fn send_offer(&mut self, peer: PeerId, room: Room, bodies: Vec<Offered>, view: &View<'_>) -> bool {
+    fn send_offer(&mut self, peer: PeerId, room: Room, payloads: Vec<Offered>, view: &View<'_>) -> bool {
         let can_ask = !self.is_shunned(&peer) && !self.is_busy(&peer) && self.protocol.has_room();
-        let is_sent = can_ask && !bodies.is_empty();
+        let is_sent = can_ask && !payloads.is_empty();
         if is_sent {
-            self.call(peer, room, Question::Offer(bodies), view);
+            self.call(peer, room, Question::Offer(payloads), view);
         }
         is_sent
     }
 
     /// Handles the answer to an offer. `statuses` is `None` if the peer has not answered.
     pub(super) fn on_offer_answered(&mut self, call: &Call, statuses: Option<&[u8]>, now: Instant) {
-        let (Question::Offer(bodies), Some(statuses)) = (&call.question, statuses) else {
+        let (Question::Offer(payloads), Some(statuses)) = (&call.question, statuses) else {
             for offers in self.keeper_offers.iter_mut().filter(|offers| offers.keeper == call.peer) {
-                // The peer may be a stranger, or a keeper that has yet to get the room's new key. All bodies
-                // are offered again after a pause: 2 s if the last pause ended over 10 s ago, or else 30 s.
-                let has_failed_recently = now <= offers.due + limits::BODY_SILENCE;
-                let pause = if has_failed_recently { limits::BODY_TURN } else { limits::BODY_GRACE_PERIOD };
+                // The peer may be a stranger, or a keeper that has yet to get the room's new key. All large
+                // payloads are offered again after a pause: 2 s if the last pause ended over 10 s ago, or
+                // else 30 s.
+                let has_failed_recently = now <= offers.due + limits::PAYLOAD_SILENCE;
+                let pause =
+                    if has_failed_recently { limits::PAYLOAD_TURN } else { limits::PAYLOAD_GRACE_PERIOD };
                 offers.serial = 0;
                 offers.due = now + pause;
             }
             return;
         };
-        for (body, status) in bodies.iter().zip(statuses) {
-            let Some(at) = self.cache.find(&call.room, body.id) else { continue };
+        for (payload, status) in payloads.iter().zip(statuses) {
+            let Some(at) = self.cache.find(&call.room, payload.id) else { continue };
             let entry = &mut self.cache.entries[at];
             if *status == wire::HOLDS {
                 entry.unshared_message = None;
@@ -258,17 +261,17 @@ impl Blobs {
 }
 
 impl Confirmation {
-    /// Whether this request still waits for a neighbour to have the body.
+    /// Whether this request still waits for a neighbour to have the large payload.
     fn awaits(&self, entry: &Entry, view: &View<'_>) -> bool {
-        // `unshared_message` is the number of the message that published the body, or `None` once a neighbour
-        // has the body.
+        // `unshared_message` is the number of the message that published the large payload, or `None` once a
+        // neighbour has the large payload.
         let is_covered = entry.unshared_message.is_some_and(|number| number >= self.first_message)
             && entry.room == self.room;
         // Nobody fetches a replaced value, whose rank is `Spare`.
         if !is_covered || entry.rank() == Rank::Spare {
             return false;
         }
-        // At shutdown, only bodies that are recent or being served are worth waiting for.
+        // At shutdown, only large payloads that are recent or being served are worth waiting for.
         let is_for_shutdown = self.answer.is_none();
         !is_for_shutdown || entry.is_served() || entry.is_young(view)
     }

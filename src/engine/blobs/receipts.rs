@@ -1,9 +1,9 @@
-//! Delays the answer to a client that publishes a body.
+//! Delays the answer to a client that publishes a large payload.
 //!
-//! A *body* is the payload of a large message, which is stored separately from the message.
+//! A *large payload* is the payload of a large message, which is stored separately from the message.
 //!
 //! The result of sending the message is intercepted here. If the node acknowledges only what is on disk
-//! ([`Storage::Disk`]), the result is passed on once the body has been written.
+//! ([`Storage::Disk`]), the result is passed on once the large payload has been written.
 
 use std::{
     pin::Pin,
@@ -17,14 +17,14 @@ use futures::StreamExt;
 use super::{Blobs, Reply};
 use crate::{
     base::model::Room,
-    engine::api::{Answer, Body, Refusal, Storage, reply},
+    engine::api::{Answer, LargePayload, Refusal, Storage, reply},
 };
 
 /// An answer that has not been passed on to its client yet.
 pub(super) struct Receipt {
     room: Room,
-    /// Pins the body, so that it is not evicted meanwhile.
-    body: Body,
+    /// Pins the large payload, so that it is not evicted meanwhile.
+    payload: LargePayload,
     /// Receives the result of sending, which is then stored in `result`.
     send_result: Pin<Box<Receiver<Result<Answer, Refusal>>>>,
     result: Option<Result<Answer, Refusal>>,
@@ -33,15 +33,21 @@ pub(super) struct Receipt {
 }
 
 impl Blobs {
-    /// Returns a channel to use in place of `answer`. A refusal is passed on at once, so a body that was not
-    /// sent is not written.
-    pub(crate) fn defer_until_stored(&mut self, room: Room, body: Body, answer: Reply) -> Reply {
+    /// Returns a channel to use in place of `answer`. A refusal is passed on at once, so a large payload that
+    /// was not sent is not written.
+    pub(crate) fn defer_until_stored(&mut self, room: Room, payload: LargePayload, answer: Reply) -> Reply {
         let (sender, send_result) = async_channel::bounded(1);
-        self.receipts.push(Receipt { room, body, send_result: Box::pin(send_result), result: None, answer });
+        self.receipts.push(Receipt {
+            room,
+            payload,
+            send_result: Box::pin(send_result),
+            result: None,
+            answer,
+        });
         sender
     }
 
-    /// Passes on the answers that are ready, and marks the bodies of the others for writing.
+    /// Passes on the answers that are ready, and marks the large payloads of the others for writing.
     pub(super) fn poll_receipts(&mut self, now: Instant) {
         let syncs = matches!(self.storage(), Storage::Disk);
         self.receipts.retain_mut(|receipt| {
@@ -50,7 +56,7 @@ impl Blobs {
                 return true;
             };
             let was_sent = matches!(result, Ok(_) | Err(Refusal::NotStored(_)));
-            if was_sent && let Some(at) = self.cache.find(&receipt.room, receipt.body.pieces.id) {
+            if was_sent && let Some(at) = self.cache.find(&receipt.room, receipt.payload.pieces.id) {
                 let entry = &mut self.cache.entries[at];
                 entry.await_reference(now);
                 entry.is_write_awaited = syncs && !entry.has_file && entry.memory.is_some();
@@ -58,10 +64,10 @@ impl Blobs {
                     receipt.result = Some(result);
                     return true;
                 }
-                // The body should be on disk but cannot be written, so the client gets `NotStored`. The
-                // exception is `Answer::Body`, for a body that is stored before its message is sent: the
-                // client should still go on to publish it.
-                if entry.is_write_awaited && !matches!(result, Ok(Answer::Body(_))) {
+                // The large payload should be on disk but cannot be written, so the client gets `NotStored`.
+                // The exception is `Answer::LargePayload`, for a large payload that is stored before its
+                // message is sent: the client should still go on to publish it.
+                if entry.is_write_awaited && !matches!(result, Ok(Answer::LargePayload(_))) {
                     result = Err(Refusal::NotStored(self.write_error.clone()));
                 }
             }

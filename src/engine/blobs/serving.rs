@@ -1,7 +1,7 @@
-//! Answers the streams on which peers request or offer bodies. [`wire`] describes the protocol.
+//! Answers the streams on which peers request or offer large payloads. [`wire`] describes the protocol.
 //!
-//! A *body* is the payload of a large message, which peers fetch separately, in pieces. An *offer* is a list
-//! of bodies, which this node answers with its status for each.
+//! A *large payload* is the payload of a large message, which peers fetch separately, in pieces. An *offer*
+//! is a list of large payloads, which this node answers with its status for each.
 //!
 //! A stream passes through `on_hello`, which checks the peer's proof of access to the room, and then
 //! `on_question`.
@@ -63,7 +63,7 @@ impl Blobs {
         }
     }
 
-    /// Answers a peer's request for a body, or its offer.
+    /// Answers a peer's request for a large payload, or its offer.
     pub(super) fn on_question(
         &mut self,
         caller: Caller,
@@ -80,8 +80,8 @@ impl Blobs {
                 Some(at) if self.cache.entries[at].is_being_fetched() => vec![wire::FETCHES],
                 _ => vec![wire::LACKS],
             },
-            Some(Question::Offer(bodies)) => {
-                bodies.iter().map(|body| self.on_offered(&room, body, caller.peer, view)).collect()
+            Some(Question::Offer(payloads)) => {
+                payloads.iter().map(|payload| self.on_offered(&room, payload, caller.peer, view)).collect()
             }
             None => return,
         };
@@ -89,60 +89,61 @@ impl Blobs {
             send_last(&mut stream, &answer).await;
             Outcome::Nothing
         };
-        self.protocol.serve_for(limits::BODY_TURN, caller, send, Outcome::Nothing);
+        self.protocol.serve_for(limits::PAYLOAD_TURN, caller, send, Outcome::Nothing);
     }
 
-    /// Starts a task that sends a peer the pieces of the complete body at index `at` of the cache. The hashes
-    /// of the pieces come first, unless the peer `has_hashes` already.
+    /// Starts a task that sends a peer the pieces of the complete large payload at index `at` of the cache.
+    /// The hashes of the pieces come first, unless the peer `has_hashes` already.
     fn serve(&mut self, caller: Caller, mut stream: Stream, at: usize, has_hashes: bool) {
         let entry = &self.cache.entries[at];
         let room = entry.room.clone();
         let id = entry.id;
         let reader = entry.readers.clone();
-        let body = self.open(at);
+        let payload = self.open(at);
         let serve = async move {
-            let body = body.await;
-            if body.is_err() {
+            let payload = payload.await;
+            if payload.is_err() {
                 send_last(&mut stream, &[wire::LACKS]).await;
             }
             // `InvalidData` makes `on_served` treat the file as damaged.
-            let body =
-                body.map_err(|e| if is_unavailable(&e) { e } else { io::ErrorKind::InvalidData.into() })?;
-            let answer = [&[wire::HOLDS][..], if has_hashes { &[] } else { &body.hashes }].concat();
-            // A peer must not be able to pin a body in memory, so only a body in a file is held strongly.
-            let weak = Arc::downgrade(&body);
-            let _alive = (reader, body.file.is_some().then_some(body));
+            let payload = payload
+                .map_err(|e| if is_unavailable(&e) { e } else { io::ErrorKind::InvalidData.into() })?;
+            let answer = [&[wire::HOLDS][..], if has_hashes { &[] } else { &payload.hashes }].concat();
+            // A peer must not be able to pin a large payload in memory, so only a large payload in a file is
+            // held strongly.
+            let weak = Arc::downgrade(&payload);
+            let _alive = (reader, payload.file.is_some().then_some(payload));
             wire::send(&mut stream, &answer).await?;
             mark_bulk(&mut stream);
             wire::serve(&mut stream, &weak).await
         };
         let served = async move { Outcome::Served(room, id, serve.await) };
-        self.protocol.serve_for(limits::BODY_TURN, caller, served, Outcome::Nothing);
+        self.protocol.serve_for(limits::PAYLOAD_TURN, caller, served, Outcome::Nothing);
     }
 
-    /// Returns this node's status for an offered body. If this node is a keeper of the room (it stores the
-    /// room's history but cannot read it), it starts fetching the body.
-    fn on_offered(&mut self, room: &Room, body: &Offered, peer: PeerId, view: &View<'_>) -> u8 {
+    /// Returns this node's status for an offered large payload. If this node is a keeper of the room (it
+    /// stores the room's history but cannot read it), it starts fetching the large payload.
+    fn on_offered(&mut self, room: &Room, payload: &Offered, peer: PeerId, view: &View<'_>) -> u8 {
         if view.rooms.membership().is_keeper_of(room) {
-            let at = self.cache.find_or_insert(room, body.id, author_of(&peer), view.now);
+            let at = self.cache.find_or_insert(room, payload.id, author_of(&peer), view.now);
             let entry = &mut self.cache.entries[at];
             // An entry that no message refers to expires at once, as does the one that was just inserted.
             let is_new = entry.expiry == Expiry::Immediate;
-            // The rank is the body's priority against eviction. It can only fall, so that a member that has
-            // not heard of a replacement cannot revive the replaced value.
-            entry.base_rank = if is_new { body.rank } else { entry.base_rank.min(body.rank) };
+            // The rank is the large payload's priority against eviction. It can only fall, so that a member
+            // that has not heard of a replacement cannot revive the replaced value.
+            entry.base_rank = if is_new { payload.rank } else { entry.base_rank.min(payload.rank) };
             entry.source = Some(peer);
-            if is_new || body.time > entry.time {
-                entry.time = body.time;
+            if is_new || payload.time > entry.time {
+                entry.time = payload.time;
                 entry.expiry = Expiry::Claimed(entry.assumed_claim(view.rooms.clocks().steady()));
-                entry.published_at = view.rooms.clocks().seems_young(body.time).then_some(view.now);
+                entry.published_at = view.rooms.clocks().seems_young(payload.time).then_some(view.now);
             }
             // Search again if a whole round of asking peers has finished before this offer.
             if is_new || entry.search.round > 0 {
                 entry.start_search(view.now);
             }
         }
-        match self.cache.find(room, body.id).map(|at| &self.cache.entries[at]) {
+        match self.cache.find(room, payload.id).map(|at| &self.cache.entries[at]) {
             Some(entry) if entry.is_complete() => wire::HOLDS,
             Some(entry) if entry.search.is_asking || entry.search.due.is_some() => wire::FETCHES,
             _ => wire::LACKS,

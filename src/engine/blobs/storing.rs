@@ -1,11 +1,13 @@
-//! Stores bodies and hands them to this node's clients.
+//! Stores large payloads and hands them to this node's clients.
 //!
-//! A *body* is the payload of a large message, which peers fetch separately, in pieces. A *retained* value is
-//! the current one of its subject, and has a *claim* on its body. A node with *lazy* storage answers its
-//! clients before it writes to disk. `at` is the index of a body's entry in the cache.
+//! A *large payload* is the payload of a large message, which peers fetch separately, in pieces. A *retained*
+//! value is the current one of its subject, and has a *claim* on its large payload. A node with *lazy*
+//! storage answers its clients before it writes to disk. `at` is the index of a large payload's entry in the
+//! cache.
 //!
-//! This module accepts the bodies that clients publish, evicts and expires bodies to stay within the budget,
-//! and writes them from memory to disk. The eviction policy is in `cache`, and the files are in `disk`.
+//! This module accepts the large payloads that clients publish, evicts and expires large payloads to stay
+//! within the budget, and writes them from memory to disk. The eviction policy is in `cache`, and the files
+//! are in `disk`.
 
 use std::{
     io,
@@ -24,31 +26,31 @@ use super::{
 use crate::{
     base::{
         faults::{Kind, faults},
-        metrics::BodyLoss,
-        model::{Room, cursor::author_of, dating::Steady, large::BodyId},
+        metrics::PayloadLoss,
+        model::{Room, cursor::author_of, dating::Steady, large::PayloadId},
         store::Retry,
     },
     engine::{
-        api::{Answer, Body, Pieces, Refusal, reply},
-        limits::BODY_PIECE_BYTES,
+        api::{Answer, LargePayload, Pieces, Refusal, reply},
+        limits::PAYLOAD_PIECE_BYTES,
         rooms::history::limits::HISTORY_SAVE,
     },
     net::gossip::limits::PUBLISH_PATIENCE,
 };
 
-/// How long a body is kept while the message that refers to it has not been delivered. It is longer than a
-/// message waits for its predecessors.
-const BODY_REFERENCE_WAIT: Duration = Duration::from_secs(15 * 60);
+/// How long a large payload is kept while the message that refers to it has not been delivered. It is longer
+/// than a message waits for its predecessors.
+const PAYLOAD_REFERENCE_WAIT: Duration = Duration::from_secs(15 * 60);
 
-/// Delay before a node with lazy storage writes an important body (see [`Entry::is_important`]) to disk.
-/// Other bodies wait as long as messages do (`HISTORY_SAVE`), so that most of a camera's snapshots are gone
-/// before they wear the flash.
-const BODY_WRITE_DELAY: Duration = Duration::from_secs(3);
+/// Delay before a node with lazy storage writes an important large payload (see [`Entry::is_important`]) to
+/// disk. Other large payloads wait as long as messages do (`HISTORY_SAVE`), so that most of a camera's
+/// snapshots are gone before they wear the flash.
+const PAYLOAD_WRITE_DELAY: Duration = Duration::from_secs(3);
 
-/// A body that a client wants to publish, and that waits for space in the budget.
-pub(super) struct PendingBody {
+/// A large payload that a client wants to publish, and that waits for space in the budget.
+pub(super) struct PendingPayload {
     room: Room,
-    body: Body,
+    payload: LargePayload,
     /// The hash of the subject if the value is retained, or else 0.
     subject: u64,
     answer: Reply,
@@ -57,19 +59,19 @@ pub(super) struct PendingBody {
 }
 
 impl Blobs {
-    /// Stores the body that a client is about to publish. The [`Body`] in the answer keeps it from being
-    /// evicted.
+    /// Stores the large payload that a client is about to publish. The [`LargePayload`] in the answer keeps
+    /// it from being evicted.
     pub(crate) fn store_for_publishing(
         &mut self,
         room: Room,
-        body: Body,
+        payload: LargePayload,
         subject: u64,
         answer: Reply,
         now: Instant,
     ) {
-        self.pending_bodies.push(PendingBody {
+        self.pending_payloads.push(PendingPayload {
             room,
-            body,
+            payload,
             subject,
             answer,
             deadline: now + PUBLISH_PATIENCE,
@@ -77,9 +79,9 @@ impl Blobs {
         self.due = Some(now);
     }
 
-    /// Answers a client with a body. If the node lacks it and `may_fetch` is set, the answer waits until it
-    /// has been fetched.
-    pub(crate) fn get(&mut self, room: Room, id: BodyId, may_fetch: bool, answer: Reply, view: &View<'_>) {
+    /// Answers a client with a large payload. If the node lacks it and `may_fetch` is set, the answer waits
+    /// until it has been fetched.
+    pub(crate) fn get(&mut self, room: Room, id: PayloadId, may_fetch: bool, answer: Reply, view: &View<'_>) {
         let is_joined = view.rooms.membership().members(&room).is_some();
         if !is_joined && !view.rooms.log().has_left(&room) {
             return reply(&answer, Err(Refusal::NotInRoom(room)));
@@ -89,27 +91,29 @@ impl Blobs {
         // The author is not known here, so a new entry gets 0.
         let at = self.cache.find_or_insert(&room, id, 0, view.now);
         self.due = Some(view.now);
-        // A client may ask again for each part, even for a body whose reference this node has forgotten.
+        // A client may ask again for each part, even for a large payload whose reference this node has
+        // forgotten.
         let entry = &mut self.cache.entries[at];
         entry.await_reference(view.now);
         entry.read_at = Some(view.now);
         if entry.is_complete() {
-            return self.answer_with_body(at, may_fetch, answer, view.now);
+            return self.answer_with_payload(at, may_fetch, answer, view.now);
         }
         if !may_fetch {
-            return reply(&answer, Err(Refusal::NoBody(id.size)));
+            return reply(&answer, Err(Refusal::NoPayload(id.size)));
         }
         if entry.waiters.is_empty() {
             entry.start_search(view.now);
         }
-        entry.waiters.push((answer, view.now + limits::BODY_PATIENCE_MOST));
+        entry.waiters.push((answer, view.now + limits::PAYLOAD_PATIENCE_MOST));
     }
 
-    /// Answers a client with a complete body. Its file is verified first, unless that was done a moment ago.
-    pub(super) fn answer_with_body(&mut self, at: usize, may_fetch: bool, answer: Reply, now: Instant) {
+    /// Answers a client with a complete large payload. Its file is verified first, unless that was done a
+    /// moment ago.
+    pub(super) fn answer_with_payload(&mut self, at: usize, may_fetch: bool, answer: Reply, now: Instant) {
         let entry = &self.cache.entries[at];
         if let Some(pieces) = &entry.memory {
-            return reply(&answer, Ok(Answer::Body(Body::new(pieces.clone()))));
+            return reply(&answer, Ok(Answer::LargePayload(LargePayload::new(pieces.clone()))));
         }
         let room = entry.room.clone();
         let id = entry.id;
@@ -122,12 +126,12 @@ impl Blobs {
                     pieces.piece(number).await?;
                 }
             }
-            Ok(Body::new(pieces))
+            Ok(LargePayload::new(pieces))
         };
         self.protocol.spawn(async move { Outcome::Opened(room, id, may_fetch, answer, verify.await) });
     }
 
-    /// Writes all unwritten bodies and reports all losses, before the node shuts down.
+    /// Writes all unwritten large payloads and reports all losses, before the node shuts down.
     pub(crate) async fn end(&mut self) {
         self.may_write = self.folder.is_some();
         self.poll_receipts(Instant::now());
@@ -150,7 +154,7 @@ impl Blobs {
         self.losses.report(None, &self.faults);
     }
 
-    /// Returns the pieces of a complete body, from memory or from its file.
+    /// Returns the pieces of a complete large payload, from memory or from its file.
     pub(super) fn open(&self, at: usize) -> BoxFuture<'static, io::Result<Arc<Pieces>>> {
         let entry = &self.cache.entries[at];
         match (entry.memory.clone(), &self.folder) {
@@ -159,9 +163,10 @@ impl Blobs {
         }
     }
 
-    /// Handles a file that could not be read, by searching for the body at peers. A damaged file is set
-    /// aside. If only the disk is unavailable, the file stays, and a later scan of the folder finds it again.
-    pub(super) fn on_unreadable(&mut self, room: &Room, id: BodyId, error: &io::Error, now: Instant) {
+    /// Handles a file that could not be read, by searching for the large payload at peers. A damaged file is
+    /// set aside. If only the disk is unavailable, the file stays, and a later scan of the folder finds it
+    /// again.
+    pub(super) fn on_unreadable(&mut self, room: &Room, id: PayloadId, error: &io::Error, now: Instant) {
         let Some(at) = self.cache.find(room, id) else { return };
         let entry = &mut self.cache.entries[at];
         if !entry.is_complete() || entry.memory.is_some() {
@@ -172,33 +177,34 @@ impl Blobs {
         if is_unavailable(error) {
             self.surveys.set_stale();
         } else if let Some(folder) = &self.folder {
-            self.losses.add(BodyLoss::Damaged);
+            self.losses.add(PayloadLoss::Damaged);
             folder.set_aside(entry);
         }
         entry.start_search(now);
     }
 
-    /// Evicts other bodies until the one at `at` fits.
+    /// Evicts other large payloads until the one at `at` fits.
     pub(super) fn make_space(&mut self, at: usize, need: Need, now: Instant) -> Result<(), NoSpace> {
         for victim in [self.cache.victims(at, need, now)?, self.victims_in_memory(at, need)?].concat() {
             let entry = &mut self.cache.entries[victim];
             entry.search.due = None;
-            // Evicting a retained value is no loss if the body that is being published replaces that value.
+            // Evicting a retained value is no loss if the large payload that is being published replaces that
+            // value.
             let is_replaced = matches!(&*entry.claims, [claim] if need == Need::Publishing(claim.subject));
             if entry.rank() == Rank::Retained && entry.is_complete() && !is_replaced {
-                self.losses.add(BodyLoss::Evicted);
+                self.losses.add(PayloadLoss::Evicted);
             }
             self.evict(victim);
         }
         Ok(())
     }
 
-    /// Creates the *draft*, which collects the arriving pieces, for a body for which space has been made. The
-    /// pieces go to a file if possible, but a node with lazy storage keeps them in memory while it has
-    /// enough. Returns `None` if the memory cannot be allocated.
+    /// Creates the *draft*, which collects the arriving pieces, for a large payload for which space has been
+    /// made. The pieces go to a file if possible, but a node with lazy storage keeps them in memory while it
+    /// has enough. Returns `None` if the memory cannot be allocated.
     pub(super) fn begin_draft(&mut self, at: usize, mut pieces: Pieces) -> Option<Box<Draft>> {
         let is_memory_tight =
-            self.cache.memory_bytes() + pieces.id.size > self.memory_allowed / limits::BODY_BUDGET_DIVISOR;
+            self.cache.memory_bytes() + pieces.id.size > self.memory_allowed / limits::PAYLOAD_BUDGET_DIVISOR;
         let entry = &mut self.cache.entries[at];
         if let Some(folder) = &self.folder
             && (is_memory_tight || !self.is_lazy)
@@ -212,7 +218,7 @@ impl Blobs {
         Some(Box::new(Draft::new(pieces)))
     }
 
-    /// Marks a body as complete, and answers the clients that wait for it.
+    /// Marks a large payload as complete, and answers the clients that wait for it.
     pub(super) fn complete(&mut self, at: usize, pieces: Arc<Pieces>, now: Instant) {
         let entry = &mut self.cache.entries[at];
         self.latest_serial += 1;
@@ -224,10 +230,10 @@ impl Blobs {
         if pieces.file.is_none() {
             entry.memory = Some(pieces.clone());
         }
-        entry.answer(&Ok(Body::new(pieces)));
+        entry.answer(&Ok(LargePayload::new(pieces)));
     }
 
-    /// Drops the bytes of a body from memory and disk, but keeps its entry.
+    /// Drops the bytes of a large payload from memory and disk, but keeps its entry.
     pub(super) fn release(&mut self, at: usize) {
         let entry = &mut self.cache.entries[at];
         if let Some(folder) = &self.folder
@@ -241,8 +247,8 @@ impl Blobs {
         entry.is_write_awaited = false;
     }
 
-    /// Notes which retained values were replaced, removes expired bodies, and evicts those that exceed the
-    /// budget.
+    /// Notes which retained values were replaced, removes expired large payloads, and evicts those that
+    /// exceed the budget.
     pub(super) fn expire_and_evict(&mut self, view: &View<'_>) {
         let age_origin = *self.age_origin.get_or_insert(view.rooms.clocks().steady());
         let local = Some(view.rooms.membership().local());
@@ -253,7 +259,8 @@ impl Blobs {
                 Expiry::Claimed(claim) => {
                     log.keeps_payload(&entry.room, claim.arrived, entry.source == local, claim.is_command)
                 }
-                // Without its message, any body of a room that the node has not joined may wait for a receiver.
+                // Without its message, any large payload of a room that the node has not joined may wait for
+                // a receiver.
                 Expiry::Stored => {
                     log.logged(&entry.room).is_none()
                         && log.keeps_payload(&entry.room, Steady::MAX, true, true)
@@ -271,14 +278,14 @@ impl Blobs {
                 entry.serial = self.latest_serial;
             }
             let was_read_recently =
-                entry.read_at.is_some_and(|read_at| view.now < read_at + limits::BODY_CLEANUP_INTERVAL);
+                entry.read_at.is_some_and(|read_at| view.now < read_at + limits::PAYLOAD_CLEANUP_INTERVAL);
             let has_expired = match entry.expiry {
                 Expiry::Immediate => true,
                 _ if was_read_recently || is_undelivered => false,
-                Expiry::Awaited(since) => view.now >= since + BODY_REFERENCE_WAIT,
+                Expiry::Awaited(since) => view.now >= since + PAYLOAD_REFERENCE_WAIT,
                 // If a client joins a room after the start, the node learns only then which of its values are
                 // retained.
-                Expiry::Stored if view.now < entry.progress_at + limits::BODY_CLEANUP_INTERVAL => false,
+                Expiry::Stored if view.now < entry.progress_at + limits::PAYLOAD_CLEANUP_INTERVAL => false,
                 Expiry::Stored => view.rooms.has_expired(&entry.room, &entry.assumed_claim(age_origin)),
                 Expiry::Claimed(claim) => view.rooms.has_expired(&entry.room, &claim),
             };
@@ -297,13 +304,14 @@ impl Blobs {
                 break;
             };
             if entry.rank() == Rank::Retained {
-                self.losses.add(BodyLoss::Evicted);
+                self.losses.add(PayloadLoss::Evicted);
             }
             self.evict(at);
         }
     }
 
-    /// Drops a body for lack of space, and raises a fault if it was queued for members that never got it.
+    /// Drops a large payload for lack of space, and raises a fault if it was queued for members that never
+    /// got it.
     fn evict(&mut self, at: usize) {
         let Entry { room, is_queued_for_absent, base_rank, .. } = &self.cache.entries[at];
         if *is_queued_for_absent && *base_rank == Rank::Transient {
@@ -317,47 +325,48 @@ impl Blobs {
         self.release(at);
     }
 
-    /// Answers the publishing clients whose bodies fit now, or never will.
+    /// Answers the publishing clients whose large payloads fit now, or never will.
     pub(super) fn poll_pending(&mut self, view: &View<'_>) {
         let now = view.now;
-        for pending in std::mem::take(&mut self.pending_bodies) {
+        for pending in std::mem::take(&mut self.pending_payloads) {
             let at = self.cache.find_or_insert(
                 &pending.room,
-                pending.body.pieces.id,
+                pending.payload.pieces.id,
                 author_of(&view.rooms.membership().local()),
                 now,
             );
             match self.store_pending(at, &pending, now) {
-                Ok(pieces) => reply(&pending.answer, Ok(Answer::Body(Body::new(pieces)))),
+                Ok(pieces) => reply(&pending.answer, Ok(Answer::LargePayload(LargePayload::new(pieces)))),
                 Err(NoSpace { is_temporary: true, .. }) if now < pending.deadline => {
-                    self.pending_bodies.push(pending);
-                    self.wake_at(now + limits::BODY_LOOK);
+                    self.pending_payloads.push(pending);
+                    self.wake_at(now + limits::PAYLOAD_LOOK);
                 }
                 Err(NoSpace { available_bytes, .. }) => {
-                    self.losses.add(BodyLoss::Refused);
+                    self.losses.add(PayloadLoss::Refused);
                     reply(
                         &pending.answer,
-                        Err(Refusal::TooLarge { size: pending.body.len(), most: available_bytes }),
+                        Err(Refusal::TooLarge { size: pending.payload.len(), most: available_bytes }),
                     );
                 }
             }
         }
     }
 
-    /// Stores a client's body in the entry at `at`, and returns the stored pieces.
+    /// Stores a client's large payload in the entry at `at`, and returns the stored pieces.
     fn store_pending(
         &mut self,
         at: usize,
-        pending: &PendingBody,
+        pending: &PendingPayload,
         now: Instant,
     ) -> Result<Arc<Pieces>, NoSpace> {
         let entry = &self.cache.entries[at];
         if let Some(pieces) = &entry.memory {
             return Ok(pieces.clone());
         }
-        // Wait if other bodies must first move from memory to disk, or if this body is being fetched.
+        // Wait if other large payloads must first move from memory to disk, or if this large payload is being
+        // fetched.
         let available_bytes = self.memory_budget.saturating_sub(self.cache.memory_bytes());
-        let awaits_writes = self.may_write && pending.body.len() > available_bytes;
+        let awaits_writes = self.may_write && pending.payload.len() > available_bytes;
         if awaits_writes || entry.search.is_asking {
             return Err(NoSpace { available_bytes, is_temporary: true });
         }
@@ -368,14 +377,15 @@ impl Blobs {
         } else {
             self.release(at);
         }
-        self.complete(at, pending.body.pieces.clone(), now);
-        Ok(pending.body.pieces.clone())
+        self.complete(at, pending.payload.pieces.clone(), now);
+        Ok(pending.payload.pieces.clone())
     }
 
-    /// Starts writing a body that is due, and frees the memory of the bodies that have been written.
+    /// Starts writing a large payload that is due, and frees the memory of the large payloads that have been
+    /// written.
     pub(super) fn poll_disk(&mut self, now: Instant) {
-        let is_memory_tight = !self.pending_bodies.is_empty()
-            || self.cache.memory_bytes() > self.memory_allowed / limits::BODY_BUDGET_DIVISOR;
+        let is_memory_tight = !self.pending_payloads.is_empty()
+            || self.cache.memory_bytes() > self.memory_allowed / limits::PAYLOAD_BUDGET_DIVISOR;
         for at in 0..self.cache.entries.len() {
             let entry = &mut self.cache.entries[at];
             if entry.memory.is_none() || self.folder.is_none() {
@@ -387,15 +397,18 @@ impl Blobs {
                 continue;
             }
             let is_spare = !entry.is_worth_writing();
-            let may_drop = is_idle && now >= entry.progress_at + limits::BODY_GRACE_PERIOD;
+            let may_drop = is_idle && now >= entry.progress_at + limits::PAYLOAD_GRACE_PERIOD;
             if is_spare && is_memory_tight && may_drop {
                 self.release(at);
                 continue;
             }
             if entry.has_file || is_spare {
-                // The body needs no write, but has to stay in memory for now.
-                let delay =
-                    if is_memory_tight { limits::BODY_GRACE_PERIOD } else { limits::BODY_CLEANUP_INTERVAL };
+                // The large payload needs no write, but has to stay in memory for now.
+                let delay = if is_memory_tight {
+                    limits::PAYLOAD_GRACE_PERIOD
+                } else {
+                    limits::PAYLOAD_CLEANUP_INTERVAL
+                };
                 self.wake_at(now + delay);
                 continue;
             }
@@ -417,17 +430,18 @@ impl Blobs {
         }
     }
 
-    /// Returns a future that writes a body's file, or `None` if the body needs no writing or writes are
-    /// suspended.
+    /// Returns a future that writes a large payload's file, or `None` if the large payload needs no writing
+    /// or writes are suspended.
     fn begin_write(&self, at: usize) -> Option<impl Future<Output = io::Result<()>> + use<>> {
         let entry = &self.cache.entries[at];
         if !is_unwritten(entry) || !self.may_write {
             return None;
         }
-        let body = entry.memory.clone()?;
-        let mut draft = self.folder.as_ref()?.file(entry).draft(Pieces::new(body.id, body.hashes.clone())?);
+        let payload = entry.memory.clone()?;
+        let mut draft =
+            self.folder.as_ref()?.file(entry).draft(Pieces::new(payload.id, payload.hashes.clone())?);
         Some(async move {
-            for piece in body.bytes.chunks(BODY_PIECE_BYTES) {
+            for piece in payload.bytes.chunks(PAYLOAD_PIECE_BYTES) {
                 draft.add(piece).await?;
             }
             Ok(())
@@ -435,7 +449,7 @@ impl Blobs {
     }
 
     /// Handles the end of a write from memory to disk.
-    pub(super) fn on_written(&mut self, room: &Room, id: BodyId, result: io::Result<()>, now: Instant) {
+    pub(super) fn on_written(&mut self, room: &Room, id: PayloadId, result: io::Result<()>, now: Instant) {
         let is_written = result.is_ok();
         self.is_writing = false;
         if let Some(at) = self.cache.find(room, id) {
@@ -456,7 +470,7 @@ impl Blobs {
     /// Suspends writing until the next retry, and raises a fault.
     pub(super) fn on_write_failure(&mut self, error: &io::Error, now: Instant) {
         if self.write_retry.is_none() {
-            self.losses.add(BodyLoss::Unwritten);
+            self.losses.add(PayloadLoss::Unwritten);
         }
         self.write_retry = Some(Retry::after(self.write_retry.take(), now));
         self.may_write = false;
@@ -466,8 +480,8 @@ impl Blobs {
         }
     }
 
-    /// Resumes writing when the pause after a failure is over, and clears the fault once all bodies are
-    /// written.
+    /// Resumes writing when the pause after a failure is over, and clears the fault once all large payloads
+    /// are written.
     pub(super) fn poll_retry(&mut self, now: Instant) {
         let Some(retry) = &self.write_retry else { return };
         // A retry writes nothing while the disk lacks space.
@@ -488,18 +502,18 @@ impl Blobs {
         }
     }
 
-    /// Answers a client whose body has been opened and verified.
-    pub(super) fn on_opened(&mut self, room: &Room, body: Body, answer: &Reply, now: Instant) {
-        if let Some(at) = self.cache.find(room, body.pieces.id)
+    /// Answers a client whose large payload has been opened and verified.
+    pub(super) fn on_opened(&mut self, room: &Room, payload: LargePayload, answer: &Reply, now: Instant) {
+        if let Some(at) = self.cache.find(room, payload.pieces.id)
             && !self.cache.entries[at].is_verified(now)
         {
             self.cache.entries[at].verified_at = Some(now);
         }
-        reply(answer, Ok(Answer::Body(body)));
+        reply(answer, Ok(Answer::LargePayload(payload)));
     }
 
-    /// Handles the end of a stream that served a body. `result` is whether the peer has all of it.
-    pub(super) fn on_served(&mut self, room: &Room, id: BodyId, result: io::Result<bool>, now: Instant) {
+    /// Handles the end of a stream that served a large payload. `result` is whether the peer has all of it.
+    pub(super) fn on_served(&mut self, room: &Room, id: PayloadId, result: io::Result<bool>, now: Instant) {
         match (self.cache.find(room, id), result) {
             (Some(at), Ok(true)) => self.cache.entries[at].unshared_message = None,
             (_, Err(e)) if e.kind() == io::ErrorKind::InvalidData => self.on_unreadable(room, id, &e, now),
@@ -508,12 +522,12 @@ impl Blobs {
     }
 }
 
-/// Whether a body is in memory only, and worth writing to disk.
+/// Whether a large payload is in memory only, and worth writing to disk.
 fn is_unwritten(entry: &Entry) -> bool {
     entry.memory.is_some() && !entry.has_file && entry.is_worth_writing()
 }
 
-/// Returns when a node with lazy storage writes a body to disk.
+/// Returns when a node with lazy storage writes a large payload to disk.
 fn write_time(entry: &Entry) -> Instant {
-    entry.progress_at + if entry.is_important() { BODY_WRITE_DELAY } else { HISTORY_SAVE }
+    entry.progress_at + if entry.is_important() { PAYLOAD_WRITE_DELAY } else { HISTORY_SAVE }
 }

@@ -1,9 +1,9 @@
-//! Schedules the scans of the folder in which the node stores bodies, and keeps the latest result. A *body*
-//! is the payload of a large message, which peers fetch separately.
+//! Schedules the scans of the folder in which the node stores large payloads, and keeps the latest result. A
+//! *large payload* is the payload of a large message, which peers fetch separately.
 //!
 //! Such a scan is called a *survey*. It measures the free space, and lists the files if the cache (the node's
-//! table of bodies) may lack some. The module `budget` runs the surveys. This module does no I/O and takes
-//! the time as an argument.
+//! table of large payloads) may lack some. The module `budget` runs the surveys. This module does no I/O and
+//! takes the time as an argument.
 
 use std::time::Instant;
 
@@ -12,14 +12,14 @@ use super::limits;
 pub(super) struct Surveys {
     /// The earliest time for the next survey, or `None` while one is running.
     next_at: Option<Instant>,
-    /// Whether the folder may have bodies that the cache lacks, as at the start or after the disk was
+    /// Whether the folder may have large payloads that the cache lacks, as at the start or after the disk was
     /// unavailable.
     is_stale: bool,
-    /// Whether the message history cannot use its disk, which also holds the bodies.
+    /// Whether the message history cannot use its disk, which also holds the large payloads.
     is_history_failing: bool,
     /// The free space on the disk at the latest survey.
     free_bytes: u64,
-    /// The total size of the stored bodies at the latest survey.
+    /// The total size of the stored large payloads at the latest survey.
     stored_bytes: u64,
 }
 
@@ -34,8 +34,8 @@ impl Surveys {
         }
     }
 
-    /// Returns how many bytes all bodies may use: `(free + stored) / 2`, but at least what is stored. The
-    /// other half is left for the messages.
+    /// Returns how many bytes all large payloads may use: `(free + stored) / 2`, but at least what is stored.
+    /// The other half is left for the messages.
     pub(super) fn usable_bytes(&self) -> u64 {
         self.stored_bytes + self.free_bytes.saturating_sub(self.stored_bytes) / 2
     }
@@ -47,7 +47,7 @@ impl Surveys {
 
     /// Records the result of a survey. `has_listed` is whether the survey has listed the files.
     pub(super) fn on_finished(&mut self, free_bytes: u64, stored_bytes: u64, has_listed: bool, now: Instant) {
-        self.next_at = Some(now + limits::BODY_GRACE_PERIOD);
+        self.next_at = Some(now + limits::PAYLOAD_GRACE_PERIOD);
         if has_listed {
             self.is_stale = false;
         }
@@ -57,11 +57,11 @@ impl Surveys {
 
     /// Records that a survey has failed. The next one lists the files.
     pub(super) fn on_failed(&mut self, now: Instant) {
-        self.next_at = Some(now + limits::BODY_GRACE_PERIOD);
+        self.next_at = Some(now + limits::PAYLOAD_GRACE_PERIOD);
         self.is_stale = true;
     }
 
-    /// Makes the next survey list the files, after a stored body could not be reached.
+    /// Makes the next survey list the files, after a stored large payload could not be reached.
     pub(super) fn set_stale(&mut self) {
         self.is_stale = true;
     }

@@ -16,7 +16,7 @@ use crate::{
     base::model::{Content, Data, Timestamp, large::Large},
     engine::{
         api::Pieces,
-        limits::BODY_PIECE_BYTES,
+        limits::PAYLOAD_PIECE_BYTES,
         rooms::{Claim, envelope, history::Pass},
     },
     tests::duplex,
@@ -24,7 +24,8 @@ use crate::{
 
 const KB: usize = 1024;
 
-/// A cache with a budget of 1000 kB, in virtual time. Each body has come a minute after the one before.
+/// A cache with a budget of 1000 kB, in virtual time. Each large payload has come a minute after the one
+/// before.
 struct Story {
     cache: Cache,
     now: Instant,
@@ -43,7 +44,7 @@ impl Story {
     /// A reference arrives. A current one has the subject `count`.
     fn hear(&mut self, room: &str, author: u64, kb: usize, rank: Rank) -> usize {
         (self.now, self.count) = (self.now + Duration::from_secs(61), self.count + 1);
-        let id = BodyId { size: kb * KB, hash: crate::net::gossip::message_id(&self.count.to_be_bytes()) };
+        let id = PayloadId { size: kb * KB, hash: crate::net::gossip::message_id(&self.count.to_be_bytes()) };
         let at = self.cache.find_or_insert(&room.parse().expect("a room"), id, author, self.now);
         let entry = &mut self.cache.entries[at];
         entry.time = Timestamp::from_ms(self.count);
@@ -70,7 +71,7 @@ impl Story {
 }
 
 #[test]
-fn bodies_make_way_in_the_order_of_arrival_whatever_their_stamps() {
+fn payloads_make_way_in_the_order_of_arrival_whatever_their_stamps() {
     let mut story = Story::new();
     for _ in 0..3 {
         story.keep(4, 300, Rank::Transient).expect("there is room");
@@ -93,7 +94,7 @@ fn an_attachment_is_precious_and_outlasts_the_camera_of_its_author() {
 }
 
 #[test]
-fn a_young_body_is_not_given_up_on_answers_from_before_a_dial() {
+fn a_young_payload_is_not_given_up_on_answers_from_before_a_dial() {
     let [one, two, author, other] = [(); 4].map(|()| Keypair::generate_ed25519().public().to_peer_id());
     let round = |is_young| fetching::interleave_dials(vec![one, two], &[author, other], is_young);
     assert_eq!(round(true), [one, two, author, one, two, other, one, two]);
@@ -101,7 +102,7 @@ fn a_young_body_is_not_given_up_on_answers_from_before_a_dial() {
 }
 
 #[test]
-fn a_body_is_promised_while_the_first_round_asks_for_it() {
+fn a_payload_is_promised_while_the_first_round_asks_for_it() {
     let mut story = Story::new();
     let at = story.hear("den", 1, 100, Rank::Transient);
     let entry = &mut story.cache.entries[at];
@@ -140,7 +141,7 @@ fn replaced_values_go_first_and_a_camera_evicts_nothing_that_is_retained() {
 }
 
 #[test]
-fn a_flooder_evicts_only_its_own_bodies_however_small() {
+fn a_flooder_evicts_only_its_own_payloads_however_small() {
     for rank in [Rank::Transient, Rank::Retained] {
         let mut story = Story::new();
         story.keep(1, 300, rank).expect("there is room");
@@ -186,7 +187,7 @@ fn nothing_evicts_a_value_that_this_node_has_retained_and_a_publisher_evicts_non
 }
 
 #[test]
-fn a_body_that_a_client_still_has_stays_and_counts() {
+fn a_payload_that_a_client_still_has_stays_and_counts() {
     let mut story = Story::new();
     story.keep(1, 500, Rank::Retained).and(story.keep(1, 500, Rank::Transient)).expect("there is room");
     let client = Arc::new(pieces(vec![1]));
@@ -208,9 +209,9 @@ fn an_earlier_value_does_not_evict_a_later_one_unless_a_client_wants_it() {
 
 #[test]
 fn a_liar_costs_one_piece_and_the_next_holder_sends_the_rest() {
-    let bytes: Vec<u8> = (0..5 * BODY_PIECE_BYTES + 7).map(|at| (at / 251) as u8).collect();
+    let bytes: Vec<u8> = (0..5 * PAYLOAD_PIECE_BYTES + 7).map(|at| (at / 251) as u8).collect();
     let (honest, mut liar) = (Arc::new(pieces(bytes.clone())), pieces(bytes.clone()));
-    liar.bytes[3 * BODY_PIECE_BYTES + 9] ^= 1;
+    liar.bytes[3 * PAYLOAD_PIECE_BYTES + 9] ^= 1;
     let mut draft = draft_of(&honest);
     let mut fetch = |holder: &Arc<Pieces>| {
         let ((mut asking, mut serving), holder, draft) = (duplex(), Arc::downgrade(holder), &mut draft);
@@ -226,7 +227,7 @@ fn a_liar_costs_one_piece_and_the_next_holder_sends_the_rest() {
 }
 
 #[test]
-fn no_body_is_named_to_a_peer_without_the_proof() {
+fn no_payload_is_named_to_a_peer_without_the_proof() {
     let ((mut asking, mut stranger), topic) = (duplex(), "den".parse().expect("a room"));
     let pass = Pass::new(b"mine".into(), |proof| proof == b"right");
     let ask = async move { wire::ask(&mut asking, &topic, &pass, b"the body").await.map_err(|e| e.kind()) };
@@ -244,7 +245,7 @@ fn no_body_is_named_to_a_peer_without_the_proof() {
 #[test]
 fn the_window_fills_a_line_and_not_its_queue() {
     for (mbit, round_trip_ms) in [(4, 30), (10, 10), (10, 150), (50, 40)] {
-        let piece = Duration::from_micros(BODY_PIECE_BYTES as u64 * 8 / mbit);
+        let piece = Duration::from_micros(PAYLOAD_PIECE_BYTES as u64 * 8 / mbit);
         let (start, round_trip) = (Instant::now(), Duration::from_millis(round_trip_ms));
         let (mut window, mut arrivals) = (Window::default(), VecDeque::new());
         let (mut now, mut free, mut longest) = (start, start, Duration::ZERO);
@@ -269,10 +270,11 @@ fn a_reference_travels_beside_empty_bytes_and_no_value_passes_for_one() {
     let large = Large { size: 70_000, hash: [7; 32], media_type, name, key: Some([9; 32]) };
     let (room, nick) = ("den".parse().expect("a room"), "ada".parse().expect("a nickname"));
     let travel = |data: &Data| {
-        let body = envelope::Body::Said(Content::Data(data.clone()));
-        let sealed = envelope::seal(&Keypair::generate_ed25519(), &room, &nick, Timestamp::from_ms(1), &body);
+        let payload = envelope::Body::Said(Content::Data(data.clone()));
+        let sealed =
+            envelope::seal(&Keypair::generate_ed25519(), &room, &nick, Timestamp::from_ms(1), &payload);
         let sealed = sealed.expect("it signs");
-        assert_eq!(envelope::open(&sealed).expect("it opens").body, body);
+        assert_eq!(envelope::open(&sealed).expect("it opens").body, payload);
         sealed
     };
     for (subject, is_retained) in [("cam", true), ("cam", false), ("$batch", false)] {

@@ -1,11 +1,11 @@
-//! What `tests/fuzz` gives the recipient of letters.
+//! What `tests/fuzz` gives the recipient of direct messages.
 
 use libp2p::{Multiaddr, PeerId, identity::Keypair, multiaddr::Protocol};
 use prost::Message as _;
 
 use super::{
     journal, limits,
-    store::{Letter, Store},
+    store::{Store, StoredMessage},
     wire::{self, Card, Request},
 };
 use crate::{
@@ -14,18 +14,18 @@ use crate::{
     net::protocols::frame,
 };
 
-/// Reads the input as a stream of requests, as a card and as a journal. Then it changes a valid letter and a valid deposit: each
-/// three bytes are a position and the bits to flip there.
+/// Reads the input as a stream of requests, as a card and as a journal. Then it changes a valid direct
+/// message and a valid deposit: each three bytes are a position and the bits to flip there.
 ///
 /// # Panics
-/// If a reader panics, a forged letter or token is taken, or the journal loses a letter.
+/// If a reader panics, a forged direct message or token is taken, or the journal loses a direct message.
 pub fn mail(input: &[u8]) {
     let [Ok(ada), Ok(bob), Ok(pi)] = [1, 2, 3].map(|seed| Keypair::ed25519_from_bytes([seed; 32])) else {
         return;
     };
     let [from, to, mailbox] = [&ada, &bob, &pi].map(|key| key.public().to_peer_id());
-    let Some((letter, deposit)) = valid(&ada, &bob, mailbox) else { panic!("the keys cannot sign") };
-    let direct = Request { letter: letter.clone(), ..Request::default() };
+    let Some((message, deposit)) = valid(&ada, &bob, mailbox) else { panic!("the keys cannot sign") };
+    let direct = Request { message: message.clone(), ..Request::default() };
     let mut streams = vec![input.to_vec()];
     for request in [&direct, &deposit] {
         let mut bytes = request.encode_length_delimited_to_vec();
@@ -35,7 +35,7 @@ pub fn mail(input: &[u8]) {
         }
         streams.push(bytes);
     }
-    let (mut store, seen) = (Store { local: to, letters: Vec::new() }, &mut Seen::default());
+    let (mut store, seen) = (Store { local: to, messages: Vec::new() }, &mut Seen::default());
     let mut verified = 0;
     for mut stream in streams.iter().map(Vec::as_slice) {
         while let Ok(request) =
@@ -48,39 +48,39 @@ pub fn mail(input: &[u8]) {
                         || request.token == deposit.token
                 );
             }
-            let data = sealed::open(&bob, &request.letter).unwrap_or(request.letter);
+            let data = sealed::open(&bob, &request.message).unwrap_or(request.message);
             if let Some(envelope) = wire::verify(&data, &to) {
-                assert!(envelope.author != from || data == letter, "a forged letter");
+                assert!(envelope.author != from || data == message, "a forged letter");
                 verified += 1;
             }
-            let new = Letter::new(from, to, MailState::Unread, data);
+            let new = StoredMessage::new(from, to, MailState::Unread, data);
             if store.find(&new.id, &to).is_none() && store.has_space_for(&new) {
-                store.letters.push(new);
+                store.messages.push(new);
             }
         }
     }
     assert!(verified == 2 || input.len() >= 3);
-    let mut restored = Store { local: to, letters: Vec::new() };
+    let mut restored = Store { local: to, messages: Vec::new() };
     assert_eq!(journal::decode(&journal::encode(&mut store, seen, true), &mut restored, seen), 0);
     assert!(
         store
-            .letters
+            .messages
             .iter()
-            .all(|letter| restored.find(&letter.id, &to).is_some_and(|same| same.data == letter.data))
+            .all(|message| restored.find(&message.id, &to).is_some_and(|same| same.data == message.data))
     );
     journal::decode(input, &mut restored, seen);
     if let Some((card, ..)) = Card::read(input) {
-        card.deposit(&ada, &to, &letter);
+        card.deposit(&ada, &to, &message);
     }
 }
 
-/// A letter, and the request that deposits it.
+/// A direct message, and the request that deposits it.
 fn valid(from: &Keypair, to: &Keypair, mailbox: PeerId) -> Option<(Vec<u8>, Request)> {
     let recipient = to.public().to_peer_id();
-    let letter = wire::sign(from, &recipient, &"ada".parse().ok()?, Timestamp::default(), "hello".into())?;
+    let message = wire::sign(from, &recipient, &"ada".parse().ok()?, Timestamp::default(), "hello".into())?;
     let deposit =
-        Card::new(to, &Multiaddr::from(Protocol::P2p(mailbox)))?.deposit(from, &recipient, &letter)?;
-    Some((letter, deposit))
+        Card::new(to, &Multiaddr::from(Protocol::P2p(mailbox)))?.deposit(from, &recipient, &message)?;
+    Some((message, deposit))
 }
 
 #[cfg(test)]

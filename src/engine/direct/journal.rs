@@ -1,12 +1,12 @@
-//! The state file that stores direct messages (letters) and the peers that the directory has seen.
+//! The state file that stores direct messages (direct messages) and the peers that the directory has seen.
 //!
-//! An *envelope* is a letter in its signed form. A seen peer is *addressed* if the user has written to it or
-//! reached it by its nickname. Its *card* says which node, its mailbox, stores its letters while it is
-//! offline.
+//! An *envelope* is a direct message in its signed form. A seen peer is *addressed* if the user has written
+//! to it or reached it by its nickname. Its *card* says which node, its mailbox, stores its direct messages
+//! while it is offline.
 //!
-//! Each change appends a record, which supersedes earlier records of the same letter or peer. So storing a
-//! letter writes only that letter to flash memory, not the whole file. The file is rewritten when enough of
-//! it may be obsolete.
+//! Each change appends a record, which supersedes earlier records of the same direct message or peer. So
+//! storing a direct message writes only that direct message to flash memory, not the whole file. The file is
+//! rewritten when enough of it may be obsolete.
 //!
 //! A *field* is its length in two bytes, big-endian, and its bytes. A record is a field, followed by the
 //! first four bytes of its SHA-256. It contains five fields:
@@ -25,7 +25,7 @@ use libp2p::PeerId;
 
 use super::{
     limits,
-    store::{Letter, Store},
+    store::{Store, StoredMessage},
 };
 use crate::{
     base::{
@@ -40,7 +40,8 @@ use crate::{
 /// Length of the checksum after each record.
 const CHECK_BYTES: usize = 4;
 
-/// The first field of a seen peer's record. In a letter's record, that field has a [`MailState`], from 1 up.
+/// The first field of a seen peer's record. In a direct message's record, that field has a [`MailState`],
+/// from 1 up.
 const SEEN_PEER: u8 = 0;
 
 pub(super) struct Journal {
@@ -55,7 +56,7 @@ pub(super) struct Journal {
 }
 
 impl Journal {
-    /// Opens the file, and loads its letters into `store` and its peers into `seen`.
+    /// Opens the file, and loads its direct messages into `store` and its peers into `seen`.
     pub(super) fn open(path: Option<&Path>, store: &mut Store, seen: &mut Seen, faults: &FaultList) -> Self {
         let (file, bytes) = StateFile::open(path, limits::MAIL_JOURNAL_BYTES, faults);
         let mut appendable_bytes = 0;
@@ -76,11 +77,11 @@ impl Journal {
     }
 
     /// Loads the file if it was unreadable at the start and has just become readable, and returns whether it
-    /// has. The changes since the start are kept, and the next write includes all letters.
+    /// has. The changes since the start are kept, and the next write includes all direct messages.
     pub(super) fn take_recovered(&self, store: &mut Store, seen: &mut Seen) -> bool {
         let Some(bytes) = self.file.take_recovered() else { return false };
         let since_start = encode(store, seen, true);
-        store.letters.clear();
+        store.messages.clear();
         if bytes.is_some_and(|bytes| !load(&bytes, store, seen)) {
             self.file.set_damaged();
         }
@@ -96,7 +97,7 @@ impl Journal {
         self.has_failed
     }
 
-    /// Whether letters survive a restart.
+    /// Whether direct messages survive a restart.
     pub(super) fn is_persistent(&self) -> bool {
         self.file.is_on_disk() && !self.has_failed
     }
@@ -138,7 +139,7 @@ impl Journal {
     }
 }
 
-/// Encodes the changed peers and letters, or all of them if `includes_all` is set, and clears their
+/// Encodes the changed peers and direct messages, or all of them if `includes_all` is set, and clears their
 /// `is_changed` flags.
 pub(super) fn encode(store: &mut Store, seen: &mut Seen, includes_all: bool) -> Vec<u8> {
     let mut bytes = Vec::new();
@@ -152,7 +153,7 @@ pub(super) fn encode(store: &mut Store, seen: &mut Seen, includes_all: bool) -> 
             );
         }
     }
-    for Letter { id, from, to, state, data, is_changed, .. } in &mut store.letters {
+    for StoredMessage { id, from, to, state, data, is_changed, .. } in &mut store.messages {
         if std::mem::take(is_changed) || includes_all {
             put_record(&mut bytes, &[&[*state as u8], &from.to_bytes(), &to.to_bytes(), id, data]);
         }
@@ -181,7 +182,7 @@ fn put_field(bytes: &mut Vec<u8>, field: &[u8]) {
 /// Applies all records to `store` and `seen`, and returns the number of damaged bytes.
 ///
 /// A damaged record is skipped by its length, because a search for the next record could find one that a peer
-/// has forged inside a letter.
+/// has forged inside a direct message.
 pub(super) fn decode(mut bytes: &[u8], store: &mut Store, seen: &mut Seen) -> usize {
     let mut damaged = 0;
     while !bytes.is_empty() {
@@ -200,7 +201,7 @@ pub(super) fn decode(mut bytes: &[u8], store: &mut Store, seen: &mut Seen) -> us
 
 /// Whether a node would be unable to read part of this file.
 pub(crate) fn is_damaged(bytes: &[u8]) -> bool {
-    !load(bytes, &mut Store { local: PeerId::random(), letters: Vec::new() }, &mut Seen::default())
+    !load(bytes, &mut Store { local: PeerId::random(), messages: Vec::new() }, &mut Seen::default())
 }
 
 /// Loads the contents of a file, and returns whether they are intact.
@@ -232,10 +233,16 @@ fn apply_record<'a>(mut bytes: &'a [u8], store: &mut Store, seen: &mut Seen) -> 
     let id = field()?.try_into().ok()?;
     let data = field()?.to_vec();
     match store.find(&id, &to) {
-        Some(letter) => letter.state = state,
-        None => {
-            store.letters.push(Letter { id, from: peer, to, state, data, origin: None, is_changed: false })
-        }
+        Some(message) => message.state = state,
+        None => store.messages.push(StoredMessage {
+            id,
+            from: peer,
+            to,
+            state,
+            data,
+            origin: None,
+            is_changed: false,
+        }),
     }
     Some(rest)
 }
@@ -254,17 +261,17 @@ mod tests {
     #[test]
     fn a_cut_or_a_flipped_bit_spares_earlier_records() {
         let (local, seen) = (PeerId::random(), &mut Seen::default());
-        let letters = vec![Letter::new(local, PeerId::random(), MailState::Sent, b"hi".to_vec())];
-        let mut store = Store { local, letters };
+        let messages = vec![StoredMessage::new(local, PeerId::random(), MailState::Sent, b"hi".to_vec())];
+        let mut store = Store { local, messages };
         let mut bytes = encode(&mut store, seen, false);
         let first = bytes.len();
         assert!(encode(&mut store, seen, false).is_empty());
-        store.letters[0].set_state(MailState::Delivered);
+        store.messages[0].set_state(MailState::Delivered);
         bytes.extend(encode(&mut store, seen, false));
         let mut read = |bytes: &[u8]| {
-            let mut store = Store { local, letters: Vec::new() };
+            let mut store = Store { local, messages: Vec::new() };
             let damaged = decode(bytes, &mut store, seen);
-            (store.letters.iter().map(|letter| letter.state).collect::<Vec<_>>(), damaged)
+            (store.messages.iter().map(|message| message.state).collect::<Vec<_>>(), damaged)
         };
         assert_eq!(read(&bytes), (vec![MailState::Delivered], 0));
         for at in first..bytes.len() {

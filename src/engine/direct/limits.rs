@@ -1,37 +1,39 @@
-//! Limits of direct messages, which the code calls letters.
+//! Limits of direct messages, which the code calls direct messages.
 //!
-//! A peer's *mailbox* is another node, which stores the peer's letters while the peer is offline.
+//! A peer's *mailbox* is another node, which stores the peer's direct messages while the peer is offline.
 
 use std::time::Duration;
 
 use crate::engine::{limits::MAILBOX_OWNERS, rooms::limits::ENVELOPE_BYTES};
 
-/// Maximum size of each *box*, which is a set of letters and not the same as a mailbox. The boxes are the
-/// unread letters, the outbox, and at a mailbox the letters that it holds for one peer.
+/// Maximum size of each *box*, which is a set of direct messages and not the same as a mailbox. The boxes are
+/// the unread direct messages, the outbox, and at a mailbox the direct messages that it holds for one peer.
 pub(crate) const MAIL_BOX_BYTES: usize = 256 * 1024;
 
-/// Maximum part of a box that one sender may use, or in the outbox one recipient: 64 short letters, or 3 of
-/// the longest.
+/// Maximum part of a box that one sender may use, or in the outbox one recipient: 64 short direct messages,
+/// or 3 of the longest.
 pub(crate) const MAIL_SHARE_BYTES: usize = MAIL_BOX_BYTES / 4;
 
 /// Maximum part of a box that all senders in one network may use together, because peer IDs cost nothing.
 pub(crate) const MAIL_NETWORK_BYTES: usize = MAIL_BOX_BYTES / 2;
 
-/// Minimum size that a letter counts as, so that the limits in bytes also bound the number of letters.
+/// Minimum size that a direct message counts as, so that the limits in bytes also bound the number of direct
+/// messages.
 pub(crate) const MAIL_LEAST_BYTES: usize = 1024;
 
-/// Maximum total size of the read and delivered letters, which frontends show as the conversation so far.
+/// Maximum total size of the read and delivered direct messages, which frontends show as the conversation so
+/// far.
 pub(crate) const MAIL_ARCHIVE_BYTES: usize = 128 * 1024;
 
-/// Maximum number of received letters whose ID is kept after their text is dropped, so that a second copy is
-/// not shown. Each takes 250 bytes.
+/// Maximum number of received direct messages whose ID is kept after their text is dropped, so that a second
+/// copy is not shown. Each takes 250 bytes.
 pub(crate) const MAIL_IDS: usize = 1024;
 
 /// Maximum size of a *card*, by which a peer names its mailbox: a key, a signature and an address. The card
 /// is part of the *announcement* by which the peer tells its rooms that it is online.
 pub(crate) const MAIL_CARD_BYTES: usize = 512;
 
-/// Maximum size of a request: an encrypted letter, a peer ID, and the token that the mailbox demands.
+/// Maximum size of a request: an encrypted direct message, a peer ID, and the token that the mailbox demands.
 pub(crate) const MAIL_REQUEST_BYTES: usize = ENVELOPE_BYTES + 256;
 
 /// Maximum number of concurrent *exchanges* (a request with its answer) that this node starts, and of those
@@ -56,22 +58,23 @@ pub(crate) const MAIL_RETRY_DOUBLINGS: u32 = 10;
 /// [`MAIL_INTERVAL`].
 pub(crate) const MAIL_QUIET_FAILURES: u32 = 4;
 
-/// How long the node keeps dialling a recipient after a letter to it was written, this node has started, or
-/// the recipient has announced itself. After that, the node waits until it sees the recipient.
+/// How long the node keeps dialling a recipient after a direct message to it was written, this node has
+/// started, or the recipient has announced itself. After that, the node waits until it sees the recipient.
 pub(crate) const MAIL_SEARCH: Duration = Duration::from_secs(60 * 60);
 
-/// Number of letters that are accepted from a peer in a burst: all that its outbox can hold for this node.
+/// Number of direct messages that are accepted from a peer in a burst: all that its outbox can hold for this
+/// node.
 pub(crate) const MAIL_BURST: u32 = (MAIL_SHARE_BYTES / MAIL_LEAST_BYTES) as u32;
 
-/// Interval at which a peer's letters are accepted once the burst is spent. A letter costs a signature check
-/// and a write.
+/// Interval at which a peer's direct messages are accepted once the burst is spent. A direct message costs a
+/// signature check and a write.
 pub(crate) const MAIL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Minimum interval between two typing notifications to one peer.
 pub const TYPING_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Number of bytes that are appended to the *journal*, the state file of the letters, before it is rewritten
-/// without its obsolete records.
+/// Number of bytes that are appended to the *journal*, the state file of the direct messages, before it is
+/// rewritten without its obsolete records.
 pub(crate) const MAIL_JOURNAL_SLACK_BYTES: usize = 128 * 1024;
 
 /// Maximum number of bytes of the journal that are read.

@@ -1,15 +1,15 @@
-//! The route of the direct messages (letters) from one peer to another over one next hop, with its retry
-//! timers. It does no I/O and takes the time as an argument.
+//! The route of the direct messages (direct messages) from one peer to another over one next hop, with its
+//! retry timers. It does no I/O and takes the time as an argument.
 //!
-//! A route carries one letter at a time, so letters arrive in order. A *mailbox* is a node that stores the
-//! letters for an offline peer. It has a separate route for each sender, so a sender that has used up its
-//! share of the recipient's inbox does not hold up the others.
+//! A route carries one direct message at a time, so direct messages arrive in order. A *mailbox* is a node
+//! that stores the direct messages for an offline peer. It has a separate route for each sender, so a sender
+//! that has used up its share of the recipient's inbox does not hold up the others.
 
 use std::time::Instant;
 
 use libp2p::PeerId;
 
-use super::{limits, store::Letter};
+use super::{limits, store::StoredMessage};
 use crate::{base::backoff::Backoff, engine::api::MailState};
 
 /// The pauses between failed offers.
@@ -18,7 +18,7 @@ const RETRY: Backoff = Backoff::with_doublings(limits::MAIL_RETRY, limits::MAIL_
 pub(super) struct MailRoute {
     pub(super) from: PeerId,
     pub(super) to: PeerId,
-    /// The peer to which the letters are offered: the recipient, or its mailbox.
+    /// The peer to which the direct messages are offered: the recipient, or its mailbox.
     pub(super) hop: PeerId,
     /// When the pause after a failure ends.
     pub(super) retry_at: Option<Instant>,
@@ -31,11 +31,11 @@ pub(super) struct MailRoute {
 }
 
 impl MailRoute {
-    pub(super) fn new(letter: &Letter, hop: PeerId, now: Instant) -> Self {
+    pub(super) fn new(message: &StoredMessage, hop: PeerId, now: Instant) -> Self {
         let dial_until = Some(now + limits::MAIL_SEARCH);
         MailRoute {
-            from: letter.from,
-            to: letter.to,
+            from: message.from,
+            to: message.to,
             hop,
             retry_at: None,
             dial_until,
@@ -44,12 +44,12 @@ impl MailRoute {
         }
     }
 
-    /// Whether a letter still has to be sent over this route. A letter that a mailbox holds is still offered
-    /// to its recipient, but not to the mailbox again.
-    pub(super) fn carries(&self, letter: &Letter) -> bool {
+    /// Whether a direct message still has to be sent over this route. A direct message that a mailbox holds
+    /// is still offered to its recipient, but not to the mailbox again.
+    pub(super) fn carries(&self, message: &StoredMessage) -> bool {
         let needs_sending =
-            if self.hop == self.to { letter.is_pending() } else { letter.state == MailState::Sent };
-        needs_sending && letter.from == self.from && letter.to == self.to
+            if self.hop == self.to { message.is_pending() } else { message.state == MailState::Sent };
+        needs_sending && message.from == self.from && message.to == self.to
     }
 
     /// Resets the back-off and resumes dialling, because the hop was seen or the user wrote again.
@@ -91,7 +91,7 @@ mod tests {
     fn a_route_backs_off_reports_once_and_ends_idle() {
         let (now, bob) = (Instant::now(), PeerId::random());
         let mut route =
-            MailRoute::new(&Letter::new(PeerId::random(), bob, MailState::Sent, vec![1]), bob, now);
+            MailRoute::new(&StoredMessage::new(PeerId::random(), bob, MailState::Sent, vec![1]), bob, now);
         assert_eq!((0..40).filter(|_| route.on_failure(now)).count(), 1);
         assert_eq!(route.poll(now), Some(now + Duration::from_secs(256)));
         route.wake(now);

@@ -1,11 +1,12 @@
-//! The subsystem for direct messages, which the code calls letters.
+//! The subsystem for direct messages, which the code calls direct messages.
 //!
 //! [`Mail`] handles the commands of frontends, and ensures that nothing is confirmed or shown before it is on
-//! disk: such actions wait as an [`Effect`] until the journal is written. `sending` offers letters to peers,
-//! and `receiving` answers the requests of peers.
+//! disk: such actions wait as an [`Effect`] until the journal is written. `sending` offers direct messages to
+//! peers, and `receiving` answers the requests of peers.
 //!
-//! The *journal* is the state file of the letters. A peer's *mailbox* is another node, which stores the
-//! peer's letters while the peer is offline, and the peer's *card* tells senders how to use that mailbox.
+//! The *journal* is the state file of the direct messages. A peer's *mailbox* is another node, which stores
+//! the peer's direct messages while the peer is offline, and the peer's *card* tells senders how to use that
+//! mailbox.
 
 mod receiving;
 mod sending;
@@ -21,7 +22,7 @@ use self::sending::ActiveRoute;
 use super::{
     journal::Journal,
     limits,
-    store::{Letter, Store},
+    store::{Store, StoredMessage},
     wire::{self, Card, Request, Verdict},
 };
 use crate::{
@@ -53,8 +54,8 @@ use crate::{
 pub(crate) struct Mail {
     key: Keypair,
     config: MailConfig,
-    /// Whether a user or a program is at standard input and output, so that a letter counts as read when it
-    /// is shown.
+    /// Whether a user or a program is at standard input and output, so that a direct message counts as read
+    /// when it is shown.
     is_attended: bool,
     store: Store,
     journal: Journal,
@@ -64,7 +65,7 @@ pub(crate) struct Mail {
     effects_in_write: usize,
     /// Whether the journal needs a write.
     is_unsaved: bool,
-    /// The routes to the recipients and mailboxes for which letters are waiting.
+    /// The routes to the recipients and mailboxes for which direct messages are waiting.
     routes: Vec<ActiveRoute>,
     /// The number of the latest request. Wraps.
     latest_attempt: u32,
@@ -80,8 +81,8 @@ pub(crate) struct Mail {
 /// The token buckets of the rate limits.
 #[derive(Default)]
 struct MailRates {
-    /// For the letters from each peer.
-    letters: FlatMap<PeerId, Bucket>,
+    /// For the direct messages from each peer.
+    messages: FlatMap<PeerId, Bucket>,
     /// For the typing notifications from each peer.
     typing_in: FlatMap<PeerId, Bucket>,
     /// For the typing notifications to each peer.
@@ -92,25 +93,25 @@ struct MailRates {
 
 /// An action that is deferred until the journal has all changes so far.
 enum Effect {
-    /// Shows a letter to the frontends.
+    /// Shows a direct message to the frontends.
     Show(Direct),
-    /// Answers the client that has sent letters.
+    /// Answers the client that has sent direct messages.
     Answer {
         answer: Sender<Result<Answer, Refusal>>,
         sent: Vec<Direct>,
         /// Whether all recipients are online, in which case a failed write is no reason to refuse.
         are_online: bool,
     },
-    /// Acknowledges a letter to the peer that delivered it.
+    /// Acknowledges a direct message to the peer that delivered it.
     Acknowledge(Caller, Box<Stream>),
 }
 
 /// The result of a task on a stream.
 pub(crate) enum Outcome {
-    /// A peer has sent a request, and waits for the *verdict*: the answer that says whether its letter is
-    /// taken.
+    /// A peer has sent a request, and waits for the *verdict*: the answer that says whether its direct
+    /// message is taken.
     Requested(Caller, Box<Stream>, Request),
-    /// The attempt with this number to offer a letter has finished.
+    /// The attempt with this number to offer a direct message has finished.
     Offered(u32, io::Result<Verdict>),
     /// The node that is configured as this node's mailbox refuses that role.
     MailboxRefused,
@@ -140,7 +141,7 @@ pub(crate) struct MailSettings<'a> {
 }
 
 impl Mail {
-    /// Creates the subsystem, and loads the saved letters and seen peers from `file`.
+    /// Creates the subsystem, and loads the saved direct messages and seen peers from `file`.
     pub(crate) fn new(
         MailSettings { config, file, is_attended, faults }: MailSettings<'_>,
         seen: &mut Seen,
@@ -148,7 +149,7 @@ impl Mail {
         streams: &Streams,
         event_bus: &EventBus,
     ) -> Self {
-        let mut store = Store { local: key.public().to_peer_id(), letters: Vec::new() };
+        let mut store = Store { local: key.public().to_peer_id(), messages: Vec::new() };
         let journal = Journal::open(file, &mut store, seen, faults);
         Mail {
             key: key.clone(),
@@ -181,16 +182,16 @@ impl Mail {
         }
     }
 
-    /// Sets this node's mailbox card, and reports the number of unread letters. Must be called once, after
-    /// the frontends have subscribed and before the first announcement.
+    /// Sets this node's mailbox card, and reports the number of unread direct messages. Must be called once,
+    /// after the frontends have subscribed and before the first announcement.
     pub(crate) fn begin(&self, rooms: &mut Rooms) {
         if let Some(card) = self.card() {
             rooms.set_card(card.encode_to_vec());
         }
-        let is_unread = |letter: &&Letter| {
-            letter.state == MailState::Unread && !rooms.membership().is_silenced(&letter.from)
+        let is_unread = |message: &&StoredMessage| {
+            message.state == MailState::Unread && !rooms.membership().is_silenced(&message.from)
         };
-        if let count @ 1.. = self.store.letters.iter().filter(is_unread).count() {
+        if let count @ 1.. = self.store.messages.iter().filter(is_unread).count() {
             self.publish(MailEvent::Unread(count));
         }
     }
@@ -252,7 +253,7 @@ impl Mail {
         if known.card != card && card.len() <= limits::MAIL_CARD_BYTES {
             known.card = card.to_vec();
             known.is_changed = true;
-            // If the rate limit is reached, the card is written with the next letter, or at shutdown.
+            // If the rate limit is reached, the card is written with the next direct message, or at shutdown.
             if WRITES.admit(&mut self.rates.card_writes, now) {
                 self.is_unsaved = true;
                 self.due = Some(now);
@@ -302,7 +303,7 @@ impl Mail {
         self.due
     }
 
-    /// Writes what has changed, and offers the letters that are due.
+    /// Writes what has changed, and offers the direct messages that are due.
     pub(crate) fn poll(&mut self, connections: &mut Connections, seen: &mut Seen, now: Instant) {
         if std::mem::take(&mut seen.is_unsaved) {
             self.is_unsaved = true;
@@ -315,7 +316,7 @@ impl Mail {
         }
     }
 
-    /// Writes all changes before the node shuts down, and warns of letters that will be lost.
+    /// Writes all changes before the node shuts down, and warns of direct messages that will be lost.
     pub(crate) async fn end(&mut self, seen: &mut Seen) {
         self.is_unsaved = true;
         self.save(seen);
@@ -324,8 +325,9 @@ impl Mail {
             self.on_written(result);
             self.save(seen);
         }
-        let is_waiting = |letter: &&Letter| matches!(letter.state, MailState::Sent | MailState::Unread);
-        let lost = self.store.letters.iter().filter(is_waiting).count();
+        let is_waiting =
+            |message: &&StoredMessage| matches!(message.state, MailState::Sent | MailState::Unread);
+        let lost = self.store.messages.iter().filter(is_waiting).count();
         if lost > 0 && !self.journal.is_persistent() {
             self.report(format!(
                 "{lost} undelivered or unread direct messages end with this run; --state-dir keeps them"
@@ -333,16 +335,16 @@ impl Mail {
         }
     }
 
-    /// Expires this node's undelivered letters to the peers that `is_selected` selects.
-    pub(crate) fn expire_letters_to(
+    /// Expires this node's undelivered direct messages to the peers that `is_selected` selects.
+    pub(crate) fn expire_messages_to(
         &mut self,
         is_selected: &dyn Fn(&PeerId) -> bool,
         directory: &Directory<'_>,
     ) {
-        for at in 0..self.store.letters.len() {
-            let letter = &mut self.store.letters[at];
-            if letter.is_pending() && letter.from == self.store.local && is_selected(&letter.to) {
-                letter.set_state(MailState::Expired);
+        for at in 0..self.store.messages.len() {
+            let message = &mut self.store.messages[at];
+            if message.is_pending() && message.from == self.store.local && is_selected(&message.to) {
+                message.set_state(MailState::Expired);
                 self.save_and_show(at, directory);
                 self.due = Some(Instant::now());
             }
@@ -350,7 +352,7 @@ impl Mail {
     }
 
     /// Sends a text to a peer, or to each of a person's devices that is not *silenced* (muted or denied), and
-    /// adds the letters to `sent`. A failure for one device does not stop the others.
+    /// adds the direct messages to `sent`. A failure for one device does not stop the others.
     fn send_to_all(
         &mut self,
         name: &PeerName,
@@ -384,7 +386,7 @@ impl Mail {
         })
     }
 
-    /// Signs a text as a letter, and puts it into the outbox.
+    /// Signs a text as a direct message, and puts it into the outbox.
     fn send(
         &mut self,
         to: PeerId,
@@ -412,21 +414,21 @@ impl Mail {
             text,
         )
         .ok_or_else(invalid)?;
-        let letter = Letter::new(self.store.local, to, MailState::Sent, data);
-        while !self.store.has_space_for(&letter) {
+        let message = StoredMessage::new(self.store.local, to, MailState::Sent, data);
+        while !self.store.has_space_for(&message) {
             let full = || refusal(Refusal::OUTBOX_FULL);
-            let expired = self.store.expire_for(&letter).ok_or_else(full)?;
+            let expired = self.store.expire_for(&message).ok_or_else(full)?;
             self.save_and_show(expired, &directory);
         }
         directory.seen.mark_addressed(to, rooms.membership().nick_of(&to));
-        let direct = self.to_direct(&letter, &directory).ok_or_else(invalid)?;
-        self.store.letters.push(letter);
+        let direct = self.to_direct(&message, &directory).ok_or_else(invalid)?;
+        self.store.messages.push(message);
         self.retry_routes_to(&to, now);
         Ok(direct)
     }
 
-    /// Lists the letters exchanged with `name`, or with all peers. Unless `peek` is set, they are marked as
-    /// read.
+    /// Lists the direct messages exchanged with `name`, or with all peers. Unless `peek` is set, they are
+    /// marked as read.
     fn list(
         &mut self,
         name: Option<&PeerName>,
@@ -435,46 +437,48 @@ impl Mail {
     ) -> Result<Answer, Refusal> {
         let peers = name.map(|name| directory.recipients(name)).transpose()?;
         let mut listed = Vec::new();
-        for at in 0..self.store.letters.len() {
-            let letter = &self.store.letters[at];
-            if peers.as_ref().is_some_and(|peers| !peers.contains(letter.peer())) {
+        for at in 0..self.store.messages.len() {
+            let message = &self.store.messages[at];
+            if peers.as_ref().is_some_and(|peers| !peers.contains(message.peer())) {
                 continue;
             }
-            if let Some(direct) = self.to_direct(letter, directory) {
+            if let Some(direct) = self.to_direct(message, directory) {
                 listed.push(direct);
             }
-            if !peek && letter.state == MailState::Unread {
-                self.store.letters[at].set_state(MailState::Read);
+            if !peek && message.state == MailState::Unread {
+                self.store.messages[at].set_state(MailState::Read);
                 self.is_unsaved = true;
             }
         }
         Ok(Answer::Inbox(listed))
     }
 
-    /// Returns the oldest unread letter, and marks it as read.
+    /// Returns the oldest unread direct message, and marks it as read.
     pub(crate) fn take_unread(&mut self, directory: &Directory<'_>) -> Option<Direct> {
-        let letters = self.store.letters.iter().enumerate();
-        let mut unread = letters.filter(|(_, letter)| letter.state == MailState::Unread);
-        let (at, direct) = unread.find_map(|(at, letter)| Some((at, self.to_direct(letter, directory)?)))?;
-        self.store.letters[at].set_state(MailState::Read);
+        let messages = self.store.messages.iter().enumerate();
+        let mut unread = messages.filter(|(_, message)| message.state == MailState::Unread);
+        let (at, direct) =
+            unread.find_map(|(at, message)| Some((at, self.to_direct(message, directory)?)))?;
+        self.store.messages[at].set_state(MailState::Read);
         self.is_unsaved = true;
         self.due = Some(Instant::now());
         Some(direct)
     }
 
-    /// Converts a letter for the frontends. Returns `None` if it is between two other peers, its peer is
-    /// muted, or only its ID is left.
-    fn to_direct(&self, letter: &Letter, directory: &Directory<'_>) -> Option<Direct> {
-        let peer = *letter.peer();
-        let state = letter.state;
-        let is_between_others = !state.is_received() && letter.from != self.store.local;
+    /// Converts a direct message for the frontends. Returns `None` if it is between two other peers, its peer
+    /// is muted, or only its ID is left.
+    fn to_direct(&self, message: &StoredMessage, directory: &Directory<'_>) -> Option<Direct> {
+        let peer = *message.peer();
+        let state = message.state;
+        let is_between_others = !state.is_received() && message.from != self.store.local;
         if directory.rooms.membership().is_silenced(&peer) || is_between_others {
             return None;
         }
-        let read = envelope::read(&letter.data).ok()?;
-        // The lead is the time by which the letter's timestamp is ahead of the time that the user is shown.
+        let read = envelope::read(&message.data).ok()?;
+        // The lead is the time by which the direct message's timestamp is ahead of the time that the user is
+        // shown.
         let lead = read.header().lead;
-        let Envelope { nick, time, body: Body::Letter(text), .. } = read.trust() else {
+        let Envelope { nick, time, body: Body::Direct(text), .. } = read.trust() else {
             return None;
         };
         let nick = if state.is_received() {
@@ -487,7 +491,7 @@ impl Mail {
         } else {
             directory.nick_of(&peer)
         };
-        Some(Direct { peer, nick, state, text, time_ms: time.shown_ms(lead), id: letter.id })
+        Some(Direct { peer, nick, state, text, time_ms: time.shown_ms(lead), id: message.id })
     }
 
     /// Returns this node's card, if it has a mailbox.
@@ -495,10 +499,10 @@ impl Mail {
         Card::new(&self.key, self.config.mailbox.as_ref()?)
     }
 
-    /// Saves the new or changed letter at index `at`, and then shows it.
+    /// Saves the new or changed direct message at index `at`, and then shows it.
     fn save_and_show(&mut self, at: usize, directory: &Directory<'_>) {
         self.is_unsaved = true;
-        if let Some(direct) = self.to_direct(&self.store.letters[at], directory) {
+        if let Some(direct) = self.to_direct(&self.store.messages[at], directory) {
             self.defer(Effect::Show(direct));
         }
     }
@@ -557,16 +561,17 @@ impl Mail {
         }
     }
 
-    /// Returns the verdict for a letter that was accepted from `hop`, which is its author or this node's
-    /// mailbox. While the disk fails, the verdict is `Full`, so that the hop keeps its copy. That lasts until
-    /// the hop's letters are read here or, if this node holds them as a mailbox, handed to their recipient.
+    /// Returns the verdict for a direct message that was accepted from `hop`, which is its author or this
+    /// node's mailbox. While the disk fails, the verdict is `Full`, so that the hop keeps its copy. That
+    /// lasts until the hop's direct messages are read here or, if this node holds them as a mailbox, handed
+    /// to their recipient.
     fn verdict_after_write(&self, hop: &PeerId) -> Verdict {
-        let is_at_risk = |letter: &Letter| match letter.state {
-            MailState::Unread => letter.from == *hop || self.config.is_mailbox(hop),
-            MailState::Sent => letter.from == *hop,
+        let is_at_risk = |message: &StoredMessage| match message.state {
+            MailState::Unread => message.from == *hop || self.config.is_mailbox(hop),
+            MailState::Sent => message.from == *hop,
             _ => false,
         };
-        if self.journal.has_failed() && self.store.letters.iter().any(is_at_risk) {
+        if self.journal.has_failed() && self.store.messages.iter().any(is_at_risk) {
             Verdict::Full
         } else {
             Verdict::Taken

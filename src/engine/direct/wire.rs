@@ -1,16 +1,16 @@
-//! The protocol `/warren/mail/1.0.0`, which carries direct messages (letters).
+//! The protocol `/warren/mail/1.0.0`, which carries direct messages (direct messages).
 //!
 //! An *envelope* is a signed message, and a *sealed* envelope is also encrypted for its recipient. A
-//! *mailbox* is a node that stores the letters for its *owner* while that peer is offline.
+//! *mailbox* is a node that stores the direct messages for its *owner* while that peer is offline.
 //!
 //! A peer opens a stream and writes one length-delimited [`Request`]. The other peer answers with one byte, a
 //! [`Verdict`]. This module only defines and checks the messages, and does no I/O.
 //!
 //! | `letter` | `owner` | the request |
 //! |---|---|---|
-//! | an envelope | | delivers a letter of the requesting peer |
-//! | a sealed envelope | another peer's ID | deposits a letter in that peer's mailbox |
-//! | a sealed envelope | the answering peer's ID | comes from that peer's mailbox, and hands a stored letter over |
+//! | an envelope | | delivers a direct message of the requesting peer |
+//! | a sealed envelope | another peer's ID | deposits a direct message in that peer's mailbox |
+//! | a sealed envelope | the answering peer's ID | comes from that peer's mailbox, and hands a stored direct message over |
 //! | | a peer ID | asks whether this is that peer's mailbox |
 //! | | | says that the requesting peer is typing |
 //!
@@ -37,7 +37,7 @@ pub const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/mail/1.0.0");
 #[derive(prost::Message)]
 pub struct Request {
     #[prost(bytes = "vec", tag = "1")]
-    pub letter: Vec<u8>,
+    pub message: Vec<u8>,
     #[prost(bytes = "vec", tag = "2")]
     pub owner: Vec<u8>,
     /// The token from the owner's [`Card`], in a request to a mailbox.
@@ -48,7 +48,7 @@ pub struct Request {
 /// The answer to a request. An unknown byte counts as a refusal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// The letter is stored, by this request or an earlier one.
+    /// The direct message is stored, by this request or an earlier one.
     Taken = 0,
     /// The sender has exceeded its quota or its rate limit, or the disk is failing.
     Full = 1,
@@ -70,7 +70,7 @@ impl From<u8> for Verdict {
 /// in its rooms.
 #[derive(prost::Message)]
 pub struct Card {
-    /// The X25519 key to which letters are sealed.
+    /// The X25519 key to which direct messages are sealed.
     #[prost(bytes = "vec", tag = "1")]
     pub seal_key: Vec<u8>,
     /// A multiaddr that ends with the peer ID of the mailbox.
@@ -97,11 +97,11 @@ impl Card {
         Some((card, peer_of(&addr)?, addr))
     }
 
-    /// Returns the request that deposits a letter for the card's owner, or `None` if the card's key is
-    /// unusable. The request is the same each time, so a mailbox recognises a repeat.
-    pub fn deposit(self, sender: &Keypair, owner: &PeerId, letter: &[u8]) -> Option<Request> {
+    /// Returns the request that deposits a direct message for the card's owner, or `None` if the card's key
+    /// is unusable. The request is the same each time, so a mailbox recognises a repeat.
+    pub fn deposit(self, sender: &Keypair, owner: &PeerId, message: &[u8]) -> Option<Request> {
         Some(Request {
-            letter: sealed::seal(sender, &self.seal_key, letter)?,
+            message: sealed::seal(sender, &self.seal_key, message)?,
             owner: owner.to_bytes(),
             token: self.token,
         })
@@ -119,7 +119,8 @@ fn token_payload(mailbox: &PeerId) -> Vec<u8> {
     [b"warren-mailbox:", &mailbox.to_bytes()[..]].concat()
 }
 
-/// Signs a letter. Returns `None` if the key cannot sign, or the peer ID is longer than that of any key.
+/// Signs a direct message. Returns `None` if the key cannot sign, or the peer ID is longer than that of any
+/// key.
 pub fn sign(key: &Keypair, to: &PeerId, nick: &Nick, time: Timestamp, text: String) -> Option<Vec<u8>> {
     sign_with_header(key, to, nick, (time, &Header::default()), text)
 }
@@ -133,11 +134,11 @@ pub(super) fn sign_with_header(
     text: String,
 ) -> Option<Vec<u8>> {
     // `seal_with_header` only signs. The encryption for a mailbox is in `Card::deposit`.
-    envelope::seal_with_header(key, &to.to_base58().parse().ok()?, nick, at, &Body::Letter(text)).ok()
+    envelope::seal_with_header(key, &to.to_base58().parse().ok()?, nick, at, &Body::Direct(text)).ok()
 }
 
-/// Returns the envelope of a letter, if its author signed it for this recipient.
-pub(super) fn verify(letter: &[u8], to: &PeerId) -> Option<Envelope> {
-    let envelope = envelope::open(letter).ok()?;
-    (matches!(envelope.body, Body::Letter(_)) && envelope.room.as_str() == to.to_base58()).then_some(envelope)
+/// Returns the envelope of a direct message, if its author signed it for this recipient.
+pub(super) fn verify(message: &[u8], to: &PeerId) -> Option<Envelope> {
+    let envelope = envelope::open(message).ok()?;
+    (matches!(envelope.body, Body::Direct(_)) && envelope.room.as_str() == to.to_base58()).then_some(envelope)
 }

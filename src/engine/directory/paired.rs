@@ -1,5 +1,5 @@
-//! A node's contacts, the permissions (`Right`s) that its user has granted, and the state file that stores
-//! both.
+//! A node's contacts, the permissions (`Permission`s) that its user has granted, and the state file that
+//! stores both.
 //!
 //! A contact is a peer that the user has paired with and named. Each change starts a write of the file and
 //! sets [`Paired::is_changed`], so that the node applies it before its next event. `settings/contacts.rs` has
@@ -27,7 +27,7 @@ use crate::{
         limits::{CONTACT_ADDRESSES, CONTACTS, GRANTS},
         settings::{
             Grantee, Kept,
-            contacts::{self, Contact, ContactList, Grant, Right},
+            contacts::{self, Contact, ContactList, Grant, Permission},
             expiry::{Expiry, Reading},
             naming::{Naming, Validity},
         },
@@ -61,7 +61,7 @@ pub(crate) struct Paired {
     pending_disconnects: Vec<(PeerId, Instant)>,
     /// The permissions that were revoked while the file could not be read. They are revoked again when it is
     /// loaded. An empty list stands for all permissions of the grantee.
-    revoked_while_unreadable: Vec<(Grantee, Vec<Right>)>,
+    revoked_while_unreadable: Vec<(Grantee, Vec<Permission>)>,
 }
 
 impl Paired {
@@ -98,16 +98,16 @@ impl Paired {
     pub(crate) fn take_recovered(&mut self) -> bool {
         let Some(bytes) = self.file.take_recovered() else { return false };
         let since_start = std::mem::replace(&mut self.list, Self::read(&self.file, bytes));
-        for (grantee, rights) in std::mem::take(&mut self.revoked_while_unreadable) {
-            self.withdraw(&grantee, &rights);
+        for (grantee, permissions) in std::mem::take(&mut self.revoked_while_unreadable) {
+            self.withdraw(&grantee, &permissions);
         }
         // These calls fail only if the list is full. That is ignored, because the user was already warned
         // that these changes were not stored.
         for Contact { name, peer, secret, .. } in since_start.contacts {
             let _ = self.add(self.choose_unused_name(&name, &peer), peer, secret);
         }
-        for Grant { to, right, namings, expiry, .. } in since_start.rights {
-            let _ = self.grant_while_named(&to, &[right], &namings, expiry);
+        for Grant { to, permission, namings, expiry, .. } in since_start.permissions {
+            let _ = self.grant_while_named(&to, &[permission], &namings, expiry);
         }
         true
     }
@@ -186,8 +186,8 @@ impl Paired {
     }
 
     /// Grants all of `rights`, or none if there would be too many.
-    pub(crate) fn grant_all(&mut self, grantee: &Grantee, rights: &[Right]) -> Result<(), Refusal> {
-        self.grant_while_named(grantee, rights, &[], None)
+    pub(crate) fn grant_all(&mut self, grantee: &Grantee, permissions: &[Permission]) -> Result<(), Refusal> {
+        self.grant_while_named(grantee, permissions, &[], None)
     }
 
     /// Like [`Self::grant_all`], but the permissions last only while the grantee keeps the names `namings` in
@@ -197,27 +197,33 @@ impl Paired {
     pub(crate) fn grant_while_named(
         &mut self,
         to: &Grantee,
-        rights: &[Right],
+        permissions: &[Permission],
         namings: &[Naming],
         expiry: Option<Expiry>,
     ) -> Result<(), Refusal> {
-        let is_made_temporary =
-            |grant: &&Grant| expiry.is_some() && grant.expiry.is_none() && rights.contains(&grant.right);
-        if let Some(Grant { right, .. }) = self.list.grants_to(to).find(is_made_temporary) {
+        let is_made_temporary = |grant: &&Grant| {
+            expiry.is_some() && grant.expiry.is_none() && permissions.contains(&grant.permission)
+        };
+        if let Some(Grant { permission, .. }) = self.list.grants_to(to).find(is_made_temporary) {
             return Err(Refusal::Contact(format!(
-                "the permission '{right}' is permanent already, so nothing was changed; leave it out, or revoke it first with \
+                "the permission '{permission}' is permanent already, so nothing was changed; leave it out, or revoke it first with \
                  'warren allow --undo'"
             )));
         }
-        let before = self.list.rights.clone();
-        for &right in rights {
-            let new = Grant { expiry: expiry.clone(), ..Grant::new(to.clone(), right, namings.into()) };
-            match self.list.rights.iter_mut().find(|grant| grant.to == *to && grant.right == right) {
+        let before = self.list.permissions.clone();
+        for &permission in permissions {
+            let new = Grant { expiry: expiry.clone(), ..Grant::new(to.clone(), permission, namings.into()) };
+            match self
+                .list
+                .permissions
+                .iter_mut()
+                .find(|grant| grant.to == *to && grant.permission == permission)
+            {
                 Some(grant) => *grant = new,
-                None => self.list.rights.push(new),
+                None => self.list.permissions.push(new),
             }
             if self.list.grant_line_count() > GRANTS {
-                self.list.rights = before;
+                self.list.permissions = before;
                 return Err(Refusal::Contact("there are too many permissions; withdraw some first".into()));
             }
         }
@@ -230,7 +236,7 @@ impl Paired {
     /// or removed.
     pub(crate) fn review_names(&mut self, validity: &dyn Fn(&Naming) -> Validity) -> Vec<Grant> {
         let mut ended = Vec::new();
-        for grant in &mut self.list.rights {
+        for grant in &mut self.list.permissions {
             // `Validity` is ordered from the best to the worst.
             let worst = grant.namings.iter().map(validity).max().unwrap_or(Validity::Holds);
             let is_paused = worst != Validity::Holds;
@@ -243,13 +249,13 @@ impl Paired {
             }
         }
         for grant in &ended {
-            self.withdraw(&grant.to, &[grant.right]);
+            self.withdraw(&grant.to, &[grant.permission]);
         }
         ended
     }
 
     pub(crate) fn has_expiring_grants(&self) -> bool {
-        self.list.rights.iter().any(|grant| grant.expiry.is_some())
+        self.list.permissions.iter().any(|grant| grant.expiry.is_some())
     }
 
     /// Revokes and returns the permissions that have expired, and stores how long the others still last.
@@ -257,7 +263,7 @@ impl Paired {
         let mut must_save = false;
         let mut expired = Vec::new();
         self.expiry_review_due = None;
-        for grant in &mut self.list.rights {
+        for grant in &mut self.list.permissions {
             let Some(expiry) = &mut grant.expiry else { continue };
             must_save |= expiry.update(clocks);
             if expiry.left(clocks.steady).is_zero() {
@@ -268,7 +274,7 @@ impl Paired {
             }
         }
         for grant in &expired {
-            self.withdraw(&grant.to, &[grant.right]);
+            self.withdraw(&grant.to, &[grant.permission]);
         }
         if must_save {
             self.save();
@@ -277,14 +283,14 @@ impl Paired {
     }
 
     /// Revokes permissions of a grantee, or all of them if `rights` is empty.
-    pub(crate) fn withdraw(&mut self, grantee: &Grantee, rights: &[Right]) {
-        let entry = (grantee.clone(), rights.to_vec());
+    pub(crate) fn withdraw(&mut self, grantee: &Grantee, permissions: &[Permission]) {
+        let entry = (grantee.clone(), permissions.to_vec());
         // `obstacle` is set while the file rejects all writes, as it does while it cannot be read.
         if self.file.obstacle().is_some() && !self.revoked_while_unreadable.contains(&entry) {
             self.revoked_while_unreadable.push(entry);
         }
-        let is_revoked = |right: &Right| rights.is_empty() || rights.contains(right);
-        self.list.rights.retain(|grant| grant.to != *grantee || !is_revoked(&grant.right));
+        let is_revoked = |permission: &Permission| permissions.is_empty() || permissions.contains(permission);
+        self.list.permissions.retain(|grant| grant.to != *grantee || !is_revoked(&grant.permission));
         self.mark_changed_and_save();
     }
 
@@ -356,7 +362,7 @@ impl Paired {
     /// Writes any pending addresses and the time that permissions have left, and waits until the file is
     /// written.
     pub(crate) async fn end(&mut self, now: Steady) {
-        for expiry in self.list.rights.iter_mut().filter_map(|grant| grant.expiry.as_mut()) {
+        for expiry in self.list.permissions.iter_mut().filter_map(|grant| grant.expiry.as_mut()) {
             expiry.stop(now);
         }
         if self.address_save_due.is_some() || self.has_expiring_grants() {
@@ -398,7 +404,9 @@ mod tests {
         let (mut paired, pi, eve) =
             (Paired::open(None, &FaultList::default()), PeerId::random(), PeerId::random());
         assert_eq!(
-            paired.add(nick("pi"), pi, [1; 32]).and(paired.grant_all(&Grantee::Peer(pi), &[Right::Files])),
+            paired
+                .add(nick("pi"), pi, [1; 32])
+                .and(paired.grant_all(&Grantee::Peer(pi), &[Permission::Files])),
             Ok(())
         );
         assert!(
@@ -419,11 +427,13 @@ mod tests {
     }
 
     #[test]
-    fn a_removed_contact_loses_its_rights_and_then_its_connections() {
+    fn a_removed_contact_loses_its_permissions_and_then_its_connections() {
         let (mut paired, pi, now) =
             (Paired::open(None, &FaultList::default()), PeerId::random(), Instant::now());
         assert_eq!(
-            paired.add(nick("pi"), pi, [1; 32]).and(paired.grant_all(&Grantee::Peer(pi), &[Right::Operator])),
+            paired
+                .add(nick("pi"), pi, [1; 32])
+                .and(paired.grant_all(&Grantee::Peer(pi), &[Permission::Operator])),
             Ok(())
         );
         paired.remove(pi, now);
@@ -460,25 +470,25 @@ mod tests {
         for is_withdrawn in [true, false] {
             let mut paired = Paired::open(None, &FaultList::default());
             let expiry = Expiry::after(Duration::from_secs(60), clocks);
-            assert_eq!(paired.grant_while_named(&laptop, &[Right::Files], &[], Some(expiry)), Ok(()));
+            assert_eq!(paired.grant_while_named(&laptop, &[Permission::Files], &[], Some(expiry)), Ok(()));
             assert!(paired.review_expiries(clocks, Instant::now()).is_empty());
             assert!(paired.next_timeout().is_some());
             if is_withdrawn {
                 paired.withdraw(&laptop, &[]);
             } else {
-                assert_eq!(paired.grant_all(&laptop, &[Right::Files]), Ok(()));
+                assert_eq!(paired.grant_all(&laptop, &[Permission::Files]), Ok(()));
             }
             assert_eq!(paired.next_timeout(), None);
         }
     }
 
     #[test]
-    fn contacts_and_rights_have_limits() {
+    fn contacts_and_permissions_have_limits() {
         let mut paired = Paired::open(None, &FaultList::default());
-        // Digits have twins among the letters, but not among each other.
+        // Digits have twins among the direct messages, but not among each other.
         let mut add = |number| paired.add(nick(&format!("n{number}")), PeerId::random(), [0; 32]);
         assert_eq!((0..2 * CONTACTS).filter(|number| add(*number).is_ok()).count(), CONTACTS);
-        let ports: Vec<Right> =
+        let ports: Vec<Permission> =
             (1..=GRANTS + 1).map(|port| port.to_string().parse().expect("a port")).collect();
         let grantee = Grantee::Peer(PeerId::random());
         assert!(paired.grant_all(&grantee, &ports).is_err() && !paired.has_grants(&grantee));

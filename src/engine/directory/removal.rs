@@ -60,7 +60,7 @@ impl Directory<'_> {
         for roster in &rosters {
             peers.append(&mut self.peers_called(word, PeerSet::Members(Some(&roster.room))));
         }
-        let grantees = contacts.rights.iter().filter_map(|grant| match grant.to {
+        let grantees = contacts.permissions.iter().filter_map(|grant| match grant.to {
             Grantee::Peer(peer) => Some(peer),
             Grantee::Room(_) => None,
         });

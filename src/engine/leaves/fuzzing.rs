@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     base::model::{Subject, leaf},
-    engine::rooms::{BridgedLine, FarEnd},
+    engine::rooms::{BridgedMessage, FarEnd},
     net::fuzzing::{key, round_trip},
 };
 
@@ -30,7 +30,7 @@ pub(crate) fn files() -> Vec<Vec<u8>> {
     vec![leaves.into(), b"warren hub 1\nname attic\nhistory on\nformer 3fa2c01b\n".into()]
 }
 
-/// Reads the input as a greeting and as a frame of a leaf, which must not get a line past its own name.
+/// Reads the input as a greeting and as a frame of a leaf, which must not get a message past its own name.
 pub(crate) fn stream(input: &[u8]) -> bool {
     let mut registry = Registry::default();
     registry.read(&files()[0]);
@@ -41,15 +41,16 @@ pub(crate) fn stream(input: &[u8]) -> bool {
     assert!(Registry::default().read(registry.text().as_bytes()), "an enrolment spoils the file");
     let (Ok(frame), Ok(room)) = (Frame::decode(input), "den".parse()) else { return is_enrolled };
     let mut link = Link::new(FarEnd::leaf(room, 0, "attic"), 0, async_channel::bounded(1).0, 0, 0);
-    let lines: Vec<_> = frame.lines.into_iter().map_while(|line| link.convert_for_room(line)).collect();
-    for line in &lines {
+    let messages: Vec<_> =
+        frame.messages.into_iter().map_while(|message| link.convert_for_room(message)).collect();
+    for message in &messages {
         assert!(
-            leaf::scope(&line.subject) == "attic"
-                && line.subject.parse::<Subject>().is_ok()
-                && line.large.is_empty()
+            leaf::scope(&message.subject) == "attic"
+                && message.subject.parse::<Subject>().is_ok()
+                && message.large.is_empty()
         );
     }
-    is_enrolled || !lines.is_empty()
+    is_enrolled || !messages.is_empty()
 }
 
 pub(crate) fn streams() -> Vec<Vec<u8>> {
@@ -59,10 +60,14 @@ pub(crate) fn streams() -> Vec<Vec<u8>> {
         version: "0.5".into(),
         ..Greeting::default()
     };
-    let line =
-        BridgedLine { subject: "/temp".into(), bytes: b"21.5".into(), end: 1, ..BridgedLine::default() };
+    let message = BridgedMessage {
+        subject: "/temp".into(),
+        bytes: b"21.5".into(),
+        end: 1,
+        ..BridgedMessage::default()
+    };
     vec![
         greeting.encode_to_vec(),
-        Frame { lines: vec![line, BridgedLine::gap(2, 3)], ..Frame::default() }.encode_to_vec(),
+        Frame { messages: vec![message, BridgedMessage::gap(2, 3)], ..Frame::default() }.encode_to_vec(),
     ]
 }

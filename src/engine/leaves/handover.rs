@@ -8,7 +8,7 @@
 //! the command was carried out, so the hub reports a gap instead of sending the command again. To keep that
 //! rare, the hub sends no command into a link that may be dead: it probes the leaf first.
 
-use crate::engine::rooms::BridgedLine;
+use crate::engine::rooms::BridgedMessage;
 
 /// Maximum number of commands that one answer to a probe releases. Each such batch takes one round trip and
 /// one commit to the hub's history, and a leaf that restarts in the middle of a backlog loses about one
@@ -27,13 +27,13 @@ pub(super) struct Handover {
 impl Handover {
     /// Returns whether a message has to wait for the answer to a probe. Retained messages and gaps never
     /// wait, since they may be delivered twice.
-    pub(super) fn must_wait(&self, line: &BridgedLine) -> bool {
-        !line.is_retained && line.lost.is_none() && line.end > self.released_offset
+    pub(super) fn must_wait(&self, message: &BridgedMessage) -> bool {
+        !message.is_retained && message.lost.is_none() && message.end > self.released_offset
     }
 
     /// Starts a probe if the message `next` needs one and none is under way. Returns whether to send the
     /// probe.
-    pub(super) fn begin_probe(&mut self, next: &BridgedLine) -> bool {
+    pub(super) fn begin_probe(&mut self, next: &BridgedMessage) -> bool {
         if self.is_probing || !self.must_wait(next) {
             return false;
         }

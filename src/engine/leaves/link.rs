@@ -3,10 +3,10 @@
 //! A *leaf* is a device that takes part in a room through one member, its *hub*. A *command* is a message
 //! from the hub to a leaf that is not retained.
 //!
-//! A link reads messages (*lines* in the code) from the room's log, in which each has an *offset*, and sends
-//! them in frames as far as its window allows. It buffers received messages until `Links` stores them in one
-//! batch, a *round*, and then acknowledges them. The state that outlasts a stream is the `LinkProgress`,
-//! which the rooms' [`Bridge`] stores with the history.
+//! A link reads messages (*messages* in the code) from the room's log, in which each has an *offset*, and
+//! sends them in frames as far as its window allows. It buffers received messages until `Links` stores them
+//! in one batch, a *round*, and then acknowledges them. The state that outlasts a stream is the
+//! `LinkProgress`, which the rooms' [`Bridge`] stores with the history.
 //!
 //! `far_end.is_hub()` describes the other end, so it is true at a leaf and false at a hub.
 
@@ -36,8 +36,8 @@ use crate::{
         limits::TEXT_BYTES,
     },
     engine::{
-        api::Body,
-        rooms::{Arrival, Bridge, BridgedLine, FarEnd, Progress, Read},
+        api::LargePayload,
+        rooms::{Arrival, Bridge, BridgedMessage, FarEnd, Progress, Read},
     },
 };
 
@@ -72,7 +72,7 @@ struct SendState {
     /// The log offset at which to continue reading.
     offset: u64,
     /// Messages that have been read from the log, and wait for room in the window.
-    unsent: VecDeque<BridgedLine>,
+    unsent: VecDeque<BridgedMessage>,
     /// When the `unsent` messages were read. Their `age_ms` refers to that time.
     read_at: Steady,
     /// At a hub: when it last sent its clock.
@@ -100,7 +100,7 @@ struct SendState {
     reported_profile: Vec<u8>,
 }
 
-/// A sent message that is not acknowledged yet. See [`BridgedLine`] for the fields.
+/// A sent message that is not acknowledged yet. See [`BridgedMessage`] for the fields.
 struct InFlight {
     /// The log offset just after the message.
     end: u64,
@@ -117,15 +117,16 @@ struct ReceiveState {
     /// The ID of the far end's log.
     log: u64,
     /// Messages that wait for a round.
-    lines: Vec<WaitingMessage>,
+    messages: Vec<WaitingMessage>,
     /// The total cost of `lines` in bytes.
     cost: usize,
     /// At a leaf whose hub sends its clock: measures how long frames were delayed.
     transit: Option<Transit>,
     /// Whether a frame has seemed so late that its commands with QoS 0 were stale.
     has_late_frame: bool,
-    /// The bodies of large payloads, which the node must not drop before it has stored their messages.
-    bodies: Vec<Body>,
+    /// The large payloads of large payloads, which the node must not drop before it has stored their
+    /// messages.
+    payloads: Vec<LargePayload>,
     /// The number of messages in the round that is under way.
     staged_count: u32,
     /// The number of messages that are stored but not acknowledged yet.
@@ -153,7 +154,7 @@ struct WaitingMessage {
 
 impl SendState {
     /// Removes and returns the next message, unless it has to wait for a commit or a probe.
-    fn next_line(&mut self) -> Option<BridgedLine> {
+    fn next_message(&mut self) -> Option<BridgedMessage> {
         let next = self.unsent.front()?;
         if self.awaits_commit || self.handover.as_ref().is_some_and(|handover| handover.must_wait(next)) {
             return None;
@@ -202,7 +203,9 @@ impl Link {
     /// Whether the link should be replaced by a new one, whose greetings compare the clocks again. A frame
     /// also seems late if the hub's clock has stood still, and then all further frames would seem late, too.
     pub(super) fn needs_new_greeting(&self) -> bool {
-        self.receiving.has_late_frame && self.receiving.lines.is_empty() && self.receiving.staged_count == 0
+        self.receiving.has_late_frame
+            && self.receiving.messages.is_empty()
+            && self.receiving.staged_count == 0
     }
 
     /// Sets the number of gaps that were received and stored on earlier links.
@@ -212,7 +215,7 @@ impl Link {
 
     /// Queues a gap of unknown size as the link's first message.
     pub(super) fn begin_with_gap(&mut self) {
-        self.sending.unsent.push_back(BridgedLine::gap(0, self.sending.offset));
+        self.sending.unsent.push_back(BridgedMessage::gap(0, self.sending.offset));
         self.sending.awaited_offset = Some(self.sending.offset);
     }
 
@@ -240,13 +243,13 @@ impl Link {
     /// Notes the large payloads that the leaf has `missed`, and queues `resendable`, those that a hub can
     /// send again. Each gets the link's current offset as its `end`, so that the leaf's mark does not move
     /// back, and keeps its original one in `first_end`.
-    pub(super) fn begin_with_missed(&mut self, missed: Vec<u64>, resendable: Vec<BridgedLine>) {
+    pub(super) fn begin_with_missed(&mut self, missed: Vec<u64>, resendable: Vec<BridgedMessage>) {
         self.receiving.missed = missed;
-        for line in resendable.into_iter().filter(|line| line.end <= self.sending.offset) {
-            self.sending.unsent.push_back(BridgedLine {
-                first_end: Some(line.end),
+        for message in resendable.into_iter().filter(|message| message.end <= self.sending.offset) {
+            self.sending.unsent.push_back(BridgedMessage {
+                first_end: Some(message.end),
                 end: self.sending.offset,
-                ..line
+                ..message
             });
         }
     }
@@ -279,7 +282,7 @@ impl Link {
     pub(super) fn on_frame(
         &mut self,
         frame: Frame,
-        bodies: Vec<Body>,
+        payloads: Vec<LargePayload>,
         bridge: &mut Bridge<'_>,
     ) -> Option<()> {
         let now = bridge.steady();
@@ -299,7 +302,7 @@ impl Link {
                 .sending
                 .in_flight
                 .drain(..=last_acknowledged)
-                .filter(|line| line.is_queued_command)
+                .filter(|message| message.is_queued_command)
                 .count();
             progress.commands = progress.commands.saturating_sub(commands as u32);
             // Record that the far end has acknowledged this node's log up to `end`.
@@ -315,19 +318,19 @@ impl Link {
         if u128::from(delay_ms) >= leaf::COMMAND_LIFETIME.as_millis() {
             self.receiving.has_late_frame = true;
         }
-        for mut line in frame.lines {
+        for mut message in frame.messages {
             // The delay includes the download of a large payload, which must be possible on a slow link.
-            if line.large.is_empty() {
-                line.age_ms = line.age_ms.saturating_add(delay_ms);
+            if message.large.is_empty() {
+                message.age_ms = message.age_ms.saturating_add(delay_ms);
             }
-            let written_at_ms = time_ms.saturating_sub(line.age_ms);
-            self.receiving.cost += line.cost();
-            let line = self.convert_for_room(line)?;
+            let written_at_ms = time_ms.saturating_sub(message.age_ms);
+            self.receiving.cost += message.cost();
+            let message = self.convert_for_room(message)?;
             self.receiving
-                .lines
-                .push(WaitingMessage { arrival: (line, written_at_ms), age_measured_at: now });
+                .messages
+                .push(WaitingMessage { arrival: (message, written_at_ms), age_measured_at: now });
         }
-        self.receiving.bodies.extend(bodies);
+        self.receiving.payloads.extend(payloads);
         self.receiving.is_urgent |= frame.is_urgent;
         (self.receiving.cost <= limits::FRAME_BYTES).then_some(())
     }
@@ -352,57 +355,60 @@ impl Link {
     /// Converts a received message to the form in which it is published in the room. A message that the room
     /// cannot accept becomes a gap, since it would otherwise be resent for ever. Returns `None` if the far
     /// end may not use the subject.
-    pub(super) fn convert_for_room(&mut self, mut line: BridgedLine) -> Option<BridgedLine> {
+    pub(super) fn convert_for_room(&mut self, mut message: BridgedMessage) -> Option<BridgedMessage> {
         // At a leaf, track which large payloads are missing: a gap in place of one adds it to `missed`, and
         // its later arrival removes it.
-        if !line.large.is_empty() && self.far_end.is_hub() {
+        if !message.large.is_empty() && self.far_end.is_hub() {
             let missed = &mut self.receiving.missed;
-            let end = line.first_end.unwrap_or(line.end);
+            let end = message.first_end.unwrap_or(message.end);
             missed.retain(|other| *other != end);
-            if line.lost.is_some() {
+            if message.lost.is_some() {
                 missed.insert(0, end);
                 missed.truncate(limits::MISSED_PAYLOADS);
             }
         }
-        if line.lost.is_none() {
-            line.subject = self.far_end.subject_in_room(&line.subject)?;
-            let fits = line.subject.len() + line.bytes.len() <= TEXT_BYTES;
+        if message.lost.is_none() {
+            message.subject = self.far_end.subject_in_room(&message.subject)?;
+            let fits = message.subject.len() + message.bytes.len() <= TEXT_BYTES;
             // Only a hub may send large payloads.
-            let is_payload_allowed = line.large.is_empty() || self.far_end.is_hub();
-            if fits && is_payload_allowed && line.subject.parse::<Subject>().is_ok() {
-                return Some(line);
+            let is_payload_allowed = message.large.is_empty() || self.far_end.is_hub();
+            if fits && is_payload_allowed && message.subject.parse::<Subject>().is_ok() {
+                return Some(message);
             }
         }
-        let lost = line.lost.unwrap_or(1);
-        Some(BridgedLine {
+        let lost = message.lost.unwrap_or(1);
+        Some(BridgedMessage {
             subject: self.far_end.gap_subject(),
             bytes: lost.to_string().into(),
-            ..BridgedLine::gap(lost, line.end)
+            ..BridgedMessage::gap(lost, message.end)
         })
     }
 
     /// Removes the buffered messages for a round, and returns them with the mark that follows them. A leaf
     /// omits stale commands, and only acknowledges them.
-    pub(super) fn take_lines(&mut self, now: Steady) -> Option<(Vec<Arrival>, Progress)> {
+    pub(super) fn take_messages(&mut self, now: Steady) -> Option<(Vec<Arrival>, Progress)> {
         let receiving = &mut self.receiving;
-        let (last_line, _) = &receiving.lines.last()?.arrival;
-        let mark = Mark { log: receiving.log, offset: last_line.end };
-        receiving.staged_count = receiving.lines.len() as u32;
+        let (last_message, _) = &receiving.messages.last()?.arrival;
+        let mark = Mark { log: receiving.log, offset: last_message.end };
+        receiving.staged_count = receiving.messages.len() as u32;
         receiving.cost = 0;
-        let mut lines = Vec::new();
-        for WaitingMessage { arrival: (mut line, written_at_ms), age_measured_at } in
-            mem::take(&mut receiving.lines)
+        let mut messages = Vec::new();
+        for WaitingMessage { arrival: (mut message, written_at_ms), age_measured_at } in
+            mem::take(&mut receiving.messages)
         {
-            line.age_ms = line.age_ms.saturating_add(dating::age(age_measured_at, now));
-            receiving.gaps = receiving.gaps.saturating_add(line.lost.is_some().into());
-            if self.far_end.is_hub() && line.is_stale() {
-                logs::debug!("a command for '{}' is dropped, since it has QoS 0 and is late", line.subject);
+            message.age_ms = message.age_ms.saturating_add(dating::age(age_measured_at, now));
+            receiving.gaps = receiving.gaps.saturating_add(message.lost.is_some().into());
+            if self.far_end.is_hub() && message.is_stale() {
+                logs::debug!(
+                    "a command for '{}' is dropped, since it has QoS 0 and is late",
+                    message.subject
+                );
             } else {
-                lines.push((line, written_at_ms));
+                messages.push((message, written_at_ms));
             }
         }
         Some((
-            lines,
+            messages,
             Progress {
                 peer: self.far_end.peer,
                 mark,
@@ -417,8 +423,8 @@ impl Link {
         let receiving = &mut self.receiving;
         receiving.unacknowledged_count += mem::take(&mut receiving.staged_count);
         receiving.acknowledgement_due.get_or_insert(now + ACKNOWLEDGEMENT_DELAY);
-        if receiving.lines.is_empty() {
-            receiving.bodies.clear();
+        if receiving.messages.is_empty() {
+            receiving.payloads.clear();
         }
     }
 
@@ -469,14 +475,14 @@ impl Link {
                 frame.missed.clone_from(&progress.missed);
             }
         }
-        if receiving.staged_count == 0 && receiving.lines.is_empty() {
+        if receiving.staged_count == 0 && receiving.messages.is_empty() {
             receiving.is_urgent = false;
         }
         let steady = bridge.steady();
         let is_clock_due = steady - sending.clock_sent_at >= millis(limits::CLOCK_INTERVAL);
         // A perishable message is a command that the leaf drops if it is late. The leaf needs the hub's clock
         // to tell.
-        if !far_end.is_hub() && (is_clock_due || frame.lines.iter().any(BridgedLine::is_perishable)) {
+        if !far_end.is_hub() && (is_clock_due || frame.messages.iter().any(BridgedMessage::is_perishable)) {
             frame.clock_ms = Some(steady);
             sending.clock_sent_at = steady;
         }
@@ -507,27 +513,27 @@ impl Link {
     /// Adds messages from the log to `frame` as far as the window allows. Returns why reading stopped.
     fn fill_frame(&mut self, frame: &mut Frame, bridge: &mut Bridge<'_>) -> Read {
         let Link { far_end, sending, .. } = self;
-        let mut cost: usize = sending.in_flight.iter().map(|line| line.cost as usize).sum();
+        let mut cost: usize = sending.in_flight.iter().map(|message| message.cost as usize).sum();
         for _ in 0..READS_PER_TURN {
             while cost < limits::WINDOW_BYTES
-                && let Some(mut line) = sending.next_line()
+                && let Some(mut message) = sending.next_message()
             {
-                line.age_ms += dating::age(sending.read_at, bridge.steady());
-                if !far_end.is_hub() && line.is_stale() {
+                message.age_ms += dating::age(sending.read_at, bridge.steady());
+                if !far_end.is_hub() && message.is_stale() {
                     continue;
                 }
-                cost += line.cost();
+                cost += message.cost();
                 // A hub always asks for an immediate acknowledgement. A leaf asks only if it has much to
                 // send.
                 let is_window_half_full = cost >= limits::WINDOW_BYTES / 2;
-                let is_backlog = line.age_ms >= BACKLOG_AGE_MS;
+                let is_backlog = message.age_ms >= BACKLOG_AGE_MS;
                 frame.is_urgent |= !far_end.is_hub() || is_window_half_full || is_backlog;
                 sending.in_flight.push_back(InFlight {
-                    end: line.end,
-                    cost: line.cost() as u32,
-                    is_queued_command: line.is_queued_command(),
+                    end: message.end,
+                    cost: message.cost() as u32,
+                    is_queued_command: message.is_queued_command(),
                 });
-                frame.lines.push(line);
+                frame.messages.push(message);
             }
             // The window is full, or the next message waits for a commit or a probe.
             if !sending.unsent.is_empty() {
@@ -543,8 +549,8 @@ impl Link {
                 }
                 // The leaf's mark must not move back, or it would get the retained messages under `all/`
                 // again.
-                for line in &mut sending.unsent {
-                    line.first_end = Some(mem::replace(&mut line.end, sending.offset));
+                for message in &mut sending.unsent {
+                    message.first_end = Some(mem::replace(&mut message.end, sending.offset));
                 }
                 continue;
             }

@@ -4,9 +4,9 @@
 //! between the two. It begins with a *greeting* from each end, and then carries *frames*, which are batches
 //! of messages.
 //!
-//! Received messages (*lines* in the code) are stored in *rounds*. A round is one commit to the history, with
-//! the messages of several links and their *marks*. A mark is the position in the log of a link's other end
-//! (its *far end*) up to which this node has stored the messages. For sending, the links take turns at
+//! Received messages (*messages* in the code) are stored in *rounds*. A round is one commit to the history,
+//! with the messages of several links and their *marks*. A mark is the position in the log of a link's other
+//! end (its *far end*) up to which this node has stored the messages. For sending, the links take turns at
 //! reading pages of the room's log from disk. All access to the rooms goes through a [`Bridge`].
 //!
 //! `far_end.is_hub()` describes the other end of a link, so it is true at a leaf and false at a hub.
@@ -41,8 +41,8 @@ use crate::{
         rate_limit::{self, Bucket, Rate},
     },
     engine::{
-        api::{Answer, Body, Refusal},
-        rooms::{Arrival, Bridge, BridgedLine, FarEnd, LinkProgress, Outcome, Read},
+        api::{Answer, LargePayload, Refusal},
+        rooms::{Arrival, Bridge, BridgedMessage, FarEnd, LinkProgress, Outcome, Read},
     },
 };
 
@@ -304,7 +304,7 @@ impl Links {
         &mut self,
         peer: PeerId,
         number: u32,
-        frame: Option<(Frame, Vec<Body>)>,
+        frame: Option<(Frame, Vec<LargePayload>)>,
         bridge: &mut Bridge<'_>,
     ) {
         let Some(link) = self.links.get_mut(&peer).filter(|link| link.number == number) else { return };
@@ -322,7 +322,8 @@ impl Links {
             self.leaf_profiles.insert(peer, profile);
         }
         // The link ends with its stream, or if the far end violates the protocol.
-        let is_alive = frame.is_some_and(|(frame, bodies)| link.on_frame(frame, bodies, bridge).is_some());
+        let is_alive =
+            frame.is_some_and(|(frame, payloads)| link.on_frame(frame, payloads, bridge).is_some());
         if !is_alive {
             logs::debug!("the link with {peer} has ended");
             return self.close(&peer);
@@ -465,7 +466,7 @@ impl Links {
     /// Starts a round with the messages of the first senders in the queue that are in the same room.
     fn begin_round(&mut self, bridge: &mut Bridge<'_>, now: Instant) {
         let mut room = None;
-        let mut lines = Vec::new();
+        let mut messages = Vec::new();
         let mut marks = Vec::new();
         let mut cost = 0;
         let mut retained_cost = Cost::default();
@@ -487,26 +488,26 @@ impl Links {
                 continue;
             }
             cost += link.waiting_cost();
-            let Some((mut sender_lines, mark)) = link.take_lines(bridge.steady()) else { continue };
+            let Some((mut sender_messages, mark)) = link.take_messages(bridge.steady()) else { continue };
             // All messages were stale. If a later link delivers them again, they are dropped again.
-            if sender_lines.is_empty() {
+            if sender_messages.is_empty() {
                 link.on_stored(now);
                 self.ready.insert(peer);
                 continue;
             }
             rate_limit::store(&mut self.rate_buckets, limits::LEAVES, peer, bucket);
             if !link.far_end.is_hub() {
-                limit_retained(&mut sender_lines, &link.far_end, &mut retained_cost, bridge, &self.faults);
+                limit_retained(&mut sender_messages, &link.far_end, &mut retained_cost, bridge, &self.faults);
             }
-            lines.append(&mut sender_lines);
+            messages.append(&mut sender_messages);
             marks.push(mark);
             self.round_senders.push(peer);
         }
         self.round_due = (!self.round_queue.is_empty()).then_some(now + pause);
         if let Some(room) = room
-            && !lines.is_empty()
+            && !messages.is_empty()
         {
-            bridge.stage(&room, &lines, marks);
+            bridge.stage(&room, &messages, marks);
         }
     }
 
@@ -542,7 +543,7 @@ pub(super) fn fault_subject(name: &str) -> String {
 /// A leaf keeps to its quota, but one without a disk forgets at a restart how much it has used. So the quota
 /// is enforced only when space gets short.
 fn limit_retained(
-    lines: &mut Vec<Arrival>,
+    messages: &mut Vec<Arrival>,
     far_end: &FarEnd,
     pending: &mut Cost,
     bridge: &mut Bridge<'_>,
@@ -551,20 +552,20 @@ fn limit_retained(
     let mut retained = None;
     let mut unretained_count: u32 = 0;
     // Once loaded, `retained` has the subject's hash and the size of each retained message of this leaf.
-    for (line, _) in lines.iter_mut().filter(|(line, _)| line.is_retained) {
+    for (message, _) in messages.iter_mut().filter(|(message, _)| message.is_retained) {
         let retained = retained.get_or_insert_with(|| bridge.retained_value_sizes(far_end));
-        let subject = line.subject.parse().map_or(0, |subject: Subject| subject.hash());
-        let size = if line.bytes.is_empty() { 0 } else { line.bytes.len() + line.properties.len() };
+        let subject = message.subject.parse().map_or(0, |subject: Subject| subject.hash());
+        let size = if message.bytes.is_empty() { 0 } else { message.bytes.len() + message.properties.len() };
         let others = retained.iter().filter(|(other, bytes)| *other != subject && *bytes > 0);
         let used: usize = others.map(|(_, bytes)| leaf::retained_cost(*bytes)).sum();
         let is_within_quota = used + leaf::retained_cost(size) <= leaf::RETAINED_BYTES;
         let needs_space = retained.iter().all(|(other, bytes)| *other != subject || *bytes < size);
-        let cost = Cost::of_private_value(line.subject.len() + size, false);
+        let cost = Cost::of_private_value(message.subject.len() + size, false);
         // An empty payload deletes the retained message, which is always allowed.
-        line.is_retained = line.bytes.is_empty()
+        message.is_retained = message.bytes.is_empty()
             || !needs_space
             || bridge.may_retain(&far_end.room, (subject, cost), *pending, is_within_quota);
-        if line.is_retained {
+        if message.is_retained {
             *pending = *pending + cost;
             retained.retain(|(other, _)| *other != subject);
             retained.push((subject, size));
@@ -573,14 +574,14 @@ fn limit_retained(
         }
     }
     if unretained_count > 0
-        && let Some((last, written_at_ms)) = lines.last()
+        && let Some((last, written_at_ms)) = messages.last()
     {
-        let gap = BridgedLine {
+        let gap = BridgedMessage {
             subject: far_end.gap_subject(),
             bytes: unretained_count.to_string().into(),
-            ..BridgedLine::gap(unretained_count, last.end)
+            ..BridgedMessage::gap(unretained_count, last.end)
         };
-        lines.push((gap, *written_at_ms));
+        messages.push((gap, *written_at_ms));
         bridge.on_value_dropped(&far_end.room);
         let why = format!(
             "there is no space for further retained values of the leaf '{}'; delete some, or raise --keep-bytes",

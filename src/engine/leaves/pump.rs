@@ -5,7 +5,7 @@
 //! messages (`lines` in the code).
 //!
 //! The task also transfers large payloads, which only a hub sends. A frame has just a reference to such a
-//! payload, and the payload's *body* follows the frame in pieces.
+//! payload, and the payload's *large payload* follows the frame in pieces.
 
 use std::{io, sync::Arc};
 
@@ -30,31 +30,31 @@ use crate::{
         timeout::io_timeout,
     },
     engine::{
-        api::{Body, Command, Handle, Refusal},
-        limits::BODY_PIECE_BYTES,
-        rooms::BridgedLine,
+        api::{Command, Handle, LargePayload, Refusal},
+        limits::PAYLOAD_PIECE_BYTES,
+        rooms::BridgedMessage,
     },
     net::protocols::frame,
 };
 
 /// Maximum number of large payloads that a hub sends at once. Each needs the buffers of a fast connection.
-const CONCURRENT_BODIES: usize = 8;
+const CONCURRENT_PAYLOADS: usize = 8;
 
 /// State shared by the tasks of all links.
 pub(super) struct Pumps {
     node: Handle,
     /// The channel to the node's loop.
     inputs: Sender<Box<Input>>,
-    /// Enforces [`CONCURRENT_BODIES`].
-    body_permits: Semaphore,
+    /// Enforces [`CONCURRENT_PAYLOADS`].
+    payload_permits: Semaphore,
     /// At a leaf: the large payload that is being received. It outlasts a stream, so that a download can
     /// resume.
-    partial: Mutex<PartialBody>,
+    partial: Mutex<PartialPayload>,
 }
 
 /// The hash of a large payload, and the bytes received so far.
 #[derive(Default)]
-struct PartialBody {
+struct PartialPayload {
     hash: [u8; 32],
     bytes: Vec<u8>,
 }
@@ -64,8 +64,8 @@ pub(crate) struct Input {
     pub(super) peer: PeerId,
     /// The number of the link, which tells it apart from earlier links with the same peer.
     pub(super) number: u32,
-    /// A frame with the bodies of its large payloads, or `None` if the stream has closed.
-    pub(super) frame: Option<(Frame, Vec<Body>)>,
+    /// A frame with the large payloads of its large payloads, or `None` if the stream has closed.
+    pub(super) frame: Option<(Frame, Vec<LargePayload>)>,
 }
 
 impl Pumps {
@@ -73,14 +73,14 @@ impl Pumps {
         Arc::new(Pumps {
             node,
             inputs,
-            body_permits: Semaphore::new(CONCURRENT_BODIES),
+            payload_permits: Semaphore::new(CONCURRENT_PAYLOADS),
             partial: Mutex::default(),
         })
     }
 
     /// Adds the size limit for large payloads and the state of an interrupted download to a leaf's greeting.
     pub(super) fn add_payload_state(&self, greeting: Greeting) -> Greeting {
-        let PartialBody { hash, bytes } = &*self.partial.lock();
+        let PartialPayload { hash, bytes } = &*self.partial.lock();
         Greeting {
             max_payload_bytes: self.node.largest_value() as u64,
             partial_hash: hash.into(),
@@ -115,8 +115,8 @@ impl Pumps {
                 if is_leaf {
                     continue;
                 }
-                for large in frame.lines.iter().filter_map(|line| Large::decode(&line.large)) {
-                    Box::pin(self.send_body(&mut writer, &output.room, large, &mut leaf_greeting)).await?;
+                for large in frame.messages.iter().filter_map(|message| Large::decode(&message.large)) {
+                    Box::pin(self.send_payload(&mut writer, &output.room, large, &mut leaf_greeting)).await?;
                 }
             }
             io::Result::Ok(())
@@ -124,11 +124,14 @@ impl Pumps {
         let receive = async {
             loop {
                 let mut frame: Frame = frame::read(&mut reader, limits::FRAME_BYTES).await?;
-                let mut bodies = Vec::new();
-                for line in frame.lines.iter_mut().filter(|line| is_leaf && !line.large.is_empty()) {
-                    bodies.extend(Box::pin(self.receive_body(&mut reader, &output.room, line)).await?);
+                let mut payloads = Vec::new();
+                for message in
+                    frame.messages.iter_mut().filter(|message| is_leaf && !message.large.is_empty())
+                {
+                    payloads
+                        .extend(Box::pin(self.receive_payload(&mut reader, &output.room, message)).await?);
                 }
-                let input = Box::new(Input { peer, number, frame: Some((frame, bodies)) });
+                let input = Box::new(Input { peer, number, frame: Some((frame, payloads)) });
                 self.inputs.send(input).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
             }
         };
@@ -140,22 +143,22 @@ impl Pumps {
     }
 
     /// Sends a large payload in pieces, or one empty piece if the payload is gone or too large for the leaf.
-    async fn send_body(
+    async fn send_payload(
         &self,
         writer: &mut WriteHalf<Stream>,
         room: &Room,
         large: Large,
         leaf_greeting: &mut Greeting,
     ) -> io::Result<()> {
-        let _permit = self.body_permits.acquire().await;
-        let body = if large.size as u64 <= leaf_greeting.max_payload_bytes {
-            Some(self.node.body(room.clone(), &large).await)
+        let _permit = self.payload_permits.acquire().await;
+        let payload = if large.size as u64 <= leaf_greeting.max_payload_bytes {
+            Some(self.node.payload(room.clone(), &large).await)
         } else {
             None
         };
-        let body = match body {
-            Some(Ok(body)) => body,
-            None | Some(Err(Refusal::NoBody(_) | Refusal::TooLarge { .. })) => {
+        let payload = match payload {
+            Some(Ok(payload)) => payload,
+            None | Some(Err(Refusal::NoPayload(_) | Refusal::TooLarge { .. })) => {
                 return io_timeout(limits::IO_TIMEOUT, frame::write(writer, &Piece::default())).await;
             }
             Some(Err(refusal)) => return Err(io::Error::other(refusal.to_string())),
@@ -165,8 +168,9 @@ impl Pumps {
         let is_resumed = std::mem::take(&mut leaf_greeting.partial_hash) == large.hash
             && leaf_greeting.partial_bytes < large.size as u64;
         let start = if is_resumed { leaf_greeting.partial_bytes as usize } else { 0 };
-        for offset in (start..large.size).step_by(BODY_PIECE_BYTES) {
-            let piece = Piece { offset: offset as u64, bytes: body.read(offset, BODY_PIECE_BYTES).await? };
+        for offset in (start..large.size).step_by(PAYLOAD_PIECE_BYTES) {
+            let piece =
+                Piece { offset: offset as u64, bytes: payload.read(offset, PAYLOAD_PIECE_BYTES).await? };
             io_timeout(limits::IO_TIMEOUT, frame::write(writer, &piece)).await?;
         }
         Ok(())
@@ -174,28 +178,28 @@ impl Pumps {
 
     /// Receives and stores the large payload of a message, and points the message to the stored copy. If the
     /// payload is unavailable or too large, the message becomes a gap: a report of one lost message.
-    async fn receive_body(
+    async fn receive_payload(
         &self,
         reader: &mut ReadHalf<Stream>,
         room: &Room,
-        line: &mut BridgedLine,
-    ) -> io::Result<Option<Body>> {
+        message: &mut BridgedMessage,
+    ) -> io::Result<Option<LargePayload>> {
         let Large { size, hash, media_type, name, .. } =
-            Large::decode(&line.large).ok_or_else(frame::malformed)?;
+            Large::decode(&message.large).ok_or_else(frame::malformed)?;
         // The message counts as lost until its payload is stored.
-        line.lost = Some(1);
+        message.lost = Some(1);
         let bytes = loop {
             let Piece { offset, bytes } = frame::read(reader, limits::FRAME_BYTES).await?;
             if bytes.is_empty() || size > self.node.largest_value() {
                 logs::warn!(
                     "the value of '{}' with {size} bytes is gone at the hub, or exceeds half of --keep-bytes",
-                    line.subject.escape_debug()
+                    message.subject.escape_debug()
                 );
                 return Ok(None);
             }
             let mut partial = self.partial.lock();
             if offset == 0 {
-                *partial = PartialBody { hash, bytes: Vec::with_capacity(size) };
+                *partial = PartialPayload { hash, bytes: Vec::with_capacity(size) };
             }
             let received = partial.bytes.len();
             if partial.hash != hash || received as u64 != offset || received + bytes.len() > size {
@@ -206,10 +210,11 @@ impl Pumps {
                 break std::mem::take(&mut partial.bytes);
             }
         };
-        let data = Data::new(line.subject.parse().map_err(|_| frame::malformed())?, bytes, line.is_retained);
+        let data =
+            Data::new(message.subject.parse().map_err(|_| frame::malformed())?, bytes, message.is_retained);
         match self
             .node
-            .store_as_body(Command::SendLarge {
+            .store_as_payload(Command::SendLarge {
                 room: Some(room.clone()),
                 data,
                 media_type,
@@ -218,10 +223,10 @@ impl Pumps {
             })
             .await
         {
-            Ok(Some((body, data))) => {
-                line.large = data.large().ok_or_else(frame::malformed)?.encode();
-                line.lost = None;
-                Ok(Some(body))
+            Ok(Some((payload, data))) => {
+                message.large = data.large().ok_or_else(frame::malformed)?.encode();
+                message.lost = None;
+                Ok(Some(payload))
             }
             Ok(None) | Err(Refusal::TooLarge { .. }) => Ok(None),
             Err(refusal) => Err(io::Error::other(refusal.to_string())),

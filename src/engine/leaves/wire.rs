@@ -9,7 +9,7 @@
 
 use libp2p::StreamProtocol;
 
-use crate::{base::model::cursor::Mark, engine::rooms::BridgedLine};
+use crate::{base::model::cursor::Mark, engine::rooms::BridgedMessage};
 
 pub(super) const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/leaf/1.0.0");
 
@@ -66,9 +66,9 @@ pub(crate) struct Greeting {
 /// A batch of messages for the other end's room, with an acknowledgement and other state of the link.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Frame {
-    /// The messages, each of which is called a line. A gap is a line too.
+    /// The messages, each of which is called a message. A gap is a message too.
     #[prost(message, repeated, tag = "1")]
-    pub(super) lines: Vec<BridgedLine>,
+    pub(super) messages: Vec<BridgedMessage>,
     /// The acknowledgement: how many of the receiver's messages the sender has stored in addition to those
     /// that it has acknowledged before.
     #[prost(uint32, tag = "2")]
@@ -80,7 +80,7 @@ pub(crate) struct Frame {
     #[prost(uint64, tag = "4")]
     pub(super) backlog: u64,
     /// Sent with a leaf's acknowledgement: the large payloads for which the leaf has only a gap. Each is
-    /// given by the `end` of its line, which is the offset just after it in the hub's log.
+    /// given by the `end` of its message, which is the offset just after it in the hub's log.
     #[prost(uint64, repeated, tag = "5")]
     pub(super) missed: Vec<u64>,
     /// The hub's steady clock (a count of milliseconds that nobody can set) when it sent the frame, from

@@ -11,13 +11,13 @@ use std::time::{Instant, SystemTime};
 
 use libp2p::{Multiaddr, PeerId};
 
-use super::{Node, bodies::Publication, meeting, removal::Remover};
+use super::{Node, meeting, payloads::Publication, removal::Remover};
 use crate::{
     base::{accounts::Account, features, model::PeerName},
     engine::{
         api::{
-            Answer, AnswerSender, BodyCommand, Command, MailCommand, Neglected, PeerInfo, Refusal, Request,
-            SendMode,
+            Answer, AnswerSender, Command, MailCommand, Neglected, PayloadCommand, PeerInfo, Refusal,
+            Request, SendMode,
             internal::{InternalRequest, StreamService},
             reply,
         },
@@ -45,7 +45,7 @@ impl Node {
         let Some(request) = self.intercept_leaf_request(request) else { return };
         let result = match request.command {
             Command::Send { .. }
-            | Command::SendLines { .. }
+            | Command::SendMessages { .. }
             | Command::SendLarge { .. }
             | Command::Revise(..)
             | Command::Outbox
@@ -117,21 +117,23 @@ impl Node {
             }
             Command::Send { room, content } => {
                 // Each message has its own answer channel, so the batch as a whole gets none.
-                let mut lines = vec![(content, Some(answer))];
+                let mut messages = vec![(content, Some(answer))];
                 // Add the messages that the same client has already queued, so that they are sent as one
                 // batch.
-                while lines.len() < limits::BATCH_LINES
-                    && let Some(line) = self.api.inbox.requests.next_line(&room, mode)
+                while messages.len() < limits::BATCH_MESSAGES
+                    && let Some(message) = self.api.inbox.requests.next_message(&room, mode)
                 {
-                    lines.push(line);
+                    messages.push(message);
                 }
-                return self.in_rooms(|rooms, cx| rooms.send_lines(room, lines, mode, (client, None), cx));
-            }
-            Command::SendLines { room, lines } => {
-                // The batch as a whole gets one answer, so its messages have no channels of their own.
-                let lines = lines.into_iter().map(|line| (line, None)).collect();
                 return self
-                    .in_rooms(|rooms, cx| rooms.send_lines(room, lines, mode, (client, Some(answer)), cx));
+                    .in_rooms(|rooms, cx| rooms.send_messages(room, messages, mode, (client, None), cx));
+            }
+            Command::SendMessages { room, messages } => {
+                // The batch as a whole gets one answer, so its messages have no channels of their own.
+                let messages = messages.into_iter().map(|message| (message, None)).collect();
+                return self.in_rooms(|rooms, cx| {
+                    rooms.send_messages(room, messages, mode, (client, Some(answer)), cx)
+                });
             }
             Command::Revise(revision) if features::HAS_EDITING => {
                 return self.in_rooms(|rooms, cx| rooms.revise(*revision, mode, (client, answer), cx));
@@ -151,18 +153,18 @@ impl Node {
             Command::ConfirmQueued(room) => {
                 // Checks that the node still has all messages that the client has queued, and their large
                 // payloads.
-                return self.rooms.check_queued_lines_kept(
+                return self.rooms.check_queued_messages_kept(
                     &room,
                     client,
                     &|id| self.large_values.has(&room, id),
                     answer,
                 );
             }
-            Command::Confirm { room, lines } => {
+            Command::Confirm { room, messages } => {
                 // This first waits for peers to fetch any large payloads, and then confirms the messages.
                 return self.large_values.confirm(
                     room,
-                    lines,
+                    messages,
                     answer,
                     &mut self.rooms,
                     &self.swarm.behaviour().mesh,
@@ -305,7 +307,7 @@ impl Node {
             InternalRequest::CreatePrivate(_, answer) | InternalRequest::OpenStream(.., answer)
                 if answer.is_closed() => {}
             InternalRequest::TakeUnread(responder) if responder.is_closed() => {}
-            InternalRequest::Body(..) if !features::HAS_LARGE => {
+            InternalRequest::LargePayload(..) if !features::HAS_LARGE => {
                 request.refuse(Refusal::NotBuilt("large values"))
             }
             InternalRequest::Scan(..) if !features::HISTORY.is_built => {
@@ -319,8 +321,8 @@ impl Node {
             }
             InternalRequest::Disconnected(answer) => reply(&answer, Ok(self.forget_client(client))),
             InternalRequest::Echo(done, answer) => reply(&answer, Ok(*done)),
-            InternalRequest::Body(command, mode, answer) => {
-                self.on_body_command(command, mode, client, answer)
+            InternalRequest::LargePayload(command, mode, answer) => {
+                self.on_payload_command(command, mode, client, answer)
             }
             InternalRequest::Scan(search, answer) => self.rooms.scan(search, answer),
             InternalRequest::CreatePrivate(room, answer) => self.join_or_create_private(room, answer),
@@ -350,14 +352,21 @@ impl Node {
         }
     }
 
-    /// Handles a command about the body of a large payload, and publishes the message that results, if any.
-    fn on_body_command(&mut self, command: BodyCommand, mode: SendMode, client: u32, answer: AnswerSender) {
-        Account::Bodies.switch();
+    /// Handles a command about the large payload of a large payload, and publishes the message that results,
+    /// if any.
+    fn on_payload_command(
+        &mut self,
+        command: PayloadCommand,
+        mode: SendMode,
+        client: u32,
+        answer: AnswerSender,
+    ) {
+        Account::Payloads.switch();
         let publication =
             self.large_values.on_command(command, answer, &self.rooms, &self.swarm.behaviour().mesh);
         let Some(Publication { room, content, answer }) = publication else { return };
-        let lines = vec![(content, Some(answer))];
-        self.in_rooms(|rooms, cx| rooms.send_lines(Some(room), lines, mode, (client, None), cx));
+        let messages = vec![(content, Some(answer))];
+        self.in_rooms(|rooms, cx| rooms.send_messages(Some(room), messages, mode, (client, None), cx));
     }
 
     fn serve_streams(&mut self, service: StreamService) -> Result<(), Refusal> {

@@ -1,10 +1,9 @@
 //! Owns the contacts and the stored permissions, and carries out the commands about them.
 //!
-//! A *contact* is a peer that the user has paired with and knows by a name. A permission, [`Right`] in the
-//! code, lets a peer or the members of a private room reach a port, send files, run jobs, or operate
-//! this node.
-//! [`Contacts`] combines the stored permissions with those of the configuration, and hands the result to the
-//! subsystems that enforce them.
+//! A *contact* is a peer that the user has paired with and knows by a name. A permission, [`Permission`] in
+//! the code, lets a peer or the members of a private room reach a port, send files, run jobs, or operate this
+//! node. [`Contacts`] combines the stored permissions with those of the configuration, and hands the result
+//! to the subsystems that enforce them.
 //!
 //! A *grantee* is the peer or room that gets a permission, and a `Holder` describes a grantee with its
 //! permissions. A *roster* is the member list of a private room.
@@ -33,7 +32,7 @@ use crate::{
         rooms::Rooms,
         settings::{
             Config, FileRule, Grantee, Kept, Service, TunnelConfig,
-            contacts::{self, ContactList, Grant, Right},
+            contacts::{self, ContactList, Grant, Permission},
             expiry::{Expiry, Reading},
             naming::Naming,
         },
@@ -164,10 +163,10 @@ impl Contacts {
         if !self.paired.has_expiring_grants() {
             return;
         }
-        for Grant { to, right, .. } in self.paired.review_expiries(cx.read_clocks(), now) {
-            logs::info!("the permission '{right}' of {to} has expired");
+        for Grant { to, permission, .. } in self.paired.review_expiries(cx.read_clocks(), now) {
+            logs::info!("the permission '{permission}' of {to} has expired");
             self.apply(cx);
-            if right == Right::Files {
+            if permission == Permission::Files {
                 cx.cancel_automatic_transfers(&to);
             }
         }
@@ -187,10 +186,10 @@ impl Contacts {
     pub(super) fn grant(
         &mut self,
         peer: PeerId,
-        rights: &[Right],
+        permissions: &[Permission],
         cx: &mut Context<'_>,
     ) -> Result<Holder, Refusal> {
-        self.paired.grant_all(&Grantee::Peer(peer), rights)?;
+        self.paired.grant_all(&Grantee::Peer(peer), permissions)?;
         self.apply(cx);
         Ok(self.holder(Grantee::Peer(peer), cx))
     }
@@ -210,7 +209,9 @@ impl Contacts {
     /// through one member instead of being a member itself.
     pub(super) fn revoke_leaf(&mut self, peer: PeerId, access: &mut LeafAccess, cx: &mut Context<'_>) {
         let grantee = Grantee::Peer(peer);
-        access.revoked.extend(self.paired.list().grants_to(&grantee).map(|grant| grant.right.to_string()));
+        access
+            .revoked
+            .extend(self.paired.list().grants_to(&grantee).map(|grant| grant.permission.to_string()));
         // A file that cannot be read at present may hold permissions too.
         if self.paired.has_grants(&grantee) || self.paired.file().obstacle().is_some() {
             // An empty list means all permissions.
@@ -236,8 +237,8 @@ impl Contacts {
         }
         // A configured rule that names the contact has ended with that contact.
         let remaining = configured_permissions(cx.config, &Grantee::Peer(peer));
-        configured.retain(|right| !remaining.contains(right));
-        removal.add_ended_rights([access.revoked, configured].concat());
+        configured.retain(|permission| !remaining.contains(permission));
+        removal.add_ended_permissions([access.revoked, configured].concat());
         removal.services.append(&mut access.services);
     }
 
@@ -249,13 +250,13 @@ impl Contacts {
                 holder.configured.push(permission.into());
             }
         }
-        (holder.name.is_some() || !holder.rights.is_empty() || !holder.configured.is_empty())
+        (holder.name.is_some() || !holder.permissions.is_empty() || !holder.configured.is_empty())
             .then_some(holder)
     }
 
     /// Revokes and returns the permissions that were granted to a name in a roster, if the device has lost
     /// that name. Call it whenever a roster may have changed.
-    pub(super) fn review_named_rights(&mut self, cx: &mut Context<'_>) -> Vec<Grant> {
+    pub(super) fn review_named_permissions(&mut self, cx: &mut Context<'_>) -> Vec<Grant> {
         if !features::PAIRING.is_built {
             return Vec::new();
         }
@@ -263,11 +264,11 @@ impl Contacts {
         if self.paired.is_changed {
             self.apply(cx);
         }
-        for Grant { to, right, .. } in &revoked {
+        for Grant { to, permission, .. } in &revoked {
             logs::info!(
-                "the permission '{right}' of {to} is revoked, since it has lost its name in a roster"
+                "the permission '{permission}' of {to} is revoked, since it has lost its name in a roster"
             );
-            if *right == Right::Files {
+            if *permission == Permission::Files {
                 cx.cancel_automatic_transfers(to);
             }
         }
@@ -337,7 +338,7 @@ impl Contacts {
         client: Sender<Result<Answer, Refusal>>,
         cx: &mut Context<'_>,
     ) {
-        let is_change = !matches!(command, ContactCommand::List | ContactCommand::Rights(_));
+        let is_change = !matches!(command, ContactCommand::List | ContactCommand::Permissions(_));
         match self.run_command(command, cx).map(Answer::Holders) {
             Ok(answer) if is_change => reply_when_stored(client, answer, self.paired.file()),
             result => reply(&client, result),
@@ -348,8 +349,8 @@ impl Contacts {
     fn run_command(&mut self, command: ContactCommand, cx: &mut Context<'_>) -> Result<Vec<Holder>, Refusal> {
         let grantee = match command {
             ContactCommand::List => return Ok(self.holders(Listing::Contacts, cx)),
-            ContactCommand::Rights(None) => return Ok(self.holders(Listing::Grantees, cx)),
-            ContactCommand::Rights(Some(word)) => {
+            ContactCommand::Permissions(None) => return Ok(self.holders(Listing::Grantees, cx)),
+            ContactCommand::Permissions(Some(word)) => {
                 let (grantee, namings) = self.resolve_grantee(&word, cx)?;
                 return Ok(vec![Holder { namings, ..self.holder(grantee, cx) }]);
             }
@@ -362,8 +363,10 @@ impl Contacts {
                 let (peer, _) = self.resolve_contact(&word, cx)?;
                 return Ok(self.remove(peer, cx));
             }
-            ContactCommand::Allow(word, rights, duration) => self.allow(&word, &rights, duration, cx)?,
-            ContactCommand::Disallow(word, rights) => self.disallow(&word, &rights, cx)?,
+            ContactCommand::Allow(word, permissions, duration) => {
+                self.allow(&word, &permissions, duration, cx)?
+            }
+            ContactCommand::Disallow(word, permissions) => self.disallow(&word, &permissions, cx)?,
         };
         Ok(vec![self.holder(grantee, cx)])
     }
@@ -373,7 +376,7 @@ impl Contacts {
     fn allow(
         &mut self,
         word: &str,
-        rights: &[Right],
+        permissions: &[Permission],
         duration: Option<Duration>,
         cx: &mut Context<'_>,
     ) -> Result<Grantee, Refusal> {
@@ -392,47 +395,53 @@ impl Contacts {
             }
             _ => {}
         }
-        if rights.contains(&Right::Files) && !features::TRANSFERS.is_built {
+        if permissions.contains(&Permission::Files) && !features::TRANSFERS.is_built {
             return Err(Refusal::NotBuilt(features::TRANSFERS.noun));
         }
-        if rights.contains(&Right::Exec) && !features::EXEC.is_built {
+        if permissions.contains(&Permission::Exec) && !features::EXEC.is_built {
             return Err(Refusal::NotBuilt(features::EXEC.noun));
         }
-        for right in rights {
-            if let Right::Subnet(subnet) = right {
+        for permission in permissions {
+            if let Permission::Subnet(subnet) = permission {
                 lan::check_permission(subnet).map_err(Refusal::Contact)?;
             }
         }
         let expiry = duration.map(|duration| Expiry::after(duration, cx.read_clocks()));
-        self.paired.grant_while_named(&grantee, rights, &namings, expiry)?;
-        self.review_named_rights(cx);
+        self.paired.grant_while_named(&grantee, permissions, &namings, expiry)?;
+        self.review_named_permissions(cx);
         Ok(grantee)
     }
 
     /// Revokes stored permissions. An empty list of `rights` means all of them.
-    fn disallow(&mut self, word: &str, rights: &[Right], cx: &mut Context<'_>) -> Result<Grantee, Refusal> {
+    fn disallow(
+        &mut self,
+        word: &str,
+        permissions: &[Permission],
+        cx: &mut Context<'_>,
+    ) -> Result<Grantee, Refusal> {
         // The word may also be the name of a device that was removed from a roster.
         let removed = word.parse().ok().and_then(|word| cx.directory().removed_device(&word));
         let grantee = match self.resolve_grantee(word, cx) {
             Ok((grantee, _)) => grantee,
             Err(refusal) => Grantee::Peer(removed.ok_or(refusal)?),
         };
-        let is_granted =
-            |right: &Right| self.paired.list().grants_to(&grantee).any(|grant| grant.right == *right);
-        if let Some(right) = rights.iter().find(|right| !is_granted(right)) {
+        let is_granted = |permission: &Permission| {
+            self.paired.list().grants_to(&grantee).any(|grant| grant.permission == *permission)
+        };
+        if let Some(permission) = permissions.iter().find(|permission| !is_granted(permission)) {
             return Err(Refusal::Contact(format!(
-                "'{word}' was not allowed '{right}'; a permission in the configuration ends when you take it out and reload"
+                "'{word}' was not allowed '{permission}'; a permission in the configuration ends when you take it out and reload"
             )));
         }
-        let had_files = is_granted(&Right::Files);
-        self.paired.withdraw(&grantee, rights);
+        let had_files = is_granted(&Permission::Files);
+        self.paired.withdraw(&grantee, permissions);
         if had_files {
             self.apply(cx);
             cx.cancel_automatic_transfers(&grantee);
         }
-        let is_revoked = |right: Right| rights.is_empty() || rights.contains(&right);
+        let is_revoked = |permission: Permission| permissions.is_empty() || permissions.contains(&permission);
         let mut still_configured = configured_permissions(cx.config, &grantee);
-        still_configured.retain(|right| right.parse().is_ok_and(is_revoked));
+        still_configured.retain(|permission| permission.parse().is_ok_and(is_revoked));
         if !still_configured.is_empty() {
             return Err(Refusal::Contact(format!(
                 "the configuration still allows '{word}' to use {}; take that out of it, and run 'warren reload'",
@@ -486,7 +495,7 @@ impl Contacts {
             }
         };
         if matches!(listing, Listing::Grantees) {
-            for grant in &list.rights {
+            for grant in &list.permissions {
                 add(&grant.to);
             }
             for (_, grantee) in &cx.config.tunnels.grants {
@@ -512,7 +521,7 @@ impl Contacts {
             device: None,
             leaf: None,
             is_connected: false,
-            rights: Vec::new(),
+            permissions: Vec::new(),
             by_name: Vec::new(),
             expiring: Vec::new(),
             configured: configured_permissions(cx.config, &grantee),
@@ -521,17 +530,17 @@ impl Contacts {
         };
         for grant in list.grants_to(&grantee) {
             if !grant.is_paused {
-                holder.rights.push(grant.right.to_string());
+                holder.permissions.push(grant.permission.to_string());
             }
             if !grant.namings.is_empty() {
-                holder.by_name.push(grant.right.to_string());
+                holder.by_name.push(grant.permission.to_string());
             }
             if let Some(expiry) = &grant.expiry {
-                holder.expiring.push((grant.right, expiry.left(cx.rooms.clocks().steady())));
+                holder.expiring.push((grant.permission, expiry.left(cx.rooms.clocks().steady())));
             }
         }
         if features::EXEC.is_built
-            && holder.rights.iter().chain(&holder.configured).any(|right| right == "exec")
+            && holder.permissions.iter().chain(&holder.configured).any(|permission| permission == "exec")
         {
             holder.warning = cx.exec_warning;
         }
@@ -553,19 +562,19 @@ fn combine_permissions(config: &Config, list: &ContactList) -> (TunnelConfig, Ve
     // The first matching rule applies. Stored permissions are inserted after the automatic rules, those of
     // `--accept-files`, because only these name the directory that the user has chosen.
     let position = file_rules.iter().filter(|rule| rule.is_automatic).count();
-    let active = list.rights.iter().filter(|grant| features::PAIRING.is_built && !grant.is_paused);
-    for Grant { to: grantee, right, .. } in active {
+    let active = list.permissions.iter().filter(|grant| features::PAIRING.is_built && !grant.is_paused);
+    for Grant { to: grantee, permission, .. } in active {
         let mut grant = |service| tunnels.grants.push((service, grantee.clone()));
-        match right {
-            Right::Port(port) => grant(Service::Port(*port)),
-            Right::Subnet(subnet) => grant(Service::subnet(subnet)),
-            Right::Operator => {
+        match permission {
+            Permission::Port(port) => grant(Service::Port(*port)),
+            Permission::Subnet(subnet) => grant(Service::subnet(subnet)),
+            Permission::Operator => {
                 grant(Service::Control);
                 grant(Service::Metrics);
             }
-            Right::Exec if features::EXEC.is_built => grant(Service::exec()),
-            Right::Exec => {}
-            Right::Files => {
+            Permission::Exec if features::EXEC.is_built => grant(Service::exec()),
+            Permission::Exec => {}
+            Permission::Files => {
                 let from = grantee.clone();
                 let most_bytes = limits::FILE_BYTES;
                 file_rules.insert(position, FileRule { from, most_bytes, dir: None, is_automatic: true });
@@ -580,9 +589,11 @@ fn configured_permissions(config: &Config, grantee: &Grantee) -> Vec<String> {
     let mut permissions = Vec::new();
     for (service, _) in config.tunnels.grants.iter().filter(|(_, other)| other == grantee) {
         match service {
-            Service::Port(port) => permissions.push(Right::Port(*port).to_string()),
-            Service::Control => permissions.push(Right::Operator.to_string()),
-            _ if features::EXEC.is_built && service.is_exec() => permissions.push(Right::Exec.to_string()),
+            Service::Port(port) => permissions.push(Permission::Port(*port).to_string()),
+            Service::Control => permissions.push(Permission::Operator.to_string()),
+            _ if features::EXEC.is_built && service.is_exec() => {
+                permissions.push(Permission::Exec.to_string())
+            }
             _ => permissions.extend(service.as_subnet().map(|subnet| subnet.to_string())),
         }
     }
@@ -616,10 +627,11 @@ mod tests {
             dir: None,
             is_automatic,
         };
-        let grant = |number, right| Grant::new(Grantee::Peer(peer(number)), right, Vec::new());
+        let grant = |number, permission| Grant::new(Grantee::Peer(peer(number)), permission, Vec::new());
         let config = Config { file_rules: vec![rule(1, true), rule(3, false)], ..config() };
-        let paused = Grant { is_paused: true, ..grant(4, Right::Operator) };
-        let list = ContactList { rights: vec![grant(2, Right::Files), paused], ..ContactList::default() };
+        let paused = Grant { is_paused: true, ..grant(4, Permission::Operator) };
+        let list =
+            ContactList { permissions: vec![grant(2, Permission::Files), paused], ..ContactList::default() };
         let (tunnels, file_rules) = combine_permissions(&config, &list);
         assert!(tunnels.grants.is_empty());
         let senders = file_rules.into_iter().map(|rule| rule.from);
@@ -633,11 +645,11 @@ mod tests {
         node(&config()).with_contacts(|contacts, cx| {
             contacts.add(nick("pi"), pi, [1; 32]).expect("a free name");
             contacts.apply(cx);
-            assert_eq!(contacts.allow("pi", &[Right::Operator], None, cx), Ok(Grantee::Peer(pi)));
+            assert_eq!(contacts.allow("pi", &[Permission::Operator], None, cx), Ok(Grantee::Peer(pi)));
             assert!(is_served(cx));
             assert!(contacts.remove(pi, cx).is_empty());
             assert!(!is_served(cx));
-            assert_eq!(contacts.allow("pi", &[Right::Operator], None, cx), Err(no_contact("pi")));
+            assert_eq!(contacts.allow("pi", &[Permission::Operator], None, cx), Err(no_contact("pi")));
         });
     }
 
@@ -647,7 +659,7 @@ mod tests {
         let mut config = config();
         config.tunnels.grants.push((Service::Control, Grantee::Peer(pi)));
         node(&config).with_contacts(|contacts, cx| {
-            contacts.grant(pi, &[Right::Operator], cx).expect("room for it");
+            contacts.grant(pi, &[Permission::Operator], cx).expect("room for it");
             let result = contacts.disallow(&pi.to_string(), &[], cx);
             assert!(matches!(result, Err(Refusal::Contact(why)) if why.contains("still allows")));
             assert!(!contacts.stored().has_grants(&Grantee::Peer(pi)));

@@ -214,10 +214,10 @@ impl Node {
         self.traversal.on_connected(peer, is_direct, is_inbound, now, &mut self.api.metrics);
         let behaviour = self.swarm.behaviour_mut();
         let is_bootstrap = self.connections.bootstraps.has(&peer);
-        let has_rights =
+        let has_permissions =
             self.tunnels.get().is_some_and(|tunnels| tunnels.has_grants_to(&Grantee::Peer(peer)))
                 || self.rooms.membership().contact_name(&peer).is_some();
-        if is_bootstrap || has_rights || behaviour.relay_client.reservations().is_named(&peer) {
+        if is_bootstrap || has_permissions || behaviour.relay_client.reservations().is_named(&peer) {
             // A peer that was set explicitly is exempt from the limits that all peers of its network share.
             behaviour.on_named(peer);
         }

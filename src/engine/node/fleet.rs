@@ -547,7 +547,7 @@ impl Node {
         for &peer in removed {
             self.with_contacts(|contacts, cx| contacts.revoke_leaf(peer, &mut access, cx));
             let directory = Directory::new(&self.rooms, &self.leaves, &mut self.seen);
-            self.mail.with(|mail| mail.expire_letters_to(&|recipient| *recipient == peer, &directory));
+            self.mail.with(|mail| mail.expire_messages_to(&|recipient| *recipient == peer, &directory));
             access.holders.extend(self.with_contacts(|contacts, cx| contacts.remaining_access(peer, cx)));
             // The leaf may not be connected.
             let _ = self.swarm.disconnect_peer_id(peer);
@@ -555,8 +555,8 @@ impl Node {
         for Roster { room, mut devices, .. } in self.rooms.rosters() {
             devices.retain(|device| !device.is_removed && removed.contains(&device.peer));
             if !devices.is_empty() {
-                let has_rights = self.has_rights(&Grantee::Room(room.clone()));
-                access.rooms.push(OtherRoom { room, devices, has_rights });
+                let has_permissions = self.has_permissions(&Grantee::Room(room.clone()));
+                access.rooms.push(OtherRoom { room, devices, has_permissions });
             }
         }
         access

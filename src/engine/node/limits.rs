@@ -15,4 +15,4 @@ pub(crate) const SLEPT: Duration = Duration::from_secs(3);
 pub(crate) const EVENTS_BEFORE_YIELD: usize = 16;
 
 /// Maximum number of permissions that one pairing (`warren pair`) grants to the other node.
-pub(crate) const PAIRING_RIGHTS: usize = 16;
+pub(crate) const PAIRING_PERMISSIONS: usize = 16;

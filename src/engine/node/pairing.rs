@@ -217,7 +217,7 @@ impl Node {
             .as_ref()
             .and_then(|invitation| describe_invitation(&self.rooms, invitation, Terms::PAIRED))
             .map(|issue| issue.id);
-        let greeting = Greeting::compose(&name, &request.rights, invitation.as_ref());
+        let greeting = Greeting::compose(&name, &request.permissions, invitation.as_ref());
         let wait = request.wait;
         self.withdraw_pairing(client);
         let pairing = self.pairing.get_mut().ok_or(Refusal::NotBuilt(features::PAIRING.noun))?;
@@ -256,13 +256,14 @@ impl Node {
         outcome.message = format!("paired with {name} ({peer})\n");
         // This includes the permissions of an earlier pairing, and those that the configuration gives to this
         // name.
-        let holder = self.with_contacts(|contacts, cx| contacts.grant(*peer, &request.rights, cx))?;
+        let holder = self.with_contacts(|contacts, cx| contacts.grant(*peer, &request.permissions, cx))?;
         let warning = holder.warning;
-        let mut granted_here = holder.rights.into_iter().chain(holder.configured);
-        outcome.message += &format!("what {name} may use here: {}", format_rights(&mut granted_here));
-        let granted_there = format_rights(&mut greeting.rights().map(|right| right.to_string()));
+        let mut granted_here = holder.permissions.into_iter().chain(holder.configured);
+        outcome.message += &format!("what {name} may use here: {}", format_permissions(&mut granted_here));
+        let granted_there =
+            format_permissions(&mut greeting.permissions().map(|permission| permission.to_string()));
         outcome.message += &format!("\nwhat {name} has granted you: {granted_there}");
-        if granted_there.split(", ").any(|right| right == "port 22") {
+        if granted_there.split(", ").any(|permission| permission == "port 22") {
             outcome.message += &format!("; 'warren ssh USER@{name}' logs in");
         }
         if let Some(warning) = warning {
@@ -352,8 +353,10 @@ fn own_name(rooms: &Rooms) -> String {
 }
 
 /// Formats permissions for the user, as in `port 22, files`.
-fn format_rights(rights: &mut dyn Iterator<Item = String>) -> String {
-    let word = |right: String| if right.parse::<u16>().is_ok() { format!("port {right}") } else { right };
-    let words: Vec<String> = rights.map(word).collect();
+fn format_permissions(permissions: &mut dyn Iterator<Item = String>) -> String {
+    let word = |permission: String| {
+        if permission.parse::<u16>().is_ok() { format!("port {permission}") } else { permission }
+    };
+    let words: Vec<String> = permissions.map(word).collect();
     if words.is_empty() { "nothing".into() } else { words.join(", ") }
 }

@@ -6,7 +6,7 @@
 
 use std::time::Instant;
 
-use super::bodies::LargeValues;
+use super::payloads::LargeValues;
 use crate::{
     base::{
         faults::{FaultList, Kind, faults},

@@ -11,7 +11,7 @@ use crate::{
     },
     engine::{
         api::{Command, ContactCommand, FileCommand, Refusal, Request, roster::RosterCommand},
-        settings::{Grantee, contacts::Right},
+        settings::{Grantee, contacts::Permission},
     },
 };
 
@@ -64,13 +64,13 @@ impl Node {
         };
         let enters = is_left(&room) || matches!(command, Command::Accept(_));
         let resumes_permissions = enters && self.has_paused_permissions(&room);
-        (resumes_permissions || self.has_rights(&Grantee::Room(room.clone())))
-            .then_some(Refusal::GrantsRights(room))
+        (resumes_permissions || self.has_permissions(&Grantee::Room(room.clone())))
+            .then_some(Refusal::GrantsPermissions(room))
     }
 
     /// Whether a permission that was given to a name in a room's roster is suspended at present.
     fn has_paused_permissions(&self, room: &Room) -> bool {
-        let paused = self.contacts.stored().list().rights.iter().filter(|grant| grant.is_paused);
+        let paused = self.contacts.stored().list().permissions.iter().filter(|grant| grant.is_paused);
         let mut namings = paused.flat_map(|grant| &grant.namings);
         namings
             .any(|naming| self.rooms.membership().private().name_by_id(&naming.room).as_ref() == Some(room))
@@ -96,10 +96,10 @@ pub(super) fn exec_refusal(
 ) -> Option<Refusal> {
     let has_exec = |room: Option<&Room>| room.is_some_and(|room| (holders.rooms)().contains(room));
     let grants_exec = match command {
-        Command::Contact(ContactCommand::Allow(_, rights, _)) => rights.contains(&Right::Exec),
+        Command::Contact(ContactCommand::Allow(_, permissions, _)) => permissions.contains(&Permission::Exec),
         Command::Contact(ContactCommand::Rename(..)) => holders.has_contact_names,
         Command::Pair(Some(request)) => {
-            request.rights.contains(&Right::Exec)
+            request.permissions.contains(&Permission::Exec)
                 || has_exec(request.room.as_ref())
                 || holders.has_contact_names
         }

@@ -101,7 +101,8 @@ impl Node {
                 self.with_contacts(|contacts, cx| contacts.end_access(*peer, &mut removal, cx));
             }
             let directory = Directory::new(&self.rooms, &self.leaves, &mut self.seen);
-            self.mail.with(|mail| mail.expire_letters_to(&|recipient| peers.contains(recipient), &directory));
+            self.mail
+                .with(|mail| mail.expire_messages_to(&|recipient| peers.contains(recipient), &directory));
         }
         let mut refusals = Vec::new();
         for OtherRoom { room, devices, .. } in self.rooms_with(&peers) {
@@ -158,8 +159,8 @@ impl Node {
                 peers.contains(&device.peer) && !device.is_removed && device.role != Role::Keeper
             });
             if !devices.is_empty() {
-                let has_rights = self.has_rights(&Grantee::Room(room.clone()));
-                rooms.push(OtherRoom { room, devices, has_rights });
+                let has_permissions = self.has_permissions(&Grantee::Room(room.clone()));
+                rooms.push(OtherRoom { room, devices, has_permissions });
             }
         }
         rooms
@@ -172,13 +173,13 @@ impl Node {
             RosterChange::Removed { effects, .. } => {
                 let room = Grantee::Room(answer.roster.room.clone());
                 let of_members = self.with_contacts(|contacts, cx| contacts.holder(room, cx));
-                removal.add_ended_rights(std::mem::take(&mut effects.ended_rights));
-                removal.add_ended_rights([of_members.rights, of_members.configured].concat());
+                removal.add_ended_permissions(std::mem::take(&mut effects.ended_permissions));
+                removal.add_ended_permissions([of_members.permissions, of_members.configured].concat());
                 effects.holders.clear();
                 effects.other_rooms.clear();
             }
             RosterChange::Leaves { access, .. } => {
-                removal.add_ended_rights(std::mem::take(&mut access.revoked));
+                removal.add_ended_permissions(std::mem::take(&mut access.revoked));
                 access.holders.clear();
                 access.rooms.clear();
             }
@@ -231,8 +232,8 @@ impl Node {
                 holder.configured.join(", ")
             ));
         }
-        for OtherRoom { room, has_rights, .. } in &removal.other_rooms {
-            if *has_rights && membership.room_names().contains(room) {
+        for OtherRoom { room, has_permissions, .. } in &removal.other_rooms {
+            if *has_permissions && membership.room_names().contains(room) {
                 reasons.push(format!(
                     "it has the permissions of 'room {room}' until an owner removes it from there"
                 ));

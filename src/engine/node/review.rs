@@ -59,7 +59,7 @@ impl Node {
         if features::PRIVATE.is_built && has_changed {
             self.rooms.membership_mut().review_names();
             // Permissions that were granted to a member's name end when that name is removed from the room.
-            self.with_contacts(Contacts::review_named_rights);
+            self.with_contacts(Contacts::review_named_permissions);
         }
         if has_changed || self.api.review.is_due(now) {
             self.review_faults(now);

@@ -112,8 +112,9 @@ impl Node {
             _ => Vec::new(),
         };
         let effects = Box::new(self.complete_removal(before, &devices)?);
-        let has_rights = peers.iter().any(|peer| self.has_rights(&Grantee::Peer(*peer)));
-        self.devices().roster_after(room, RosterChange::Removed { devices, companions, has_rights, effects })
+        let has_permissions = peers.iter().any(|peer| self.has_permissions(&Grantee::Peer(*peer)));
+        self.devices()
+            .roster_after(room, RosterChange::Removed { devices, companions, has_permissions, effects })
     }
 
     /// Revokes the permissions that were granted to the removed names, and reports what access the devices
@@ -122,10 +123,10 @@ impl Node {
         let after = self.rooms.roster(&before.room)?;
         let mut effects = RemovalEffects { closed_invitations: before.invitations, ..Default::default() };
         effects.closed_invitations.retain(|old| after.invitations.iter().all(|open| open.id != old.id));
-        let revoked = self.with_contacts(Contacts::review_named_rights);
-        for right in revoked.iter().map(|grant| grant.right.to_string()) {
-            if !effects.ended_rights.contains(&right) {
-                effects.ended_rights.push(right);
+        let revoked = self.with_contacts(Contacts::review_named_permissions);
+        for permission in revoked.iter().map(|grant| grant.permission.to_string()) {
+            if !effects.ended_permissions.contains(&permission) {
+                effects.ended_permissions.push(permission);
             }
         }
         self.tunnels.with(|tunnels| tunnels.review(&self.rooms));
@@ -135,8 +136,8 @@ impl Node {
         });
         effects.holders.retain(|holder| {
             let is_contact = holder.name.is_some();
-            let has_permissions = !holder.rights.is_empty() || !holder.configured.is_empty();
-            is_contact || has_permissions
+            let is_permitted = !holder.permissions.is_empty() || !holder.configured.is_empty();
+            is_contact || is_permitted
         });
         // Report the rooms that still have a removed device, or another device of a person who now has none
         // left in this room.
@@ -149,8 +150,8 @@ impl Node {
                 is_other_member && (is_of_gone_person || was_just_removed)
             });
             if !devices.is_empty() {
-                let has_rights = self.has_rights(&Grantee::Room(room.clone()));
-                effects.other_rooms.push(OtherRoom { room, devices, has_rights });
+                let has_permissions = self.has_permissions(&Grantee::Room(room.clone()));
+                effects.other_rooms.push(OtherRoom { room, devices, has_permissions });
             }
         }
         Ok(effects)
@@ -162,7 +163,7 @@ impl Node {
         let Some(mail) = self.mail.get_mut() else { return };
         let rooms = &self.rooms;
         let is_removed = |peer: &PeerId| rooms.membership().is_removed_device(peer);
-        mail.expire_letters_to(&is_removed, &Directory::new(rooms, &self.leaves, &mut self.seen));
+        mail.expire_messages_to(&is_removed, &Directory::new(rooms, &self.leaves, &mut self.seen));
         let addressed = self.seen.all.iter().filter(|known| known.is_addressed).map(|known| known.peer);
         for peer in Vec::from_iter(addressed) {
             if rooms.membership().is_former_member(&peer) {

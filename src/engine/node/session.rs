@@ -20,7 +20,7 @@ use crate::{
         leaves::hub_of,
         settings::{
             Grantee, Service,
-            contacts::{ContactList, Grant, Right},
+            contacts::{ContactList, Grant, Permission},
         },
     },
 };
@@ -30,7 +30,7 @@ enum Loss {
     /// All connections.
     Everything,
     /// The listed stored permissions of a grantee, or all of them if the list is empty.
-    Permissions(Grantee, Vec<Right>),
+    Permissions(Grantee, Vec<Permission>),
     /// The permissions of a room's members, and those of the peer's name there.
     Membership(Room),
     /// The permissions of the peer's name in a room.
@@ -114,8 +114,8 @@ impl Node {
             resolved.ok().map(|(grantee, _)| grantee)
         };
         let (word, loss) = match command {
-            ContactCommand::Disallow(word, rights) => {
-                return Some(Loss::Permissions(resolve(word)?, rights.clone()));
+            ContactCommand::Disallow(word, permissions) => {
+                return Some(Loss::Permissions(resolve(word)?, permissions.clone()));
             }
             ContactCommand::Remove(word) => (word, Loss::Everything),
             ContactCommand::Rename(word, _) => (word, Loss::ContactName),
@@ -172,20 +172,20 @@ impl Node {
     fn ends_access(&self, loss: &Loss, peer: PeerId, port: Option<u16>) -> bool {
         let membership = self.rooms.membership();
         let mut config = self.reloads.config().clone();
-        let permits = |right: Right, to: &Grantee| {
-            let is_for_session = match right {
-                Right::Port(permitted) => !permitted.is_udp && port == Some(permitted.addr.port()),
-                right => port.is_none() && right == Right::Exec,
+        let permits = |permission: Permission, to: &Grantee| {
+            let is_for_session = match permission {
+                Permission::Port(permitted) => !permitted.is_udp && port == Some(permitted.addr.port()),
+                permission => port.is_none() && permission == Permission::Exec,
             };
             is_for_session && membership.includes(to, &peer)
         };
         let permits_service = |(service, to): &(Service, Grantee)| match service {
-            Service::Port(permitted) => permits(Right::Port(*permitted), to),
-            service => service.is_exec() && permits(Right::Exec, to),
+            Service::Port(permitted) => permits(Permission::Port(*permitted), to),
+            service => service.is_exec() && permits(Permission::Exec, to),
         };
-        let is_stored = |grant: &Grant| !grant.is_paused && permits(grant.right, &grant.to);
+        let is_stored = |grant: &Grant| !grant.is_paused && permits(grant.permission, &grant.to);
         let mut stored =
-            Vec::from_iter(self.contacts.stored().list().rights.iter().filter(|grant| is_stored(grant)));
+            Vec::from_iter(self.contacts.stored().list().permissions.iter().filter(|grant| is_stored(grant)));
         let had_permission = !stored.is_empty() || config.tunnels.grants.iter().any(permits_service);
         let is_named_in = |grant: &Grant, room: &Room| {
             grant
@@ -195,8 +195,9 @@ impl Node {
         };
         match loss {
             Loss::Everything => return true,
-            Loss::Permissions(to, rights) => stored
-                .retain(|grant| grant.to != *to || !(rights.is_empty() || rights.contains(&grant.right))),
+            Loss::Permissions(to, permissions) => stored.retain(|grant| {
+                grant.to != *to || !(permissions.is_empty() || permissions.contains(&grant.permission))
+            }),
             Loss::Membership(room) => {
                 let members = Grantee::Room(room.clone());
                 stored.retain(|grant| grant.to != members && !is_named_in(grant, room));

@@ -13,14 +13,14 @@ use crate::{
         base64,
         model::{Nick, code::Code, invitation::Invitation},
     },
-    engine::settings::contacts::Right,
+    engine::settings::contacts::Permission,
     net::fuzzing::{Script, parsed, peer, script},
 };
 
 /// Sends the input without a proof, and behind a valid one. Then it reads the lines of the greeting.
 ///
 /// # Panics
-/// If a stranger is admitted, or a right or an invitation changes when it is written and read again.
+/// If a stranger is admitted, or a permission or an invitation changes when it is written and read again.
 pub(crate) fn guest(input: &[u8]) -> bool {
     let end = LocalEnd::new(&Code::new([1; _]), "host".into());
     let (peers, ends) = ([peer(1), peer(2)], &[Arc::downgrade(&end)]);
@@ -31,9 +31,12 @@ pub(crate) fn guest(input: &[u8]) -> bool {
     let Ok(met) = block_on(wire::exchange(&mut stream, true, peers, ends)) else { return false };
     assert!(met.greeting.len() <= wire::PAIRING_GREETING_BYTES);
     let mut lines = met.greeting.split('\n');
-    let [nick, rights, invitation] = [(); 3].map(|()| lines.next().unwrap_or_default());
-    for right in rights.split(' ').filter_map(|word| word.parse::<Right>().ok()) {
-        assert!(right.to_string().parse().is_ok_and(|again: Right| again == right), "{right}");
+    let [nick, permissions, invitation] = [(); 3].map(|()| lines.next().unwrap_or_default());
+    for permission in permissions.split(' ').filter_map(|word| word.parse::<Permission>().ok()) {
+        assert!(
+            permission.to_string().parse().is_ok_and(|again: Permission| again == permission),
+            "{permission}"
+        );
     }
     let Ok(invitation) = invitation.parse::<Invitation>() else { return false };
     let text = invitation.to_string();

@@ -26,7 +26,7 @@ use crate::{
 /// small, since a device pays for each byte.
 const DATA_PADDING: usize = 32;
 
-/// The multiple of bytes to which a gossip link pads all other messages of a private room. Most chat lines
+/// The multiple of bytes to which a gossip link pads all other messages of a private room. Most chat messages
 /// fit into the first step.
 const TEXT_PADDING: usize = 64;
 

@@ -86,7 +86,7 @@ impl AuthorRates {
         // A batch cannot be split, and may have more lines than the burst. So only one line has to fit now,
         // and the others are charged as a debt. A bucket is the time at which it is full again, so the debt
         // moves that time further ahead.
-        let debt_lines = lines.min(limits::BATCH_LINES as u32).saturating_sub(1);
+        let debt_lines = lines.min(limits::BATCH_MESSAGES as u32).saturating_sub(1);
         let Some(bucket) = rate.take_many(self.0.get(author).copied(), lines - debt_lines, now) else {
             return false;
         };
@@ -123,7 +123,10 @@ mod tests {
     #[test]
     fn batches_above_the_burst_get_the_rate_of_single_lines() {
         let (mut authors, eve, now) = (Authors::new(&[], Some(1)), PeerId::random(), Instant::now());
-        assert!(!authors.try_charge(&eve, 2 * limits::BATCH_LINES as u32, now), "no node makes such a batch");
+        assert!(
+            !authors.try_charge(&eve, 2 * limits::BATCH_MESSAGES as u32, now),
+            "no node makes such a batch"
+        );
         let taken = (0..990).filter(|second| authors.try_charge(&eve, 100, now + SECOND * *second));
         assert_eq!(taken.collect::<Vec<_>>(), [0, 91, 191, 291, 391, 491, 591, 691, 791, 891]);
     }

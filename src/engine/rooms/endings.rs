@@ -1,17 +1,17 @@
 //! Records how this node's latest runs have ended. The node sends these *endings* to the other members, so
-//! that they notice if the last lines of a run never reached them.
+//! that they notice if the last messages of a run never reached them.
 //!
-//! A *run* is the sequence of messages (*lines*) that an author numbers from 0 in a room. Each start of the
-//! node begins a new run, so not even a restored backup uses a number twice. A run is *cut* if its author
-//! cannot know how many lines it had, as after a crash.
+//! A *run* is the sequence of messages (*messages*) that an author numbers from 0 in a room. Each start of
+//! the node begins a new run, so not even a restored backup uses a number twice. A run is *cut* if its author
+//! cannot know how many messages it had, as after a crash.
 //!
 //! ```text
 //! Header::endings = ending*                          the earliest run first
 //! the file `runs` = "warren runs 1\n", (room, ending)*    the room is 8 bytes of its name's SHA-256
-//! ending          = run, lines, flags, age           varints; milliseconds for which the node has run since the first line
+//! ending          = run, messages, flags, age           varints; milliseconds for which the node has run since the first message
 //! ```
 //! The upper bits of `flags` hold a number: see [`IDLE_SHIFT`] for a header, and [`IDENTITY_SHIFT`] for the file.
-//! The file is written at the first line of a run, and at its end.
+//! The file is written at the first message of a run, and at its end.
 //!
 //! A restored node cannot know what it has sent since its backup. It reports an empty, cut run to each room,
 //! which members show as a gap of unknown size.
@@ -25,10 +25,10 @@ use crate::base::{
     hash::sha256,
     model::{
         Room, Timestamp,
+        batch::Batch,
         cursor::SequenceNumber,
         dating::{Dating, Steady, age, millis, time_of},
         invitation::secret::RoomId,
-        post::Post,
     },
     protobuf::{varints, write_varints},
     store::StateFile,
@@ -50,17 +50,17 @@ const RESTORE_REPORT_PERIOD: Duration = Duration::from_secs(24 * 60 * 60);
 
 const FIRST_LINE: &[u8] = b"warren runs 1\n";
 
-/// Flag: the run may have had more lines than recorded.
+/// Flag: the run may have had more messages than recorded.
 const CUT: u64 = 1;
 /// Flag: another clock has confirmed the time at which the run began.
 const DATED: u64 = 2;
 /// Flag: the run has not ended, unless the node has crashed.
 const OPEN: u64 = 4;
-/// Flag: the history on disk has every acknowledged line of the run.
+/// Flag: the history on disk has every acknowledged message of the run.
 const STORED: u64 = 8;
 
 /// In a header, the 32 bits of `flags` from this one on are 1 plus the whole seconds for which the author has
-/// run since the run's last line, or 0 if that is unknown.
+/// run since the run's last message, or 0 if that is unknown.
 const IDLE_SHIFT: u32 = 8;
 
 /// In the file, the 24 bits of `flags` from this one on are the room's [`Identity`], or 0 if that is unknown.
@@ -98,12 +98,13 @@ struct Ending {
     identity: Identity,
     /// The run's ID, which is the timestamp of its beginning.
     run: u64,
-    /// Number of lines that the run is known to have had.
-    lines: u64,
+    /// Number of messages that the run is known to have had.
+    messages: u64,
     flags: u64,
-    /// When the first line was written. A `Steady` time counts the milliseconds for which this node has run.
+    /// When the first message was written. A `Steady` time counts the milliseconds for which this node has
+    /// run.
     began: Steady,
-    /// When the last line was written, if the history shows that. It is not in the file.
+    /// When the last message was written, if the history shows that. It is not in the file.
     last_written_at: Option<Steady>,
 }
 
@@ -117,12 +118,12 @@ impl Endings {
         let mut rest = bytes.strip_prefix(FIRST_LINE).unwrap_or_default();
         let mut runs = Vec::new();
         let mut is_intact = bytes.is_empty() || bytes == FIRST_LINE;
-        while let Some([room, run, lines, flags, age]) = varints(&mut rest) {
+        while let Some([room, run, messages, flags, age]) = varints(&mut rest) {
             runs.push(Ending {
                 room,
                 identity: Identity(flags >> IDENTITY_SHIFT),
                 run,
-                lines,
+                messages,
                 flags: flags % (1 << IDLE_SHIFT),
                 began: time_of(age, now),
                 last_written_at: None,
@@ -136,8 +137,8 @@ impl Endings {
     }
 
     /// Handles the opening of the history on disk. If the history `has_lost_commits`, it no longer shows how
-    /// many lines a crashed run had. A later start could not tell that any more, so all runs lose their flag
-    /// `STORED` in the file.
+    /// many messages a crashed run had. A later start could not tell that any more, so all runs lose their
+    /// flag `STORED` in the file.
     pub(super) fn on_history_opened(&mut self, has_lost_commits: bool, now: Steady) {
         if has_lost_commits {
             for ending in &mut self.runs {
@@ -147,7 +148,7 @@ impl Endings {
         }
     }
 
-    /// Returns the ID of the latest run in a room whose last lines may be lost, or 0 if there is none.
+    /// Returns the ID of the latest run in a room whose last messages may be lost, or 0 if there is none.
     pub(super) fn latest_cut(&self, room: &Room) -> u64 {
         let room = room_hash(room);
         let latest = self.runs.iter().rfind(|ending| ending.room == room && ending.flags & CUT != 0);
@@ -159,13 +160,13 @@ impl Endings {
         let was_restored = self.runs.first().is_some_and(|ending| ending.room == RESTORED);
         let first_in_room = self.runs.iter().find(|ending| ending.room == room_hash(room));
         match first_in_room {
-            Some(Ending { run, lines: 0, flags: CUT, .. }) if was_restored => *run,
+            Some(Ending { run, messages: 0, flags: CUT, .. }) if was_restored => *run,
             _ => 0,
         }
     }
 
     /// Records which room has a name now, and drops the runs of any other room of that name. Members would
-    /// wait for the lines of those runs, and strangers would learn of them.
+    /// wait for the messages of those runs, and strangers would learn of them.
     pub(super) fn identify(&mut self, room: &Room, identity: Identity, now: Steady) {
         let room = room_hash(room);
         let is_of_namesake = |ending: &Ending| {
@@ -185,28 +186,28 @@ impl Endings {
     /// `stored` looks up what the history on disk has of a run.
     pub(super) fn on_joined<'a>(&mut self, room: &Room, stored: &dyn Fn(u64) -> Option<&'a Run>) {
         // The disk shows the length of a crashed run that was `STORED`, unless the disk has been replaced.
-        // `disk_has_previous_run` rules that out: the disk has the previous run that had lines or was cut. If
-        // such a disk lacks the crashed run, that run had no acknowledged line.
+        // `disk_has_previous_run` rules that out: the disk has the previous run that had messages or was cut.
+        // If such a disk lacks the crashed run, that run had no acknowledged message.
         let mut disk_has_previous_run = false;
         for ending in self.runs.iter_mut().filter(|ending| ending.room == room_hash(room)) {
             let stored = if features::HISTORY.is_built { stored(ending.run) } else { None };
             ending.began = stored.map_or(ending.began, |run| run.began.min(ending.began));
-            let last_span = stored.and_then(|run| run.received_lines.iter().last());
-            let stored_lines = last_span.map_or(0, |span| span.numbers().end.into());
+            let last_span = stored.and_then(|run| run.received_messages.iter().last());
+            let stored_messages = last_span.map_or(0, |span| span.numbers().end.into());
             if ending.flags & OPEN != 0 {
-                let is_line_count_known =
+                let is_message_count_known =
                     ending.flags & STORED != 0 && (stored.is_some() || disk_has_previous_run);
                 // Closing the run clears `OPEN` and `STORED`.
                 ending.flags &= DATED;
-                if !is_line_count_known {
+                if !is_message_count_known {
                     ending.flags |= CUT;
                 }
-                ending.lines = stored_lines;
+                ending.messages = stored_messages;
             }
-            if ending.flags & CUT == 0 && ending.lines == stored_lines {
+            if ending.flags & CUT == 0 && ending.messages == stored_messages {
                 ending.last_written_at = stored.map(|run| run.last_written_at);
             }
-            if ending.lines > 0 || ending.flags & CUT != 0 {
+            if ending.messages > 0 || ending.flags & CUT != 0 {
                 disk_has_previous_run = stored.is_some();
             }
         }
@@ -227,19 +228,19 @@ impl Endings {
         }
     }
 
-    /// Records the beginning of a run. `post` is its first line, as a validated message on its way to the
-    /// readers. `is_stored` says that the run's lines are acknowledged only once they are on disk.
-    pub(super) fn begin(&mut self, room: &Room, post: &Post, is_stored: bool) {
+    /// Records the beginning of a run. `post` is its first message, as a validated message on its way to the
+    /// readers. `is_stored` says that the run's messages are acknowledged only once they are on disk.
+    pub(super) fn begin(&mut self, room: &Room, batch: &Batch, is_stored: bool) {
         let mut flags = OPEN;
         if is_stored {
             flags |= STORED;
         }
-        if post.written.is_shown_time_trusted {
+        if batch.written.is_shown_time_trusted {
             flags |= DATED;
         }
-        let began = post.written.at;
+        let began = batch.written.at;
         self.add(
-            Ending { room: room_hash(room), run: post.place.run, flags, began, ..Ending::default() },
+            Ending { room: room_hash(room), run: batch.place.run, flags, began, ..Ending::default() },
             began,
         );
     }
@@ -250,8 +251,9 @@ impl Endings {
         if let [earliest, second, ..] = in_room[..]
             && in_room.len() > ENDINGS_PER_ROOM
         {
-            // A row of crashes must not push out the last run with lines, by which `on_joined` knows the disk.
-            let is_empty = |at: &usize| self.runs[*at].lines == 0 && self.runs[*at].flags & CUT == 0;
+            // A row of crashes must not push out the last run with messages, by which `on_joined` knows the
+            // disk.
+            let is_empty = |at: &usize| self.runs[*at].messages == 0 && self.runs[*at].flags & CUT == 0;
             let keeps_earliest = !is_empty(&earliest) && in_room[1..].iter().all(is_empty);
             self.runs.remove(if keeps_earliest { second } else { earliest });
         } else if self.runs.len() >= MAX_ENDINGS {
@@ -261,20 +263,20 @@ impl Endings {
         self.save(now);
     }
 
-    /// Records the orderly end of a run. `next_line` has the run's ID and its next unused line number.
-    pub(super) fn end(&mut self, next_line: SequenceNumber, now: Steady) {
-        if let Some(ending) = self.runs.iter_mut().find(|ending| ending.run == next_line.run) {
-            ending.lines = next_line.number.into();
+    /// Records the orderly end of a run. `next_line` has the run's ID and its next unused message number.
+    pub(super) fn end(&mut self, next_message: SequenceNumber, now: Steady) {
+        if let Some(ending) = self.runs.iter_mut().find(|ending| ending.run == next_message.run) {
+            ending.messages = next_message.number.into();
             // The run is no longer `OPEN`, and its length is known.
             ending.flags &= DATED;
             self.save(now);
         }
     }
 
-    /// Records that a crashed run had lines up to `next_line`, although the history lacked them.
-    pub(super) fn extend(&mut self, next_line: SequenceNumber) {
-        if let Some(ending) = self.runs.iter_mut().find(|ending| ending.run == next_line.run) {
-            ending.lines = ending.lines.max(next_line.number.into());
+    /// Records that a crashed run had messages up to `next_line`, although the history lacked them.
+    pub(super) fn extend(&mut self, next_message: SequenceNumber) {
+        if let Some(ending) = self.runs.iter_mut().find(|ending| ending.run == next_message.run) {
+            ending.messages = ending.messages.max(next_message.number.into());
             ending.last_written_at = None;
         }
     }
@@ -286,7 +288,7 @@ impl Endings {
         for ending in self.runs.iter().filter(|ending| ending.room == room && ending.flags & OPEN == 0) {
             let idle = ending.last_written_at.map_or(0, |at| (age(at, now) / 1000 + 1).min(u32::MAX.into()));
             let flags = ending.flags | idle << IDLE_SHIFT;
-            write_varints(&mut bytes, &[ending.run, ending.lines, flags, age(ending.began, now)]);
+            write_varints(&mut bytes, &[ending.run, ending.messages, flags, age(ending.began, now)]);
         }
         bytes
     }
@@ -305,7 +307,7 @@ impl Ending {
         [
             self.room,
             self.run,
-            self.lines,
+            self.messages,
             self.flags | self.identity.0 << IDENTITY_SHIFT,
             age(self.began, now),
         ]
@@ -313,28 +315,37 @@ impl Ending {
 }
 
 /// Decodes the `endings` that came with `post`, and returns a goodbye for each ended run. A goodbye is a
-/// post without lines that marks the end of a run. It is dated like the run's first line.
-pub(super) fn goodbyes(post: &Post, mut endings: &[u8]) -> Vec<Post> {
+/// batch without messages that marks the end of a run. It is dated like the run's first message.
+pub(super) fn goodbyes(batch: &Batch, mut endings: &[u8]) -> Vec<Batch> {
     let mut goodbyes = Vec::new();
     while goodbyes.len() <= ENDINGS_PER_ROOM
-        && let Some([run, lines, flags, age]) = varints(&mut endings)
+        && let Some([run, messages, flags, age]) = varints(&mut endings)
     {
         let began = Timestamp::from_bits(run);
-        let is_shown_time_trusted = flags & DATED != 0 && post.written.is_shown_time_trusted;
+        let is_shown_time_trusted = flags & DATED != 0 && batch.written.is_shown_time_trusted;
         // `age` leaves out the time for which the author was off. If the author's clock was confirmed both
         // then and now, the difference of its readings includes that time, so the greater age is used.
-        let wall_age_ms =
-            if is_shown_time_trusted { post.time.shown_ms(post.lead).saturating_sub(began.ms()) } else { 0 };
-        let at = time_of(age.max(wall_age_ms), post.written.at);
-        // The last line is dated by running time alone, since a jump of the clocks must not hide its loss.
+        let wall_age_ms = if is_shown_time_trusted {
+            batch.time.shown_ms(batch.lead).saturating_sub(began.ms())
+        } else {
+            0
+        };
+        let at = time_of(age.max(wall_age_ms), batch.written.at);
+        // The last message is dated by running time alone, since a jump of the clocks must not hide its loss.
         let idle_seconds = ((flags >> IDLE_SHIFT) as u32).checked_sub(1);
-        let last_written_at = idle_seconds.map(|seconds| time_of(u64::from(seconds) * 1000, post.written.at));
-        goodbyes.push(Post {
+        let last_written_at =
+            idle_seconds.map(|seconds| time_of(u64::from(seconds) * 1000, batch.written.at));
+        goodbyes.push(Batch {
             written: Dating { at, is_exact: false, is_shown_time_trusted },
             pause: last_written_at.map(|last_written_at| at - last_written_at),
             is_goodbye: true,
             is_cut: flags & CUT != 0,
-            ..Post::head(post.author, post.nick.clone(), began, SequenceNumber { run, number: lines as u32 })
+            ..Batch::head(
+                batch.author,
+                batch.nick.clone(),
+                began,
+                SequenceNumber { run, number: messages as u32 },
+            )
         });
     }
     goodbyes

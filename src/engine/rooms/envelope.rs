@@ -25,15 +25,15 @@
 //!   bytes   large   = 14; // for kind 5, in place of the bytes: see `large.rs`
 //!   bytes   series  = 15; // for kind 5: see `series.rs`
 //!   uint32  lead    = 16; // seconds by which `time` is ahead of the time to show
-//!   bytes   endings = 17; // for kind 3, and the first line of a run: see `endings.rs`
+//!   bytes   endings = 17; // for kind 3, and the first message of a run: see `endings.rs`
 //!   fixed64 value_version = 18; // for kind 5, if it is retained: see `history/version.rs`
 //!   bytes   echoes  = 19; // for kind 3: see `replay/echoes.rs`
 //!   bool    borrowed = 21; // the time to show is not that of the author's system clock
 //!   bytes   links   = 22; // for kinds 1 and 2: see `links.rs`
-//!   uint64  pause   = 23; // milliseconds since the run's latest line, at least 1; a line states only a long pause
-//!   bytes   taken   = 24; // for kind 5 from a hub or a leaf: when each line was first published, as varints of ms since 1970
+//!   uint64  pause   = 23; // milliseconds since the run's latest message, at least 1; a message states only a long pause
+//!   bytes   taken   = 24; // for kind 5 from a hub or a leaf: when each message was first published, as varints of ms since 1970
 //!   string  release = 25; // for kind 3 in a private room: the author's version of warren
-//!   uint64  backlog = 26; // likewise: the author's lines that no other member is known to have
+//!   uint64  backlog = 26; // likewise: the author's messages that no other member is known to have
 //!   uint32  offline_after = 27; // for kind 3: the author's `--offline-after` in seconds, see `engine/pulse.rs`
 //!   optional bytes profile = 28; // for kind 3 in a private room: tags and jobs, see `model/profile.rs`
 //! }
@@ -49,10 +49,10 @@
 //! the two valid values of `s`. Envelopes of an ed25519 key of small order are ignored: one signature is
 //! valid for any content.
 //!
-//! One envelope can carry several messages, called *lines*. A *run* is the series of lines that an author
-//! numbers from 0 after a start. A *retained value* is the message that members keep as the current one of
-//! its *subject*, a label such as `kitchen/temp`. A *leaf* is a device that reaches a room only through one
-//! member, its *hub*. Numbers such as 0.2 are releases of warren.
+//! One envelope can carry several messages, called *messages*. A *run* is the series of messages that an
+//! author numbers from 0 after a start. A *retained value* is the message that members keep as the current
+//! one of its *subject*, a label such as `kitchen/temp`. A *leaf* is a device that reaches a room only
+//! through one member, its *hub*. Numbers such as 0.2 are releases of warren.
 
 mod header;
 mod large;
@@ -79,9 +79,9 @@ use crate::{
         identity,
         model::{
             Content as Said, Data, Message, MessageId, Nick, Room, Timestamp,
+            batch::{Batch, Origin},
             dating::millis,
             limits::TEXT_BYTES,
-            post::{Origin, Post},
         },
     },
     engine::limits::PRESENCE_ADDRESSES,
@@ -113,7 +113,7 @@ pub enum Body {
     /// of the author's mailbox, or empty if it has none.
     Here(Vec<Multiaddr>, Vec<u8>),
     /// A direct message to one peer. In a room it counts as unknown.
-    Letter(String),
+    Direct(String),
     /// The author leaves the room.
     Gone,
     /// A kind that this version does not know.
@@ -144,7 +144,7 @@ impl Entry {
         entry.revision = header.revision();
         entry.version = Version::of(envelope.time, header.version);
         if let Body::Said(content) = &envelope.body {
-            entry.lines = content.lines();
+            entry.messages = content.messages();
             entry.is_large = content.data().is_some_and(Data::is_large);
         }
         entry
@@ -164,9 +164,9 @@ impl Body {
 
     /// Returns how many messages this counts as, in statistics and for rate limits. An envelope with the
     /// numbered messages of an MQTT server (a *series*) counts as one, as in 0.2.
-    pub(crate) fn lines(&self) -> u32 {
+    pub(crate) fn messages(&self) -> u32 {
         match self {
-            Body::Said(content) if !content.is_of_series() => content.lines(),
+            Body::Said(content) if !content.is_of_series() => content.messages(),
             _ => 1,
         }
     }
@@ -190,24 +190,24 @@ impl Body {
     }
 }
 
-impl Post {
-    /// Converts a validated envelope into a *post*, the form in which a message is put in order and appended
+impl Batch {
+    /// Converts a validated envelope into a *batch*, the form in which a message is put in order and appended
     /// to the room's log.
     pub(crate) fn new(envelope: Envelope, header: &Header, id: MessageId, origin: Origin) -> Self {
         let Envelope { author, room, nick, time, body } = envelope;
         let is_goodbye = matches!(body, Body::Gone);
         let nick = Some(nick);
-        let mut post =
-            Post { origin, is_goodbye, lead: header.lead, ..Post::head(author, nick, time, header.place) };
+        let mut batch =
+            Batch { origin, is_goodbye, lead: header.lead, ..Batch::head(author, nick, time, header.place) };
         if header.run_age > 0 {
-            post.run_age = millis(Duration::from_millis(header.run_age));
+            batch.run_age = millis(Duration::from_millis(header.run_age));
         }
-        post.pause = (header.pause > 0).then(|| millis(Duration::from_millis(header.pause)));
+        batch.pause = (header.pause > 0).then(|| millis(Duration::from_millis(header.pause)));
         if let Body::Said(content) = body {
-            post.lines = content.lines();
+            batch.messages = content.messages();
             let author = Some(author);
-            let nick = post.nick.clone();
-            post.message = Some(Box::new(Message {
+            let nick = batch.nick.clone();
+            batch.message = Some(Box::new(Message {
                 room,
                 author,
                 nick,
@@ -218,7 +218,7 @@ impl Post {
                 taken_ms: header.decode_taken(),
             }));
         }
-        post
+        batch
     }
 }
 
@@ -321,7 +321,7 @@ const KIND_ACTION: u32 = 2;
 const KIND_HERE: u32 = 3;
 const KIND_GONE: u32 = 4;
 const KIND_DATA: u32 = 5;
-const KIND_LETTER: u32 = 6;
+const KIND_DIRECT: u32 = 6;
 
 /// The version of the format.
 const VERSION: u32 = 1;
@@ -340,7 +340,7 @@ pub fn seal(
     seal_with_header(key, room, nick, (time, &Header::default()), body)
 }
 
-/// Like [`seal`], but also encodes a header: line numbers, clock data and links.
+/// Like [`seal`], but also encodes a header: message numbers, clock data and links.
 pub(crate) fn seal_with_header(
     key: &Keypair,
     room: &Room,
@@ -354,13 +354,13 @@ pub(crate) fn seal_with_header(
         Body::Here(..) => KIND_HERE,
         Body::Gone => KIND_GONE,
         Body::Said(Said::Data(_)) => KIND_DATA,
-        Body::Letter(_) => KIND_LETTER,
+        Body::Direct(_) => KIND_DIRECT,
         Body::Unknown(kind) => *kind,
     };
     let addrs = if let Body::Here(addrs, _) = body { &addrs[..] } else { &[][..] };
     let content = if let Body::Said(content) = body { Some(content) } else { None };
     let text = match body {
-        Body::Letter(text) => text.as_str(),
+        Body::Direct(text) => text.as_str(),
         Body::Said(content) => {
             let (text, _is_action) = content.text();
             text
@@ -532,7 +532,7 @@ impl Unverified {
                 // 0.1 forwards it.
                 Err(_) => Body::Unknown(KIND_DATA),
             },
-            KIND_LETTER => Body::Letter(content.text),
+            KIND_DIRECT => Body::Direct(content.text),
             kind => Body::Unknown(kind),
         };
         Envelope { author, room, nick, time, body }

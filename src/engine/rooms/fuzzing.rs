@@ -21,11 +21,11 @@ use crate::{
     base::{
         model::{
             Content, Data, Timestamp,
+            batch::{Batch, Origin},
             cursor::SequenceNumber,
             large::{ATTACHMENT, Large},
             limits::TEXT_BYTES,
-            links::LineRef,
-            post::{Origin, Post},
+            links::MessageRef,
         },
         protobuf::{Fields, Value, write_bytes},
     },
@@ -60,10 +60,12 @@ pub(crate) fn envelopes(script: &[u8]) -> bool {
                 check(&envelope, header.place, content.len());
                 assert!(header.replacements().concat().len() < content.len());
                 let origin = [Origin::Gossip, Origin::Recovered, Origin::Earlier][tag as usize % 3];
-                let post = Post::new(envelope, &header, message_id(&data), origin);
-                assert!(super::endings::goodbyes(&post, &header.endings).iter().all(|post| post.is_goodbye));
-                order.replace(&post);
-                order.push(post, true, now);
+                let batch = Batch::new(envelope, &header, message_id(&data), origin);
+                assert!(
+                    super::endings::goodbyes(&batch, &header.endings).iter().all(|batch| batch.is_goodbye)
+                );
+                order.replace(&batch);
+                order.push(batch, true, now);
                 is_taken = true;
             }
         }
@@ -82,7 +84,7 @@ pub(crate) fn envelopes(script: &[u8]) -> bool {
 
 fn check(Envelope { room, nick, time, body, .. }: &Envelope, place: SequenceNumber, size: usize) {
     if let Body::Said(content) = body {
-        assert!((1..size).contains(&(content.lines() as usize)));
+        assert!((1..size).contains(&(content.messages() as usize)));
         if let Some(batch) = content.batch() {
             assert!(batch.values().map(|value| value.size()).sum::<usize>() <= size);
         }
@@ -142,7 +144,7 @@ fn linked_samples(time: Timestamp) -> Vec<Vec<u8>> {
     };
     let first =
         Envelope { author: peer(1), room: parsed("den"), nick: parsed("ada"), time, body: Body::text("hi") };
-    let line = LineRef { id: [7; _], time_ms: time.ms() };
+    let line = MessageRef { id: [7; _], time_ms: time.ms() };
     let (mut samples, mut draft) = (Vec::new(), Draft::Reply(line));
     for (number, text) in (20..).zip([Some("ho".into()), None, None]) {
         let mut header = Header::from(SequenceNumber { run: time.bits(), number });
@@ -150,7 +152,7 @@ fn linked_samples(time: Timestamp) -> Vec<Vec<u8>> {
         let (data, carried) = (seal(&first, &header).unwrap_or_default(), header.replacements());
         let Ok(current) = envelope::read(carried.first().unwrap_or(&&data[..])) else { break };
         draft = Draft::Correction(Box::new(Change {
-            line,
+            message: line,
             header: current.header(),
             envelope: current.trust(),
             text,

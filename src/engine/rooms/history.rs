@@ -7,9 +7,9 @@
 //! - On the network, `service` and `schedule` start an *exchange*, in which two neighbours compare their
 //!   histories. `exchange` runs the protocols of `numbers` and `sync` on its stream.
 //!
-//! A *line* is one published message. One signed *envelope* can carry several lines, and the history stores
-//! it as one [`Entry`]. An author numbers its lines from 0 after each start, and such a series is a *run*.
-//! The *steady time* is this node's count of the milliseconds for which it has been running.
+//! A *message* is one published message. One signed *envelope* can carry several messages, and the history
+//! stores it as one [`Entry`]. An author numbers its messages from 0 after each start, and such a series is a
+//! *run*. The *steady time* is this node's count of the milliseconds for which it has been running.
 //!
 //! A *neighbour* is a member of a room to which this node is connected. Numbers such as 0.2 are releases of
 //! warren.

@@ -1,6 +1,6 @@
 //! Limits of envelopes, clocks, members, authors, and the order in which messages are delivered.
 //!
-//! An *envelope* is a signed message as it travels, and a *line* is one message of a user or program. A
+//! An *envelope* is a signed message as it travels, and a *message* is one message of a user or program. A
 //! *neighbour* is a member of a room to which this node is connected.
 
 use std::time::Duration;
@@ -27,7 +27,8 @@ pub(crate) const MUTED_FILE_BYTES: u64 = 64 * 1024;
 /// Maximum value of `--author-rate`, in messages per second.
 pub(crate) const AUTHOR_RATE_MOST: u64 = 1000;
 
-/// An author may send a burst of `--author-rate` times this many messages. A pasted text has several lines.
+/// An author may send a burst of `--author-rate` times this many messages. A pasted text has several
+/// messages.
 pub(crate) const AUTHOR_BURST_SECONDS: u32 = 10;
 
 /// Maximum number of authors whose rate is tracked, at 100 bytes each. An attacker that makes up more authors
@@ -78,27 +79,29 @@ pub const ENVELOPE_BYTES: usize = TEXT_BYTES + 1024;
 /// The rest of the frame takes 160.
 pub(crate) const FRAME_MESSAGE_BYTES: usize = ENVELOPE_BYTES - 160;
 
-/// The sizes in bytes to which messages of a private room are padded, so that most chat lines look the same.
+/// The sizes in bytes to which messages of a private room are padded, so that most chat messages look the
+/// same.
 pub(crate) const FRAME_SIZES: [usize; 5] = [512, 1024, 4096, 16 * 1024, FRAME_MESSAGE_BYTES];
 
-/// Maximum number of edits of one line. The message that deletes the line carries a *replacement* (a new
-/// version) for the line and for each edit, and has to fit into one envelope.
+/// Maximum number of edits of one message. The message that deletes the message carries a *replacement* (a
+/// new version) for the message and for each edit, and has to fit into one envelope.
 pub(crate) const EDITS: u8 = 12;
 
-/// Maximum number of edits that a search for stray edits holds until it reaches the edited lines, at about
-/// 100 bytes each. A *stray* edit is one that the deletion of its line has missed. An edit usually follows
-/// its line closely, so a search holds only a few.
+/// Maximum number of edits that a search for stray edits holds until it reaches the edited messages, at about
+/// 100 bytes each. A *stray* edit is one that the deletion of its message has missed. An edit usually follows
+/// its message closely, so a search holds only a few.
 pub(crate) const SEARCHED_EDITS: usize = 4096;
 
 const _: () = assert!((EDITS as usize + 1) * (FRAME_SIZES[1] + 160) < TEXT_BYTES);
 
-/// Maximum bytes of an edited text. The message of an edit carries both this text and the line's replacement.
-/// In a private room the replacement is a frame itself, and 4 KiB is the largest of `FRAME_SIZES` that fits.
+/// Maximum bytes of an edited text. The message of an edit carries both this text and the message's
+/// replacement. In a private room the replacement is a frame itself, and 4 KiB is the largest of
+/// `FRAME_SIZES` that fits.
 pub(crate) const EDIT_BYTES: usize = 3000;
 
 const _: () = assert!(EDIT_BYTES + 1024 < FRAME_SIZES[2]);
 
-/// Maximum characters of a quote: enough to recognise a message, within one line of a terminal.
+/// Maximum characters of a quote: enough to recognise a message, within one message of a terminal.
 pub(crate) const QUOTE_CHARS: usize = 50;
 
 const _: () =
@@ -196,7 +199,7 @@ pub(crate) const PRESENCE_INTERVAL: Duration = Duration::from_secs(10);
 /// How often a member repeats its announcement: 30 quiet members cost a node about 5 kB a minute.
 pub const PRESENCE_REPEAT: Duration = Duration::from_secs(10 * 60);
 
-/// How soon a member that has announced a backlog (lines that no other member has yet) announces itself
+/// How soon a member that has announced a backlog (messages that no other member has yet) announces itself
 /// again. Most backlogs are gone by then.
 pub(crate) const BACKLOG_REPEAT: Duration = Duration::from_secs(60);
 
@@ -220,8 +223,8 @@ const _: () = assert!(CONTROL_EVENT_BYTES > 16 * ENVELOPE_BYTES);
 
 // ---- delivery -----------------------------------------------------------------------------------
 //
-// A *run* is the series of lines that an author numbers from 0 after a start. A *hole* is a range of lines
-// that are missing before a received one, and a *round* asks several neighbours for them.
+// A *run* is the series of messages that an author numbers from 0 after a start. A *hole* is a range of
+// messages that are missing before a received one, and a *round* asks several neighbours for them.
 
 /// Maximum number of authors per room whose messages are put in order, at 250 bytes each. The author that has
 /// been silent longest is evicted.
@@ -265,11 +268,11 @@ pub(crate) const EARLIER_BYTES: usize = CONTROL_EVENT_BYTES / 4;
 /// How long a publisher that wants a confirmation waits for a member that makes no progress.
 pub(crate) const CONFIRM_PATIENCE: Duration = Duration::from_secs(10);
 
-/// Maximum wait for a confirmation while lines are being acknowledged. 1 MB in the buffers of a 32 kbit/s
+/// Maximum wait for a confirmation while messages are being acknowledged. 1 MB in the buffers of a 32 kbit/s
 /// link takes 4 minutes.
 pub(crate) const CONFIRM_PATIENCE_MOST: Duration = Duration::from_secs(5 * 60);
 
-/// How often a waiting publisher compares histories with the members that have not acknowledged its lines.
+/// How often a waiting publisher compares histories with the members that have not acknowledged its messages.
 pub(crate) const CONFIRM_RETRY_INTERVAL: Duration = HISTORY_PACE;
 
 /// How long a neighbour of an older version has to stay connected to count as a receiver. It may be a
@@ -281,12 +284,12 @@ pub(crate) const LAGGING_NEIGHBOURS: usize = 16;
 
 const _: () = assert!(CONFIRM_PATIENCE.as_secs() < DELIVERY.as_secs());
 
-/// Maximum number of lines in one envelope. As events, they take a quarter of a reader's queue.
-pub(crate) const BATCH_LINES: usize = 512;
+/// Maximum number of messages in one envelope. As events, they take a quarter of a reader's queue.
+pub(crate) const BATCH_MESSAGES: usize = 512;
 
-/// Maximum number of clients whose next lines may be chained to their earlier ones. Chained lines are dropped
-/// unless the earlier ones were all sent, so that they cannot overtake those. The number is more than the
-/// control socket accepts. A client that is forgotten sends its lines again.
+/// Maximum number of clients whose next messages may be chained to their earlier ones. Chained messages are
+/// dropped unless the earlier ones were all sent, so that they cannot overtake those. The number is more than
+/// the control socket accepts. A client that is forgotten sends its messages again.
 pub(crate) const CHAINED_CLIENTS: usize = MAX_CLIENTS + 32;
 
 // ---- presence -----------------------------------------------------------------------------------
@@ -344,5 +347,5 @@ pub(crate) const BRIDGED_BATCH_BYTES: usize = 3600;
 /// envelope's content for the batch's own subject and `series` field.
 pub(crate) const BRIDGED_RECORD_BYTES: usize = TEXT_BYTES - 7;
 
-/// Bytes that an envelope needs for the time at which one of its lines was first published.
+/// Bytes that an envelope needs for the time at which one of its messages was first published.
 pub(crate) const PUBLISH_TIME_BYTES: usize = 6;

@@ -108,8 +108,8 @@ fn write_all(notes: &NameNotes, names: &[Room], is_complete: bool) {
     if features::CONTROL.is_built
         && let Some(path) = &notes.beside_socket
     {
-        // `incomplete` is deliberately no valid line: a reader treats a note with such a line as damaged,
-        // and so does not conclude that an unlisted room is public.
+        // `incomplete` is deliberately no valid message: a reader treats a note with such a message as
+        // damaged, and so does not conclude that an unlisted room is public.
         let text = format_note(names.iter().map(digest)) + if is_complete { "" } else { "incomplete\n" };
         let result =
             write(path, &text).and_then(|()| fs::set_permissions(path, fs::Permissions::from_mode(0o644)));

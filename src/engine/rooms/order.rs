@@ -4,25 +4,25 @@
 //! The *log* has the room's messages in the order in which this node delivers them, and an *offset* is a
 //! position in it. *Readers* are the clients that follow the log. A *neighbour* is a connected member.
 //!
-//! A *post* is a validated envelope, which has any number of *lines* (single messages). An author numbers its
-//! lines from 0 after each start, and one such sequence is a *run*. A post whose number follows the previous
-//! one is appended to the log at once. Any other post is *held*, and neighbours are asked in a [`Round`].
-//! There are two cases:
+//! A *batch* is a validated envelope, which has any number of *messages* (single messages). An author numbers
+//! its messages from 0 after each start, and one such sequence is a *run*. A batch whose number follows the
+//! previous one is appended to the log at once. Any other batch is *held*, and neighbours are asked in a
+//! [`Round`]. There are two cases:
 //!
-//! - **A beginning**: the first post of an author or of a run, or a post without a number. Nothing shows
+//! - **A beginning**: the first batch of an author or of a run, or a batch without a number. Nothing shows
 //!   whether something came before it, so it waits only until the neighbours have answered.
 //! - **A hole**: numbers are missing. They are given up when no member of a private room has them, or after
-//!   [`limits::ORDER_PATIENCE`]. That is reported as a *gap*, unless the lines were written before this node
-//!   listened. Such older lines are awaited only if a resuming reader would miss them.
+//!   [`limits::ORDER_PATIENCE`]. That is reported as a *gap*, unless the messages were written before this
+//!   node listened. Such older messages are awaited only if a resuming reader would miss them.
 //!
 //! [`Trigger::release`] decides both cases.
 //!
-//! For example, an author's lines 0, 1 and 4 arrive. 0 and 1 are appended, and 4 is held. If a neighbour then
-//! sends 2 and 3, all three are appended in order. If nobody has them, 4 is appended after a gap of two
-//! lines.
+//! For example, an author's messages 0, 1 and 4 arrive. 0 and 1 are appended, and 4 is held. If a neighbour
+//! then sends 2 and 3, all three are appended in order. If nobody has them, 4 is appended after a gap of two
+//! messages.
 //!
 //! The stage is *settled* once this node has compared its history with a neighbour since it was last alone.
-//! Until then, even a post without a visible hole may have predecessors that a neighbour will send.
+//! Until then, even a batch without a visible hole may have predecessors that a neighbour will send.
 
 mod author_clock;
 mod listening;
@@ -53,47 +53,48 @@ use crate::{
         flat::FlatMap,
         model::{
             Timestamp,
+            batch::{Appended, Batch, Origin},
             cursor::{Author, author_of},
             dating::Steady,
-            post::{Appended, Origin, Post},
             spans::Spans,
         },
     },
-    engine::api::start_point::LineInfo,
+    engine::api::start_point::MessageInfo,
 };
 
 /// Maximum number of tracked authors that have been silent for [`limits::AUTHOR_SILENCE`]. If one of these
-/// returns, the lines that it wrote meanwhile count as a gap.
+/// returns, the messages that it wrote meanwhile count as a gap.
 const ORDER_SILENT_AUTHORS: usize = 64;
 
 /// The ordering stage of one room.
 pub(crate) struct Order {
     /// The state of each author, by [`sequence::key_of`].
     sequences: FlatMap<Author, Box<Sequence>>,
-    /// The record of which lines of each run have arrived.
+    /// The record of which messages of each run have arrived.
     pub(crate) ledger: Ledger,
-    /// Since when this node and its readers expect the room's lines.
+    /// Since when this node and its readers expect the room's messages.
     pub(crate) listening: Listening,
     /// Whether this node has compared its history with a neighbour since it was last alone.
     is_settled: bool,
-    /// The request for missing lines that is in progress.
+    /// The request for missing messages that is in progress.
     round: Option<Round>,
     /// The earliest time of the next round.
     next_round: Instant,
-    /// When to check the held posts next.
+    /// When to check the held batches next.
     next_check: Option<Instant>,
-    /// Bytes of the held posts.
+    /// Bytes of the held batches.
     held_bytes: usize,
-    /// Released posts that the log has yet to take.
+    /// Released batches that the log has yet to take.
     ready: VecDeque<Appended>,
 }
 
-/// A request for missing lines, which the caller of [`Order::poll`] sends to `peers`.
+/// A request for missing messages, which the caller of [`Order::poll`] sends to `peers`.
 pub(crate) struct Question {
     pub(crate) peers: Vec<PeerId>,
-    /// The missing lines were written after this time.
+    /// The missing messages were written after this time.
     pub(crate) from: Timestamp,
-    /// Readers wait for the lines written after this time, so those are wanted even if the history is full.
+    /// Readers wait for the messages written after this time, so those are wanted even if the history is
+    /// full.
     pub(crate) needed_after: Timestamp,
 }
 
@@ -113,46 +114,47 @@ impl Order {
         }
     }
 
-    /// Holds or releases a post. If `is_new`, this node has not seen the post before, and appends it even if
-    /// it is late.
+    /// Holds or releases a batch. If `is_new`, this node has not seen the batch before, and appends it even
+    /// if it is late.
     ///
-    /// A released post gets its offset at once. The log takes it from [`Self::next_appended`], for
+    /// A released batch gets its offset at once. The log takes it from [`Self::next_appended`], for
     /// `Readers::deliver`.
-    pub(crate) fn push(&mut self, post: Post, is_new: bool, now: Instant) {
-        let key = sequence::key_of(&post);
-        self.note_runs(&post, &[]);
+    pub(crate) fn push(&mut self, batch: Batch, is_new: bool, now: Instant) {
+        let key = sequence::key_of(&batch);
+        self.note_runs(&batch, &[]);
         if !self.sequences.contains_key(&key) {
             let is_silent = |sequence: &Sequence| now > sequence.waits_since + limits::AUTHOR_SILENCE;
             let silent_count = self.sequences.values().filter(|sequence| is_silent(sequence)).count();
             if self.sequences.len() >= limits::ORDER_AUTHORS || silent_count > ORDER_SILENT_AUTHORS {
                 self.evict(now);
             }
-            self.sequences.insert(key, Box::new(Sequence::new(post.author, now)));
+            self.sequences.insert(key, Box::new(Sequence::new(batch.author, now)));
         }
-        // A post that was fetched during a round counts as part of that round, and needs no further one.
+        // A batch that was fetched during a round counts as part of that round, and needs no further one.
         let arrived = match &self.round {
-            Some(round) if !post.is_live() => round.began,
+            Some(round) if !batch.is_live() => round.began,
             _ => now,
         };
-        let is_own = post.is_own();
+        let is_own = batch.is_own();
         let (sequences, mut shared) = self.split(now);
         let Some(sequence) = sequences.get_mut(&key) else { return };
-        if features::MQTT.is_built && post.origin == Origin::Gossip {
-            sequence.clock.on_live(post.time, now);
+        if features::MQTT.is_built && batch.origin == Origin::Gossip {
+            sequence.clock.on_live(batch.time, now);
         }
         let bytes_before = sequence.held_bytes;
-        if let Some(late) = sequence.hold(post, arrived, &shared)
+        if let Some(late) = sequence.hold(batch, arrived, &shared)
             && is_new
         {
             shared.append(late);
         }
-        let trigger = if is_own { Trigger::OwnLineWritten } else { Trigger::NoEvent };
+        let trigger = if is_own { Trigger::OwnMessageWritten } else { Trigger::NoEvent };
         loop {
             if trigger.release(sequence, &mut shared) {
                 continue;
             }
-            // A line that this node has just written never waits, so it overtakes the posts that still do.
-            if !is_own || !sequence.move_own_post_first() {
+            // A message that this node has just written never waits, so it overtakes the batches that still
+            // do.
+            if !is_own || !sequence.move_own_batch_first() {
                 break;
             }
         }
@@ -163,7 +165,7 @@ impl Order {
         }
     }
 
-    /// Returns the next released post.
+    /// Returns the next released batch.
     pub(crate) fn next_appended(&mut self) -> Option<Appended> {
         let appended = self.ready.pop_front();
         if appended.is_none() {
@@ -172,10 +174,10 @@ impl Order {
         appended
     }
 
-    /// Records what a post shows about the order of its author's runs. `goodbyes` are the ends of earlier
-    /// runs that the post lists.
-    pub(crate) fn note_runs(&mut self, post: &Post, goodbyes: &[Post]) {
-        self.ledger.run_order.note_endings(post, goodbyes);
+    /// Records what a batch shows about the order of its author's runs. `goodbyes` are the ends of earlier
+    /// runs that the batch lists.
+    pub(crate) fn note_runs(&mut self, batch: &Batch, goodbyes: &[Batch]) {
+        self.ledger.run_order.note_endings(batch, goodbyes);
         if self.ledger.run_order.take_has_changed() {
             for sequence in self.sequences.values_mut() {
                 sequence.sort(&self.ledger);
@@ -183,29 +185,29 @@ impl Order {
         }
     }
 
-    /// Whether a *goodbye*, a post without lines that tells where a run has ended, has yet to be appended.
-    /// The goodbye comes from its author's list of ended runs.
-    pub(crate) fn is_goodbye_pending(&self, goodbye: &Post) -> bool {
+    /// Whether a *goodbye*, a batch without messages that tells where a run has ended, has yet to be
+    /// appended. The goodbye comes from its author's list of ended runs.
+    pub(crate) fn is_goodbye_pending(&self, goodbye: &Batch) -> bool {
         let id = (author_of(&goodbye.author), goodbye.place.run);
         match self.ledger.get(id) {
-            // The run ended before its first line. `is_cut` would mean that its author crashed, and does not
-            // know whether the run had more lines.
+            // The run ended before its first message. `is_cut` would mean that its author crashed, and does
+            // not know whether the run had more messages.
             _ if goodbye.place.number == 0 && !goodbye.is_cut => false,
             Some(run) => run.end == End::Open || run.next_number < goodbye.place.number,
-            // The ledger has forgotten runs from before its `floor`, so this node may have had all lines of
-            // this run.
+            // The ledger has forgotten runs from before its `floor`, so this node may have had all messages
+            // of this run.
             None if goodbye.written.at < self.ledger.floor(id, 0) => false,
             // In a large room, old runs would push the runs that matter out of the ledger. So once the ledger
-            // is half full, a goodbye counts only if this node or a reader would miss lines of its run.
+            // is half full, a goodbye counts only if this node or a reader would miss messages of its run.
             None => {
                 self.ledger.len() < RUNS / 2
-                    || self.first_needed_number(&LineInfo::first_of(goodbye)) < u32::MAX
+                    || self.first_needed_number(&MessageInfo::first_of(goodbye)) < u32::MAX
             }
         }
     }
 
-    /// Replaces the message of a held post by `version`, if that is a later revision of the same line.
-    pub(crate) fn replace(&mut self, version: &Post) {
+    /// Replaces the message of a held batch by `version`, if that is a later revision of the same message.
+    pub(crate) fn replace(&mut self, version: &Batch) {
         if let Some(sequence) = self.sequences.get_mut(&sequence::key_of(version)) {
             self.held_bytes -= sequence.held_bytes;
             sequence.replace(version);
@@ -213,7 +215,7 @@ impl Order {
         }
     }
 
-    /// Returns the bytes of the held posts.
+    /// Returns the bytes of the held batches.
     pub(crate) fn bytes(&self) -> usize {
         self.held_bytes
     }
@@ -253,7 +255,7 @@ impl Order {
         self.release(Trigger::ComparedUntil(until), now);
     }
 
-    /// Records that a neighbour has sent all its lines up to `until`, and has more.
+    /// Records that a neighbour has sent all its messages up to `until`, and has more.
     pub(crate) fn on_fetched(&mut self, until: Timestamp, now: Instant) {
         self.release(Trigger::FetchedUntil(until), now);
     }
@@ -284,7 +286,7 @@ impl Order {
         }
     }
 
-    /// Records that a neighbour itself waits for missing lines of an author that it can ask: see
+    /// Records that a neighbour itself waits for missing messages of an author that it can ask: see
     /// [`Self::awaits_neighbour`].
     pub(crate) fn on_neighbour_awaits_author(&mut self) {
         if let Some(round) = &mut self.round {
@@ -310,8 +312,8 @@ impl Order {
         self.next_check
     }
 
-    /// Releases the posts whose wait is over. If others remain and a new round is due, begins that round and
-    /// returns the request to send.
+    /// Releases the batches whose wait is over. If others remain and a new round is due, begins that round
+    /// and returns the request to send.
     pub(crate) fn poll(&mut self, neighbours: &Neighbours, now: Instant) -> Option<Question> {
         // The ledger and the readers may have changed.
         self.release(Trigger::NoEvent, now);
@@ -321,7 +323,7 @@ impl Order {
         } else if let Some(round) = self.round.take() {
             let state = round.state(neighbours, now);
             let has_final_answers = state.has_ended && !round.has_early_answer;
-            self.is_settled |= has_final_answers || state.may_release_first_posts;
+            self.is_settled |= has_final_answers || state.may_release_first_batches;
             self.release(Trigger::Asked(&round, state), now);
             if !state.has_ended && self.held_bytes > 0 {
                 self.round = Some(round);
@@ -338,19 +340,19 @@ impl Order {
         Some(question)
     }
 
-    /// Whether a live post of the same author shows that a fetched post is no older than the neighbour that
-    /// sent it claims. For example, if it was supposedly written 10 s before the live post arrived, its
-    /// timestamp may be at most 10 s plus `CLOCK_SLACK` before that of the live post.
-    pub(crate) fn vouches_for(&self, post: &Post) -> bool {
-        let Some(sequence) = self.sequences.get(&author_of(&post.author)) else { return false };
-        let Some((live_time, live_arrived_at)) = sequence.last_live_post else { return false };
-        let claimed_age = post.written.age(live_arrived_at);
-        post.time >= live_time.back(claimed_age + limits::CLOCK_SLACK)
+    /// Whether a live batch of the same author shows that a fetched batch is no older than the neighbour that
+    /// sent it claims. For example, if it was supposedly written 10 s before the live batch arrived, its
+    /// timestamp may be at most 10 s plus `CLOCK_SLACK` before that of the live batch.
+    pub(crate) fn vouches_for(&self, batch: &Batch) -> bool {
+        let Some(sequence) = self.sequences.get(&author_of(&batch.author)) else { return false };
+        let Some((live_time, live_arrived_at)) = sequence.last_live_batch else { return false };
+        let claimed_age = batch.written.age(live_arrived_at);
+        batch.time >= live_time.back(claimed_age + limits::CLOCK_SLACK)
     }
 
-    /// Returns the lowest line number of a run that this node or a reader would miss, or `u32::MAX` if there
-    /// is none. `first` describes the run's first line.
-    pub(crate) fn first_needed_number(&self, first: &LineInfo) -> u32 {
+    /// Returns the lowest message number of a run that this node or a reader would miss, or `u32::MAX` if
+    /// there is none. `first` describes the run's first message.
+    pub(crate) fn first_needed_number(&self, first: &MessageInfo) -> u32 {
         let author = first.end.author;
         let run = first.end.next.run;
         let follows_heard =
@@ -368,14 +370,15 @@ impl Order {
         self.sequences.get(&author_of(author)).map_or_else(Progress::default, |sequence| sequence.progress())
     }
 
-    /// Returns which lines of an author's latest run have arrived.
+    /// Returns which messages of an author's latest run have arrived.
     pub(crate) fn arrived(&self, author: &PeerId) -> Option<&Spans> {
         self.sequences.get(&author_of(author)).map(|sequence| &sequence.arrived)
     }
 
-    /// Estimates what the clock of a post's author shows now, if any post of that author has come by gossip.
-    pub(crate) fn author_time(&self, post: &Post, now: Instant) -> Option<Timestamp> {
-        self.sequences.get(&sequence::key_of(post))?.clock.read(now)
+    /// Estimates what the clock of a batch's author shows now, if any batch of that author has come by
+    /// gossip.
+    pub(crate) fn author_time(&self, batch: &Batch, now: Instant) -> Option<Timestamp> {
+        self.sequences.get(&sequence::key_of(batch))?.clock.read(now)
     }
 
     /// Combines the needs of all waiting authors into one request. Returns `None` if no request is due.
@@ -403,7 +406,7 @@ impl Order {
         (sequences, SharedState { ledger, listening, ready, is_settled: *is_settled, is_crowded, now })
     }
 
-    /// Releases the posts that have waited enough, and the posts that follow them.
+    /// Releases the batches that have waited enough, and the batches that follow them.
     fn release(&mut self, trigger: Trigger<'_>, now: Instant) {
         let (sequences, mut shared) = self.split(now);
         let mut waiting: Vec<_> = sequences.values_mut().filter(|sequence| sequence.is_waiting()).collect();
@@ -416,8 +419,8 @@ impl Order {
         self.held_bytes = self.sequences.values().map(|sequence| sequence.held_bytes).sum();
     }
 
-    /// Evicts the author that has been idle longest, and releases its held posts. Authors without held posts
-    /// are evicted first.
+    /// Evicts the author that has been idle longest, and releases its held batches. Authors without held
+    /// batches are evicted first.
     fn evict(&mut self, now: Instant) {
         let most_idle =
             self.sequences.iter().min_by_key(|(_, sequence)| (sequence.is_waiting(), sequence.waits_since));

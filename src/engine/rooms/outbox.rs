@@ -1,11 +1,11 @@
-//! Stores this node's chat lines until another member has them. `service/sending/dispatch.rs` sends them, and
-//! `service/sending/receipts.rs` finds out when they have arrived.
+//! Stores this node's chat messages until another member has them. `service/sending/dispatch.rs` sends them,
+//! and `service/sending/receipts.rs` finds out when they have arrived.
 //!
-//! A *line* is one chat message, and its *envelope* is the signed form in which it travels. A *tray* is the
-//! queue of one room. A *receipt* is a neighbour's answer which shows that it has a line. The *publisher* is
-//! the part of the node that signs and sends messages.
+//! A *message* is one chat message, and its *envelope* is the signed form in which it travels. A *tray* is
+//! the queue of one room. A *receipt* is a neighbour's answer which shows that it has a message. The
+//! *publisher* is the part of the node that signs and sends messages.
 //!
-//! A line is signed only when a member is online. So it is encrypted with the room's latest key, which a
+//! A message is signed only when a member is online. So it is encrypted with the room's latest key, which a
 //! device that was removed meanwhile lacks. Its envelope is stored before it is sent. After a crash the same
 //! envelope is sent again, and a member that already has it drops the copy.
 
@@ -34,30 +34,30 @@ use crate::{
         model::{
             Content, MessageId, Room, Timestamp,
             cursor::SequenceNumber,
-            links::{DELETED_TEXT, LineRef},
+            links::{DELETED_TEXT, MessageRef},
         },
         rate_limit::Bucket,
         store::{StateFile, Written},
     },
-    engine::api::{Answer, LineState, OutboxLine, Refusal, reply},
+    engine::api::{Answer, OutboxMessage, OutboxState, Refusal, reply},
     net::gossip::message_id,
 };
 
-/// Maximum bytes of the texts of all waiting lines. An edit rewrites the whole file.
+/// Maximum bytes of the texts of all waiting messages. An edit rewrites the whole file.
 const MAX_TEXT_BYTES: usize = 512 * 1024;
 
-/// Maximum size of the file, in bytes. A signed line's text is stored twice: as text, and in its envelope.
-/// The 16 kB for each line cover the rest even of a deletion, which has the most signatures. The sum is
+/// Maximum size of the file, in bytes. A signed message's text is stored twice: as text, and in its envelope.
+/// The 16 kB for each message cover the rest even of a deletion, which has the most signatures. The sum is
 /// doubled, since changes are appended and half of the file may be outdated.
-const FILE_BYTES: u64 = 2 * (2 * MAX_TEXT_BYTES + 16 * 1024 * limits::LINES) as u64;
+const FILE_BYTES: u64 = 2 * (2 * MAX_TEXT_BYTES + 16 * 1024 * limits::MESSAGES) as u64;
 
-/// How long new lines wait for the receipts of older ones when a member returns. It is long enough for
+/// How long new messages wait for the receipts of older ones when a member returns. It is long enough for
 /// [`limits::EXCHANGES_WITHOUT_RECEIPT`] exchanges, in which this node compares histories with that member.
 const RECEIPT_WAIT: Duration = Duration::from_secs(20);
 
-/// The unconfirmed chat lines of all rooms, and the file that stores them.
+/// The unconfirmed chat messages of all rooms, and the file that stores them.
 pub(super) struct Outbox {
-    /// One queue of lines for each room.
+    /// One queue of messages for each room.
     pub(super) trays: Vec<RoomQueue>,
     pub(super) file: StateFile,
     /// What the file contains, which decides whether a change can be appended.
@@ -68,18 +68,19 @@ pub(super) struct Outbox {
     failure_receiver: Receiver<()>,
     /// The file is encrypted to this identity.
     key: Keypair,
-    /// The ID of the line that the publisher is sending.
+    /// The ID of the message that the publisher is sending.
     pub(super) current: Option<u64>,
-    /// Completes when the envelope of the current line is stored.
+    /// Completes when the envelope of the current message is stored.
     pub(super) writing: Option<Written>,
-    /// While the disk fails: when to check it again. Until it works, the unsigned lines in the file are held
-    /// back, since a restart would send them a second time.
+    /// While the disk fails: when to check it again. Until it works, the unsigned messages in the file are
+    /// held back, since a restart would send them a second time.
     pub(super) disk_retry_at: Option<Instant>,
-    /// The state of [`limits::QUESTIONS`], the rate limit for asking neighbours which lines they have.
+    /// The state of [`limits::QUESTIONS`], the rate limit for asking neighbours which messages they have.
     pub(super) questions: Option<Bucket>,
 }
 
-/// The room for which a line was typed. The name alone is not enough, since it may later mean another room.
+/// The room for which a message was typed. The name alone is not enough, since it may later mean another
+/// room.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Destination {
     pub(super) room: Room,
@@ -88,56 +89,56 @@ pub(super) struct Destination {
     pub(super) meeting_point: Option<Room>,
 }
 
-/// The queue of lines for one room.
+/// The queue of messages for one room.
 pub(super) struct RoomQueue {
     pub(super) to: Destination,
     /// Oldest first.
-    pub(super) lines: Vec<Line>,
-    /// Why the lines wait, as last reported to the frontends.
+    pub(super) messages: Vec<Unsent>,
+    /// Why the messages wait, as last reported to the frontends.
     pub(super) reason: Option<&'static str>,
     /// Since when a member has been reachable.
     pub(super) reachable_since: Option<Instant>,
-    /// No line is signed before this time.
+    /// No message is signed before this time.
     pub(super) paused_until: Option<Instant>,
-    /// When to ask a neighbour which lines it has.
+    /// When to ask a neighbour which messages it has.
     pub(super) next_question_at: Option<Instant>,
     /// Number of such questions since the latest receipt.
     pub(super) questions_asked: u32,
 }
 
-/// A chat line in the outbox.
-pub(super) struct Line {
-    /// A random ID that identifies the line within the outbox.
+/// A chat message in the outbox.
+pub(super) struct Unsent {
+    /// A random ID that identifies the message within the outbox.
     pub(super) id: u64,
-    /// The client that has typed the line, or `None` if it was typed before a restart.
+    /// The client that has typed the message, or `None` if it was typed before a restart.
     pub(super) client: Option<u32>,
-    /// When the line was typed, in milliseconds since 1970.
+    /// When the message was typed, in milliseconds since 1970.
     pub(super) time_ms: u64,
     pub(super) content: Content,
-    /// The line that it answers.
-    pub(super) reply: Option<LineRef>,
-    /// The line that it edits or deletes.
-    pub(super) corrects: Option<LineRef>,
-    /// The envelope of the line in `corrects`, until this line is sent.
+    /// The message that it answers.
+    pub(super) reply: Option<MessageRef>,
+    /// The message that it edits or deletes.
+    pub(super) corrects: Option<MessageRef>,
+    /// The envelope of the message in `corrects`, until this message is sent.
     pub(super) corrected_envelope: Vec<u8>,
-    /// The line's message ID in the room, which an edit does not change.
+    /// The message's message ID in the room, which an edit does not change.
     message: Option<MessageId>,
-    /// The signed and encrypted line. Empty if the line is not signed yet.
+    /// The signed and encrypted message. Empty if the message is not signed yet.
     envelope: Vec<u8>,
     /// `None` if the envelope has not been put into the history since the node started.
     pub(super) sent: Option<Sent>,
-    /// The line's record in the file, cached so that a write encrypts only what has changed. Empty if
+    /// The message's record in the file, cached so that a write encrypts only what has changed. Empty if
     /// outdated.
     record: Vec<u8>,
-    /// Whether the line has been stored without an envelope since the node started.
+    /// Whether the message has been stored without an envelope since the node started.
     is_stored: Arc<AtomicBool>,
 }
 
-/// When and under which number a line was sent.
+/// When and under which number a message was sent.
 #[derive(Clone, Copy)]
 pub(super) struct Sent {
     pub(super) at: Instant,
-    /// The line's number in this node's sequence of messages.
+    /// The message's number in this node's sequence of messages.
     pub(super) place: SequenceNumber,
     pub(super) time: Timestamp,
     /// Number of complete history exchanges that have brought no receipt.
@@ -169,7 +170,7 @@ impl Outbox {
         outbox
     }
 
-    /// Merges in the lines of the file, if it was unreadable at the start and has become readable.
+    /// Merges in the messages of the file, if it was unreadable at the start and has become readable.
     pub(super) fn take_recovered(&mut self) {
         if let Some(bytes) = self.file.take_recovered() {
             if let Some(bytes) = bytes {
@@ -179,15 +180,15 @@ impl Outbox {
         }
     }
 
-    /// Decodes the file, and puts its lines before those in memory.
+    /// Decodes the file, and puts its messages before those in memory.
     fn read(&mut self, bytes: &[u8]) {
         let trays_in_memory = std::mem::take(&mut self.trays);
-        let (lines, is_intact) = self.contents.decode(bytes, &self.key);
-        for (to, line) in lines {
-            self.tray(to).lines.push(line);
+        let (messages, is_intact) = self.contents.decode(bytes, &self.key);
+        for (to, unsent) in messages {
+            self.tray(to).messages.push(unsent);
         }
         for tray in trays_in_memory {
-            self.tray(tray.to).lines.extend(tray.lines);
+            self.tray(tray.to).messages.extend(tray.messages);
         }
         if !is_intact {
             self.file.set_damaged();
@@ -201,7 +202,7 @@ impl Outbox {
             Some(tray) => tray.to = to,
             None => self.trays.push(RoomQueue {
                 to,
-                lines: Vec::new(),
+                messages: Vec::new(),
                 reason: None,
                 reachable_since: None,
                 paused_until: None,
@@ -212,22 +213,22 @@ impl Outbox {
         &mut self.trays[at]
     }
 
-    /// Returns the tray of the line with this ID, and the line's index in that tray.
+    /// Returns the tray of the message with this ID, and the message's index in that tray.
     pub(super) fn find(&mut self, id: u64) -> Option<(&mut RoomQueue, usize)> {
         self.trays
             .iter_mut()
-            .find_map(|tray| tray.lines.iter().position(|line| line.id == id).map(|at| (tray, at)))
+            .find_map(|tray| tray.messages.iter().position(|unsent| unsent.id == id).map(|at| (tray, at)))
     }
 
-    /// Whether another line with this content fits into the outbox.
+    /// Whether another message with this content fits into the outbox.
     pub(super) fn has_space_for(&self, content: &Content) -> bool {
         let mut count = 1;
         let mut bytes = content.size();
-        for line in self.trays.iter().flat_map(|tray| &tray.lines) {
+        for unsent in self.trays.iter().flat_map(|tray| &tray.messages) {
             count += 1;
-            bytes += line.content.size() + line.corrected_envelope.len();
+            bytes += unsent.content.size() + unsent.corrected_envelope.len();
         }
-        count <= limits::LINES && bytes <= MAX_TEXT_BYTES
+        count <= limits::MESSAGES && bytes <= MAX_TEXT_BYTES
     }
 
     /// Starts writing the changes, by appending to the file if possible.
@@ -262,7 +263,7 @@ impl Outbox {
         }
     }
 
-    /// Waits until everything is written. The file then has each line once, as warren 0.4 expects.
+    /// Waits until everything is written. The file then has each message once, as warren 0.4 expects.
     pub(super) async fn flush(&mut self) {
         self.file.flush().await;
         self.compact();
@@ -285,16 +286,16 @@ impl Outbox {
         }));
     }
 
-    /// Marks a line as stored once the pending writes have succeeded.
+    /// Marks a message as stored once the pending writes have succeeded.
     pub(super) fn note_when_stored(&mut self, id: u64) {
-        if let Some(is_stored) = self.find(id).map(|(tray, at)| tray.lines[at].is_stored.clone()) {
+        if let Some(is_stored) = self.find(id).map(|(tray, at)| tray.messages[at].is_stored.clone()) {
             self.file
                 .when_written(Box::new(move |failure| is_stored.store(failure.is_none(), Ordering::Relaxed)));
         }
     }
 
-    /// Updates [`Self::disk_retry_at`]. Returns whether the sending of the current line has to be cancelled, because
-    /// the disk fails and a restart would load the line again.
+    /// Updates [`Self::disk_retry_at`]. Returns whether the sending of the current message has to be
+    /// cancelled, because the disk fails and a restart would load the message again.
     pub(super) fn check_disk_failure(&mut self, now: Instant) -> bool {
         self.disk_retry_at =
             (!self.trays.is_empty() && self.file.is_failing()).then_some(now + limits::RETRY);
@@ -302,28 +303,28 @@ impl Outbox {
             return false;
         }
         let Some(id) = self.current else { return false };
-        self.find(id).is_some_and(|(tray, at)| tray.lines[at].is_in_file())
+        self.find(id).is_some_and(|(tray, at)| tray.messages[at].is_in_file())
     }
 
-    /// Whether the current line may be sent in this envelope. If the envelope is not stored yet, this starts
-    /// storing it.
+    /// Whether the current message may be sent in this envelope. If the envelope is not stored yet, this
+    /// starts storing it.
     pub(super) fn ensure_stored(&mut self, envelope: &[u8]) -> bool {
         if let Some((tray, at)) = self.current.and_then(|id| self.find(id))
-            && tray.lines[at].envelope != envelope
+            && tray.messages[at].envelope != envelope
         {
-            tray.lines[at].set_envelope(envelope);
+            tray.messages[at].set_envelope(envelope);
             self.save();
             self.writing = self.file.is_on_disk().then(|| self.file.written());
         }
         self.writing.is_none()
     }
 
-    /// Waits until the envelope of the current line is stored, or an append has failed.
+    /// Waits until the envelope of the current message is stored, or an append has failed.
     pub(super) async fn written(&mut self) {
         // Both futures return whether an append has failed.
         let written = async {
             match &mut self.writing {
-                // `check_disk_failure` decides what a failure means for the line.
+                // `check_disk_failure` decides what a failure means for the message.
                 Some(writing) => drop(writing.await),
                 None => future::pending().await,
             }
@@ -333,13 +334,14 @@ impl Outbox {
         if has_failed { self.rewrite() } else { self.writing = None }
     }
 
-    /// Cancels the sending of the current line, if there is one. The line is signed again after a pause.
+    /// Cancels the sending of the current message, if there is one. The message is signed again after a
+    /// pause.
     pub(super) fn cancel_current(&mut self, now: Instant) {
         self.writing = None;
         if let Some((tray, at)) = self.current.take().and_then(|id| self.find(id)) {
             tray.paused_until = Some(now + limits::RETRY);
-            if !tray.lines[at].envelope.is_empty() {
-                tray.lines[at].set_envelope(&[]);
+            if !tray.messages[at].envelope.is_empty() {
+                tray.messages[at].set_envelope(&[]);
                 self.save();
             }
         }
@@ -356,7 +358,7 @@ impl Outbox {
 }
 
 impl Destination {
-    /// Whether a line for this destination may go to `present`, the room that currently has its name.
+    /// Whether a message for this destination may go to `present`, the room that currently has its name.
     pub(super) fn allows(&self, present: &Destination) -> bool {
         self.room == present.room
             && self.is_private == present.is_private
@@ -365,19 +367,19 @@ impl Destination {
 }
 
 impl RoomQueue {
-    /// Returns the line at index `at` as frontends see it.
-    pub(super) fn view(&self, at: usize) -> OutboxLine {
-        let line = &self.lines[at];
-        OutboxLine {
-            id: line.id,
+    /// Returns the message at index `at` as frontends see it.
+    pub(super) fn view(&self, at: usize) -> OutboxMessage {
+        let unsent = &self.messages[at];
+        OutboxMessage {
+            id: unsent.id,
             room: self.to.room.clone(),
             is_private: self.to.is_private,
-            content: line.content.clone(),
-            time_ms: line.time_ms,
-            message: line.message,
-            reply: line.reply,
-            corrects: line.corrects,
-            state: LineState::Waiting(self.reason),
+            content: unsent.content.clone(),
+            time_ms: unsent.time_ms,
+            message: unsent.message,
+            reply: unsent.reply,
+            corrects: unsent.corrects,
+            state: OutboxState::Waiting(self.reason),
         }
     }
 
@@ -388,12 +390,12 @@ impl RoomQueue {
         self.next_question_at = self.reachable_since.is_some().then_some(due);
     }
 
-    /// Records whether a member is reachable. A member that has just appeared gets the lines that were sent
-    /// earlier before any new line.
+    /// Records whether a member is reachable. A member that has just appeared gets the messages that were
+    /// sent earlier before any new message.
     pub(super) fn set_reachable(&mut self, is_reachable: bool, now: Instant) {
         self.paused_until.take_if(|until| *until <= now);
         if is_reachable != self.reachable_since.is_some() {
-            let awaits_receipts = is_reachable && self.lines.iter().any(|line| line.sent.is_some());
+            let awaits_receipts = is_reachable && self.messages.iter().any(|unsent| unsent.sent.is_some());
             self.reachable_since = is_reachable.then_some(now);
             self.questions_asked = 0;
             self.next_question_at = awaits_receipts.then_some(now + limits::FIRST_QUESTION_DELAY);
@@ -402,9 +404,9 @@ impl RoomQueue {
     }
 }
 
-impl Line {
+impl Unsent {
     pub(super) fn new(client: Option<u32>, time_ms: u64, content: Content) -> Self {
-        Line {
+        Unsent {
             id: fastrand::u64(..),
             client,
             time_ms,
@@ -420,18 +422,18 @@ impl Line {
         }
     }
 
-    /// Whether the file has the line, so that a restart would load it again.
+    /// Whether the file has the message, so that a restart would load it again.
     pub(super) fn is_in_file(&self) -> bool {
         self.client.is_none() || self.is_stored.load(Ordering::Relaxed)
     }
 
-    /// Whether the user has deleted the line since it was signed.
+    /// Whether the user has deleted the message since it was signed.
     pub(super) fn is_deleted(&self) -> bool {
         let (text, _is_action) = self.content.text();
         self.corrects.is_none() && text == DELETED_TEXT
     }
 
-    /// Replaces the line by another version of itself.
+    /// Replaces the message by another version of itself.
     pub(super) fn replace(&mut self, content: Content, envelope: &[u8]) {
         self.content = content;
         self.envelope = envelope.into();
@@ -442,7 +444,7 @@ impl Line {
         (!self.envelope.is_empty()).then_some(&self.envelope)
     }
 
-    /// Sets the signed envelope. An empty envelope means that the line has to be signed again.
+    /// Sets the signed envelope. An empty envelope means that the message has to be signed again.
     pub(super) fn set_envelope(&mut self, envelope: &[u8]) {
         self.envelope = envelope.into();
         self.sent = None;

@@ -106,17 +106,17 @@ impl<'a> Iterator for Values<'a> {
 }
 
 impl Content {
-    /// Packs up to `max_lines` of the first `lines` into a batch, and returns it with the number of lines
-    /// packed. Returns `None` if the first line has to be sent alone.
+    /// Packs up to `max_lines` of the first `lines` into a batch, and returns it with the number of messages
+    /// packed. Returns `None` if the first message has to be sent alone.
     pub(crate) fn batch_of(
-        lines: &mut dyn Iterator<Item = &Content>,
-        max_lines: usize,
+        messages: &mut dyn Iterator<Item = &Content>,
+        max_messages: usize,
     ) -> Option<(Self, usize)> {
         let mut values = Vec::new();
         let mut size = 0;
         let mut has_texts = None;
-        for line in lines {
-            let (subject, payload) = match line {
+        for message in messages {
+            let (subject, payload) = match message {
                 Content::Text(text) => ("", text.as_bytes()),
                 Content::Data(data) if !data.is_retained && data.series.is_empty() && !data.is_large() => {
                     (data.subject.as_str(), &data.bytes[..])
@@ -126,9 +126,9 @@ impl Content {
             let value = Value { subject, qos: 1, properties: &[], bytes: payload };
             let is_text = subject.is_empty();
             let fits = BATCH.len() + size + value.size() < limits::TEXT_BYTES;
-            // A batch has only texts or only values, and its first line decides which.
+            // A batch has only texts or only values, and its first message decides which.
             let is_same_kind = has_texts.is_none_or(|has_texts| has_texts == is_text);
-            if values.len() == max_lines || !fits || !is_same_kind {
+            if values.len() == max_messages || !fits || !is_same_kind {
                 break;
             }
             has_texts = Some(is_text);
@@ -164,8 +164,8 @@ impl Content {
         self.is_chat() || self.attachment().is_some()
     }
 
-    /// Returns how many line numbers the content uses: one for each record of a batch, and otherwise one.
-    pub(crate) fn lines(&self) -> u32 {
+    /// Returns how many message numbers the content uses: one for each record of a batch, and otherwise one.
+    pub(crate) fn messages(&self) -> u32 {
         self.batch().map_or(1, |data| data.values().count().max(1) as u32)
     }
 }
@@ -213,17 +213,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_lines_of_one_kind_that_fit_share_an_envelope() {
+    fn only_messages_of_one_kind_that_fit_share_an_envelope() {
         let value = |size, is_retained| {
             Content::Data(Data::new("a".parse().expect("valid"), vec![7; size], is_retained))
         };
         let (small, text) = (value(1, false), Content::Text("hi".into()));
-        let batch = |lines: &[&Content], max_lines| Content::batch_of(&mut lines.iter().copied(), max_lines);
+        let batch = |messages: &[&Content], max_messages| {
+            Content::batch_of(&mut messages.iter().copied(), max_messages)
+        };
         let (values, count) = batch(&[&small, &small, &text, &small], 9).expect("a batch");
-        assert_eq!((count, values.lines(), values.is_chat(), values.is_of_series()), (2, 2, false, false));
+        assert_eq!((count, values.messages(), values.is_chat(), values.is_of_series()), (2, 2, false, false));
         assert_eq!(values.data().expect("data").bytes, b"\x01\0\x01\0\0\0\x01a\x07".repeat(2));
         let (texts, count) = batch(&[&text; 5], 3).expect("a batch");
-        assert_eq!((count, texts.lines(), texts.is_chat()), (3, 3, true));
+        assert_eq!((count, texts.messages(), texts.is_chat()), (3, 3, true));
         for alone in
             [value(1, true), value(limits::TEXT_BYTES - 20, false), Content::Action("waves".into()), values]
         {
@@ -246,7 +248,7 @@ mod tests {
         assert!(batch.position() == Some(position));
         assert!(batch.values().map(|value| value.subject).eq(["a", "b"]));
         assert_eq!(
-            crate::engine::rooms::envelope::Body::Said(Content::Data(batch.clone())).lines(),
+            crate::engine::rooms::envelope::Body::Said(Content::Data(batch.clone())).messages(),
             1,
             "as in 0.2"
         );

@@ -4,18 +4,18 @@
 //! ```text
 //! gossip ──────────► Intake ──► RoomLog ──► Readers ──► frontends
 //! exchanges ► Recovery ─┘          ▲
-//! clients ─────────► Sending ──────┘        Confirmations: who has got this node's lines
+//! clients ─────────► Sending ──────┘        Confirmations: who has got this node's messages
 //! ```
 //!
 //! All of these parts work on the [`Shared`] parts: the clocks, the membership, the log and the schedule of
 //! exchanges. The shared parts never call the others. They queue events instead, which [`Rooms::route`]
 //! passes on after each step.
 //!
-//! A *line* is one message, and the *log* has a room's lines in the order of delivery. A *neighbour* is a
-//! connected member, and an *exchange* is a stream on which two neighbours compare their histories.
+//! A *message* is one message, and the *log* has a room's messages in the order of delivery. A *neighbour* is
+//! a connected member, and an *exchange* is a stream on which two neighbours compare their histories.
 
 pub(super) mod bridge;
-mod bridged_line;
+mod bridged_message;
 mod clocks;
 mod commands;
 mod confirmations;
@@ -109,13 +109,13 @@ pub(crate) struct Rooms {
     readers: Readers,
     sending: Sending,
     confirmations: Confirmations,
-    /// Searches the history for earlier edits of a line that were left behind when this node deleted the
-    /// line.
+    /// Searches the history for earlier edits of a message that were left behind when this node deleted the
+    /// message.
     stray_edits: StrayEdits,
     /// Tracks which messages refer to large values, whose payloads are fetched separately.
     references: References,
-    /// Reads from the log the lines that cross between a *leaf*, a node outside the room, and its *hub*, the
-    /// one member that it connects to. Only a build with leaves has it.
+    /// Reads from the log the messages that cross between a *leaf*, a node outside the room, and its *hub*,
+    /// the one member that it connects to. Only a build with leaves has it.
     outbound: Optional<Outbound, { features::LEAVES.is_built as usize }>,
 }
 
@@ -230,12 +230,12 @@ impl Rooms {
         self.route(cx);
     }
 
-    /// Passes received lines from gossip to the readers:
+    /// Passes received messages from gossip to the readers:
     ///
-    /// 1. [`Intake::validate_next_gossip`] validates a message, and gives it to the log as a *post*: a
+    /// 1. [`Intake::validate_next_gossip`] validates a message, and gives it to the log as a *batch*: a
     ///    validated message on its way to the readers.
-    /// 2. [`RoomLog::push`] puts the post in order, and queues a [`LogEvent::Appended`] for each post that is
-    ///    ready.
+    /// 2. [`RoomLog::push`] puts the batch in order, and queues a [`LogEvent::Appended`] for each batch that
+    ///    is ready.
     /// 3. [`Self::route`] passes those events on to [`Readers::deliver`].
     fn on_received(&mut self, cx: &mut Context<'_>) {
         // The number of messages is bounded, so that the node also gets to its other events.
@@ -261,17 +261,17 @@ impl Rooms {
     fn on_log_event(&mut self, event: LogEvent, cx: &mut Context<'_>) {
         match event {
             LogEvent::Appended { room, appended, end } => {
-                self.references.note_large(&room, &appended.post, &self.shared);
+                self.references.note_large(&room, &appended.batch, &self.shared);
                 self.outbound.with(|outbound| outbound.on_appended(&room, &appended, end, &mut self.shared));
                 self.readers.deliver(&room, appended, end, &self.shared, cx);
                 self.shared.hurry_commit_if_needed(&room);
             }
-            LogEvent::Replaced { room, post, entry, is_latest } => {
+            LogEvent::Replaced { room, batch, entry, is_latest } => {
                 self.references.note_replaced(&room, &entry);
                 if is_latest && let Some(data) = &entry.data {
-                    self.sending.replace_sent(&post, data, &self.shared);
+                    self.sending.replace_sent(&batch, data, &self.shared);
                 }
-                self.readers.on_replaced(&room, post, &entry, &self.shared);
+                self.readers.on_replaced(&room, batch, &entry, &self.shared);
             }
             LogEvent::MayHaveStrayEdits { room, time_ms } => self.stray_edits.suspect(&room, time_ms),
         }
@@ -312,8 +312,8 @@ impl Rooms {
                     readers::answer_log_request(&request, &found, &self.shared)
                 }
                 Requester::Input(answer) if features::CONTROL.is_built => {
-                    let has_first_line = !found.entries.is_empty();
-                    self.shared.log.answer_input_check(has_first_line, &answer)
+                    let has_first_message = !found.entries.is_empty();
+                    self.shared.log.answer_input_check(has_first_message, &answer)
                 }
                 // A build without a history on disk has no use for the arms below, and the compiler drops
                 // them.
@@ -421,10 +421,10 @@ impl Rooms {
     /// Serves an *errand*: a request for data of the log from the task of an exchange.
     fn on_errand(&mut self, errand: DataRequest) {
         if let Need::Wants(runs) = &errand.need {
-            self.sending.confirm_listed_lines(&errand.room, &errand.peer, runs, &self.shared);
+            self.sending.confirm_listed_messages(&errand.room, &errand.peer, runs, &self.shared);
         }
-        // The neighbour takes the exchange as proof that this node has its lines, and may then drop them from
-        // its outbox and its queue. So the lines must be stored soon.
+        // The neighbour takes the exchange as proof that this node has its messages, and may then drop them
+        // from its outbox and its queue. So the messages must be stored soon.
         self.shared.log.hurry_commit();
         recovery::run_errand(errand, &mut self.shared);
         self.route_answers();
@@ -444,8 +444,8 @@ impl Rooms {
         self.recovery.on_lost(peer);
         for room in self.shared.membership.on_lost(peer, was_in_mesh, &self.shared.clocks) {
             self.shared.exchanges.on_alone(&room);
-            // This node is alone in the room now, so its next neighbours may have lines that it never heard
-            // of.
+            // This node is alone in the room now, so its next neighbours may have messages that it never
+            // heard of.
             self.shared.log.with_ordering_stage(&room, Order::unsettle, &self.shared.clocks);
         }
     }
@@ -549,7 +549,8 @@ impl Rooms {
     }
 
     /// If the history's disk has just come back, lets readers and neighbours get what the disk has. Returns
-    /// the rooms whose ledgers were merged with the stored ones. A *ledger* records which lines have arrived.
+    /// the rooms whose ledgers were merged with the stored ones. A *ledger* records which messages have
+    /// arrived.
     fn poll_recovered_disk(&mut self) -> Vec<Room> {
         if features::HISTORY.is_built
             && let Some(merged) =
@@ -624,17 +625,17 @@ pub(crate) enum Requester {
     Prefixes(u64),
     /// A client's search for words.
     Search(Box<Search>, Sender<Result<Answer, Refusal>>),
-    /// The search for the line that a user wants to reply to, edit or delete.
+    /// The search for the message that a user wants to reply to, edit or delete.
     Lookup(Box<Lookup>),
     /// The search for edits that a deletion has missed.
     StrayEdits,
-    /// A client that wants to know whether its first queued line is still stored.
+    /// A client that wants to know whether its first queued message is still stored.
     Input(Sender<Result<Answer, Refusal>>),
     /// A client that wants a page of the history.
     Listing(Box<Listing>, Sender<Result<Answer, Refusal>>),
     /// The backlog, which shows the latest messages before the offset `end` to a person.
     Backlog { is_chat: bool, end: u64 },
-    /// Nobody waits for the answer. The query only loads into the ledger the records of *runs*: the lines
+    /// Nobody waits for the answer. The query only loads into the ledger the records of *runs*: the messages
     /// that an author has numbered since one start.
     Ledger,
 }

@@ -1,4 +1,4 @@
-//! The contacts and permissions ([`Right`]s) that a node stores, and the format of their file.
+//! The contacts and permissions ([`Permission`]s) that a node stores, and the format of their file.
 //!
 //! A *contact* is a peer that the user has paired with, and knows by a name. A *grantee* is the peer or the
 //! private room whose members get a permission. A *roster* is the list in which a private room names its
@@ -45,7 +45,7 @@ pub(crate) struct ContactList {
     /// such a name, and that must not keep the node from starting.
     pub(crate) former: Vec<(Nick, PeerId)>,
     /// The permissions, which take at most [`limits::GRANTS`] lines of the file.
-    pub(crate) rights: Vec<Grant>,
+    pub(crate) permissions: Vec<Grant>,
 }
 
 /// A stored permission.
@@ -53,7 +53,7 @@ pub(crate) struct ContactList {
 pub(crate) struct Grant {
     /// Who gets the permission.
     pub(crate) to: Grantee,
-    pub(crate) right: Right,
+    pub(crate) permission: Permission,
     /// If the permission was given to a name in a roster: that name in each room that had it. The permission
     /// is valid only while all of these rooms give the peer its name. Otherwise an operator (a peer that may
     /// control this node) that one room has removed could keep reading that room through this node.
@@ -65,8 +65,8 @@ pub(crate) struct Grant {
 }
 
 impl Grant {
-    pub(crate) fn new(to: Grantee, right: Right, namings: Vec<Naming>) -> Self {
-        Grant { to, right, is_paused: !namings.is_empty(), namings, expiry: None }
+    pub(crate) fn new(to: Grantee, permission: Permission, namings: Vec<Naming>) -> Self {
+        Grant { to, permission, is_paused: !namings.is_empty(), namings, expiry: None }
     }
 }
 
@@ -82,7 +82,7 @@ pub(crate) struct Contact {
 
 /// A permission that the user gives to a peer. Written as a port, a subnet, `files`, `operator` or `exec`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Right {
+pub(crate) enum Permission {
     /// The peer may connect to this port through a tunnel.
     Port(Port),
     /// The peer may connect to the other devices of this network.
@@ -136,14 +136,14 @@ impl ContactList {
         for (name, peer) in &self.former {
             text += &format!("former {name} {peer}\n");
         }
-        for Grant { to, right, namings, expiry, .. } in &self.rights {
+        for Grant { to, permission, namings, expiry, .. } in &self.permissions {
             // The expiry is part of the line, so that neither damage nor an older release can drop it alone.
             let until = expiry.as_ref().map(|expiry| format!("until {expiry} ")).unwrap_or_default();
             if namings.is_empty() {
-                text += &format!("{until}allow {right} {to}\n");
+                text += &format!("{until}allow {permission} {to}\n");
             }
             for naming in namings {
-                text += &format!("{until}named {right} {naming}\n");
+                text += &format!("{until}named {permission} {naming}\n");
             }
         }
         text
@@ -151,11 +151,11 @@ impl ContactList {
 
     /// Returns how many lines of the file the permissions take.
     pub(crate) fn grant_line_count(&self) -> usize {
-        self.rights.iter().map(|grant| grant.namings.len().max(1)).sum()
+        self.permissions.iter().map(|grant| grant.namings.len().max(1)).sum()
     }
 
     pub(crate) fn grants_to(&self, grantee: &Grantee) -> impl Iterator<Item = &Grant> {
-        self.rights.iter().filter(move |grant| grant.to == *grantee)
+        self.permissions.iter().filter(move |grant| grant.to == *grantee)
     }
 
     pub(crate) fn get(&self, peer: &PeerId) -> Option<&Contact> {
@@ -208,17 +208,19 @@ impl ContactList {
     /// Adds the permission of an `allow` or `named` line.
     fn add_grant(&mut self, line: &str, expiry: Option<Expiry>) -> Option<()> {
         let (kind, rest) = line.split_once(' ')?;
-        let (right, rest) = rest.split_once(' ')?;
-        let right = right.parse().ok()?;
+        let (permission, rest) = rest.split_once(' ')?;
+        let permission = permission.parse().ok()?;
         let (to, naming) = match kind {
             _ if self.grant_line_count() >= limits::GRANTS => return None,
             "allow" => (rest.parse().ok()?, None),
             "named" => Naming::parse(rest).map(|naming| (Grantee::Peer(naming.peer), Some(naming)))?,
             _ => return None,
         };
-        match self.rights.iter_mut().find(|grant| grant.to == to && grant.right == right) {
+        match self.permissions.iter_mut().find(|grant| grant.to == to && grant.permission == permission) {
             Some(grant) if naming.is_some() => grant.namings.extend(naming),
-            _ => self.rights.push(Grant { expiry, ..Grant::new(to, right, Vec::from_iter(naming)) }),
+            _ => {
+                self.permissions.push(Grant { expiry, ..Grant::new(to, permission, Vec::from_iter(naming)) })
+            }
         }
         Some(())
     }
@@ -248,17 +250,17 @@ pub(crate) fn is_in_name(c: char) -> bool {
     matches!(c, '-' | '_' | '.') || !(c.is_ascii_punctuation() || c.is_whitespace() || c == '…')
 }
 
-impl FromStr for Right {
+impl FromStr for Permission {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
         match &*spelling::keyword(text) {
-            "files" => Ok(Right::Files),
-            "operator" => Ok(Right::Operator),
-            "exec" => Ok(Right::Exec),
+            "files" => Ok(Permission::Files),
+            "operator" => Ok(Permission::Operator),
+            "exec" => Ok(Permission::Exec),
             _ => match text.parse::<Port>() {
-                Ok(port) if port.addr.port() != 0 => Ok(Right::Port(port)),
-                _ if Subnet::is_meant(text) => text.parse().map(Right::Subnet),
+                Ok(port) if port.addr.port() != 0 => Ok(Permission::Port(port)),
+                _ if Subnet::is_meant(text) => text.parse().map(Permission::Subnet),
                 _ => Err(format!(
                     "'{text}' is not a permission; give files, operator, exec, a port as 22, 53/udp or 192.168.1.9:80, \
                      or a network as 192.168.1.0/24"
@@ -268,17 +270,17 @@ impl FromStr for Right {
     }
 }
 
-impl fmt::Display for Right {
+impl fmt::Display for Permission {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Right::Port(port) => {
+            Permission::Port(port) => {
                 let text = port.to_string();
                 f.write_str(text.strip_prefix("127.0.0.1:").unwrap_or(&text))
             }
-            Right::Subnet(subnet) => subnet.fmt(f),
-            Right::Files => f.write_str("files"),
-            Right::Operator => f.write_str("operator"),
-            Right::Exec => f.write_str("exec"),
+            Permission::Subnet(subnet) => subnet.fmt(f),
+            Permission::Files => f.write_str("files"),
+            Permission::Operator => f.write_str("operator"),
+            Permission::Exec => f.write_str("exec"),
         }
     }
 }
@@ -347,12 +349,18 @@ mod tests {
     }
 
     #[test]
-    fn a_right_is_written_as_the_user_gives_it() {
+    fn a_permission_is_written_as_the_user_gives_it() {
         for text in ["22", "53/udp", "[::1]:80", "files", "operator", "exec"] {
-            assert_eq!(text.parse::<Right>().map(|right| right.to_string()).as_deref(), Ok(text));
+            assert_eq!(
+                text.parse::<Permission>().map(|permission| permission.to_string()).as_deref(),
+                Ok(text)
+            );
         }
         for text in ["", "0", "65536", "ssh", "/control"] {
-            assert!(text.parse::<Right>().is_err_and(|why| why.contains(&format!("'{text}'"))), "{text}");
+            assert!(
+                text.parse::<Permission>().is_err_and(|why| why.contains(&format!("'{text}'"))),
+                "{text}"
+            );
         }
     }
 }

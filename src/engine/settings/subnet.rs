@@ -160,7 +160,7 @@ mod tests {
     use proptest::{prelude::*, test_runner::RngSeed};
 
     use super::*;
-    use crate::engine::settings::contacts::Right;
+    use crate::engine::settings::contacts::Permission;
 
     /// Returns the address whose leading bits are `bits`.
     fn address(bits: u128, is_ipv6: bool) -> IpAddr {
@@ -185,7 +185,10 @@ mod tests {
             ("[fd00::1:20]", "fd00::1:20"),
             ("[fd00::20]:1-9", "[fd00::20]:1-9"),
         ] {
-            assert_eq!(text.parse::<Right>().map(|right| right.to_string()).as_deref(), Ok(written));
+            assert_eq!(
+                text.parse::<Permission>().map(|permission| permission.to_string()).as_deref(),
+                Ok(written)
+            );
         }
     }
 
@@ -201,7 +204,7 @@ mod tests {
             ("::1", "name each port"),
             ("::ffff:192.168.1.0/120", "IPv4"),
         ] {
-            let why = text.parse::<Right>().expect_err(text);
+            let why = text.parse::<Permission>().expect_err(text);
             assert!(why.contains(&format!("'{text}'")) && why.contains(advice), "{why}");
         }
     }
@@ -223,7 +226,7 @@ mod tests {
             let text = format!("{network}:{first}-{}/{}", first + more, if allows_udp { "udp" } else { "tcp" });
             prop_assume!(!text.starts_with("127."));
             let subnet: Subnet = text.parse().expect("a valid subnet");
-            prop_assert_eq!(subnet.to_string().parse(), Ok(Right::Subnet(subnet)));
+            prop_assert_eq!(subnet.to_string().parse(), Ok(Permission::Subnet(subnet)));
 
             let ip = address(bits ^ (1 << (127 - flipped_bit)), is_ipv6);
             let expected = flipped_bit >= length && (first..=first + more).contains(&number) && is_udp == allows_udp;

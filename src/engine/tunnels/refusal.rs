@@ -4,7 +4,7 @@ use libp2p::PeerId;
 
 use crate::engine::{
     api::{Reason, Refusal},
-    settings::{Port, Service, contacts::Right, lan_service::LanService},
+    settings::{Port, Service, contacts::Permission, lan_service::LanService},
 };
 
 /// Returns the refusal that explains why a channel was not opened, and what the user can do.
@@ -58,7 +58,7 @@ pub(super) fn refusal(local: &PeerId, peer: PeerId, service: &Service, reason: R
 
 /// Returns a port as it is typed in `warren allow`.
 fn port_word(port: &Port) -> String {
-    let word = Right::Port(*port).to_string();
+    let word = Permission::Port(*port).to_string();
     // A shell would treat the brackets of an IPv6 address as a pattern.
     if word.starts_with('[') { format!("\"{word}\"") } else { word }
 }

@@ -39,7 +39,7 @@ fn other_formats_give_the_clean_result() {
 }
 
 #[test]
-fn a_value_that_is_right_as_it_stands_keeps_its_meaning_and_is_doubted() {
+fn a_value_that_is_permission_as_it_stands_keeps_its_meaning_and_is_doubted() {
     for (name, value) in
         [("nick", "Ada #1"), ("room", "a,b"), ("room", "[\"a\"]"), ("room", "a;"), ("history", "/h ; old")]
     {

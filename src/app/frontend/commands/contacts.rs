@@ -1,8 +1,8 @@
 //! Defines the commands `contacts`, `allow` and `disallow`.
 //!
-//! A *contact* is a peer that this node has paired with, and knows by a name. A `Right` is a permission that
-//! a peer has at this node. A peer can also be named as a device in a *roster*, the list of a private room's
-//! members, or as a *leaf*, a device that takes part in a room only through this node.
+//! A *contact* is a peer that this node has paired with, and knows by a name. A `Permission` is a permission
+//! that a peer has at this node. A peer can also be named as a device in a *roster*, the list of a private
+//! room's members, or as a *leaf*, a device that takes part in a room only through this node.
 //!
 //! Each command is a `Row` of the table in `table.rs`, built with the methods in `row.rs`. `.takes` lists its
 //! arguments, and `.json_field` names the JSON field of each. `.shell` and `.chat` add the subcommand and the
@@ -27,7 +27,7 @@ use crate::{
     base::model::spelling,
     engine::{
         api::{Command, ContactCommand},
-        settings::contacts::{self, Right},
+        settings::contacts::{self, Permission},
     },
 };
 
@@ -78,22 +78,22 @@ pub(super) const ALLOW: Row = command("allow", allow)
         "allow",
         "Grant permissions to a peer, or list them. 'warren allow laptop 22' opens a port at once, and after restarts.",
     )
-    .answer_template(RIGHTS_TEMPLATE);
+    .answer_template(PERMISSIONS_TEMPLATE);
 
 pub(super) const ALLOW_IN_CHAT: Row = variant_of("allow", allow)
     .takes(&[PEER, RIGHTS])
     .answer_lines(permission_lines)
-    .answer_template(RIGHTS_TEMPLATE)
+    .answer_template(PERMISSIONS_TEMPLATE)
     .chat("allow", "list permissions, or give a port, files or operator");
 
 pub(super) const DISALLOW: Row =
-    command("disallow", |f| Ok(Command::Contact(ContactCommand::Disallow(peer(f)?, rights(f)?))))
+    command("disallow", |f| Ok(Command::Contact(ContactCommand::Disallow(peer(f)?, permissions(f)?))))
         .takes(&[PEER.times(Times::Once), RIGHTS])
         .answer_lines(permission_lines)
         .chat("disallow", "revoke permissions");
 
 /// The template of an answer with permissions. The text after `|` is used if there are none.
-const RIGHTS_TEMPLATE: &str = "{@lines}|nobody has a permission here; 'warren allow NAME 22' gives one";
+const PERMISSIONS_TEMPLATE: &str = "{@lines}|nobody has a permission here; 'warren allow NAME 22' gives one";
 
 fn contacts(fields: &Fields) -> Result<Command, BadLine> {
     let bad = |why| BadLine::new("bad_value", why);
@@ -113,15 +113,15 @@ fn contacts(fields: &Fields) -> Result<Command, BadLine> {
 
 fn allow(fields: &Fields) -> Result<Command, BadLine> {
     let duration = fields.optional("validFor")?.map(duration).transpose()?;
-    Ok(Command::Contact(match rights(fields)? {
-        rights if !rights.is_empty() => ContactCommand::Allow(peer(fields)?, rights, duration),
+    Ok(Command::Contact(match permissions(fields)? {
+        permissions if !permissions.is_empty() => ContactCommand::Allow(peer(fields)?, permissions, duration),
         _ if duration.is_some() => {
             return Err(BadLine::new(
                 "bad_value",
                 "a time needs a permission, as in '--for 1d laptop 22'".into(),
             ));
         }
-        _ => ContactCommand::Rights(fields.optional("peer")?.map(quote)),
+        _ => ContactCommand::Permissions(fields.optional("peer")?.map(quote)),
     }))
 }
 
@@ -143,16 +143,16 @@ fn peer(fields: &Fields) -> Result<String, BadLine> {
     fields.text("peer").map(quote)
 }
 
-fn rights(fields: &Fields) -> Result<Vec<Right>, BadLine> {
-    let mut rights = Vec::new();
+fn permissions(fields: &Fields) -> Result<Vec<Permission>, BadLine> {
+    let mut permissions = Vec::new();
     // An empty first word is passed to the parser, which rejects it: an unset variable in a script must not
     // mean all permissions. Later empty words come from extra spaces, and are skipped.
     for word in fields.optional("rights")?.into_iter().flat_map(|words| words.split(' ')) {
-        if !word.is_empty() || rights.is_empty() {
-            rights.push(quote(word).parse().map_err(|why| BadLine::new("bad_value", why))?);
+        if !word.is_empty() || permissions.is_empty() {
+            permissions.push(quote(word).parse().map_err(|why| BadLine::new("bad_value", why))?);
         }
     }
-    Ok(rights)
+    Ok(permissions)
 }
 
 /// Formats one line for each peer or room with its permissions, such as
@@ -169,22 +169,24 @@ fn permission_lines(view: &View<'_>) -> Vec<String> {
             (name, _) => text::label(&holder.text("peerId"), name, false),
         };
         line += if holder.has("connected") { ", connected" } else { "" };
-        let mut has_rights = false;
+        let mut has_permissions = false;
         for (list, introduction) in [("rights", "may use "), ("configured", "by the configuration ")] {
-            let rights = holder.texts(list).join(", ");
-            if !rights.is_empty() {
-                let separator = if has_rights { "; " } else { ": " };
-                line = line + separator + introduction + &rights;
-                has_rights = true;
+            let permissions = holder.texts(list).join(", ");
+            if !permissions.is_empty() {
+                let separator = if has_permissions { "; " } else { ": " };
+                line = line + separator + introduction + &permissions;
+                has_permissions = true;
             }
         }
-        if !has_rights {
+        if !has_permissions {
             line += ": no permissions";
         }
         // `byName` has the permissions that depend on the peer's name in a roster. Those that are also in
         // `rights` apply now, and the others are paused.
-        let (applied, paused): (Vec<_>, Vec<_>) =
-            holder.texts("byName").into_iter().partition(|right| holder.texts("rights").contains(right));
+        let (applied, paused): (Vec<_>, Vec<_>) = holder
+            .texts("byName")
+            .into_iter()
+            .partition(|permission| holder.texts("rights").contains(permission));
         // Only a terminal gets this addition, because scripts rely on the line of an active permission.
         if view.is_terminal && !applied.is_empty() {
             line = line + "; only while it has its name in the roster: " + &applied.join(", ");

@@ -1,8 +1,8 @@
 //! Builds the command `pair` from JSON, from `/pair` and from `warren pair`, and formats its answer for a chat.
 //!
 //! In a *pairing*, one machine shows a short code and the user types it on the other, after which each knows
-//! the other by a name. It can also grant *rights* (permissions at this node), and admit the other machine to
-//! a private room under a *roster name*, such as `ada/phone`.
+//! the other by a name. It can also grant *permissions* (permissions at this node), and admit the other
+//! machine to a private room under a *roster name*, such as `ada/phone`.
 //!
 //! `/pair` accepts options of `warren pair`. Both are converted to JSON, so [`command()`] validates all three
 //! forms.
@@ -22,7 +22,7 @@ use crate::{
     base::model::spelling,
     engine::{
         api::{Command, PairRequest},
-        node::limits::PAIRING_RIGHTS,
+        node::limits::PAIRING_PERMISSIONS,
         settings::contacts,
     },
 };
@@ -34,14 +34,14 @@ pub(super) fn command(fields: &Fields) -> Result<Command, BadLine> {
     }
     let code = fields.optional("code")?.map(str::parse).transpose().map_err(bad)?;
     let name = fields.optional("name")?.map(contacts::name).transpose().map_err(bad)?;
-    let mut rights = Vec::new();
+    let mut permissions = Vec::new();
     for word in
         fields.optional("allow")?.unwrap_or_default().split([',', ' ']).filter(|word| !word.is_empty())
     {
         // `quote` only truncates a very long word, so that an error which repeats it stays short.
-        rights.push(quote(word).parse().map_err(bad)?);
+        permissions.push(quote(word).parse().map_err(bad)?);
     }
-    if rights.len() > PAIRING_RIGHTS {
+    if permissions.len() > PAIRING_PERMISSIONS {
         return Err(bad("these are too many permissions; grant further ones with 'warren allow'".into()));
     }
     let wait = match fields.number("wait")?.map(Duration::from_secs) {
@@ -55,7 +55,7 @@ pub(super) fn command(fields: &Fields) -> Result<Command, BadLine> {
     if room.is_none() && roster_name.is_some() {
         return Err(bad("--as gives a name in a private room; name that with --room".into()));
     }
-    Ok(Command::Pair(Some(Box::new(PairRequest { code, name, rights, room, roster_name, wait }))))
+    Ok(Command::Pair(Some(Box::new(PairRequest { code, name, permissions, room, roster_name, wait }))))
 }
 
 /// Builds the command from the words after `/pair`. The chat's current room is ignored.
@@ -154,7 +154,7 @@ mod tests {
         let full = full.expect("valid").expect("a wish");
         assert_eq!(full.code, "K7QD-M2XW-9HTF-4BNR".parse().ok());
         assert_eq!((full.name, full.room), ("pi".parse().ok(), "family".parse().ok()));
-        assert_eq!((full.rights.len(), full.wait), (3, limits::PAIRING_SEARCH));
+        assert_eq!((full.permissions.len(), full.wait), (3, limits::PAIRING_SEARCH));
         assert!(wish("pair --cancel").expect("valid").is_none());
     }
 
@@ -171,7 +171,7 @@ mod tests {
             ("--wait 0", "'0'"),
             ("--wait soon", "'soon'"),
             ("--control x", "'--control'"),
-            (&"--allow 1 ".repeat(PAIRING_RIGHTS + 1), "too many"),
+            (&"--allow 1 ".repeat(PAIRING_PERMISSIONS + 1), "too many"),
         ] {
             let why = wish(&format!("pair {words}")).expect_err(words);
             assert!(why.contains(part), "{words}: {why}");

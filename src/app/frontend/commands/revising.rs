@@ -24,7 +24,7 @@ use crate::{
     },
     base::{
         features::{self, HISTORY},
-        model::links::LineRef,
+        model::links::MessageRef,
     },
     engine::api::{
         Command, SendMode,
@@ -103,7 +103,7 @@ pub(super) fn send_mode(fields: &Fields) -> Result<SendMode, BadLine> {
         && let Some(word) = fields.optional("replyTo")?
     {
         let id = parse_id(word).ok_or_else(|| no_message(word, "the 64 digits of its messageId"))?;
-        mode.reply = Some(LineRef { id, time_ms });
+        mode.reply = Some(MessageRef { id, time_ms });
     }
     Ok(mode)
 }

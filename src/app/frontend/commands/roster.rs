@@ -157,7 +157,7 @@ pub(super) fn removal(view: &View<'_>) -> Vec<String> {
         return change_of_leaves(view);
     }
     let owners = all_labels(answer.list("owners"));
-    let has_rights = answer.has("hasRights");
+    let has_permissions = answer.has("hasRights");
     let has_details = !owners.is_empty() || removed.iter().any(|device| device.has("name"));
     if removed.is_empty() || (!has_details && !view.is_terminal) {
         return Vec::new();
@@ -172,7 +172,7 @@ pub(super) fn removal(view: &View<'_>) -> Vec<String> {
             lines.push(format!("{words}: {list}"));
         }
     }
-    if has_rights {
+    if has_permissions {
         lines.push(
             "it still has permissions of its own here; 'warren allow' lists them, and --undo withdraws them"
                 .into(),

@@ -233,18 +233,18 @@ pub(super) static TABLE: &[Row] = &[
         let room = f.room()?;
         Ok(Command::Follow { room, start, wants_retained, joins_batches: f.flag("joined")?, filter: f.filter()? })
     }),
-    // `send_lines` sends several messages. `chained` sends nothing unless the client's previous batch was
+    // `send_messages` sends several messages. `chained` sends nothing unless the client's previous batch was
     // sent completely, and `brief` asks for a count instead of the message IDs.
     command("send_lines", |f| {
         let mut mode = f.mode()?;
         mode.is_chained = f.flag("chained")?;
         mode.is_brief = f.flag("brief")?;
-        Ok(mode.apply(Command::SendLines { room: f.room()?, lines: f.lines()? }))
+        Ok(mode.apply(Command::SendMessages { room: f.room()?, messages: f.lines()? }))
     }),
     command("confirm_queued", |f| Ok(Command::ConfirmQueued(f.parsed("room")?))),
     command("confirm", |f| {
         let lines = f.number("lines")?.map_or(1, |lines| lines.try_into().unwrap_or(u32::MAX));
-        Ok(Command::Confirm { room: f.room()?, lines })
+        Ok(Command::Confirm { room: f.room()?, messages: lines })
     }),
     command("invite", inviting::invite_in_role)
         .takes(const { if PRIVATE.is_built { &[roster::ROSTER_NAME_OPTION, inviting::ONCE_OPTION, inviting::VALID_FOR_OPTION, OPTIONAL_ROOM] } else { &[OPTIONAL_ROOM] } })

@@ -38,8 +38,8 @@ pub(super) fn holder(control: Option<String>, word: &str) -> Result<Option<JsonV
     if !features::PAIRING.is_built || matches!(word.parse(), Ok(Grantee::Room(_))) {
         return Ok(None);
     }
-    // The command `allow` is used as a query: if it names no rights, it grants nothing, and only lists the
-    // peer with its permissions.
+    // The command `allow` is used as a query: if it names no permissions, it grants nothing, and only lists
+    // the peer with its permissions.
     let answer = connect(control)?.ask(&Object::command("allow").text("peer", word))?;
     Ok(answer.value.list("peers").first().cloned())
 }

@@ -34,7 +34,7 @@ use crate::{
         model::Room,
         standard_streams::{print_error, waiting},
     },
-    engine::blobs::limits::BODY_PATIENCE_MOST,
+    engine::blobs::limits::PAYLOAD_PATIENCE_MOST,
 };
 
 /// Number of messages per page of `warren export`. The node reads this many in one slice of a search.
@@ -92,7 +92,7 @@ pub(super) fn export(job: &Job<'_>) -> Result<(), CtlError> {
             || (room.list("members").is_empty() && room.number("mesh") == Some(0.0))
     });
     // Extend the timeout for answers, since the node may have to fetch an attachment from a peer.
-    client.answer_timeout += BODY_PATIENCE_MOST;
+    client.answer_timeout += PAYLOAD_PATIENCE_MOST;
     let mut export = Export { client, folder, is_alone, messages: 0, saved: 0, missing: 0 };
     export.write(first_page)?;
     let Export { messages, saved, missing, .. } = export;

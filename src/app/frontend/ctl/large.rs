@@ -22,7 +22,7 @@ use crate::{
         base64,
         model::{Data, Room},
     },
-    engine::{api::limits::PART_BYTES, blobs::limits::BODY_PATIENCE_MOST},
+    engine::{api::limits::PART_BYTES, blobs::limits::PAYLOAD_PATIENCE_MOST},
 };
 
 /// How long `warren sub` waits for the next part of a large payload, even beyond its `--timeout`. A node that
@@ -50,7 +50,7 @@ pub(super) fn send(
     }
     // Extend the timeout. The node may wait until it has space for the payload, and later for a member to
     // fetch it.
-    client.answer_timeout = limits::CONTROL_TIMEOUT + BODY_PATIENCE_MOST;
+    client.answer_timeout = limits::CONTROL_TIMEOUT + PAYLOAD_PATIENCE_MOST;
     for part in data.bytes.chunks(PART_BYTES) {
         // Stop if the beginning or the previous part has failed. The node sends only a complete payload.
         client.may_have_delivered_message = false;
@@ -76,7 +76,7 @@ pub(super) fn for_node(
             return Err(CtlError::Usage("the command has no path".into()));
         }
     };
-    client.answer_timeout = limits::CONTROL_TIMEOUT + BODY_PATIENCE_MOST;
+    client.answer_timeout = limits::CONTROL_TIMEOUT + PAYLOAD_PATIENCE_MOST;
     let absolute_path =
         std::path::absolute(os_text::decode(path)).map_err(|e| CtlError::Failed(format!("'{path}': {e}")))?;
     Ok(command_json.maybe("room", room.as_ref()).text("path", &os_text::encode(absolute_path)))

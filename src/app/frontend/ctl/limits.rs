@@ -12,7 +12,7 @@ use crate::{
         limits::FILE_NAME_BYTES,
         model::limits::{MEMBERS, ROOMS},
     },
-    engine::{api::limits::SEND_LINES_TIME, limits::DELIVERY, tunnels::limits::TUNNEL_SEEK_TIMEOUT},
+    engine::{api::limits::SEND_MESSAGES_TIME, limits::DELIVERY, tunnels::limits::TUNNEL_SEEK_TIMEOUT},
     net::gossip::limits::PUBLISH_PATIENCE,
 };
 
@@ -34,8 +34,8 @@ const _: () = assert!(DELIVERY.as_secs() < CONTROL_TIMEOUT.as_secs());
 /// How long a client waits for the node to open a channel or report a failure.
 pub(crate) const TUNNEL_ANSWER: Duration = Duration::from_secs(TUNNEL_SEEK_TIMEOUT.as_secs() + 10);
 
-// A command with several messages sends for up to `SEND_LINES_TIME`, and the last one may be held up.
-const _: () = assert!(SEND_LINES_TIME.as_secs() + PUBLISH_PATIENCE.as_secs() < CONTROL_TIMEOUT.as_secs());
+// A command with several messages sends for up to `SEND_MESSAGES_TIME`, and the last one may be held up.
+const _: () = assert!(SEND_MESSAGES_TIME.as_secs() + PUBLISH_PATIENCE.as_secs() < CONTROL_TIMEOUT.as_secs());
 
 /// Polling interval of a client that waits for its node to return, or for the node's state to change.
 pub(crate) const NODE_RETRY: Duration = Duration::from_millis(250);

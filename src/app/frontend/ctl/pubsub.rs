@@ -1,9 +1,9 @@
 //! Implements `warren pub`, and has the argument parsing that it shares with `warren sub` and other commands.
 //!
 //! `pub` uses the running node, or else starts a temporary one. Lines of standard input are sent in batches
-//! with `send_lines`, several at a time while the node keeps up. A line that cannot be batched, or that has
-//! to wait for a receiver, is sent alone. At the end, `pub` waits for the delivery to be confirmed. After a
-//! failure it reports which lines were not sent, and `outcome` decides the exit code.
+//! with `send_messages`, several at a time while the node keeps up. A line that cannot be batched, or that
+//! has to wait for a receiver, is sent alone. At the end, `pub` waits for the delivery to be confirmed. After
+//! a failure it reports which lines were not sent, and `outcome` decides the exit code.
 //!
 //! A *subject* is a label such as `kitchen/temp`, which makes a message data for programs instead of chat. A
 //! *retained* message is kept as the current value of its subject. The client *visits* the room, which means
@@ -45,18 +45,18 @@ use crate::{
     embed::limits::{PUBLISH_RETRY, PUBLISH_WAIT},
     engine::{
         api::Refusal,
-        blobs::limits::BODY_PATIENCE_MOST,
+        blobs::limits::PAYLOAD_PATIENCE_MOST,
         limits::LARGE_BYTES,
         rooms::{
-            limits::{BATCH_LINES, CONFIRM_PATIENCE_MOST},
+            limits::{BATCH_MESSAGES, CONFIRM_PATIENCE_MOST},
             series,
         },
     },
     net::gossip::limits::PUBLISH_PATIENCE,
 };
 
-/// Maximum number of unanswered `send_lines` commands. With several in flight, the node need not wait for the
-/// next one, and they share a disk sync. The node reads this many even while nobody reads its answers.
+/// Maximum number of unanswered `send_messages` commands. With several in flight, the node need not wait for
+/// the next one, and they share a disk sync. The node reads this many even while nobody reads its answers.
 const MAX_COMMANDS_IN_FLIGHT: usize = crate::app::frontend::limits::CONTROL_ANSWERS + 1;
 
 /// Maximum answer time at which `warren pub` still pipelines commands. Beyond it, a slow member sets the
@@ -355,7 +355,7 @@ impl Publisher {
     /// Waits for one line if `ready` is empty. Then adds the lines that need no waiting, up to what the
     /// commands in flight can carry.
     fn read_ahead(&self, lines: &mut InputLines, ready: &mut ReadyLines) {
-        let max_lines = self.max_in_flight * BATCH_LINES;
+        let max_lines = self.max_in_flight * BATCH_MESSAGES;
         let max_bytes = self.max_in_flight * LINES_READ_BYTES;
         let mut bytes: usize = ready.iter().flatten().map(|(_, line)| line.len()).sum();
         while ready.is_empty() || (ready.len() < max_lines && bytes < max_bytes && lines.is_ready()) {
@@ -365,7 +365,8 @@ impl Publisher {
         }
     }
 
-    /// Sends one `send_lines` command with as many of the unsent lines as fit. Returns whether it sent one.
+    /// Sends one `send_messages` command with as many of the unsent lines as fit. Returns whether it sent
+    /// one.
     ///
     /// The node packs the lines into *envelopes*, each of which is one signed message on the network. This
     /// function predicts that packing, so that a batch ends with a full envelope if it can.
@@ -380,7 +381,7 @@ impl Publisher {
         let mut full_envelope_lines = 0;
         let lines_in_flight = self.batch_sizes_in_flight.iter().sum();
         for (_, line) in
-            ready.iter().skip(lines_in_flight).take(BATCH_LINES).map_while(|line| line.as_ref().ok())
+            ready.iter().skip(lines_in_flight).take(BATCH_MESSAGES).map_while(|line| line.as_ref().ok())
         {
             let size = series::Value { subject, bytes: line, ..Default::default() }.size();
             // A plain line has no control character, quote, backslash or DEL, and needs no escaping in JSON.
@@ -406,7 +407,7 @@ impl Publisher {
             texts.truncate(full_envelope_lines);
         }
         // While the node is busy with earlier commands, a small batch waits for more lines.
-        let can_grow = lines_in_flight > 0 && full_envelope_lines == 0 && texts.len() < BATCH_LINES;
+        let can_grow = lines_in_flight > 0 && full_envelope_lines == 0 && texts.len() < BATCH_MESSAGES;
         let forbids_batches = self.is_retained || self.is_legacy_node;
         if texts.len() < 2 || can_grow || forbids_batches {
             return Ok(false);
@@ -545,7 +546,7 @@ impl Publisher {
         // The node handles the command only after the last line has left its queue.
         self.client.answer_timeout += PUBLISH_PATIENCE + CONFIRM_PATIENCE_MOST;
         if self.has_large {
-            self.client.answer_timeout += BODY_PATIENCE_MOST;
+            self.client.answer_timeout += PAYLOAD_PATIENCE_MOST;
         }
         let command = if self.is_queued {
             Object::command("confirm_queued")

@@ -8,7 +8,7 @@ use crate::{
     base::features,
     engine::{
         api::Holder,
-        settings::{Grantee, contacts::Right},
+        settings::{Grantee, contacts::Permission},
     },
 };
 
@@ -38,15 +38,15 @@ pub(super) fn holder(holder: &Holder) -> String {
     };
     let mut object = object.maybe("name", holder.name.as_ref()).maybe("device", holder.device.as_ref());
     object = object.maybe("leaf", holder.leaf.as_ref());
-    for (name, rights) in
-        [("rights", &holder.rights), ("byName", &holder.by_name), ("configured", &holder.configured)]
+    for (name, permissions) in
+        [("rights", &holder.permissions), ("byName", &holder.by_name), ("configured", &holder.configured)]
     {
-        object = object.array(name, rights.iter().map(|right| string(right)));
+        object = object.array(name, permissions.iter().map(|permission| string(permission)));
     }
     if !holder.expiring.is_empty() {
-        let expiring = |(right, left): &(Right, Duration)| {
+        let expiring = |(permission, left): &(Permission, Duration)| {
             Object::new()
-                .show("right", right)
+                .show("right", permission)
                 .number("secondsLeft", (left.as_millis() as u64).div_ceil(1000))
                 .line()
         };

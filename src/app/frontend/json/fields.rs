@@ -26,7 +26,7 @@ use crate::{
     },
     engine::{
         api::{Command, Earlier, Paging, SendMode, Start, filter::SubjectFilter},
-        rooms::limits::BATCH_LINES,
+        rooms::limits::BATCH_MESSAGES,
         settings::{AddressError, Grantee, Port, Service},
     },
 };
@@ -190,8 +190,8 @@ impl Fields {
         let text = self.text("text")?;
         let mut lines = Vec::new();
         for line in text.split('\n') {
-            if lines.len() == BATCH_LINES {
-                return Err(bad_value("text", text, &format!("it has more than {} lines", BATCH_LINES)));
+            if lines.len() == BATCH_MESSAGES {
+                return Err(bad_value("text", text, &format!("it has more than {} lines", BATCH_MESSAGES)));
             }
             lines.push(match subject.clone() {
                 Some(subject) => Content::Data(Data::new(subject, line.into(), false)),

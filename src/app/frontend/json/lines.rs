@@ -17,7 +17,7 @@ use crate::{
         model::{
             Content, Data, Message, MessageId,
             cursor::Step,
-            links::{DELETION_TEXT, LineRef, Links},
+            links::{DELETION_TEXT, Links, MessageRef},
         },
     },
     engine::api::Event,
@@ -48,7 +48,7 @@ pub(in crate::app::frontend) fn encode_messages(event: &Event, joins_batches: bo
         let shared = shared_fields(Object::event(name), message);
         if joins_batches && let Some(content) = join(&message.content) {
             let joined = line_fields(shared, &Message { content, ..message.clone() });
-            write(joined.number("lines", message.content.lines()));
+            write(joined.number("lines", message.content.messages()));
         } else {
             message.unpack(&mut |line| write(line_fields(shared.clone(), line)));
         }
@@ -62,18 +62,18 @@ pub(in crate::app::frontend) fn encode_messages(event: &Event, joins_batches: bo
 pub(in crate::app::frontend) fn push_with_positions(
     output: &mut String,
     encoded: &str,
-    line_count: u32,
+    message_count: u32,
     end: &Step,
 ) {
     // Line breaks within strings are escaped, so each one ends an object.
     let mut lines = encoded.split('\n').peekable();
-    let mut lines_after = line_count;
+    let mut messages_after = message_count;
     while let Some(line) = lines.next() {
         // The last line stands for the rest of its batch, if the batch is joined or has invalid lines.
-        lines_after = if lines.peek().is_some() { lines_after.saturating_sub(1) } else { 0 };
+        messages_after = if lines.peek().is_some() { messages_after.saturating_sub(1) } else { 0 };
         *output += line.strip_suffix('}').unwrap_or(line);
         // A position has nothing to escape, and writing to a string cannot fail.
-        let _ = write!(output, ",\"position\":\"{}{}\"", end.position.before(lines_after), end.skipped);
+        let _ = write!(output, ",\"position\":\"{}{}\"", end.position.before(messages_after), end.skipped);
         *output += if end.is_late { ",\"unordered\":true}\n" } else { "}\n" };
     }
 }
@@ -126,7 +126,7 @@ pub(super) fn add_sent_ids(answer: Object, ids: &[MessageId], is_brief: bool) ->
 }
 
 /// Adds the fields that name the message which is replied to, if any.
-pub(super) fn add_reply_fields(object: Object, original: Option<LineRef>) -> Object {
+pub(super) fn add_reply_fields(object: Object, original: Option<MessageRef>) -> Object {
     let Some(original) = original else { return object };
     object
         .text("replyTo", &hex(&original.id))

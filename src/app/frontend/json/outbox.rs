@@ -4,18 +4,18 @@
 use super::{Object, content, hex};
 use crate::{
     base::features,
-    engine::api::{Answer, LineState, OutboxLine},
+    engine::api::{Answer, OutboxMessage, OutboxState},
 };
 
 /// Adds the content and the delivery state of one message in the outbox.
-pub(super) fn line(object: Object, line: &OutboxLine) -> Object {
+pub(super) fn line(object: Object, line: &OutboxMessage) -> Object {
     if !features::OUTBOX.is_built {
         return object;
     }
     let (state, reason) = match line.state {
-        LineState::Waiting(reason) => ("waiting", reason),
-        LineState::Delivered => ("delivered", None),
-        LineState::Dropped => ("dropped", None),
+        OutboxState::Waiting(reason) => ("waiting", reason),
+        OutboxState::Delivered => ("delivered", None),
+        OutboxState::Dropped => ("dropped", None),
     };
     content(object.show("room", &line.room).flag_if("private", line.is_private), &line.content)
         .show("outboxId", &line.id)
@@ -31,7 +31,7 @@ pub(super) fn line(object: Object, line: &OutboxLine) -> Object {
 /// Adds one message of the outbox, or all of them, to `ok`, the answer to a command.
 pub(super) fn answer(ok: Object, answer: &Answer) -> Object {
     match answer {
-        Answer::Line(one) => line(ok, one),
+        Answer::OutboxMessage(one) => line(ok, one),
         Answer::Outbox(all) if features::OUTBOX.is_built => {
             // The function `line` adds a message to an object. The method `line` encodes the object as JSON.
             ok.array("lines", all.iter().map(|one| line(Object::new(), one).line()))

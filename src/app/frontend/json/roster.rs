@@ -54,10 +54,10 @@ pub(super) fn answer(ok: Object, answer: &IfPrivate<RosterAnswer>) -> Object {
             peers(peers(ok, "remove", remove), "keep", keep).flag_if("oldCode", *is_old_code)
         }
         RosterChange::Code { code, failure } => ok.show("code", code).maybe("notStored", failure.as_ref()),
-        RosterChange::Removed { has_rights, effects, .. } => {
+        RosterChange::Removed { has_permissions, effects, .. } => {
             let ok = with_notes(removed_devices(ok, answer), &notes::for_member_removal(roster, effects))
-                .array("endedRights", effects.ended_rights.iter().map(|right| string(right)))
-                .flag_if("hasRights", *has_rights);
+                .array("endedRights", effects.ended_permissions.iter().map(|permission| string(permission)))
+                .flag_if("hasRights", *has_permissions);
             return other_rooms(ok, &effects.other_rooms);
         }
     };
@@ -94,15 +94,15 @@ pub(super) fn removal(head: Object, removal: &Removal) -> Object {
             head.show("peerId", &removal.peer).text("label", &label)
         }
     };
-    let has_rights =
-        removal.holders.iter().any(|holder| !holder.rights.is_empty() || !holder.configured.is_empty());
+    let has_permissions =
+        removal.holders.iter().any(|holder| !holder.permissions.is_empty() || !holder.configured.is_empty());
     other_rooms(with_notes(object, &notes::for_removal(removal)), &removal.other_rooms)
         .array("rooms", removal.rooms.iter().map(|answer| string(answer.roster.room.as_str())))
         .array("contacts", removal.contacts.iter().map(|name| string(name.as_str())))
-        .array("endedRights", removal.ended_rights.iter().map(|right| string(right)))
+        .array("endedRights", removal.ended_permissions.iter().map(|permission| string(permission)))
         .number("closedConnections", removal.connections)
         .number("cancelledTransfers", removal.transfers)
-        .flag_if("hasRights", has_rights)
+        .flag_if("hasRights", has_permissions)
 }
 
 /// Adds the members or leaves that a command has removed from a room, and the other changes to that room.
@@ -161,7 +161,7 @@ pub(super) fn peers(object: Object, name: &str, peers: &[PeerId]) -> Object {
 
 /// Adds the permissions that a leaf has lost, and whether it keeps any from the configuration.
 fn leaf_access(ok: Object, access: &LeafAccess) -> Object {
-    ok.array("endedRights", access.revoked.iter().map(|right| string(right)))
+    ok.array("endedRights", access.revoked.iter().map(|permission| string(permission)))
         .flag_if("hasRights", access.holders.iter().any(|holder| !holder.configured.is_empty()))
 }
 

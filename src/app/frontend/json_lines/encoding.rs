@@ -49,7 +49,7 @@ pub(super) fn push_event(lines: &mut String, item: &Item, handle: &Handle, joins
     if let Event::At(event, Some(end)) = &**event
         && let [message] = json::messages_of(event)
     {
-        let push = &mut |text: &str| json::push_with_positions(lines, text, message.content.lines(), end);
+        let push = &mut |text: &str| json::push_with_positions(lines, text, message.content.messages(), end);
         with_encoded_messages(event, joins_batches, handle, push);
     } else if !json::messages_of(event).is_empty() {
         with_encoded_messages(event, false, handle, &mut |text| push_line(lines, text));

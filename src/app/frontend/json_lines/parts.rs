@@ -1,5 +1,6 @@
 //! Handles the large payloads of one JSON lines client, which uploads and reads them in parts. Such a payload
-//! does not fit into a message. The node stores it separately as a *body*, to which the message refers.
+//! does not fit into a message. The node stores it separately as a *large payload*, to which the message
+//! refers.
 //!
 //! A `read` is answered when the node has the payload, and not in the order of the commands, so that a slow
 //! `read` does not hold up the client's other commands. The same applies to a `search`.
@@ -23,7 +24,8 @@ use crate::{
     },
     base::{base64, features},
     engine::api::{
-        Answer, Body, ClientTask, Command, Handle, Part, Refusal, SendMode, Upload, limits::PART_BYTES,
+        Answer, ClientTask, Command, Handle, LargePayload, Part, Refusal, SendMode, Upload,
+        limits::PART_BYTES,
     },
 };
 
@@ -34,7 +36,8 @@ const MAX_PENDING_READS: usize = 8;
 /// A client's unfinished upload, and its pending reads and searches.
 #[derive(Default)]
 pub(super) struct Parts<'a> {
-    /// The upload in progress. Its buffer is the node's only copy, and becomes the body of the message.
+    /// The upload in progress. Its buffer is the node's only copy, and becomes the large payload of the
+    /// message.
     upload: Option<Upload>,
     /// The pending reads and searches. Each queues its own answer.
     reads: Vec<BoxFuture<'a, ()>>,
@@ -68,10 +71,10 @@ impl<'a> Parts<'a> {
             Part::Read { room, large, offset, pauses, may_fetch } => {
                 is_paused.store(pauses, Ordering::Relaxed);
                 let size = large.size as u64;
-                let body = handle.find_body(room, &large, may_fetch);
+                let payload = handle.find_payload(room, &large, may_fetch);
                 let answers = answers.clone();
                 self.reads.push(Box::pin(async move {
-                    let part = part_of(body.await, offset).await;
+                    let part = part_of(payload.await, offset).await;
                     let has_more = part.as_ref().is_ok_and(|bytes| offset + (bytes.len() as u64) < size);
                     if !has_more {
                         is_paused.store(false, Ordering::Relaxed);
@@ -153,13 +156,14 @@ async fn search(parsed: Parsed, handle: Handle, answers: Sender<QueuedAnswer>) {
     let _ = answers.send(QueuedAnswer::Awaited { name, id, typed: typed.map(Box::new), answer }).await;
 }
 
-/// Reads the part of a body that begins at `offset`.
-async fn part_of(body: Result<Body, Refusal>, offset: u64) -> Result<Vec<u8>, Refusal> {
-    let body = body?;
+/// Reads the part of a large payload that begins at `offset`.
+async fn part_of(payload: Result<LargePayload, Refusal>, offset: u64) -> Result<Vec<u8>, Refusal> {
+    let payload = payload?;
     // Reading fails if the file is damaged or the disk does not respond.
-    body.read(offset.try_into().unwrap_or(usize::MAX), PART_BYTES)
+    payload
+        .read(offset.try_into().unwrap_or(usize::MAX), PART_BYTES)
         .await
-        .map_err(|_| Refusal::NoBody(body.len()))
+        .map_err(|_| Refusal::NoPayload(payload.len()))
 }
 
 /// Encodes the answer to a `read`.
@@ -181,7 +185,7 @@ mod tests {
     use crate::{
         app::frontend::json_lines::{Carrier, Sink, run},
         base::model::large::Large,
-        engine::api::{BodyCommand, Event, EventBus, Queued, internal::InternalRequest},
+        engine::api::{Event, EventBus, PayloadCommand, Queued, internal::InternalRequest},
     };
 
     struct Input(Receiver<String>);
@@ -201,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_waits_for_a_slow_body_but_the_end_of_the_input() {
+    fn nothing_waits_for_a_slow_payload_but_the_end_of_the_input() {
         let bus = EventBus::default();
         let (handle, mut inbox) = Handle::new(bus.clone());
         let ((commands, input), (output, lines)) = (async_channel::unbounded(), async_channel::unbounded());
@@ -215,7 +219,8 @@ mod tests {
         let face = run(&handle, handle.subscribe(), Some(Input(input)), Output(output), Carrier::Socket);
         let node = async {
             let slow = inbox.requests.recv(false).await.expect("the read");
-            let Queued::Internal(InternalRequest::Body(BodyCommand::Get(..), _, slow), _) = slow else {
+            let Queued::Internal(InternalRequest::LargePayload(PayloadCommand::Get(..), _, slow), _) = slow
+            else {
                 panic!("{slow:?} is not the read")
             };
             let Some(Queued::Command(later)) = inbox.requests.recv(false).await else {
@@ -225,7 +230,7 @@ mod tests {
             assert_eq!(lines.recv().await.expect("an answer"), r#"{"event":"ok","cmd":"reload","id":2}"#);
             bus.emit(Event::Problem("meanwhile".into()));
             assert!(lines.recv().await.expect("an event").contains("meanwhile"));
-            slow.try_send(Err(Refusal::NoBody(9))).expect("it waits");
+            slow.try_send(Err(Refusal::NoPayload(9))).expect("it waits");
             let last = lines.recv().await.expect("an answer");
             assert!(last.starts_with(r#"{"event":"error","cmd":"read","id":1,"error":"no_body""#), "{last}");
         };

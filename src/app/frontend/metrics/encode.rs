@@ -245,7 +245,7 @@ impl Collector for MetricSource<NodeCounters> {
             )?;
         }
         if features::HAS_LARGE {
-            let lost = crate::base::metrics::BodyLoss::totals();
+            let lost = crate::base::metrics::PayloadLoss::totals();
             encoder.counters("lost_large_values", "Large values that this node lacks", ["reason"], lost)?;
         }
         let heap = accounts::totals().map(|(name, bytes)| ([name], bytes as u64));

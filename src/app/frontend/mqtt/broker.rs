@@ -40,7 +40,7 @@ use super::{
     boot::BootTime,
     connection::Connection,
     counts::{Count, Counts},
-    large::Bodies,
+    large::Payloads,
     losses::{Loss, Losses},
     outbox::Outbox,
     packet::{self, CONNECT, DISCONNECT, PUBLISH, Reason, SUBSCRIBE},
@@ -61,7 +61,7 @@ use crate::{
     },
     engine::{
         api::WholeEnvelope,
-        limits::BODY_PIECE_BYTES,
+        limits::PAYLOAD_PIECE_BYTES,
         rooms::series::{Position, Value},
         settings::MqttUser,
     },
@@ -78,7 +78,7 @@ pub(super) struct Broker {
     /// The broker's copy of the room's retained messages.
     pub(super) retained: Retained,
     /// Access to large payloads, which the node stores.
-    pub(super) bodies: Bodies,
+    pub(super) payloads: Payloads,
     /// The large payloads on their way from clients to the node.
     uploads: Uploads,
     /// The broker's part of the node's memory budget.
@@ -186,7 +186,7 @@ impl Broker {
             sessions: Vec::new(),
             users: Users::new(users),
             retained: Retained::new(retained_bytes),
-            bodies: Bodies::new(),
+            payloads: Payloads::new(),
             uploads: Uploads::default(),
             allowance: MemoryAllowance::default(),
             outbox: Outbox::new(series),
@@ -222,8 +222,15 @@ impl Broker {
     pub(super) fn successor(&self, retained_bytes: usize, series: u32) -> Self {
         let Broker { now, wall_ms, started_at, suspended, local_peer, .. } = *self;
         let new = Broker::new(self.users.known.clone(), retained_bytes, series);
-        let mut new =
-            Broker { now, wall_ms, started_at, suspended, local_peer, bodies: self.bodies.clone(), ..new };
+        let mut new = Broker {
+            now,
+            wall_ms,
+            started_at,
+            suspended,
+            local_peer,
+            payloads: self.payloads.clone(),
+            ..new
+        };
         new.history = self.history;
         new.is_site = self.is_site;
         new.system = self.system.successor();
@@ -410,17 +417,17 @@ impl Broker {
         // Reading a large payload counts as work too, so that other tasks get to run.
         if self.turn_work < 2 * limits::MQTT_TURN_BYTES
             && let Some(download) = connection.download.as_mut().filter(|download| download.piece.is_empty())
-            && let Poll::Ready(has_more) = download.refill(&self.bodies.waker, self.now)
+            && let Poll::Ready(has_more) = download.refill(&self.payloads.waker, self.now)
         {
-            self.turn_work += BODY_PIECE_BYTES;
+            self.turn_work += PAYLOAD_PIECE_BYTES;
             if !has_more {
                 connection.download = None;
             }
         }
         let before = connection.output.len();
         let is_journaled = self.is_journaled(slot);
-        let Broker { retained, bodies, losses, turn_work, .. } = self;
-        let context = SendContext { retained, bodies, losses, turn_work };
+        let Broker { retained, payloads, losses, turn_work, .. } = self;
+        let context = SendContext { retained, payloads, losses, turn_work };
         if !self.commits.blocks_output_of(connection)
             && self.sessions[slot].queue.send(connection, self.now, &mut self.counts, context, is_journaled)
         {
@@ -540,7 +547,7 @@ impl Broker {
         if is_wanted || data.is_retained || self.is_of_own_client(message) {
             self.on_envelope(&WholeEnvelope { is_earlier: true, ..envelope.clone() });
         } else {
-            self.losses.add(Loss::Late, message.content.lines() as usize, data.subject.as_str());
+            self.losses.add(Loss::Late, message.content.messages() as usize, data.subject.as_str());
         }
     }
 

@@ -1,8 +1,8 @@
 //! Transfers payloads that are too large for an *envelope*, a signed message of the room.
 //!
 //! The message then carries only a small reference. The node stores the payload itself, which is called the
-//! *body*, once for all its readers. This module hands bodies to the node, fetches them, and streams them to
-//! clients.
+//! *large payload*, once for all its readers. This module hands large payloads to the node, fetches them, and
+//! streams them to clients.
 
 use std::{
     io,
@@ -20,41 +20,42 @@ use crate::{
         model::{Data, Room, large::Large},
     },
     engine::{
-        api::{Body, Command, Handle, Refusal},
-        limits::BODY_PIECE_BYTES,
+        api::{Command, Handle, LargePayload, Refusal},
+        limits::PAYLOAD_PIECE_BYTES,
     },
 };
 
-/// The broker's access to the node's bodies. Its requests wait neither for each other nor for envelopes.
+/// The broker's access to the node's large payloads. Its requests wait neither for each other nor for
+/// envelopes.
 #[derive(Clone)]
-pub(super) struct Bodies {
-    /// The node and the room, or `None` if the broker runs without a node, and so has no bodies.
+pub(super) struct Payloads {
+    /// The node and the room, or `None` if the broker runs without a node, and so has no large payloads.
     pub(super) node: Option<(Handle, Room)>,
     /// The waker of the server's task.
     pub(super) waker: Waker,
 }
 
-/// A pending request for a body. It yields the body, and its encoded reference if the node has just stored
-/// it.
-pub(super) type Request = BoxFuture<'static, Result<(Body, Vec<u8>), Refusal>>;
+/// A pending request for a large payload. It yields the large payload, and its encoded reference if the node
+/// has just stored it.
+pub(super) type Request = BoxFuture<'static, Result<(LargePayload, Vec<u8>), Refusal>>;
 
 /// A large payload that is being sent to a client. All other output waits behind it.
 pub(super) struct Download {
     /// The bytes to write next.
     pub(super) piece: Vec<u8>,
-    body: Body,
-    /// How many bytes of the body have been read.
+    payload: LargePayload,
+    /// How many bytes of the large payload have been read.
     offset: usize,
     /// The pending read of the next piece.
     reading: Option<BoxFuture<'static, io::Result<Vec<u8>>>>,
-    /// When the connection times out unless the client has accepted the piece. The node cannot drop the body
-    /// while the download waits.
+    /// When the connection times out unless the client has accepted the piece. The node cannot drop the large
+    /// payload while the download waits.
     pub(super) deadline: Uptime,
 }
 
-impl Bodies {
+impl Payloads {
     pub(super) fn new() -> Self {
-        Bodies { node: None, waker: Waker::noop().clone() }
+        Payloads { node: None, waker: Waker::noop().clone() }
     }
 
     /// Returns the maximum size of a payload in bytes.
@@ -62,18 +63,18 @@ impl Bodies {
         self.node.as_ref().map_or(0, |(node, _)| node.largest_value())
     }
 
-    /// Requests the body that `large` refers to, after waiting for `pause`.
+    /// Requests the large payload that `large` refers to, after waiting for `pause`.
     pub(super) fn fetch(&self, large: &Large, pause: Duration) -> Request {
-        let body = self.node.as_ref().map(|(node, room)| node.body(room.clone(), large));
+        let payload = self.node.as_ref().map(|(node, room)| node.payload(room.clone(), large));
         Box::pin(async move {
             if !pause.is_zero() {
                 Delay::new(pause).await;
             }
-            Ok((body.ok_or(Refusal::Ended)?.await?, Vec::new()))
+            Ok((payload.ok_or(Refusal::Ended)?.await?, Vec::new()))
         })
     }
 
-    /// Asks the node to store the bytes of `data` as a body.
+    /// Asks the node to store the bytes of `data` as a large payload.
     pub(super) fn store(&self, data: Data) -> Request {
         let node = self.node.clone();
         Box::pin(async {
@@ -82,26 +83,26 @@ impl Bodies {
             let media_type = String::new();
             let name = String::new();
             match node
-                .store_as_body(Command::SendLarge { room, data, media_type, name, is_original: false })
+                .store_as_payload(Command::SendLarge { room, data, media_type, name, is_original: false })
                 .await?
             {
-                Some((body, data)) => Ok((body, data.bytes)),
+                Some((payload, data)) => Ok((payload, data.bytes)),
                 None => Err(Refusal::Ended),
             }
         })
     }
 
-    pub(super) fn poll(&self, request: &mut Request) -> Poll<Result<(Body, Vec<u8>), Refusal>> {
+    pub(super) fn poll(&self, request: &mut Request) -> Poll<Result<(LargePayload, Vec<u8>), Refusal>> {
         request.as_mut().poll(&mut Context::from_waker(&self.waker))
     }
 }
 
 impl Download {
     /// Begins a download. `head` is all output that precedes the payload.
-    pub(super) fn new(head: Vec<u8>, body: Body, now: Uptime) -> Self {
+    pub(super) fn new(head: Vec<u8>, payload: LargePayload, now: Uptime) -> Self {
         Download {
             piece: head,
-            body,
+            payload,
             offset: 0,
             reading: None,
             deadline: now.after(limits::MQTT_STALL_TIMEOUT),
@@ -111,7 +112,7 @@ impl Download {
     /// Reads the next piece, after the previous one was written. Returns `false` at the end of the payload,
     /// and `true` otherwise, even if the read has failed.
     pub(super) fn refill(&mut self, waker: &Waker, now: Uptime) -> Poll<bool> {
-        let reading = self.reading.get_or_insert_with(|| self.body.read(self.offset, BODY_PIECE_BYTES));
+        let reading = self.reading.get_or_insert_with(|| self.payload.read(self.offset, PAYLOAD_PIECE_BYTES));
         let read = ready!(reading.as_mut().poll(&mut Context::from_waker(waker)));
         self.reading = None;
         let Ok(piece) = read else {

@@ -20,7 +20,7 @@ pub(super) enum Loss {
     QueueFull,
     TooLarge,
     /// No member has provided the message's large payload, which is fetched separately.
-    NoBody,
+    NoPayload,
     /// The message is missing from the room, and could not be fetched from any member.
     Gap,
     /// The message has QoS 0, and is too old.

@@ -23,7 +23,7 @@ use crate::{
         limits::{SUBJECT_BYTES, TEXT_BYTES},
     },
     engine::{
-        api::Body,
+        api::LargePayload,
         rooms::series::{HEADER_BYTES, Position, Value},
     },
 };
@@ -60,7 +60,7 @@ struct Batch {
     is_open: bool,
     /// A large payload, which the node stores separately from its message. It is held so that the node does
     /// not drop it before the node has the message with the reference.
-    body: Option<Body>,
+    payload: Option<LargePayload>,
     /// The journal commit that has to store this batch before the room may get it.
     commit: Option<u64>,
     /// The batch's position before a crash. Other brokers recognise a duplicate by it.
@@ -118,11 +118,11 @@ impl Outbox {
         }
     }
 
-    /// Holds the body to which the latest message refers.
-    pub(super) fn hold_body(&mut self, body: Body) {
+    /// Holds the large payload to which the latest message refers.
+    pub(super) fn hold_payload(&mut self, payload: LargePayload) {
         if let Some(batch) = self.batches.last_mut() {
             self.bytes -= batch.cost();
-            batch.body = Some(body);
+            batch.payload = Some(payload);
             self.bytes += batch.cost();
         }
     }
@@ -271,8 +271,8 @@ impl Outbox {
 }
 
 impl Batch {
-    /// Returns the batch's size for the outbox's limit. A batch that holds a body counts as full.
+    /// Returns the batch's size for the outbox's limit. A batch that holds a large payload counts as full.
     fn cost(&self) -> usize {
-        if self.body.is_some() { TEXT_BYTES } else { self.records.len() }
+        if self.payload.is_some() { TEXT_BYTES } else { self.records.len() }
     }
 }

@@ -12,7 +12,7 @@ mod shedding;
 use std::{collections::VecDeque, num::NonZeroU64, sync::Arc};
 
 use self::shedding::Shed;
-use super::{Uptime, publication::Publication, rights::Permissions, subscriptions::Subscription};
+use super::{Uptime, permissions::Permissions, publication::Publication, subscriptions::Subscription};
 use crate::{
     app::frontend::limits,
     base::model::{

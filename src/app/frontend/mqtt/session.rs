@@ -30,12 +30,12 @@ use super::{
     large::{Download, Request},
     losses::Loss,
     packet::{self, PUBLISH, PUBREC, PUBREL},
+    permissions::Permissions,
     publication::Publication,
     retained::Replays,
-    rights::Permissions,
     subscriptions::{NO_LOCAL, QOS, RETAIN_AS_PUBLISHED, SYSTEM, Subscription, Subscriptions},
 };
-use crate::{app::frontend::limits, engine::api::Body};
+use crate::{app::frontend::limits, engine::api::LargePayload};
 
 /// The state of one client. The default value is a free slot in the broker's table.
 #[derive(Default)]
@@ -122,12 +122,12 @@ pub(super) struct DeliveryOptions {
     /// Whether the message need not wait for the retained messages of new subscriptions, because it is one of
     /// them or was queued before them.
     precedes_replays: bool,
-    /// The pending request for the message's *body*: a payload that is too large for a message of the room,
-    /// and is fetched separately.
-    body: Option<Request>,
+    /// The pending request for the message's *large payload*: a payload that is too large for a message of
+    /// the room, and is fetched separately.
+    payload: Option<Request>,
     /// Whether a request for the large payload has failed. It is repeated only while the message is the
     /// retained one of its topic.
-    has_body_request_failed: bool,
+    has_payload_request_failed: bool,
     /// The subscription identifiers, encoded as properties.
     properties: Vec<u8>,
     /// Whether one of the subscriptions has the option No Local. The log does not record which client has
@@ -334,7 +334,7 @@ impl Queue {
     /// with QoS 0 are dropped, since the client may be back much later.
     pub(super) fn rewind(&mut self) {
         for delivery in &mut self.waiting {
-            delivery.options.body = None;
+            delivery.options.payload = None;
         }
         while let Some(delivery) = self.in_flight.pop_back() {
             self.waiting.push_front(delivery);
@@ -401,7 +401,7 @@ impl Queue {
                 self.on_removed(&next);
                 continue;
             }
-            if let Err(loss) = payload.and_then(|body| next.write(is_repeated, body, connection, now)) {
+            if let Err(loss) = payload.and_then(|large| next.write(is_repeated, large, connection, now)) {
                 context.losses.add(loss, 1, &next.message.topic);
                 self.on_removed(&next);
                 continue;
@@ -454,7 +454,7 @@ impl Delivery {
     fn write(
         &self,
         is_repeated: bool,
-        body: Option<Body>,
+        large: Option<LargePayload>,
         connection: &mut Connection,
         now: Uptime,
     ) -> Result<(), Loss> {
@@ -476,9 +476,9 @@ impl Delivery {
         let id = &self.id.to_be_bytes()[..if options.qos > 0 { 2 } else { 0 }];
         let topic = message.topic.as_bytes();
         let before = connection.output.len();
-        // A body is not written here. `missing` is its length, and `connection.download` sends it after the
-        // head.
-        let (payload, missing) = body.as_ref().map_or((&message.payload[..], 0), |body| (&[], body.len()));
+        // A large payload is not written here. `missing` is its length, and `connection.download` sends it
+        // after the head.
+        let (payload, missing) = large.as_ref().map_or((&message.payload[..], 0), |large| (&[], large.len()));
         let parts =
             [&(topic.len() as u16).to_be_bytes(), topic, id, &properties_length, &properties, payload];
         packet::write_head(&mut connection.output, first_byte, &parts, missing);
@@ -487,7 +487,7 @@ impl Delivery {
             return Err(Loss::TooLarge);
         }
         connection.download =
-            body.map(|body| Download::new(std::mem::take(&mut connection.output), body, now));
+            large.map(|large| Download::new(std::mem::take(&mut connection.output), large, now));
         Ok(())
     }
 }

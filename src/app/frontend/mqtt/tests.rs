@@ -116,7 +116,7 @@ fn a_stream_shares_envelopes_although_it_waits_for_each_receipt() {
     }
     assert!(broker.prepare_sleep() == Some(Uptime(1)));
     broker.begin_turn(Uptime(1), 0);
-    assert_eq!(store(broker, 1).content.lines(), 3);
+    assert_eq!(store(broker, 1).content.messages(), 3);
 }
 
 #[test]
@@ -127,7 +127,7 @@ fn nothing_lingers_that_is_retained_or_has_to_be_synced() {
         let client = &mut connect(broker, &[hello("a"), publish(0, "t", b"first")]);
         store(broker, 0);
         assert_eq!(talk(broker, client, &publish(flags, "t", b"x")), Ok(vec![]));
-        assert_eq!(store(broker, 0).content.lines(), 1);
+        assert_eq!(store(broker, 0).content.messages(), 1);
     }
 }
 

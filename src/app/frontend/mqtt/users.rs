@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use ring::{digest, pbkdf2};
 
-use super::{Uptime, rights::Permissions};
+use super::{Uptime, permissions::Permissions};
 use crate::{
     app::frontend::limits,
     engine::settings::{AclLine, MqttUser},

@@ -89,7 +89,7 @@ pub(super) fn render(event: &Event, style: Style<'_>) -> Option<String> {
         }
         Event::Problem(text) => format!("! {}", printable(text)),
         // `Line` is a change among the user's messages that wait for delivery, which the line editor shows.
-        Event::Line(_) | Event::Withdrawn(_) => return None,
+        Event::Outbox(_) | Event::Withdrawn(_) => return None,
         // These are for programs.
         Event::RoomTyping { .. }
         | Event::At(..)
@@ -236,7 +236,7 @@ mod tests {
     fn a_long_absence_shows_its_corrections_and_the_command_for_the_rest() {
         use crate::{
             app::frontend::commands::chat,
-            base::model::links::{LineRef, Links},
+            base::model::links::{Links, MessageRef},
             engine::api::Command,
         };
         let line = |number: u8| Message {
@@ -250,7 +250,7 @@ mod tests {
             taken_ms: None,
         };
         let mut missed: Vec<_> = (1..=30).map(line).collect();
-        let corrects = Some(LineRef { id: [0; 32], time_ms: 0 });
+        let corrects = Some(MessageRef { id: [0; 32], time_ms: 0 });
         missed[0].links =
             Some(Box::new(Links { reply: None, quote: None, corrects, revision: 0, original: None }));
         let ((node, _inbox), is_dialling) = (Handle::new(EventBus::default()), &false.into());

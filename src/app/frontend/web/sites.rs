@@ -102,7 +102,7 @@ mod tests {
     use crate::{app::frontend::http::take_request, engine::settings::sites::web_hosts};
 
     #[test]
-    fn localhost_keeps_its_rights_beside_a_name_that_needs_no_proxy() {
+    fn localhost_keeps_its_permissions_beside_a_name_that_needs_no_proxy() {
         for (name, server, fields, is_trusted) in [
             (None, "127.0.0.1:80", "Host: localhost", true),
             (None, "127.0.0.1:80", "Host: localhost\r\nVia: 1.1 nginx", false),

@@ -59,11 +59,11 @@ impl Skipped {
     }
 
     /// Removes the `lines` messages before `end`, because they were read or are not wanted.
-    pub(crate) fn remove(&mut self, end: Position, lines: u32) {
+    pub(crate) fn remove(&mut self, end: Position, messages: u32) {
         let Some(at) = self.0.iter().position(|range| range.contains_message_before(end)) else { return };
         // Split the range into the parts before and after the messages. An empty part is dropped below.
         let later = SkippedRange { numbers: end.next.number..self.0[at].numbers.end, ..self.0[at].clone() };
-        self.0[at].numbers.end = end.next.before(lines).number;
+        self.0[at].numbers.end = end.next.before(messages).number;
         self.0.insert(at + 1, later);
         self.0.retain(|range| !range.numbers.is_empty());
         self.evict_excess(end.author);
@@ -139,12 +139,12 @@ mod tests {
         SkippedRange { author, run: 7, numbers, is_gap: true }
     }
 
-    fn behind(author: Author, line: u32) -> Position {
-        Position::new(author, Timestamp::default(), SequenceNumber { run: 7, number: line + 1 })
+    fn behind(author: Author, message: u32) -> Position {
+        Position::new(author, Timestamp::default(), SequenceNumber { run: 7, number: message + 1 })
     }
 
     #[test]
-    fn late_lines_split_a_range_and_the_text_keeps_it_until_the_authors_next_position() {
+    fn late_messages_split_a_range_and_the_text_keeps_it_until_the_authors_next_position() {
         let mut cursor = Cursor::default();
         [gap(4, 2..5), gap(8, 0..1), gap(4, 5..9)].into_iter().for_each(|range| cursor.skipped.insert(range));
         cursor.skipped.remove(behind(4, 5), 2);

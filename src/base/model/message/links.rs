@@ -22,7 +22,7 @@ pub(crate) const EDIT_TEXT: &str = "edited a message";
 
 /// A reference to a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct LineRef {
+pub(crate) struct MessageRef {
     /// The ID of the message's first version.
     pub(crate) id: MessageId,
     /// The message's displayed time, by which the history finds it, or 0 if unknown.
@@ -33,26 +33,26 @@ pub(crate) struct LineRef {
 #[derive(Clone, Debug)]
 pub(crate) struct Links {
     /// The message to which this one replies.
-    pub(crate) reply: Option<LineRef>,
+    pub(crate) reply: Option<MessageRef>,
     /// An excerpt of the `reply` message, looked up for each reader. It is neither sent nor stored, so it
     /// cannot outlast a deletion.
     pub(crate) quote: Option<Message>,
     /// The message that this correction changes.
-    pub(crate) corrects: Option<LineRef>,
+    pub(crate) corrects: Option<MessageRef>,
     /// The number of edits, or [`DELETED`].
     pub(crate) revision: u8,
     /// The ID of the first version, under which readers get a replacement.
     pub(crate) original: Option<MessageId>,
 }
 
-impl LineRef {
+impl MessageRef {
     pub(crate) fn encode(&self) -> Vec<u8> {
         [&self.id[..], &self.time_ms.to_be_bytes()].concat()
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let (id, time) = bytes.split_first_chunk()?;
-        Some(LineRef { id: *id, time_ms: u64::from_be_bytes(time.try_into().ok()?) })
+        Some(MessageRef { id: *id, time_ms: u64::from_be_bytes(time.try_into().ok()?) })
     }
 }
 
@@ -67,7 +67,7 @@ impl Message {
 
     /// If this message is a correction, returns the message that it changes. Builds without editing return
     /// `None`, and show a correction like any other action (a message such as IRC's `/me` sends).
-    pub(crate) fn corrects(&self) -> Option<LineRef> {
+    pub(crate) fn corrects(&self) -> Option<MessageRef> {
         if features::HAS_EDITING { self.links.as_ref()?.corrects } else { None }
     }
 

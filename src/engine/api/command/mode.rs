@@ -1,7 +1,7 @@
 //! Options for sending messages, which a frontend attaches to a command as [`Command::InMode`].
 
 use super::Command;
-use crate::base::model::links::LineRef;
+use crate::base::model::links::MessageRef;
 
 /// How a client wants the messages of one command to be sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -9,16 +9,17 @@ pub(crate) struct SendMode {
     /// Whether the node accepts the messages even if no receiver is online. Members then fetch them later
     /// from its history. For the outbox, see `uses_outbox`.
     pub(crate) is_queued: bool,
-    /// For [`Command::SendLines`]: whether to send nothing unless the client's previous `SendLines` has sent all
-    /// its messages. This lets a client pipeline commands and still keep their order.
+    /// For [`Command::SendMessages`]: whether to send nothing unless the client's previous `SendMessages` has
+    /// sent all its messages. This lets a client pipeline commands and still keep their order.
     pub(crate) is_chained: bool,
-    /// For [`Command::SendLines`]: whether the client wants only the number of sent messages, and not their IDs.
+    /// For [`Command::SendMessages`]: whether the client wants only the number of sent messages, and not
+    /// their IDs.
     pub(crate) is_brief: bool,
     /// Whether the node skips waiting for a peer that has just disconnected, because the client retries until
     /// its own deadline.
     pub(crate) is_impatient: bool,
     /// The message to which these messages reply.
-    pub(crate) reply: Option<LineRef>,
+    pub(crate) reply: Option<MessageRef>,
     /// Whether the messages wait in the node's outbox until another member has them. This is for text that a
     /// person typed.
     pub(crate) uses_outbox: bool,

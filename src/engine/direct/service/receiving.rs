@@ -1,11 +1,11 @@
-//! Answers the requests of peers: decides which direct messages (letters) this node accepts, for itself or as
-//! the mailbox of another peer. [`wire`] lists the kinds of request.
+//! Answers the requests of peers: decides which direct messages (direct messages) this node accepts, for
+//! itself or as the mailbox of another peer. [`wire`] lists the kinds of request.
 //!
-//! A *mailbox* is a node that stores the letters for its *owner* while that peer is offline. It accepts a
-//! letter only with a *token* that the owner has signed.
+//! A *mailbox* is a node that stores the direct messages for its *owner* while that peer is offline. It
+//! accepts a direct message only with a *token* that the owner has signed.
 //!
 //! A peer is *addressed* if the user has chosen to deal with it. Such a peer may write without a common room,
-//! and its letters do not count against the share of its network.
+//! and its direct messages do not count against the share of its network.
 
 use std::{
     net::{IpAddr, Ipv4Addr},
@@ -22,7 +22,7 @@ use crate::{
         api::{MailEvent, MailState},
         direct::{
             limits,
-            store::Letter,
+            store::StoredMessage,
             wire::{self, Request, Verdict},
         },
         directory::Directory,
@@ -34,7 +34,7 @@ use crate::{
     },
 };
 
-/// The rate limit for the letters of one peer.
+/// The rate limit for the direct messages of one peer.
 const LETTERS: Rate = Rate { burst: limits::MAIL_BURST, interval: limits::MAIL_INTERVAL };
 
 /// The rate limit for typing notifications. The burst allows for one that is late, followed by one that is on
@@ -58,8 +58,8 @@ impl Mail {
         self.serve(caller, Box::pin(read));
     }
 
-    /// Answers a request. An accepted letter is acknowledged only after the journal, the state file of the
-    /// letters, has been written.
+    /// Answers a request. An accepted direct message is acknowledged only after the journal, the state file
+    /// of the direct messages, has been written.
     pub(super) fn on_request(
         &mut self,
         caller: Caller,
@@ -68,9 +68,9 @@ impl Mail {
         directory: &mut Directory<'_>,
         now: Instant,
     ) {
-        let has_letter = !request.letter.is_empty();
+        let has_message = !request.message.is_empty();
         match self.handle_request(caller, request, directory, now) {
-            Verdict::Taken if has_letter => {
+            Verdict::Taken if has_message => {
                 self.due = Some(now);
                 self.defer(Effect::Acknowledge(caller, stream));
             }
@@ -107,11 +107,11 @@ impl Mail {
             return Verdict::Full;
         }
         if request.owner.is_empty() {
-            return self.on_direct(caller, request.letter, directory, now);
+            return self.on_direct(caller, request.message, directory, now);
         }
         match PeerId::from_bytes(&request.owner) {
             Ok(owner) if owner == self.store.local => {
-                self.on_handed_over(&caller.peer, &request.letter, directory, now)
+                self.on_handed_over(&caller.peer, &request.message, directory, now)
             }
             Ok(owner) if self.config.owners.contains(&owner) => {
                 self.on_deposit(caller, owner, request, directory, now)
@@ -120,7 +120,7 @@ impl Mail {
         }
     }
 
-    /// Handles a letter or a typing notification that comes directly from its author.
+    /// Handles a direct message or a typing notification that comes directly from its author.
     fn on_direct(
         &mut self,
         Caller { peer, origin }: Caller,
@@ -133,19 +133,19 @@ impl Mail {
         if directory.rooms.membership().is_silenced(&peer) || is_stranger {
             return Verdict::Refused;
         }
-        // A request without a letter is a typing notification.
+        // A request without a direct message is a typing notification.
         if data.is_empty() {
             if self.exchanges_typing(&peer) && admit(&mut self.rates.typing_in, &TYPING, peer, now) {
                 self.publish(MailEvent::Typing(peer, directory.nick_of(&peer)));
             }
             return Verdict::Taken;
         }
-        if !admit(&mut self.rates.letters, &LETTERS, peer, now) {
+        if !admit(&mut self.rates.messages, &LETTERS, peer, now) {
             return Verdict::Full;
         }
         match wire::verify(&data, &self.store.local) {
             Some(envelope) if envelope.author == peer => {
-                // Without an origin, the letter does not count against the share of any network.
+                // Without an origin, the direct message does not count against the share of any network.
                 let origin = if is_addressed { None } else { origin };
                 self.receive(envelope, data, origin, directory)
             }
@@ -153,8 +153,8 @@ impl Mail {
         }
     }
 
-    /// Handles a letter that this node's mailbox hands over. The token that its sender has shown there proves
-    /// no membership, because former members have it too.
+    /// Handles a direct message that this node's mailbox hands over. The token that its sender has shown
+    /// there proves no membership, because former members have it too.
     fn on_handed_over(
         &mut self,
         mailbox: &PeerId,
@@ -174,22 +174,22 @@ impl Mail {
             // Anyone can make up members of a public room, so all authors that are not addressed share one rate
             // limit and one quota.
             let is_addressed = directory.is_addressed(&envelope.author);
-            // The payer is the peer whose rate limit the letter counts against.
+            // The payer is the peer whose rate limit the direct message counts against.
             let (payer, origin) =
                 if is_addressed { (envelope.author, None) } else { (*mailbox, BEHIND_MAILBOX) };
-            if !admit(&mut self.rates.letters, &LETTERS, payer, now) {
+            if !admit(&mut self.rates.messages, &LETTERS, payer, now) {
                 return Verdict::Full;
             }
             return self.receive(envelope, data, origin, directory);
         }
-        // A refusal would leave the letter in the mailbox for ever. Its author keeps a copy, so a new member that
-        // this node has yet to learn of delivers the letter directly.
+        // A refusal would leave the direct message in the mailbox for ever. Its author keeps a copy, so a new
+        // member that this node has yet to learn of delivers the direct message directly.
         logs::info!("dropped a message from the mailbox that is invalid, or of a stranger or a muted peer");
         Verdict::Taken
     }
 
-    /// Handles a letter for `owner`, whose mailbox this node is. A request without a letter only checks the
-    /// token.
+    /// Handles a direct message for `owner`, whose mailbox this node is. A request without a direct message
+    /// only checks the token.
     fn on_deposit(
         &mut self,
         caller: Caller,
@@ -198,20 +198,20 @@ impl Mail {
         directory: &mut Directory<'_>,
         now: Instant,
     ) -> Verdict {
-        if !admit(&mut self.rates.letters, &LETTERS, caller.peer, now) {
+        if !admit(&mut self.rates.messages, &LETTERS, caller.peer, now) {
             return Verdict::Full;
         }
         if !wire::is_valid_token(&request.token, &owner, &self.store.local) {
             return Verdict::Refused;
         }
-        if request.letter.is_empty() {
+        if request.message.is_empty() {
             return Verdict::Taken;
         }
-        let letter = Letter::new(caller.peer, owner, MailState::Sent, request.letter);
-        self.store_letter(Letter { origin: caller.origin, ..letter }, directory)
+        let message = StoredMessage::new(caller.peer, owner, MailState::Sent, request.message);
+        self.store_message(StoredMessage { origin: caller.origin, ..message }, directory)
     }
 
-    /// Stores a verified letter to this node.
+    /// Stores a verified direct message to this node.
     fn receive(
         &mut self,
         envelope: Envelope,
@@ -220,30 +220,30 @@ impl Mail {
         directory: &mut Directory<'_>,
     ) -> Verdict {
         directory.seen.see(envelope.author, Some(envelope.nick));
-        let letter = Letter::new(envelope.author, self.store.local, MailState::Unread, data);
-        self.store_letter(Letter { origin, ..letter }, directory)
+        let message = StoredMessage::new(envelope.author, self.store.local, MailState::Unread, data);
+        self.store_message(StoredMessage { origin, ..message }, directory)
     }
 
-    /// Stores a letter and shows it, unless it is a duplicate or the store has no space for it.
-    fn store_letter(&mut self, mut letter: Letter, directory: &Directory<'_>) -> Verdict {
-        if self.store.find(&letter.id, &letter.to).is_some() {
+    /// Stores a direct message and shows it, unless it is a duplicate or the store has no space for it.
+    fn store_message(&mut self, mut message: StoredMessage, directory: &Directory<'_>) -> Verdict {
+        if self.store.find(&message.id, &message.to).is_some() {
             return Verdict::Taken;
         }
-        // The unread letters of muted peers are marked as read, which frees their space.
-        for other in &mut self.store.letters {
+        // The unread direct messages of muted peers are marked as read, which frees their space.
+        for other in &mut self.store.messages {
             if other.state == MailState::Unread && directory.rooms.membership().is_silenced(&other.from) {
                 other.set_state(MailState::Read);
             }
         }
-        // `is_attended`: a user or a program is at standard output, so showing the letter counts as reading
-        // it.
-        if self.is_attended && letter.state == MailState::Unread {
-            letter.state = MailState::Read;
-        } else if !self.store.has_space_for(&letter) {
+        // `is_attended`: a user or a program is at standard output, so showing the direct message counts as
+        // reading it.
+        if self.is_attended && message.state == MailState::Unread {
+            message.state = MailState::Read;
+        } else if !self.store.has_space_for(&message) {
             return Verdict::Full;
         }
-        self.store.letters.push(letter);
-        self.save_and_show(self.store.letters.len() - 1, directory);
+        self.store.messages.push(message);
+        self.save_and_show(self.store.messages.len() - 1, directory);
         Verdict::Taken
     }
 }

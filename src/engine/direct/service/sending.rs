@@ -1,10 +1,11 @@
-//! Offers waiting direct messages (letters) to their next hops: the recipient, or its mailbox.
+//! Offers waiting direct messages (direct messages) to their next hops: the recipient, or its mailbox.
 //!
-//! `update_routes` keeps a [`MailRoute`] for each hop that has letters waiting, `dispatch` dials the hops and
-//! sends the offers, and `on_offered` handles the verdicts. A recipient's [`Card`] names its mailbox.
+//! `update_routes` keeps a [`MailRoute`] for each hop that has direct messages waiting, `dispatch` dials the
+//! hops and sends the offers, and `on_offered` handles the verdicts. A recipient's [`Card`] names its
+//! mailbox.
 //!
-//! A *mailbox* is a node that stores the letters for its *owners* while they are offline. A *verdict* is a
-//! hop's answer to an offer.
+//! A *mailbox* is a node that stores the direct messages for its *owners* while they are offline. A *verdict*
+//! is a hop's answer to an offer.
 
 use std::{io, time::Instant};
 
@@ -19,7 +20,7 @@ use crate::{
         direct::{
             limits,
             route::MailRoute,
-            store::Letter,
+            store::StoredMessage,
             wire::{Card, Request, Verdict},
         },
         directory::{Directory, Seen},
@@ -34,13 +35,13 @@ use crate::{
 /// The rate limit for typing notifications to one peer.
 const TYPING: Rate = Rate { burst: 1, interval: limits::TYPING_INTERVAL };
 
-/// A route that has letters to deliver, with the state of its I/O.
+/// A route that has direct messages to deliver, with the state of its I/O.
 pub(super) struct ActiveRoute {
     route: MailRoute,
     /// While this lease exists, the node keeps dialling the hop.
     lease: Option<Lease>,
-    /// The letter that is being offered, with the number of the attempt. A hop is offered one letter at a
-    /// time.
+    /// The direct message that is being offered, with the number of the attempt. A hop is offered one direct
+    /// message at a time.
     current_offer: Option<(MessageId, u32)>,
 }
 
@@ -57,11 +58,11 @@ impl Mail {
             active.current_offer = None;
         }
         // Ask the mailbox whether it is configured to hold this node's mail. A request with an owner and no
-        // letter means that.
+        // direct message means that.
         if self.config.is_mailbox(&peer)
             && let Some(Card { token, .. }) = self.card()
         {
-            let request = Request { letter: Vec::new(), owner: self.store.local.to_bytes(), token };
+            let request = Request { message: Vec::new(), owner: self.store.local.to_bytes(), token };
             self.request(peer, request, |_, result| match result {
                 Ok(Verdict::Refused) => Outcome::MailboxRefused,
                 Ok(_) => Outcome::MailboxConfirmed,
@@ -84,7 +85,7 @@ impl Mail {
 
     /// Whether typing notifications are exchanged with a peer. They are only within an existing conversation.
     pub(super) fn exchanges_typing(&self, peer: &PeerId) -> bool {
-        self.config.has_typing && self.store.letters.iter().any(|letter| letter.peer() == peer)
+        self.config.has_typing && self.store.messages.iter().any(|message| message.peer() == peer)
     }
 
     /// Sends a typing notification, without dialling or retrying.
@@ -98,8 +99,9 @@ impl Mail {
         }
     }
 
-    /// Drops obsolete routes, and gives each waiting letter a route to its recipient. A letter also gets a
-    /// route to the mailbox if the recipient is not connected or an offer to it has failed.
+    /// Drops obsolete routes, and gives each waiting direct message a route to its recipient. A direct
+    /// message also gets a route to the mailbox if the recipient is not connected or an offer to it has
+    /// failed.
     pub(super) fn update_routes(&mut self, connections: &Connections, seen: &Seen, now: Instant) {
         let Self { store, routes, .. } = self;
         routes.retain(|ActiveRoute { route, current_offer, .. }| {
@@ -107,23 +109,23 @@ impl Mail {
             let is_hop_valid = route.hop == route.to
                 || card_of(seen, &route.to).is_some_and(|(_, mailbox, _)| mailbox == route.hop);
             current_offer.is_some()
-                || is_hop_valid && store.letters.iter().any(|letter| route.carries(letter))
+                || is_hop_valid && store.messages.iter().any(|message| route.carries(message))
         });
-        for letter in store.letters.iter().filter(|letter| letter.is_pending()) {
-            let has_failed = route_for(routes, letter, letter.to, now).failures > 0;
-            let is_unreachable = has_failed || !connections.table.has(&letter.to);
-            let can_deposit = letter.state == MailState::Sent && letter.from == store.local;
+        for message in store.messages.iter().filter(|message| message.is_pending()) {
+            let has_failed = route_for(routes, message, message.to, now).failures > 0;
+            let is_unreachable = has_failed || !connections.table.has(&message.to);
+            let can_deposit = message.state == MailState::Sent && message.from == store.local;
             if is_unreachable
                 && can_deposit
-                && let Some((_, mailbox, _)) = card_of(seen, &letter.to)
+                && let Some((_, mailbox, _)) = card_of(seen, &message.to)
                 && mailbox != store.local
             {
-                route_for(routes, letter, mailbox, now);
+                route_for(routes, message, mailbox, now);
             }
         }
     }
 
-    /// Dials the hops, and offers a letter to each hop that is ready.
+    /// Dials the hops, and offers a direct message to each hop that is ready.
     pub(super) fn dispatch(&mut self, connections: &mut Connections, seen: &Seen, now: Instant) {
         for at in 0..self.routes.len() {
             let ActiveRoute { route, lease, .. } = &mut self.routes[at];
@@ -154,30 +156,30 @@ impl Mail {
         busy.clone().count() < limits::MAIL_EXCHANGES && busy.all(|active| active.route.hop != *hop)
     }
 
-    /// Offers the oldest letter of the route at index `at`. Returns `None` if the letter has not been saved
-    /// yet, or the recipient's card is unusable.
+    /// Offers the oldest direct message of the route at index `at`. Returns `None` if the direct message has
+    /// not been saved yet, or the recipient's card is unusable.
     fn offer(&mut self, at: usize, seen: &Seen) -> Option<()> {
         let route = &self.routes[at].route;
-        let letter = self.store.letters.iter().find(|letter| route.carries(letter))?;
-        if letter.is_changed {
+        let message = self.store.messages.iter().find(|message| route.carries(message))?;
+        if message.is_changed {
             return None;
         }
         let hop = route.hop;
-        let request = if hop == letter.to {
-            // A mailbox that hands over another peer's letter names the recipient as the owner.
-            let owner = if letter.from == self.store.local { Vec::new() } else { hop.to_bytes() };
-            Request { letter: letter.data.clone(), owner, token: Vec::new() }
+        let request = if hop == message.to {
+            // A mailbox that hands over another peer's direct message names the recipient as the owner.
+            let owner = if message.from == self.store.local { Vec::new() } else { hop.to_bytes() };
+            Request { message: message.data.clone(), owner, token: Vec::new() }
         } else {
-            let (card, ..) = card_of(seen, &letter.to)?;
-            card.deposit(&self.key, &letter.to, &letter.data)?
+            let (card, ..) = card_of(seen, &message.to)?;
+            card.deposit(&self.key, &message.to, &message.data)?
         };
-        let id = letter.id;
+        let id = message.id;
         let attempt = self.request(hop, request, Outcome::Offered);
         self.routes[at].current_offer = Some((id, attempt));
         Some(())
     }
 
-    /// Handles the result of an offer: updates the letter's state, or schedules a retry.
+    /// Handles the result of an offer: updates the direct message's state, or schedules a retry.
     pub(super) fn on_offered(
         &mut self,
         attempt: u32,
@@ -196,11 +198,11 @@ impl Mail {
         let why: &dyn std::fmt::Display = match &result {
             Ok(Verdict::Taken) => {
                 route.on_success();
-                // The letter may have arrived by the other route in the meantime.
-                let is_offered = |letter: &Letter| Some(letter.id) == id && route.carries(letter);
-                if let Some(at) = self.store.letters.iter().position(is_offered) {
+                // The direct message may have arrived by the other route in the meantime.
+                let is_offered = |message: &StoredMessage| Some(message.id) == id && route.carries(message);
+                if let Some(at) = self.store.messages.iter().position(is_offered) {
                     let state = if is_direct { MailState::Delivered } else { MailState::Held };
-                    self.store.letters[at].set_state(state);
+                    self.store.messages[at].set_state(state);
                     self.save_and_show(at, directory);
                 }
                 return;
@@ -246,17 +248,18 @@ fn card_of(seen: &Seen, peer: &PeerId) -> Option<(Card, PeerId, Multiaddr)> {
     Card::read(&seen.get(peer)?.card)
 }
 
-/// Returns the route of a letter over a hop, and adds it if it is missing.
+/// Returns the route of a direct message over a hop, and adds it if it is missing.
 fn route_for<'a>(
     routes: &'a mut Vec<ActiveRoute>,
-    letter: &Letter,
+    message: &StoredMessage,
     hop: PeerId,
     now: Instant,
 ) -> &'a MailRoute {
-    let found = routes.iter().position(|ActiveRoute { route, .. }| route.hop == hop && route.carries(letter));
+    let found =
+        routes.iter().position(|ActiveRoute { route, .. }| route.hop == hop && route.carries(message));
     let at = found.unwrap_or_else(|| {
         routes.push(ActiveRoute {
-            route: MailRoute::new(letter, hop, now),
+            route: MailRoute::new(message, hop, now),
             lease: None,
             current_offer: None,
         });

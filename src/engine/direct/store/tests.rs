@@ -7,19 +7,20 @@ use crate::{
 };
 
 fn store() -> Store {
-    Store { local: PeerId::random(), letters: Vec::new() }
+    Store { local: PeerId::random(), messages: Vec::new() }
 }
 
-/// Adds short letters while they fit, and returns their number.
+/// Adds short direct messages while they fit, and returns their number.
 fn fill(store: &mut Store, from: PeerId, to: PeerId, ip: Option<[u8; 4]>) -> usize {
     let state = if to == store.local { MailState::Unread } else { MailState::Sent };
-    let letter = || Letter { origin: ip.map(Into::into), ..Letter::new(from, to, state, vec![1]) };
-    let before = store.letters.len();
-    while store.has_space_for(&letter()) {
-        store.letters.push(letter());
+    let message =
+        || StoredMessage { origin: ip.map(Into::into), ..StoredMessage::new(from, to, state, vec![1]) };
+    let before = store.messages.len();
+    while store.has_space_for(&message()) {
+        store.messages.push(message());
     }
     store.trim();
-    store.letters.len() - before
+    store.messages.len() - before
 }
 
 #[test]
@@ -47,33 +48,36 @@ fn each_owner_of_a_mailbox_has_its_own_box_beside_the_outbox() {
 }
 
 #[test]
-fn a_flood_pushes_out_only_its_own_letters_and_ids() {
+fn a_flood_pushes_out_only_its_own_messages_and_ids() {
     let mut store = store();
     let (local, eve) = (store.local, PeerId::random());
-    store.letters.push(Letter::new(PeerId::random(), local, MailState::Read, b"ada".to_vec()));
-    store
-        .letters
-        .extend((0..1200u32).map(|n| Letter::new(eve, local, MailState::Read, n.to_be_bytes().into())));
+    store.messages.push(StoredMessage::new(PeerId::random(), local, MailState::Read, b"ada".to_vec()));
+    store.messages.extend(
+        (0..1200u32).map(|n| StoredMessage::new(eve, local, MailState::Read, n.to_be_bytes().into())),
+    );
     store.trim();
-    assert_eq!(store.letters[0].data, b"ada");
-    assert_eq!(store.letters.len(), limits::MAIL_IDS + limits::MAIL_ARCHIVE_BYTES / limits::MAIL_LEAST_BYTES);
-    assert!(store.find(&sha256(500u32.to_be_bytes()), &local).is_some_and(|letter| letter.data.is_empty()));
+    assert_eq!(store.messages[0].data, b"ada");
+    assert_eq!(
+        store.messages.len(),
+        limits::MAIL_IDS + limits::MAIL_ARCHIVE_BYTES / limits::MAIL_LEAST_BYTES
+    );
+    assert!(store.find(&sha256(500u32.to_be_bytes()), &local).is_some_and(|message| message.data.is_empty()));
 }
 
 #[test]
-fn only_a_letter_that_is_in_the_way_and_that_a_mailbox_holds_expires() {
+fn only_a_message_that_is_in_the_way_and_that_a_mailbox_holds_expires() {
     let mut store = store();
     let (key, nick) = (Keypair::generate_ed25519(), "ada".parse().expect("a nickname"));
     let (local, bob, then) = (store.local, PeerId::random(), Timestamp::from_ms(1 << 40));
-    let letter = |to| {
+    let message = |to| {
         let data = wire::sign(&key, &to, &nick, then, "x".repeat(TEXT_BYTES)).expect("signed");
-        Letter::new(local, to, MailState::Sent, data)
+        StoredMessage::new(local, to, MailState::Sent, data)
     };
-    store.letters.extend([PeerId::random(), bob, bob, bob].map(letter));
-    assert!(!store.has_space_for(&letter(bob)));
-    store.letters[0].set_state(MailState::Held);
-    assert_eq!(store.expire_for(&letter(bob)), None);
-    store.letters[2].set_state(MailState::Held);
-    assert_eq!(store.expire_for(&letter(bob)), Some(2));
-    assert!(store.has_space_for(&letter(bob)));
+    store.messages.extend([PeerId::random(), bob, bob, bob].map(message));
+    assert!(!store.has_space_for(&message(bob)));
+    store.messages[0].set_state(MailState::Held);
+    assert_eq!(store.expire_for(&message(bob)), None);
+    store.messages[2].set_state(MailState::Held);
+    assert_eq!(store.expire_for(&message(bob)), Some(2));
+    assert!(store.has_space_for(&message(bob)));
 }

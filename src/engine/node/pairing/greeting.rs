@@ -11,23 +11,23 @@ use crate::{
     base::model::{Invitation, Nick, roster_name::RosterName},
     engine::{
         node::{limits, nick_of},
-        settings::contacts::Right,
+        settings::contacts::Permission,
     },
 };
 
 /// A received greeting. The other end has chosen its contents, so each part is checked when it is used.
 pub(super) struct Greeting<'a> {
     name: &'a str,
-    rights: &'a str,
+    permissions: &'a str,
     invitation: &'a str,
 }
 
 impl<'a> Greeting<'a> {
     /// Returns the text of a greeting to send.
-    pub(super) fn compose(name: &str, rights: &[Right], invitation: Option<&Invitation>) -> String {
+    pub(super) fn compose(name: &str, permissions: &[Permission], invitation: Option<&Invitation>) -> String {
         let mut text = format!("{name}\n");
-        for right in rights {
-            text += &format!("{right} ");
+        for permission in permissions {
+            text += &format!("{permission} ");
         }
         text += "\n";
         if let Some(invitation) = invitation {
@@ -40,7 +40,7 @@ impl<'a> Greeting<'a> {
     pub(super) fn parse(text: &'a str) -> Self {
         let mut lines = text.split('\n');
         let mut next = || lines.next().unwrap_or_default();
-        Greeting { name: next(), rights: next(), invitation: next() }
+        Greeting { name: next(), permissions: next(), invitation: next() }
     }
 
     /// Returns a name for the sender as a contact. `roster_name` is the name, such as `ada/phone`, that the
@@ -58,8 +58,8 @@ impl<'a> Greeting<'a> {
     }
 
     /// Returns the permissions that the sender grants, without those that this release does not know.
-    pub(super) fn rights(&self) -> impl Iterator<Item = Right> {
-        self.rights.split(' ').take(limits::PAIRING_RIGHTS).filter_map(|word| word.parse().ok())
+    pub(super) fn permissions(&self) -> impl Iterator<Item = Permission> {
+        self.permissions.split(' ').take(limits::PAIRING_PERMISSIONS).filter_map(|word| word.parse().ok())
     }
 
     /// Returns the invitation, if there is a valid one to a private room.
@@ -84,11 +84,11 @@ mod tests {
 
     #[test]
     fn a_greeting_carries_the_name_and_the_permissions() {
-        let text = Greeting::compose("pi", &[Right::Files, Right::Operator], None);
+        let text = Greeting::compose("pi", &[Permission::Files, Permission::Operator], None);
         assert_eq!(text, "pi\nfiles operator \n");
         let greeting = Greeting::parse(&text);
         assert_eq!(greeting.nick(&peer(1), None), nick("pi"));
-        assert!(greeting.rights().eq([Right::Files, Right::Operator]));
+        assert!(greeting.permissions().eq([Permission::Files, Permission::Operator]));
     }
 
     #[test]
@@ -97,7 +97,7 @@ mod tests {
         let text = format!("\nfiles everything\n{public}");
         let greeting = Greeting::parse(&text);
         assert_eq!(greeting.nick(&peer(1), None), nick_of(&peer(1)));
-        assert!(greeting.rights().eq([Right::Files]));
+        assert!(greeting.permissions().eq([Permission::Files]));
         assert!(greeting.invitation().is_none());
     }
 

@@ -1,8 +1,8 @@
-//! The fields of an envelope that the public [`Envelope`](super::Envelope) type lacks: line numbers, clock
-//! data, and links to other lines.
+//! The fields of an envelope that the public [`Envelope`](super::Envelope) type lacks: message numbers, clock
+//! data, and links to other messages.
 //!
-//! An *envelope* is a signed message as it travels. It carries one or more *lines*, or else an *announcement*
-//! that its author is online. `envelope.rs` describes its encoding.
+//! An *envelope* is a signed message as it travels. It carries one or more *messages*, or else an
+//! *announcement* that its author is online. `envelope.rs` describes its encoding.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,15 +16,17 @@ use crate::{
     engine::rooms::history::version::Version,
 };
 
-/// An envelope's metadata. A *run* is the sequence of lines that an author has numbered from 0 since a start.
+/// An envelope's metadata. A *run* is the sequence of messages that an author has numbered from 0 since a
+/// start.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Header {
-    /// The run and number of the envelope's first line, or of the author's next line if the envelope has
-    /// none.
+    /// The run and number of the envelope's first message, or of the author's next message if the envelope
+    /// has none.
     pub(crate) place: SequenceNumber,
     /// Milliseconds since the run began, or 0 if the timestamp implies that age.
     pub(crate) run_age: u64,
-    /// Milliseconds since the run's latest line, or 0 if not stated. Lines state only a long pause, to save bytes.
+    /// Milliseconds since the run's latest message, or 0 if not stated. Messages state only a long pause, to
+    /// save bytes.
     pub(crate) pause: u64,
     /// Seconds by which the timestamp is ahead of the time that readers are shown.
     pub(crate) lead: u32,
@@ -40,14 +42,14 @@ pub(crate) struct Header {
     /// The version of a retained value, which decides which message members keep as the current one of its
     /// subject.
     pub(crate) version: Version,
-    /// Links to other lines, as `links.rs` encodes them.
+    /// Links to other messages, as `links.rs` encodes them.
     pub(crate) links: Vec<u8>,
-    /// When each line was first published, as varints, if the lines were passed between a leaf (a device that
-    /// is no member of the room) and its hub (the member that publishes for it).
+    /// When each message was first published, as varints, if the messages were passed between a leaf (a
+    /// device that is no member of the room) and its hub (the member that publishes for it).
     pub(crate) taken: Vec<u8>,
     /// The author's version of warren. Only announcements in private rooms have this field and the next.
     pub(crate) release: String,
-    /// Number of the author's lines that no other member is known to have.
+    /// Number of the author's messages that no other member is known to have.
     pub(crate) backlog: u64,
     /// The `--offline-after` of an announcement's author, if the author sends heartbeats.
     pub(crate) offline_after: Option<OfflineAfter>,
@@ -85,12 +87,12 @@ impl From<SequenceNumber> for Header {
 }
 
 impl Unverified {
-    /// Returns the run and number of the first line, or `None` if the envelope has no numbered lines.
-    pub(crate) fn first_line_number(&self) -> Option<SequenceNumber> {
+    /// Returns the run and number of the first message, or `None` if the envelope has no numbered messages.
+    pub(crate) fn first_message_number(&self) -> Option<SequenceNumber> {
         let place = SequenceNumber::decode(&self.content.place);
-        let has_lines = matches!(self.content.kind, KIND_TEXT | KIND_ACTION | KIND_DATA);
-        // A run of 0 means that the author does not number its lines.
-        (has_lines && place.run != 0).then_some(place)
+        let has_messages = matches!(self.content.kind, KIND_TEXT | KIND_ACTION | KIND_DATA);
+        // A run of 0 means that the author does not number its messages.
+        (has_messages && place.run != 0).then_some(place)
     }
 
     pub(crate) fn header(&self) -> Header {

@@ -1,24 +1,24 @@
-//! Encodes and decodes the [links](crate::base::model::links) from one chat message (a *line*) to others.
-//! They are field 22 of the line's *envelope*, the signed message as it travels.
+//! Encodes and decodes the [links](crate::base::model::links) from one chat message (a *message*) to others.
+//! They are field 22 of the message's *envelope*, the signed message as it travels.
 //!
-//! To edit or delete a line, its author signs a *replacement*: an envelope with the line's timestamp and
-//! number, and a higher revision. Members never fetch a number twice, so the replacement travels inside a
-//! *correction*, which is an ordinary line with a new number.
+//! To edit or delete a message, its author signs a *replacement*: an envelope with the message's timestamp
+//! and number, and a higher revision. Members never fetch a number twice, so the replacement travels inside a
+//! *correction*, which is an ordinary message with a new number.
 //!
 //! ```proto
 //! message Links {
-//!   bytes  reply       = 1;  // the line that it answers: ID (32 bytes) and shown time in milliseconds (8)
-//!   bytes  corrects    = 2;  // of a correction: the line that it changes, in the same form
-//!   uint32 revision    = 3;  // of a replacement: the number of the edit, or 255 if the line is deleted
+//!   bytes  reply       = 1;  // the message that it answers: ID (32 bytes) and shown time in milliseconds (8)
+//!   bytes  corrects    = 2;  // of a correction: the message that it changes, in the same form
+//!   uint32 revision    = 3;  // of a replacement: the number of the edit, or 255 if the message is deleted
 //!   bytes  original    = 4;  // of a replacement: the ID of the first version
-//!   bytes  corrections = 5;  // of an edit: timestamp (8), place (12) and lead (4) of each correction that has edited the line
+//!   bytes  corrections = 5;  // of an edit: timestamp (8), place (12) and lead (4) of each correction that has edited the message
 //!   repeated bytes replacements = 6;  // of a correction: envelopes, or frames in a private room
 //! }
 //! ```
-//! Numbers within bytes are big-endian. A malformed field counts as absent instead of making the line
-//! invalid, because older nodes, which do not know the field, forward such a line.
+//! Numbers within bytes are big-endian. A malformed field counts as absent instead of making the message
+//! invalid, because older nodes, which do not know the field, forward such a message.
 //!
-//! A line's *place* is its number, with the ID of the series (the *run*) in which its author has numbered
+//! A message's *place* is its number, with the ID of the series (the *run*) in which its author has numbered
 //! it. Its *lead* is the time by which its timestamp is ahead of the time that readers are shown.
 
 use super::{Body, Envelope, Header, KIND_DATA, Unverified};
@@ -27,7 +27,7 @@ use crate::{
         model::{
             Content, Timestamp,
             cursor::SequenceNumber,
-            links::{DELETED, DELETED_TEXT, EDIT_TEXT, LineRef, Links},
+            links::{DELETED, DELETED_TEXT, EDIT_TEXT, Links, MessageRef},
         },
         protobuf::{Fields, Value, write_bytes, write_varints},
     },
@@ -45,22 +45,22 @@ const REPLACEMENTS: u64 = 6;
 /// Bytes of an item of `corrections`.
 const CORRECTION_BYTES: usize = 24;
 
-/// The links of a line that has not been signed yet.
+/// The links of a message that has not been signed yet.
 pub(crate) enum Draft {
-    /// The line answers this earlier line.
-    Reply(LineRef),
-    /// The line is a correction that makes this change.
+    /// The message answers this earlier message.
+    Reply(MessageRef),
+    /// The message is a correction that makes this change.
     Correction(Box<Change>),
 }
 
 /// An edit or a deletion.
 pub(crate) struct Change {
-    /// The line to change.
-    pub(crate) line: LineRef,
-    /// The line's current version.
+    /// The message to change.
+    pub(crate) message: MessageRef,
+    /// The message's current version.
     pub(crate) envelope: Envelope,
     pub(crate) header: Header,
-    /// The new text. `None` deletes the line.
+    /// The new text. `None` deletes the message.
     pub(crate) text: Option<String>,
 }
 
@@ -68,8 +68,8 @@ pub(crate) struct Change {
 type Seal<'a, E> = &'a dyn Fn(&Envelope, &Header) -> Result<Vec<u8>, E>;
 
 impl Header {
-    /// Returns the line's revision, which is 0 for its first version. A line without a number (its run is 0)
-    /// cannot be edited, so its revision is always 0.
+    /// Returns the message's revision, which is 0 for its first version. A message without a number (its run
+    /// is 0) cannot be edited, so its revision is always 0.
     pub(crate) fn revision(&self) -> u8 {
         if self.place.run == 0 {
             return 0;
@@ -78,7 +78,7 @@ impl Header {
     }
 
     /// Returns the replacements that a correction carries. They are not validated. There are at most
-    /// `EDITS + 1`, as many as a deletion needs: one for the line, and one for each edit.
+    /// `EDITS + 1`, as many as a deletion needs: one for the message, and one for each edit.
     pub(crate) fn replacements(&self) -> Vec<&[u8]> {
         let mut all = Vec::new();
         for field in Fields(&self.links) {
@@ -98,9 +98,9 @@ impl Header {
         let fields = Fields(&self.links);
         let revision = self.revision();
         Some(Box::new(Links {
-            reply: LineRef::decode(fields.bytes(REPLY)),
+            reply: MessageRef::decode(fields.bytes(REPLY)),
             quote: None,
-            corrects: LineRef::decode(fields.bytes(CORRECTS)),
+            corrects: MessageRef::decode(fields.bytes(CORRECTS)),
             revision,
             original: if revision > 0 { fields.bytes(ORIGINAL).try_into().ok() } else { None },
         }))
@@ -112,13 +112,14 @@ impl Unverified {
     /// Of the data with a subject, only attachments qualify. On the wire, their subject is in `text` (see
     /// `large.rs`).
     pub(crate) fn may_have_versions(&self) -> bool {
-        self.first_line_number().is_some()
+        self.first_message_number().is_some()
             && (self.content.kind != KIND_DATA || self.content.text == crate::base::model::large::ATTACHMENT)
     }
 }
 
 impl Draft {
-    /// Encodes the links for a line with this timestamp and header. `seal` signs a correction's replacements.
+    /// Encodes the links for a message with this timestamp and header. `seal` signs a correction's
+    /// replacements.
     pub(crate) fn encode<E>(
         &self,
         time: Timestamp,
@@ -126,14 +127,14 @@ impl Draft {
         seal: Seal<'_, E>,
     ) -> Result<Vec<u8>, E> {
         let change = match self {
-            Draft::Reply(line) => return Ok(field(REPLY, &line.encode())),
+            Draft::Reply(message) => return Ok(field(REPLY, &message.encode())),
             Draft::Correction(change) => change,
         };
         let versions = match &change.text {
             Some(text) => vec![change.edit_replacement(text, time, header)],
             None => change.deletion_replacements(),
         };
-        let mut links = field(CORRECTS, &change.line.encode());
+        let mut links = field(CORRECTS, &change.message.encode());
         for (envelope, header) in &versions {
             write_bytes(&mut links, REPLACEMENTS, &seal(envelope, header)?);
         }
@@ -142,19 +143,19 @@ impl Draft {
 }
 
 impl Change {
-    /// Creates a second deletion of a deleted line. It also deletes the corrections in `items`, each of which
-    /// is encoded by [`correction_item`].
+    /// Creates a second deletion of a deleted message. It also deletes the corrections in `items`, each of
+    /// which is encoded by [`correction_item`].
     pub(crate) fn repeated_deletion(
-        line: LineRef,
+        message: MessageRef,
         envelope: &Envelope,
         header: &Header,
         items: &[u8],
     ) -> Self {
         let header = Header { links: with_revision(field(CORRECTIONS, items), DELETED), ..header.clone() };
-        Change { line, envelope: envelope.clone(), header, text: None }
+        Change { message, envelope: envelope.clone(), header, text: None }
     }
 
-    /// Whether the change deletes a line that is not deleted yet.
+    /// Whether the change deletes a message that is not deleted yet.
     pub(crate) fn is_first_deletion(&self) -> bool {
         self.text.is_none() && self.header.revision() != DELETED
     }
@@ -164,7 +165,7 @@ impl Change {
     fn edit_replacement(&self, text: &str, time: Timestamp, header: &Header) -> (Envelope, Header) {
         let old_links = Fields(&self.header.links);
         let mut links =
-            with_revision(field(ORIGINAL, &self.line.id), self.header.revision().saturating_add(1));
+            with_revision(field(ORIGINAL, &self.message.id), self.header.revision().saturating_add(1));
         write_bytes(
             &mut links,
             CORRECTIONS,
@@ -181,12 +182,12 @@ impl Change {
         (Envelope { body, ..self.envelope.clone() }, Header { links, ..self.header.clone() })
     }
 
-    /// Builds the replacements for a deletion: one for the line, and one for each correction that contains an
-    /// edited text of the line.
+    /// Builds the replacements for a deletion: one for the message, and one for each correction that contains
+    /// an edited text of the message.
     fn deletion_replacements(&self) -> Vec<(Envelope, Header)> {
-        let links = with_revision(field(ORIGINAL, &self.line.id), DELETED);
-        let line = Envelope { body: Body::text(DELETED_TEXT), ..self.envelope.clone() };
-        let mut versions = vec![(line, Header { links, ..self.header.clone() })];
+        let links = with_revision(field(ORIGINAL, &self.message.id), DELETED);
+        let message = Envelope { body: Body::text(DELETED_TEXT), ..self.envelope.clone() };
+        let mut versions = vec![(message, Header { links, ..self.header.clone() })];
         let corrections = Fields(&self.header.links).bytes(CORRECTIONS).chunks_exact(CORRECTION_BYTES);
         versions.extend(corrections.filter_map(|item| self.blanked_correction(item)));
         versions
@@ -199,7 +200,7 @@ impl Change {
         let (place, lead) = rest.split_last_chunk()?;
         let time = Timestamp::from_bits(u64::from_be_bytes(*time));
         let body = Body::Said(Content::Action(EDIT_TEXT.into()));
-        let links = with_revision(field(CORRECTS, &self.line.encode()), DELETED);
+        let links = with_revision(field(CORRECTS, &self.message.encode()), DELETED);
         let header =
             Header { links, lead: u32::from_be_bytes(*lead), ..SequenceNumber::decode(place).into() };
         Some((Envelope { time, body, ..self.envelope.clone() }, header))

@@ -1,7 +1,7 @@
 //! A cheap first filter for text search: it scans a stored envelope without decoding its key or signature.
 //!
 //! An *envelope* is a signed message: a protobuf `Sealed` that contains a `Content`, as `envelope.rs`
-//! describes. It can carry a batch of several *lines*.
+//! describes. It can carry a batch of several *messages*.
 
 use crate::base::{
     model::words::Words,
@@ -11,13 +11,14 @@ use crate::base::{
 /// The tag of `content` in `Sealed`.
 const CONTENT: u64 = 1;
 
-/// The tags in `Content` of a line's text, of a batch of lines, and of the reference that has an attachment's
-/// name.
+/// The tags in `Content` of a message's text, of a batch of messages, and of the reference that has an
+/// attachment's name.
 const TEXT: u64 = 7;
 const BYTES: u64 = 10;
 const LARGE: u64 = 14;
 
-/// Whether a line of the envelope may contain `words`. There can be false positives, but no false negatives.
+/// Whether a message of the envelope may contain `words`. There can be false positives, but no false
+/// negatives.
 pub(crate) fn has_words(envelope: &[u8], words: &Words) -> bool {
     Fields(Fields(envelope).bytes(CONTENT))
         .any(|field| matches!(field, (TEXT | BYTES | LARGE, Value::Bytes(text)) if words.are_in(text)))

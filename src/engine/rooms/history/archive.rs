@@ -169,7 +169,7 @@ struct RoomWrites {
     is_ledger_id_sent: bool,
     is_ledger_id_committing: bool,
     is_ledger_id_committed: bool,
-    /// The number of queued lines in the ledger that was sent to the thread last.
+    /// The number of queued messages in the ledger that was sent to the thread last.
     sent_queued: u64,
     /// How many more commits have to succeed until a [`Write::Forget`] is surely on the disk.
     commits_until_forgotten: u8,
@@ -234,11 +234,11 @@ impl<A, W> Archive<A, W> {
         self.extents.iter().find(|(other, _)| other == room).map(|(_, extent)| extent)
     }
 
-    /// Returns how many of the `queued` lines that a room's ledger counts have not been evicted.
+    /// Returns how many of the `queued` messages that a room's ledger counts have not been evicted.
     pub(crate) fn remaining_queued(&self, room: &Room, queued: u64) -> u64 {
         let is_same_queue = self.rooms.get(room).is_some_and(|writes| queued >= writes.sent_queued);
         match self.extent(room) {
-            Some(extent) if is_same_queue => queued.saturating_sub(extent.dropped_queued_lines),
+            Some(extent) if is_same_queue => queued.saturating_sub(extent.dropped_queued_messages),
             _ => queued,
         }
     }
@@ -360,7 +360,8 @@ impl<A, W> Archive<A, W> {
             writes.is_ledger_dirty = false;
             writes.is_ledger_id_sent = true;
             pending.insert(0, Write::HasQueue(ledger.queued > 0));
-            // A queue that has shrunk was delivered as far as its evicted lines, even if another has begun.
+            // A queue that has shrunk was delivered as far as its evicted messages, even if another has
+            // begun.
             if ledger.queued < mem::replace(&mut writes.sent_queued, ledger.queued) {
                 pending.insert(0, Write::HasQueue(false));
             }

@@ -18,7 +18,7 @@ mod file;
 pub(crate) mod fuzzing;
 mod import;
 mod limits;
-mod lines;
+mod messages;
 mod pages;
 mod reading;
 mod rebuilding;

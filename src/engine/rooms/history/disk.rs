@@ -1,8 +1,8 @@
 //! Reads the files in which 0.2 and 0.3 stored a history, so that a node can import them into its database.
 //! The writer is in `compat/v0_2/history_files.rs`.
 //!
-//! The directory may contain other files. A file counts as warren's only if both its name and its first line
-//! match. Damaged messages are skipped and reported.
+//! The directory may contain other files. A file counts as warren's only if both its name and its first
+//! message match. Damaged messages are skipped and reported.
 //!
 //! ```text
 //!   00000007.log     "warren history 1\n", then each message:
@@ -60,10 +60,10 @@ pub(crate) fn own_files(dir: &Path, faults: &FaultList) -> io::Result<Vec<u32>> 
     for number in numbers {
         let path = path(dir, number);
         let name = path.display();
-        // Only the first line is read, since a user's file may be large.
-        let first_line = store::read(&path, MAGIC.len() as u64);
-        if !first_line.as_ref().is_ok_and(|first_line| first_line == MAGIC) {
-            if let Err(e) = first_line
+        // Only the first message is read, since a user's file may be large.
+        let first_message = store::read(&path, MAGIC.len() as u64);
+        if !first_message.as_ref().is_ok_and(|first_message| first_message == MAGIC) {
+            if let Err(e) = first_message
                 && path.is_file()
             {
                 report_unreadable(&path, &e, faults);
@@ -106,7 +106,7 @@ fn report_unreadable(path: &Path, error: &io::Error, faults: &FaultList) {
 
 /// Removes the temporary file of an interrupted write, if it begins like a file of warren.
 fn remove_leftover(path: &Path) {
-    if store::read(path, MAGIC.len() as u64).is_ok_and(|first_line| MAGIC.starts_with(&first_line)) {
+    if store::read(path, MAGIC.len() as u64).is_ok_and(|first_message| MAGIC.starts_with(&first_message)) {
         logs::warn!("removed '{}', whose write was interrupted: what was new is lost", path.display());
         // If this fails, the file only takes space.
         let _ = fs::remove_file(path);

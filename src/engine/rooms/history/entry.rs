@@ -1,8 +1,8 @@
 //! [`Entry`], the form in which the history stores a message, both in memory and on disk.
 //!
 //! An entry has the signed envelope, and the fields by which the history sorts, compares and expires it. One
-//! envelope can carry several consecutive *lines* of a *run*, the series that an author numbers from 0 after
-//! a start.
+//! envelope can carry several consecutive *messages* of a *run*, the series that an author numbers from 0
+//! after a start.
 //!
 //! The *envelope* is the message as it travels.
 
@@ -14,12 +14,12 @@ use super::version::Version;
 use crate::{
     base::model::{
         MessageId, Timestamp,
+        batch::Origin,
         cursor::{Author, Position, SequenceNumber, author_of},
         dating::{Dating, Steady},
-        post::Origin,
         spans::Span,
     },
-    engine::api::start_point::LineInfo,
+    engine::api::start_point::MessageInfo,
 };
 
 /// Identifies a run: its author, and the run's ID as in [`SequenceNumber::run`].
@@ -39,21 +39,22 @@ pub(crate) struct Entry {
     pub(crate) subject: u64,
     /// Decides which retained value of the subject wins.
     pub(crate) version: Version,
-    /// The envelope. `None` if only the ID is kept, as for a denied author or an outdated version of a line.
+    /// The envelope. `None` if only the ID is kept, as for a denied author or an outdated version of a
+    /// message.
     pub data: Option<Arc<[u8]>>,
     /// The length of the envelope of a *shed* retained value, and otherwise 0. Only the disk has such an
     /// envelope, so `data` is `None`.
     pub(crate) shed_bytes: u32,
-    /// The run and number of the first line. The run is 0 if the author does not number its lines, or if this
-    /// node cannot read the message.
+    /// The run and number of the first message. The run is 0 if the author does not number its messages, or
+    /// if this node cannot read the message.
     pub(crate) place: SequenceNumber,
-    /// The number of lines in the envelope.
-    pub(crate) lines: u32,
+    /// The number of messages in the envelope.
+    pub(crate) messages: u32,
     /// Seconds by which `time` is ahead of the time that readers are shown.
     pub(crate) lead: u32,
     /// Whether the message only refers to its payload, which is so large that members fetch it separately.
     pub(crate) is_large: bool,
-    /// How often the line has been edited, or [`DELETED`](crate::base::model::links::DELETED).
+    /// How often the message has been edited, or [`DELETED`](crate::base::model::links::DELETED).
     pub(crate) revision: u8,
     /// When the author wrote the message, in this node's *steady time*: its count of the milliseconds for
     /// which it has been running.
@@ -93,7 +94,7 @@ pub enum Class {
 }
 
 impl Entry {
-    /// Creates an entry with one unnumbered line.
+    /// Creates an entry with one unnumbered message.
     pub(crate) fn new(Key { author, time, id, subject, class }: Key<'_>, data: Option<Arc<[u8]>>) -> Self {
         Entry {
             time,
@@ -104,7 +105,7 @@ impl Entry {
             data,
             shed_bytes: 0,
             place: SequenceNumber::default(),
-            lines: 1,
+            messages: 1,
             lead: 0,
             is_large: false,
             revision: 0,
@@ -134,17 +135,20 @@ impl Entry {
         self.author & 0b11 == Class::Chat as Author
     }
 
-    /// Whether both entries are versions of the same line.
-    pub(crate) fn is_same_line(&self, other: &Entry) -> bool {
-        let line =
-            |entry: &Entry| (entry.author(), entry.time, entry.place, entry.lead, entry.lines, entry.subject);
-        line(self) == line(other)
+    /// Whether both entries are versions of the same message.
+    pub(crate) fn is_same_message(&self, other: &Entry) -> bool {
+        let message = |entry: &Entry| {
+            (entry.author(), entry.time, entry.place, entry.lead, entry.messages, entry.subject)
+        };
+        message(self) == message(other)
     }
 
-    /// Whether this entry is a later version of the line of `other`. IDs break a tie, so that the order of
+    /// Whether this entry is a later version of the message of `other`. IDs break a tie, so that the order of
     /// arrival does not matter.
     pub(crate) fn replaces(&self, other: &Entry) -> bool {
-        self.revision > 0 && self.is_same_line(other) && (self.revision, self.id) > (other.revision, other.id)
+        self.revision > 0
+            && self.is_same_message(other)
+            && (self.revision, self.id) > (other.revision, other.id)
     }
 
     /// Applies an edit to a copy of an entry, if `version` replaces it. The copy keeps its ID, which is part
@@ -160,15 +164,15 @@ impl Entry {
         (self.author(), self.place.run)
     }
 
-    /// Returns the offsets of the lines in the log. The range is empty while the entry waits for earlier
+    /// Returns the offsets of the messages in the log. The range is empty while the entry waits for earlier
     /// messages.
     pub(crate) fn offsets(&self) -> std::ops::Range<u64> {
-        self.offset.map_or(0..0, |(first, _)| first..first + u64::from(self.lines))
+        self.offset.map_or(0..0, |(first, _)| first..first + u64::from(self.messages))
     }
 
-    /// Returns the range of line numbers that the entry covers in its run.
+    /// Returns the range of message numbers that the entry covers in its run.
     pub(crate) fn span(&self) -> Span {
-        Span { first: self.place, lines: self.lines }
+        Span { first: self.place, messages: self.messages }
     }
 
     /// Returns the time that readers are shown, in milliseconds since 1970.
@@ -182,10 +186,10 @@ impl Entry {
         (self.shown_ms(), self.time, self.id)
     }
 
-    /// Returns the position and the times of the entry's last line.
-    pub(crate) fn line_info(&self) -> LineInfo {
-        let end = Position::new(self.author(), self.time, self.place.after(self.lines));
-        LineInfo { end, shown_ms: self.shown_ms(), written: self.said, offset: self.offset }
+    /// Returns the position and the times of the entry's last message.
+    pub(crate) fn message_info(&self) -> MessageInfo {
+        let end = Position::new(self.author(), self.time, self.place.after(self.messages));
+        MessageInfo { end, shown_ms: self.shown_ms(), written: self.said, offset: self.offset }
     }
 
     /// Returns the length of the envelope in bytes, even if it is shed, or 0 without one.

@@ -54,7 +54,7 @@ pub(crate) struct Ended {
     pub(crate) sweep: Option<Sweep>,
     pub(crate) began: Instant,
     /// The *envelopes* that the peer sent, not yet validated. An envelope is a signed message, with one or
-    /// more *lines* that its author numbers.
+    /// more *messages* that its author numbers.
     pub envelopes: Vec<Vec<u8>>,
     /// Whether the exchange was completed. `envelopes` may have messages even after an error.
     pub(crate) result: io::Result<()>,
@@ -186,9 +186,9 @@ pub(super) async fn ask(
                     if !sweep.is_first_exchange() {
                         return stream.close().await;
                     }
-                    // The first exchange of a sweep fetches the unnumbered lines too, since an author wrote
-                    // those before its numbered ones. Retained values wait for the last exchange, or they
-                    // would overtake the lines.
+                    // The first exchange of a sweep fetches the unnumbered messages too, since an author
+                    // wrote those before its numbered ones. Retained values wait for the last exchange, or
+                    // they would overtake the messages.
                     window.only_fetches = true;
                     has_retained = false;
                 }
@@ -294,7 +294,7 @@ pub(super) async fn respond(
             sent_retained_ids =
                 by_numbers::compare(&mut stream, &link, (hello.request, ended.window), ended).await?;
             hello = match read_with_timeout(&mut stream).await {
-                // The peer fetches the rest of the lines in another exchange.
+                // The peer fetches the rest of the messages in another exchange.
                 Err(_) if ended.has_reached_send_limit => return stream.close().await,
                 read => read?,
             };

@@ -1,12 +1,12 @@
-//! A summary of the runs that a history has forgotten. A *run* is the series of *lines* (messages) that an
-//! author numbers from 0 after a start. The room's ledger, its record of arrived lines, consults the summary
-//! so that the lines of those runs are not delivered a second time.
+//! A summary of the runs that a history has forgotten. A *run* is the series of *messages* (messages) that an
+//! author numbers from 0 after a start. The room's ledger, its record of arrived messages, consults the
+//! summary so that the messages of those runs are not delivered a second time.
 //!
-//! A line is below its author's **floor** if its run's ID is at most the greatest forgotten ID, and the line
-//! was written no later than the last forgotten line. Neither test is enough alone: a clock that is set back
-//! gives new runs lower IDs, and the *steady time*, the count of milliseconds by which this node dates lines,
-//! stands still while the node is off. A floor may cover too much: it also covers older lines that never
-//! arrived.
+//! A message is below its author's **floor** if its run's ID is at most the greatest forgotten ID, and the
+//! message was written no later than the last forgotten message. Neither test is enough alone: a clock that
+//! is set back gives new runs lower IDs, and the *steady time*, the count of milliseconds by which this node
+//! dates messages, stands still while the node is off. A floor may cover too much: it also covers older
+//! messages that never arrived.
 
 use std::cmp::Ordering;
 
@@ -18,7 +18,7 @@ use crate::base::model::{cursor::Author, dating::Steady};
 const MAX_AUTHOR_FLOORS: usize = 64;
 
 /// The floors of one room. The caller chooses the clock of their times: steady time for runs, and the *shown
-/// time* for lines without a number. That is the time that readers see; a timestamp may be ahead of it.
+/// time* for messages without a number. That is the time that readers see; a timestamp may be ahead of it.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Floors {
     /// The floors of up to [`MAX_AUTHOR_FLOORS`] authors, the greatest run first.
@@ -36,16 +36,16 @@ struct Floor {
     /// The greatest ID of a forgotten run.
     #[prost(fixed64, tag = "2")]
     run: u64,
-    /// When the last forgotten line was written.
+    /// When the last forgotten message was written.
     #[prost(sint64, tag = "3")]
     written_at: Steady,
-    /// The number after the last line that has arrived of the run `run`, if that is known.
+    /// The number after the last message that has arrived of the run `run`, if that is known.
     #[prost(uint32, optional, tag = "4")]
     end: Option<u32>,
 }
 
 impl Floors {
-    /// Creates a single floor at the time `written_at` for the unnumbered lines of all authors. `None`
+    /// Creates a single floor at the time `written_at` for the unnumbered messages of all authors. `None`
     /// creates no floor.
     pub(super) fn shared(written_at: Option<Steady>) -> Self {
         Floors {
@@ -61,16 +61,16 @@ impl Floors {
         }
     }
 
-    /// Records a forgotten run, whose last line was written at the time `written_at`.
+    /// Records a forgotten run, whose last message was written at the time `written_at`.
     pub(crate) fn raise(&mut self, (author, run): RunId, written_at: Steady) {
         self.insert(Floor { author, run, written_at, end: None });
     }
 
-    /// Like [`Self::raise`], but the floor spares the lines with which the run continues.
+    /// Like [`Self::raise`], but the floor spares the messages with which the run continues.
     pub(crate) fn raise_to_run(&mut self, forgotten: &Run) {
         let (author, run) = forgotten.id();
         let end = forgotten
-            .received_lines
+            .received_messages
             .iter()
             .map(|span| span.numbers().end)
             .fold(forgotten.next_number, u32::max);
@@ -89,14 +89,14 @@ impl Floors {
         }
     }
 
-    /// Returns the time up to which the lines of a run are below the floor, or `None` if the floor does not
-    /// cover the run.
+    /// Returns the time up to which the messages of a run are below the floor, or `None` if the floor does
+    /// not cover the run.
     pub(crate) fn until(&self, (author, run): RunId) -> Option<Steady> {
         self.floor_of(author).filter(|floor| run <= floor.run).map(|floor| floor.written_at)
     }
 
-    /// Like [`Self::until`], for the line of a run with this number.
-    pub(crate) fn until_line(&self, id: RunId, number: u32) -> Option<Steady> {
+    /// Like [`Self::until`], for the message of a run with this number.
+    pub(crate) fn until_message(&self, id: RunId, number: u32) -> Option<Steady> {
         let is_continuation =
             |floor: Floor| (floor.author, floor.run) == id && floor.end.is_some_and(|end| number >= end);
         let (author, _) = id;
@@ -127,14 +127,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_floor_spares_the_lines_with_which_the_last_forgotten_run_continues() {
+    fn a_floor_spares_the_messages_with_which_the_last_forgotten_run_continues() {
         let author = libp2p::PeerId::random();
         let [earlier, last] = [1, 2].map(|run| Run { next_number: 5, ..Run::new(author, run, 100) });
         let mut floors = Floors::default();
         floors.raise_to_run(&last);
         floors.raise_to_run(&earlier);
-        assert_eq!([4, 5].map(|number| floors.until_line(last.id(), number)), [Some(100), None]);
-        assert_eq!(floors.until_line(earlier.id(), 5), Some(100));
+        assert_eq!([4, 5].map(|number| floors.until_message(last.id(), number)), [Some(100), None]);
+        assert_eq!(floors.until_message(earlier.id(), 5), Some(100));
     }
 
     #[test]

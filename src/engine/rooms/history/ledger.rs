@@ -1,14 +1,14 @@
-//! The ledger of a room records which lines of each [run](Run) have arrived, and how far this node has read
-//! its neighbours' ledgers. A *line* is one message, and a *run* is the series of lines that an author
-//! numbers from 0 after a start. The room's *log* has its lines in the order of their delivery.
+//! The ledger of a room records which messages of each [run](Run) have arrived, and how far this node has
+//! read its neighbours' ledgers. A *message* is one message, and a *run* is the series of messages that an
+//! author numbers from 0 after a start. The room's *log* has its messages in the order of their delivery.
 //!
-//! A ledger counts the messages that arrive (its *changes*), and the lines that are appended to the room's
+//! A ledger counts the messages that arrive (its *changes*), and the messages that are appended to the room's
 //! log (its *offsets*). Neighbours and readers remember those counts, and later continue from there. A crash
 //! or a restored backup sets the counts back. So each start of the node has an ID, and a ledger knows the
 //! final counts of earlier starts.
 //!
-//! The ledger does no I/O. Its owner is the room's `Order`, the *ordering stage*, which holds each *post* (a
-//! validated message) until its author's earlier lines have arrived or are given up.
+//! The ledger does no I/O. Its owner is the room's `Order`, the *ordering stage*, which holds each *batch* (a
+//! validated message) until its author's earlier messages have arrived or are given up.
 
 mod late_commands;
 pub(crate) mod link_progress;
@@ -33,9 +33,9 @@ use crate::{
         flat::FlatMap,
         model::{
             Timestamp,
+            batch::{Appended, Batch},
             cursor::{Author, SequenceNumber, author_of},
             dating::{Steady, millis},
-            post::{Appended, Post},
             spans::Span,
         },
     },
@@ -65,32 +65,32 @@ pub(crate) struct Ledger {
     pub(crate) joined: Option<(Steady, u64)>,
     /// Whether the room was public at the time of `joined`.
     pub(crate) is_public: bool,
-    /// The number of this node's lines that no other member has yet.
+    /// The number of this node's messages that no other member has yet.
     pub(crate) queued: u64,
-    /// When a client queued the first of those lines.
+    /// When a client queued the first of those messages.
     pub(crate) queued_since: Option<Steady>,
     /// The messages that age must not delete.
     pub(crate) undelivered: undelivered::Undelivered,
     /// Whether the disk may still have an outdated copy of `undelivered`. A delivery causes no commit of its
     /// own, to spare the flash.
     pub(crate) has_unsaved_deliveries: bool,
-    /// The offset of the latest line that arrived after later lines of its author.
+    /// The offset of the latest message that arrived after later messages of its author.
     pub(crate) late_offset: u64,
     /// The greatest [`Run::end_offset`] of the runs that are no longer in memory.
     pub(crate) forgotten_end: u64,
-    /// The *floors* of the runs that the disk has forgotten: a summary that keeps their lines from being
+    /// The *floors* of the runs that the disk has forgotten: a summary that keeps their messages from being
     /// accepted twice. It is a copy, which each answer from the disk replaces.
     pub(crate) disk_floors: Floors,
     /// The floors of the runs that were dropped from memory while the node had no working disk.
     floors: Floors,
-    /// Set while the history has yet to be searched for edits of deleted lines. It is the time at which that
-    /// search has to begin, in the milliseconds that readers are shown as a message's time.
+    /// Set while the history has yet to be searched for edits of deleted messages. It is the time at which
+    /// that search has to begin, in the milliseconds that readers are shown as a message's time.
     pub(crate) edit_search_from_ms: Option<u64>,
     /// The state of the links between a hub and its leaves, the devices that reach the room only through it.
     pub(crate) leaf_links: link_progress::LeafLinkStates,
     /// How many runs remained after the latest [`Self::prune`].
     runs_after_prune: usize,
-    /// Whether the node is leaving the room. Posts that are released meanwhile get no offset, and are
+    /// Whether the node is leaving the room. Batches that are released meanwhile get no offset, and are
     /// appended when the node is back.
     pub(crate) is_ending: bool,
 }
@@ -98,7 +98,7 @@ pub(crate) struct Ledger {
 /// The two counters of a ledger.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counts {
-    /// The length of the log: the number of lines that were appended or given up.
+    /// The length of the log: the number of messages that were appended or given up.
     pub(crate) length: u64,
     /// The ledger's count of changes to runs, which rises with each numbered message that arrives.
     pub(crate) changes: u64,
@@ -123,8 +123,8 @@ impl Ledger {
         self.runs.get(&id).map(|run| &**run)
     }
 
-    /// Whether this run's line at `offset` came late: a later run of the same author has appended lines, and
-    /// all of them before `offset`. No line after `late_offset` came late.
+    /// Whether this run's message at `offset` came late: a later run of the same author has appended
+    /// messages, and all of them before `offset`. No message after `late_offset` came late.
     pub(crate) fn was_overtaken(&self, (author, run): RunId, offset: u64) -> bool {
         let was_appended_before = |later_run| {
             self.get((author, later_run))
@@ -142,34 +142,34 @@ impl Ledger {
         self.runs.len()
     }
 
-    /// Whether the line with this run and number has arrived.
+    /// Whether the message with this run and number has arrived.
     pub(crate) fn has(&self, author: Author, first: SequenceNumber) -> bool {
         self.get((author, first.run))
-            .is_some_and(|run| run.received_lines.missing(Span { first, lines: 1 }) == 0)
+            .is_some_and(|run| run.received_messages.missing(Span { first, messages: 1 }) == 0)
     }
 
-    /// Returns the time before which line `number` of a run may be a duplicate, because this node has
+    /// Returns the time before which message `number` of a run may be a duplicate, because this node has
     /// forgotten the run, or `Steady::MIN` if there is no such time. If a forgotten run has continued, and so
-    /// has a new record, the floor applies only to the lines before the first one in that record.
+    /// has a new record, the floor applies only to the messages before the first one in that record.
     pub(crate) fn floor(&self, id: RunId, number: u32) -> Steady {
         let Some(last_written_at) =
-            self.floors.until_line(id, number).max(self.disk_floors.until_line(id, number))
+            self.floors.until_message(id, number).max(self.disk_floors.until_message(id, number))
         else {
             return Steady::MIN;
         };
-        let first_span = self.get(id).and_then(|run| run.received_lines.iter().next());
+        let first_span = self.get(id).and_then(|run| run.received_messages.iter().next());
         if first_span.is_some_and(|span| number >= span.first.number) {
             return Steady::MIN;
         }
-        // A neighbour may have received the line a moment later than this node.
+        // A neighbour may have received the message a moment later than this node.
         last_written_at.saturating_add(millis(GOSSIP_SPREAD_TIME))
     }
 
     /// Records the arrival of a numbered message.
-    pub(crate) fn add(&mut self, post: &Post, entry: &Entry) {
+    pub(crate) fn add(&mut self, batch: &Batch, entry: &Entry) {
         self.counts.changes += 1;
         let changes = self.counts.changes;
-        self.run_of(post).add(entry, changes);
+        self.run_of(batch).add(entry, changes);
     }
 
     /// Counts a change of a run, so that neighbours look at the run again.
@@ -195,32 +195,32 @@ impl Ledger {
         first
     }
 
-    /// Assigns an offset to a post that the ordering stage has released, and advances the post's run. Lost
-    /// lines take offsets too.
+    /// Assigns an offset to a batch that the ordering stage has released, and advances the batch's run. Lost
+    /// messages take offsets too.
     pub(crate) fn assign_offset(&mut self, mut appended: Appended) -> Appended {
         debug_assert!(appended.offset.is_none(), "a post gets its offset once");
         if self.is_ending {
             return appended;
         }
-        let post = &appended.post;
-        // The lines that were lost before the post take the offsets from `first_offset` to `offset`.
+        let batch = &appended.batch;
+        // The messages that were lost before the batch take the offsets from `first_offset` to `offset`.
         let first_offset = self.take_offsets(appended.lost_offsets());
-        let offset = self.take_offsets(if post.message.is_some() { post.lines } else { 0 });
-        if appended.is_late && post.lines > 0 {
+        let offset = self.take_offsets(if batch.message.is_some() { batch.messages } else { 0 });
+        if appended.is_late && batch.messages > 0 {
             self.late_offset = offset;
         }
-        let next = post.place.after(post.lines);
+        let next = batch.place.after(batch.messages);
         let length = self.counts.length;
         let is_numbered = next.run != 0;
         // `is_cut` means that the author has crashed during the run, which is recorded even if the run has no
-        // line.
-        if is_numbered && (next.number > 0 || post.is_cut) {
-            let run = self.run_of(post);
+        // message.
+        if is_numbered && (next.number > 0 || batch.is_cut) {
+            let run = self.run_of(batch);
             // `since_join` marks the part of a run that was written while this node was in the room, so that
-            // missing lines of it count as lost.
+            // missing messages of it count as lost.
             let has_taken_offsets = length > first_offset;
-            if has_taken_offsets && (appended.was_listening || !post.is_earlier()) {
-                let number = post.place.before(appended.gap).number.max(run.next_number);
+            if has_taken_offsets && (appended.was_listening || !batch.is_earlier()) {
+                let number = batch.place.before(appended.gap).number.max(run.next_number);
                 let part = run.since_join.get_or_insert(PartSinceJoin {
                     offset: first_offset,
                     number,
@@ -231,12 +231,12 @@ impl Ledger {
             run.note_unseen_start(&appended, first_offset);
             run.next_number = run.next_number.max(next.number);
             run.end_offset = length;
-            run.nick = post.nick.clone();
-            run.time = run.time.max(post.time);
-            run.last_written_at = run.last_written_at.max(post.written.at);
-            run.received_lines.close_holes(run.next_number);
-            if post.is_goodbye {
-                run.end = if post.is_cut { End::Unknown } else { End::Known };
+            run.nick = batch.nick.clone();
+            run.time = run.time.max(batch.time);
+            run.last_written_at = run.last_written_at.max(batch.written.at);
+            run.received_messages.close_holes(run.next_number);
+            if batch.is_goodbye {
+                run.end = if batch.is_cut { End::Unknown } else { End::Known };
             }
         }
         appended.offset = Some(offset);
@@ -299,8 +299,8 @@ impl Ledger {
     }
 
     /// Drops the runs beyond `limits::RUNS` that end earliest in the log, except the `needed` ones. Returns
-    /// when the latest dropped line was written. With `is_stored`, the disk still has the runs, so they need
-    /// no floor.
+    /// when the latest dropped message was written. With `is_stored`, the disk still has the runs, so they
+    /// need no floor.
     pub(crate) fn prune(&mut self, needed: &mut dyn Iterator<Item = RunId>, is_stored: bool) -> Steady {
         let ids: Vec<RunId> = self.runs.keys().copied().collect();
         let mut is_needed = vec![false; ids.len()];
@@ -320,8 +320,8 @@ impl Ledger {
             if !stays {
                 last_written = last_written.max(run.last_written_at);
                 self.forgotten_end = self.forgotten_end.max(run.end_offset);
-                let has_lines = run.received_lines.iter().next().is_some();
-                if !is_stored && has_lines {
+                let has_messages = run.received_messages.iter().next().is_some();
+                if !is_stored && has_messages {
                     self.floors.raise_to_run(run);
                 }
             }
@@ -331,9 +331,9 @@ impl Ledger {
         last_written
     }
 
-    /// Returns the record of a post's run, and creates it if necessary.
-    fn run_of(&mut self, post: &Post) -> &mut Run {
-        let new = Run { began: post.began(), ..Run::new(post.author, post.place.run, post.written.at) };
+    /// Returns the record of a batch's run, and creates it if necessary.
+    fn run_of(&mut self, batch: &Batch) -> &mut Run {
+        let new = Run { began: batch.began(), ..Run::new(batch.author, batch.place.run, batch.written.at) };
         self.runs.get_or_insert(new.id(), Box::new(new))
     }
 }

@@ -62,8 +62,8 @@ pub(crate) const INQUIRY_PATIENCE: Duration = Duration::from_secs(3);
 /// How long the value waits for the other answers after the first one.
 pub(crate) const INQUIRY_GRACE: Duration = Duration::from_millis(500);
 
-/// How long the answers also apply to further values of the subject, so that values which are piped in line
-/// by line do not each wait for answers.
+/// How long the answers also apply to further values of the subject, so that values which are piped in
+/// message by message do not each wait for answers.
 pub(crate) const INQUIRY_VALID: Duration = INQUIRY_PATIENCE.saturating_add(INQUIRY_GRACE);
 
 /// How long a neighbour that gave no answer is not asked again, so that it does not delay each value.
@@ -119,14 +119,15 @@ pub(crate) const HISTORY_SAVE_BYTES: usize = 256 * 1024;
 /// limit is instead four times the number of files that the history would fill.
 pub const HISTORY_FILES: usize = 32;
 
-/// Maximum number of *lines* (messages) by which a *page*, one part of the answer to a query, may exceed its
-/// limit in order to include all lines of its last millisecond. An author chooses its timestamps, and could
-/// otherwise have a whole history unpacked at once. This many lines take some 8 MB, beside their texts.
+/// Maximum number of *messages* (messages) by which a *page*, one part of the answer to a query, may exceed
+/// its limit in order to include all messages of its last millisecond. An author chooses its timestamps, and
+/// could otherwise have a whole history unpacked at once. This many messages take some 8 MB, beside their
+/// texts.
 pub(crate) const HISTORY_PAGE_SURPLUS: usize = 16 * 1024;
 
-/// Raises [`HISTORY_PAGE_SURPLUS`] for a large history: the surplus is
-/// `max(HISTORY_PAGE_SURPLUS, keep_bytes / HISTORY_PAGE_LINE_BYTES)` lines, with the value of `--keep-bytes`.
-pub(crate) const HISTORY_PAGE_LINE_BYTES: usize = 256;
+/// Raises [`HISTORY_PAGE_SURPLUS`] for a large history: the surplus is `max(HISTORY_PAGE_SURPLUS, keep_bytes
+/// / HISTORY_PAGE_MESSAGE_BYTES)` messages, with the value of `--keep-bytes`.
+pub(crate) const HISTORY_PAGE_MESSAGE_BYTES: usize = 256;
 
 /// Maximum number of concurrent exchanges that this node begins. Each has a stream and a task, and takes up
 /// to 2 MB: the IDs of a room, and [`HISTORY_SYNC_BYTES`].
@@ -217,8 +218,8 @@ const _: () = assert!(HISTORY_STEP_BYTES > ENVELOPE_BYTES && HISTORY_RANGE_BYTES
 
 const _: () = assert!(HISTORY_SYNC_BYTES / HISTORY_STEP_BYTES < HISTORY_STEPS / 2);
 
-/// Maximum number of versions of one line whose IDs are kept: twice what an honest author makes. In a private
-/// room any member can wrap a version in a new envelope, and those IDs count in the author's share.
+/// Maximum number of versions of one message whose IDs are kept: twice what an honest author makes. In a
+/// private room any member can wrap a version in a new envelope, and those IDs count in the author's share.
 pub(crate) const VERSIONS: usize = 28;
 
 /// Maximum bytes of edits and deletions that wait for a disk that cannot be written: about a thousand
@@ -240,8 +241,8 @@ pub(crate) const QUERY_RUNS: usize = 256;
 /// each.
 pub(crate) const RUNS: usize = 2 * QUERY_RUNS;
 
-/// Bytes of `--keep-bytes` that each run beyond [`RUNS`] takes, as measured with authors who write one line
-/// each.
+/// Bytes of `--keep-bytes` that each run beyond [`RUNS`] takes, as measured with authors who write one
+/// message each.
 pub(crate) const RUN_BYTES: usize = 450;
 
 /// Bytes of the latest messages that stay in memory beside a database, for readers that are slightly behind.

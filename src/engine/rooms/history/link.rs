@@ -3,9 +3,9 @@
 //! the task sends a [`DataRequest`], and `Recovery` answers it with a [`DataResponse`].
 //!
 //! An exchange compares *by numbers* or *by time*. For the first, each side sends a *request* for the other's
-//! *runs*, the series of messages (*lines*) that an author numbers from 0 after a start, and answers those
-//! with its *wants*, the ranges of lines that it lacks. `numbers.rs` describes the encodings. For the second,
-//! the sides compare the messages in a *window*, a span of timestamps.
+//! *runs*, the series of messages (*messages*) that an author numbers from 0 after a start, and answers those
+//! with its *wants*, the ranges of messages that it lacks. `numbers.rs` describes the encodings. For the
+//! second, the sides compare the messages in a *window*, a span of timestamps.
 
 use std::io;
 
@@ -20,10 +20,10 @@ use crate::base::model::{Room, dating::Steady};
 pub(crate) enum Need {
     /// This node's runs that the peer's encoded request asks for.
     Runs(Vec<u8>),
-    /// The lines that this node wants from the peer's encoded runs.
+    /// The messages that this node wants from the peer's encoded runs.
     Wants(Vec<u8>),
-    /// The lines for the peer's encoded wants, up to a number of bytes.
-    Lines(Vec<u8>, usize),
+    /// The messages for the peer's encoded wants, up to a number of bytes.
+    Messages(Vec<u8>, usize),
     /// The stored messages in the exchange's window, as for [`Query::Window`](super::query::Query::Window).
     /// `has_retained` adds the retained values, the current value of each subject. `only_unnumbered` selects
     /// only the messages without a number.
@@ -35,8 +35,8 @@ pub(crate) enum Need {
 pub(crate) struct DataResponse {
     /// The encoded runs or wants.
     pub(crate) bytes: Vec<u8>,
-    /// The wanted lines. For `Need::Runs`, only `found.continues_at` is set, which says that the list was cut
-    /// short.
+    /// The wanted messages. For `Need::Runs`, only `found.continues_at` is set, which says that the list was
+    /// cut short.
     pub(crate) found: Found,
     /// This node's stored messages in the window.
     pub(crate) selection: Remembered,

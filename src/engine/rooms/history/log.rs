@@ -37,9 +37,9 @@ use crate::{
         flat::FlatMap,
         model::{
             HistoryExtent, Keep, MessageId, Room, Timestamp,
+            batch::Origin,
             cursor::{Author, author_of},
             dating::Steady,
-            post::Origin,
         },
     },
     engine::api::walk::Bookmark,
@@ -227,8 +227,8 @@ impl History {
         }
     }
 
-    /// Adds `by` to all offsets of a room, because `by` stored lines are put in front of its log. Removes
-    /// the messages for which `is_among` reports that they are among those lines.
+    /// Adds `by` to all offsets of a room, because `by` stored messages are put in front of its log. Removes
+    /// the messages for which `is_among` reports that they are among those messages.
     pub(crate) fn shift_offsets(&mut self, room: &Room, by: u64, is_among: &dyn Fn(&Entry) -> bool) {
         if let Some(log) = self.logs.get_mut(room) {
             log.remove_if(&mut |entry, _| is_among(entry));

@@ -1,30 +1,30 @@
 //! Compares two members' histories by the numbers of their messages, as members do since release 0.4. This
 //! module has the encodings and chooses what to ask for, and `exchange/by_numbers.rs` does the I/O.
 //!
-//! An author numbers its messages (*lines*) from 0 after each start, and each such series is a *run*. Each
+//! An author numbers its messages (*messages*) from 0 after each start, and each such series is a *run*. Each
 //! side lists the numbers that it has of each run, and the other side answers with the ranges that it
 //! *wants*. This needs no clock, and its cost depends on what has changed since the two last compared, not on
-//! the length of their histories. For that, a node's *ledger* records which lines have arrived, and counts
+//! the length of their histories. For that, a node's *ledger* records which messages have arrived, and counts
 //! those arrivals as its *changes*. A *checkpoint* is the ID of a start of that node, and a count of changes.
 //!
 //! The comparison is a part of an *exchange*: a stream that the initiator opens to the responder, and on
 //! which each side first sends a greeting. If both greetings have a `request`, each side sends its runs,
-//! reads the other's, and sends its wants. Then the responder sends the wanted lines, followed by the
+//! reads the other's, and sends its wants. Then the responder sends the wanted messages, followed by the
 //! initiator. After that they greet again, and compare the rest by time: retained values, and messages
-//! without numbers. If the lines take several exchanges, only the first and the last of those have that
+//! without numbers. If the messages take several exchanges, only the first and the last of those have that
 //! second greeting. Each part is a [`Step`](super::sync::Step), which has the fields `ranges`, `envelopes`
 //! and `handled`. All numbers below are varints:
 //!
 //! ```text
-//! request = id, changes, age           the checkpoint in the other's ledger; runs whose last line is older are not wanted
+//! request = id, changes, age           the checkpoint in the other's ledger; runs whose last message is older are not wanted
 //! runs    = id, changes, more, run*    in `ranges`: the checkpoint behind them, and 1 if more runs follow. Empty: no offer
-//! run     = author, run, age, bytes of chat, other bytes, count, (first number, lines) * count
+//! run     = author, run, age, bytes of chat, other bytes, count, (first number, messages) * count
 //! wants   = after, want*               in `ranges`: nothing up to the timestamp `after` is wanted
-//! want    = author, run, first number, lines, 1 for chat only, age
-//! lines   = (age * 4 + 1 if exact + 2 if dated)*      in `ranges`, one for each of the step's `envelopes`
+//! want    = author, run, first number, messages, 1 for chat only, age
+//! messages   = (age * 4 + 1 if exact + 2 if dated)*      in `ranges`, one for each of the step's `envelopes`
 //! ```
-//! Ages are milliseconds: see [`Dating`]. In a step with lines, `handled` is 1 if another one follows, and 2
-//! if the rest is left for the next exchange.
+//! Ages are milliseconds: see [`Dating`]. In a step with messages, `handled` is 1 if another one follows, and
+//! 2 if the rest is left for the next exchange.
 
 use super::{
     ledger::{Checkpoint, Ledger},
@@ -42,7 +42,7 @@ use crate::base::{
     protobuf::{varints, write_varints},
 };
 
-/// Maximum number of ranges of lines that one exchange asks for, at up to 40 bytes each. They fit into a
+/// Maximum number of ranges of messages that one exchange asks for, at up to 40 bytes each. They fit into a
 /// step.
 const MAX_WANTS: usize = limits::HISTORY_STEP_BYTES / 40;
 
@@ -52,22 +52,22 @@ pub(crate) struct Offered {
     pub(crate) began: Steady,
     /// The size of the run's chat, and of its other messages.
     bytes: [u64; 2],
-    /// The lines that have arrived at the neighbour.
-    pub(crate) received_lines: Spans,
+    /// The messages that have arrived at the neighbour.
+    pub(crate) received_messages: Spans,
 }
 
-/// Which lines of an offered run this node is interested in.
+/// Which messages of an offered run this node is interested in.
 pub(crate) struct Interest<'a> {
-    /// The lines that have arrived here already, which are never wanted.
-    pub(crate) received_lines: Option<&'a Spans>,
-    /// The first line number whose absence would count as a loss. This line and all later ones are wanted,
-    /// whatever their age and size.
+    /// The messages that have arrived here already, which are never wanted.
+    pub(crate) received_messages: Option<&'a Spans>,
+    /// The first message number whose absence would count as a loss. This message and all later ones are
+    /// wanted, whatever their age and size.
     pub(crate) needed_from_number: u32,
-    /// Earlier lines are wanted if they were written at or after this time, and fit into the budget.
+    /// Earlier messages are wanted if they were written at or after this time, and fit into the budget.
     pub(crate) since: Steady,
 }
 
-/// Encodes a request for the runs that have changed since `checkpoint`, and whose latest line is no older
+/// Encodes a request for the runs that have changed since `checkpoint`, and whose latest message is no older
 /// than `since`.
 pub(crate) fn encode_request(checkpoint: Checkpoint, since: Steady, now: Steady) -> Vec<u8> {
     let mut bytes = Vec::new();
@@ -84,8 +84,8 @@ pub(crate) fn decode_request(mut bytes: &[u8], ledger: &Ledger, now: Steady) -> 
 }
 
 /// Encodes the list of runs for `peer`. It treats the ranges of the runs that it has written as *receipts*:
-/// evidence that this node has those lines. `end` is the checkpoint of this node's ledger at the time of the
-/// query.
+/// evidence that this node has those messages. `end` is the checkpoint of this node's ledger at the time of
+/// the query.
 pub(crate) fn encode_runs(found: &Found, end: Checkpoint, peer: Author, now: Steady) -> Vec<u8> {
     // If the list is cut short, its checkpoint is that of its last change.
     let last_listed_change =
@@ -97,19 +97,26 @@ pub(crate) fn encode_runs(found: &Found, end: Checkpoint, peer: Author, now: Ste
         let (author, id) = run.id();
         let [chat_bytes, other_bytes] = run.bytes;
         // All runs have to fit into one step, so the number of spans of each run is limited.
-        let mut received_lines = run.received_lines.clone();
-        // This merges spans if there are too many, so the list may include lines that never arrived. With
-        // `u32::MAX`, no hole is exempt. For the author, the doubtful (inexact) lines are removed again.
-        received_lines.close_holes(u32::MAX);
+        let mut received_messages = run.received_messages.clone();
+        // This merges spans if there are too many, so the list may include messages that never arrived. With
+        // `u32::MAX`, no hole is exempt. For the author, the doubtful (inexact) messages are removed again.
+        received_messages.close_holes(u32::MAX);
         if author == peer {
-            received_lines.remove_inexact();
+            received_messages.remove_inexact();
         }
         write_varints(
             &mut bytes,
-            &[author, id, age(run.began, now), chat_bytes, other_bytes, received_lines.iter().count() as u64],
+            &[
+                author,
+                id,
+                age(run.began, now),
+                chat_bytes,
+                other_bytes,
+                received_messages.iter().count() as u64,
+            ],
         );
-        for span in received_lines.iter() {
-            write_varints(&mut bytes, &[span.first.number.into(), span.lines.into()]);
+        for span in received_messages.iter() {
+            write_varints(&mut bytes, &[span.first.number.into(), span.messages.into()]);
         }
     }
     bytes
@@ -131,40 +138,40 @@ pub(crate) fn decode_runs(mut bytes: &[u8], now: Steady) -> Vec<Offered> {
         && runs.len() < limits::QUERY_RUNS
     {
         let id = (author, run);
-        let mut received_lines = Spans::default();
-        received_lines.set_run(run);
-        for [number, lines] in (0..span_count).map_while(|_| varints(bytes)) {
-            received_lines.cover(
-                Span { first: SequenceNumber { run, number: number as u32 }, lines: lines as u32 },
+        let mut received_messages = Spans::default();
+        received_messages.set_run(run);
+        for [number, messages] in (0..span_count).map_while(|_| varints(bytes)) {
+            received_messages.cover(
+                Span { first: SequenceNumber { run, number: number as u32 }, messages: messages as u32 },
                 u32::MAX,
             );
         }
         if let Err(at) = runs.binary_search_by_key(&id, |other| other.id) {
             runs.insert(
                 at,
-                Offered { id, began: time_of(age, now), bytes: [chat_bytes, other_bytes], received_lines },
+                Offered { id, began: time_of(age, now), bytes: [chat_bytes, other_bytes], received_messages },
             );
         }
     }
     runs
 }
 
-/// Decodes the runs of one author from a neighbour's list, with only the lines that the neighbour has surely
-/// received.
+/// Decodes the runs of one author from a neighbour's list, with only the messages that the neighbour has
+/// surely received.
 pub(crate) fn decode_receipts(bytes: &[u8], author: Author, now: Steady) -> Vec<Offered> {
     let mut runs = decode_runs(bytes, now);
     runs.retain(|run| run.id.0 == author);
-    // A member with release 0.4 may have merged spans, and so list lines that never arrived. That is possible
-    // if the list has the maximum number of spans. Its first span is then no receipt.
+    // A member with release 0.4 may have merged spans, and so list messages that never arrived. That is
+    // possible if the list has the maximum number of spans. Its first span is then no receipt.
     for run in &mut runs {
-        run.received_lines.mark_inexact_if_full();
-        run.received_lines.remove_inexact();
+        run.received_messages.mark_inexact_if_full();
+        run.received_messages.remove_inexact();
     }
     runs
 }
 
-/// Chooses the lines to ask for. `budget` is in bytes. If the runs exceed it, small runs are wanted whole,
-/// and of the largest runs only the latest lines. A run's chat and its other messages count separately.
+/// Chooses the messages to ask for. `budget` is in bytes. If the runs exceed it, small runs are wanted whole,
+/// and of the largest runs only the latest messages. A run's chat and its other messages count separately.
 pub(crate) fn wants<'a>(
     runs: &[Offered],
     budget: u64,
@@ -173,13 +180,14 @@ pub(crate) fn wants<'a>(
     let share_cap = share_cap(runs, budget);
     let mut wants = Vec::new();
     for run in runs {
-        let Interest { received_lines, needed_from_number, since } = interest(run);
-        // The first line number from which on the run's chat fits the cap, and the same for its other lines.
+        let Interest { received_messages, needed_from_number, since } = interest(run);
+        // The first message number from which on the run's chat fits the cap, and the same for its other
+        // messages.
         let [chat_fits_from, other_fits_from] =
             run.bytes.map(|bytes| run.first_number_that_fits(bytes, share_cap).min(needed_from_number));
         let all_fit_from = chat_fits_from.max(other_fits_from);
-        // The run is divided into three parts: where only chat fits the budget, where all lines fit, and the
-        // needed lines. A run without chat skips the first.
+        // The run is divided into three parts: where only chat fits the budget, where all messages fit, and
+        // the needed messages. A run without chat skips the first.
         let parts = [
             Want { run: run.id, numbers: chat_fits_from..all_fit_from, only_chat: true, since },
             Want { run: run.id, numbers: all_fit_from..needed_from_number, only_chat: false, since },
@@ -187,7 +195,7 @@ pub(crate) fn wants<'a>(
         ];
         let [chat_bytes, _] = run.bytes;
         for part in parts.into_iter().skip(usize::from(chat_bytes == 0)) {
-            push_missing(&mut wants, &part, &run.received_lines, received_lines);
+            push_missing(&mut wants, &part, &run.received_messages, received_messages);
         }
     }
     wants
@@ -208,14 +216,14 @@ fn share_cap(runs: &[Offered], budget: u64) -> u64 {
 }
 
 /// Adds a want for each range within `part` that the neighbour has and this node lacks. If the neighbour has
-/// the lines 0..10 and this node has 3..5, those are 0..3 and 5..10.
-fn push_missing(wants: &mut Vec<Want>, part: &Want, offered_lines: &Spans, own_lines: Option<&Spans>) {
-    for offered in offered_lines.iter().map(Span::numbers) {
+/// the messages 0..10 and this node has 3..5, those are 0..3 and 5..10.
+fn push_missing(wants: &mut Vec<Want>, part: &Want, offered_messages: &Spans, own_messages: Option<&Spans>) {
+    for offered in offered_messages.iter().map(Span::numbers) {
         let mut start = offered.start.max(part.numbers.start);
         let end = offered.end.min(part.numbers.end);
-        // The missing lines lie between this node's own spans. The empty span at `end` yields those after the
-        // last of them.
-        let own_spans = own_lines.into_iter().flat_map(Spans::iter).map(Span::numbers);
+        // The missing messages lie between this node's own spans. The empty span at `end` yields those after
+        // the last of them.
+        let own_spans = own_messages.into_iter().flat_map(Spans::iter).map(Span::numbers);
         for own in own_spans.chain(std::iter::once(end..end)) {
             let numbers = start..own.start.min(end);
             start = start.max(own.end);
@@ -232,25 +240,25 @@ pub(crate) fn encode_wants(wants: &[Want], after: Timestamp, now: Steady) -> Vec
     write_varints(&mut bytes, &[after.bits()]);
     for Want { run, numbers, only_chat, since } in wants.iter().take(MAX_WANTS) {
         let first = numbers.start.into();
-        let lines = numbers.len() as u64;
-        write_varints(&mut bytes, &[run.0, run.1, first, lines, (*only_chat).into(), age(*since, now)]);
+        let messages = numbers.len() as u64;
+        write_varints(&mut bytes, &[run.0, run.1, first, messages, (*only_chat).into(), age(*since, now)]);
     }
     bytes
 }
 
-/// Decodes wants into the query for their lines. It stops at the first want that is malformed or out of
+/// Decodes wants into the query for their messages. It stops at the first want that is malformed or out of
 /// order.
 pub(crate) fn decode_wants(mut bytes: &[u8], max_bytes: usize, now: Steady) -> Option<Query> {
     let [after] = varints(&mut bytes)?;
     let mut wants = Vec::<Want>::new();
-    while let Some([author, run, first, lines, only_chat, age]) = varints(&mut bytes)
+    while let Some([author, run, first, messages, only_chat, age]) = varints(&mut bytes)
         && wants.last().is_none_or(|last| (last.run, last.numbers.end) <= ((author, run), first as u32))
         && wants.len() < MAX_WANTS
     {
-        let numbers = first as u32..(first as u32).saturating_add(lines as u32);
+        let numbers = first as u32..(first as u32).saturating_add(messages as u32);
         wants.push(Want { run: (author, run), numbers, only_chat: only_chat != 0, since: time_of(age, now) });
     }
-    Some(Query::Lines { wants, after: Timestamp::from_bits(after), max_bytes })
+    Some(Query::Messages { wants, after: Timestamp::from_bits(after), max_bytes })
 }
 
 /// Encodes when a message was written, as its age and two flags.
@@ -263,21 +271,21 @@ pub(crate) fn decode_dating(word: u64, now: Steady) -> Dating {
 }
 
 impl Offered {
-    /// Estimates the number of the first line to fetch, so that the lines from there on take `share_cap` bytes.
-    /// All lines together take `bytes`.
+    /// Estimates the number of the first message to fetch, so that the messages from there on take
+    /// `share_cap` bytes. All messages together take `bytes`.
     fn first_number_that_fits(&self, bytes: u64, share_cap: u64) -> u32 {
-        let mut line_count: u32 = 0;
+        let mut message_count: u32 = 0;
         let mut end: u32 = 0;
-        for span in self.received_lines.iter() {
-            line_count += span.lines;
+        for span in self.received_messages.iter() {
+            message_count += span.messages;
             end = span.numbers().end;
         }
         if bytes <= share_cap {
             return 0;
         }
-        // All lines are assumed to have the same size.
-        let fitting_lines = u64::from(line_count).saturating_mul(share_cap).div_ceil(bytes);
-        end.saturating_sub(fitting_lines as u32)
+        // All messages are assumed to have the same size.
+        let fitting_messages = u64::from(message_count).saturating_mul(share_cap).div_ceil(bytes);
+        end.saturating_sub(fitting_messages as u32)
     }
 }
 

@@ -2,8 +2,8 @@
 //! and the database answer the same queries.
 //!
 //! An *exchange* is one stream on which two neighbours compare their histories of a room. An *entry* is a
-//! stored message, and its *envelope* is its signed data, which can carry several *lines* (texts or
-//! payloads). A *run* is the series of lines that an author numbers from 0 after a start.
+//! stored message, and its *envelope* is its signed data, which can carry several *messages* (texts or
+//! payloads). A *run* is the series of messages that an author numbers from 0 after a start.
 
 use std::ops::Range;
 
@@ -22,8 +22,9 @@ use crate::base::model::{MessageId, Timestamp, dating::Steady};
 /// runs.
 #[derive(Clone, Debug)]
 pub(crate) enum Query {
-    /// A page of the entries that have a line with this offset or a later one, in the order of their offsets.
-    /// An *offset* is a position in the room's log, which has the messages in the order of their delivery.
+    /// A page of the entries that have a message with this offset or a later one, in the order of their
+    /// offsets. An *offset* is a position in the room's log, which has the messages in the order of their
+    /// delivery.
     FromOffset(u64),
     /// A page of the entries before this shown time, timestamp and ID, the latest first. `only_chat`
     /// restricts it to [`Class::Chat`](super::Class::Chat). The *shown time* is the time that readers see.
@@ -35,16 +36,16 @@ pub(crate) enum Query {
     Changed { after: u64, since: Steady },
     /// The runs with these IDs. Unknown ones are left out.
     Runs(Vec<RunId>),
-    /// The entries that have an envelope, a wanted line and a timestamp above `after`, sorted by timestamp.
-    /// The result ends before it exceeds `max_bytes` bytes or [`HISTORY_WINDOW`](super::limits::HISTORY_WINDOW)
-    /// entries.
-    Lines { wants: Vec<Want>, after: Timestamp, max_bytes: usize },
+    /// The entries that have an envelope, a wanted message and a timestamp above `after`, sorted by
+    /// timestamp. The result ends before it exceeds `max_bytes` bytes or
+    /// [`HISTORY_WINDOW`](super::limits::HISTORY_WINDOW) entries.
+    Messages { wants: Vec<Want>, after: Timestamp, max_bytes: usize },
     /// The entries of a *window*, the range of timestamps that an exchange covers, sorted by timestamp and
     /// ID. `log/comparing.rs` selects those that fit its *terms*, which say how much history the peer can
     /// keep. The result ends early if they are too many, or have more than `max_bytes` bytes.
     ///
     /// `only_unnumbered` selects only the entries that belong to no run, regardless of the budget in the
-    /// terms. They are what remains to be compared after the runs were compared by their line numbers.
+    /// terms. They are what remains to be compared after the runs were compared by their message numbers.
     Window { window: Window, max_bytes: usize, only_unnumbered: bool },
     /// The envelopes of [shed](Entry::shed_bytes) retained values, each given by its subject's hash and its
     /// ID. Values that were replaced meanwhile are left out.
@@ -68,15 +69,15 @@ impl Query {
     }
 }
 
-/// A range of lines of one run that a node asks for. A list of wants is sorted by run and number, without
+/// A range of messages of one run that a node asks for. A list of wants is sorted by run and number, without
 /// overlaps.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Want {
     pub(crate) run: RunId,
     pub(crate) numbers: Range<u32>,
-    /// Whether only lines of [`Class::Chat`](super::Class::Chat) are wanted.
+    /// Whether only messages of [`Class::Chat`](super::Class::Chat) are wanted.
     pub(crate) only_chat: bool,
-    /// Only lines that were written at or after this time are wanted.
+    /// Only messages that were written at or after this time are wanted.
     pub(crate) since: Steady,
 }
 

@@ -2,8 +2,8 @@
 //! database returns when it is opened. The archive passes these types between the loop's thread and the
 //! database's thread.
 //!
-//! An *entry* is a stored message (also called a *line*), and its *envelope* is its signed data. An *offset*
-//! is a position in a room's *log*, which has the room's messages in the order of their delivery.
+//! An *entry* is a stored message (also called a *message*), and its *envelope* is its signed data. An
+//! *offset* is a position in a room's *log*, which has the room's messages in the order of their delivery.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use libp2p::PeerId;
 
 use super::{Entry, floors::Floors, runs::Run};
 use crate::base::model::{
-    HistoryExtent, MessageId, Nick, Room, Timestamp, cursor::Author, dating::Steady, post::Origin,
+    HistoryExtent, MessageId, Nick, Room, Timestamp, batch::Origin, cursor::Author, dating::Steady,
 };
 
 /// A change to the stored history of a room.
@@ -19,7 +19,7 @@ use crate::base::model::{
 pub(crate) enum Write {
     /// Adds a message. If the room has the message already, only a missing offset is added.
     Add(Entry),
-    /// Stores another version of a line. It is ignored if the room does not have that line.
+    /// Stores another version of a message. It is ignored if the room does not have that message.
     Replace(Entry),
     /// Sets the offset of a stored message that has waited for earlier ones, and has been appended to the
     /// log.
@@ -36,7 +36,7 @@ pub(crate) enum Write {
     /// Stores the counts and the encoded state of the room's *ledger*, which records which of each author's
     /// numbered messages have arrived. See [`StoredRoom`] for the fields.
     Counts { length: u64, changes: u64, state: Vec<u8> },
-    /// Records whether the room has lines of this node that no other member has yet.
+    /// Records whether the room has messages of this node that no other member has yet.
     HasQueue(bool),
     /// Records whether the node has dropped retained values of the room for lack of space.
     LacksValues(bool),
@@ -93,7 +93,7 @@ pub(crate) struct StoredRoom {
     pub(crate) extent: Extent,
     /// The most recently changed runs, [`RUNS`](super::limits::RUNS) at most.
     pub(crate) runs: Vec<Run>,
-    /// The *floors*, which summarise the runs that the history has forgotten, so that their lines are not
+    /// The *floors*, which summarise the runs that the history has forgotten, so that their messages are not
     /// accepted twice.
     pub(crate) floors: Floors,
     pub(crate) retained: Vec<Entry>,
@@ -109,17 +109,17 @@ pub(crate) struct StoredRoom {
 pub(crate) struct Extent {
     /// The number and size of the stored messages, and how far back they reach.
     pub(crate) reach: HistoryExtent,
-    /// The floors of the evicted lines that have no number. They hold the times that readers are shown, not
-    /// steady times.
+    /// The floors of the evicted messages that have no number. They hold the times that readers are shown,
+    /// not steady times.
     pub(crate) unnumbered: Floors,
-    /// The number of queued lines that were evicted since the latest `Write::HasQueue(false)`.
-    pub(crate) dropped_queued_lines: u64,
+    /// The number of queued messages that were evicted since the latest `Write::HasQueue(false)`.
+    pub(crate) dropped_queued_messages: u64,
     /// See [`Write::LacksValues`].
     pub(crate) lacks_values: bool,
 }
 
 impl Extent {
-    /// Whether a line without a number may have been evicted.
+    /// Whether a message without a number may have been evicted.
     pub(crate) fn covers(&self, entry: &Entry) -> bool {
         let evicted_until_ms = self.unnumbered.until(entry.run());
         evicted_until_ms.is_some_and(|until_ms| entry.shown_ms() as i64 <= until_ms)

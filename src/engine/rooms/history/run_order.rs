@@ -1,15 +1,15 @@
-//! Works out the order in which each author has begun its runs, so that the lines of an earlier run are
-//! delivered first. A *run* is the series of messages (*lines*) that an author numbers from 0 after a start,
-//! and a *post* is a validated message. Each room has one `RunOrder`.
+//! Works out the order in which each author has begun its runs, so that the messages of an earlier run are
+//! delivered first. A *run* is the series of messages (*messages*) that an author numbers from 0 after a
+//! start, and a *batch* is a validated message. Each room has one `RunOrder`.
 //!
 //! A run's ID is the timestamp of its beginning, so IDs can be in any order once an author's clock or state
-//! was set back. The author's *endings*, in which its posts name the runs that came before, therefore decide
-//! first. Then the ages of the runs decide, and last the IDs. A message travels with its age, to which each
-//! node adds the time for which it has held the message. The age is *exact* if none of them has restarted
-//! meanwhile.
+//! was set back. The author's *endings*, in which its batches name the runs that came before, therefore
+//! decide first. Then the ages of the runs decide, and last the IDs. A message travels with its age, to which
+//! each node adds the time for which it has held the message. The age is *exact* if none of them has
+//! restarted meanwhile.
 //!
 //! For example, an author begins a run with the ID 900, restarts with its clock set back, and begins one with
-//! the ID 400. By their IDs, 400 would come first. But the posts of 400 name 900 as ended, so 900 comes
+//! the ID 400. By their IDs, 400 would come first. But the batches of 400 name 900 as ended, so 900 comes
 //! first. Without that ending, the greater age of 900 would show the same.
 
 use std::ops::Range;
@@ -18,16 +18,16 @@ use super::{limits, runs::RunId};
 use crate::{
     base::model::{
         Timestamp,
+        batch::Batch,
         cursor::{Author, author_of},
         dating::{Steady, millis},
         limits::{CLOCK_SET_BACK, CLOCKS_AGREE},
-        post::Post,
     },
     engine::rooms::limits::GOSSIP_SPREAD_TIME,
 };
 
 /// Maximum number of runs of one author whose order a node knows, at 48 bytes each. Each start of the author
-/// takes two (an empty run, and the one that its first line begins), and its endings name eight.
+/// takes two (an empty run, and the one that its first message begins), and its endings name eight.
 const ORDERED_RUNS: usize = 32;
 
 /// Maximum number of 8-byte words for the stored order of runs whose IDs are misleading. Each commit to the
@@ -54,8 +54,8 @@ struct RunTimes {
     began: Steady,
     /// Whether `began` was computed from an exact age.
     is_exact: bool,
-    /// The run lasted at least until this time. `Steady::MIN` unless a post with an exact age has shown that
-    /// the run has lines.
+    /// The run lasted at least until this time. `Steady::MIN` unless a batch with an exact age has shown that
+    /// the run has messages.
     active_until: Steady,
     /// The ID of the next run according to the author's endings, or 0.
     successor: u64,
@@ -65,8 +65,8 @@ struct RunTimes {
     /// Whether the run was restored from the disk. This node has then been off since `began`, so the run is
     /// older than it seems.
     is_stored: bool,
-    /// Whether this node has received posts of the run live, and not from a history. If so, it would probably
-    /// have heard of any older run by then, so a run that turns up later is likely to be newer.
+    /// Whether this node has received batches of the run live, and not from a history. If so, it would
+    /// probably have heard of any older run by then, so a run that turns up later is likely to be newer.
     was_live: bool,
 }
 
@@ -131,9 +131,9 @@ impl RunOrder {
         words
     }
 
-    /// Updates the times and the position of a post's run from the age of the post.
-    fn note_post(&mut self, post: &Post) {
-        let new = RunTimes::from_post(post);
+    /// Updates the times and the position of a batch's run from the age of the batch.
+    fn note_batch(&mut self, batch: &Batch) {
+        let new = RunTimes::from_batch(batch);
         if new.run == 0 {
             return;
         }
@@ -144,23 +144,24 @@ impl RunOrder {
         self.sort_if_contradicted((new.author, new.run));
     }
 
-    /// Links each run that a post names as ended to its successor. `goodbyes` has a post without lines for
-    /// each of those runs, the earliest first.
-    pub(crate) fn note_endings(&mut self, post: &Post, goodbyes: &[Post]) {
-        let author = author_of(&post.author);
-        let mut successor = post.place.run;
-        self.note_post(post);
+    /// Links each run that a batch names as ended to its successor. `goodbyes` has a batch without messages
+    /// for each of those runs, the earliest first.
+    pub(crate) fn note_endings(&mut self, batch: &Batch, goodbyes: &[Batch]) {
+        let author = author_of(&batch.author);
+        let mut successor = batch.place.run;
+        self.note_batch(batch);
         for goodbye in goodbyes.iter().rev() {
-            self.note_post(goodbye);
+            self.note_batch(goodbye);
             let run = goodbye.place.run;
             let Some(at) = self.position((author, run)) else { return };
-            // An author's first line begins a new run, so a post from before that line is in a run that stays
-            // empty. Such a run does not replace a known successor that has lines.
-            let is_successor_empty = successor == post.place.run && post.place.after(post.lines).number == 0;
+            // An author's first message begins a new run, so a batch from before that message is in a run
+            // that stays empty. Such a run does not replace a known successor that has messages.
+            let is_successor_empty =
+                successor == batch.place.run && batch.place.after(batch.messages).number == 0;
             let known_successor = self.position((author, self.runs[at].successor));
-            let known_successor_has_lines =
+            let known_successor_has_messages =
                 known_successor.is_some_and(|index| self.runs[index].active_until != Steady::MIN);
-            if !(is_successor_empty && known_successor_has_lines) {
+            if !(is_successor_empty && known_successor_has_messages) {
                 self.runs[at].successor = successor;
             }
             successor = run;
@@ -282,19 +283,19 @@ impl RunOrder {
 }
 
 impl RunTimes {
-    /// Returns what a post shows about its run.
-    fn from_post(post: &Post) -> Self {
-        let has_lines = post.place.after(post.lines).number > 0;
+    /// Returns what a batch shows about its run.
+    fn from_batch(batch: &Batch) -> Self {
+        let has_messages = batch.place.after(batch.messages).number > 0;
         RunTimes {
-            active_until: if post.written.is_exact && has_lines { post.written.at } else { Steady::MIN },
-            began_by_author_ms: post
+            active_until: if batch.written.is_exact && has_messages { batch.written.at } else { Steady::MIN },
+            began_by_author_ms: batch
                 .written
                 .is_shown_time_trusted
-                .then(|| post.time.shown_ms(post.lead).cast_signed() - post.run_age),
-            is_exact: post.written.is_exact,
+                .then(|| batch.time.shown_ms(batch.lead).cast_signed() - batch.run_age),
+            is_exact: batch.written.is_exact,
             is_stored: false,
-            was_live: !post.is_earlier(),
-            ..RunTimes::stored((author_of(&post.author), post.place.run), post.began())
+            was_live: !batch.is_earlier(),
+            ..RunTimes::stored((author_of(&batch.author), batch.place.run), batch.began())
         }
     }
 
@@ -332,7 +333,7 @@ impl RunTimes {
     }
 
     /// Whether this run was still active after `other` had begun. It allows a margin, because an exact age
-    /// leaves out the time for which a post was in transit.
+    /// leaves out the time for which a batch was in transit.
     fn was_active_after(&self, other: &RunTimes) -> bool {
         let transit_margin = if self.shares_clock(other) { CLOCKS_AGREE } else { GOSSIP_SPREAD_TIME };
         self.active_until > other.began.saturating_add(millis(transit_margin))
@@ -365,8 +366,8 @@ impl RunTimes {
         }
     }
 
-    /// Whether nothing reliable puts this run before `other`. Lines that waited for a connection all get the
-    /// age of their arrival, and the IDs mean nothing if the author's clock was set between the runs.
+    /// Whether nothing reliable puts this run before `other`. Messages that waited for a connection all get
+    /// the age of their arrival, and the IDs mean nothing if the author's clock was set between the runs.
     fn is_order_uncertain(&self, other: &RunTimes) -> bool {
         let id_offset = |run: &RunTimes| Timestamp::from_bits(run.run).ms().cast_signed() - run.began;
         let was_clock_set =
@@ -413,7 +414,7 @@ impl RunTimes {
             // The author's clock is preferred to the IDs, which run ahead of it for a while after a crash.
             (self.began_by_author_ms, self.run) < (other.began_by_author_ms, other.run)
         } else if seem_to_overlap {
-            // Only a delayed post can cause an overlap. A delay distorts the middle of a run least.
+            // Only a delayed batch can cause an overlap. A delay distorts the middle of a run least.
             self.began.midpoint(self.active_until) < other.began.midpoint(other.active_until)
         } else {
             self.run < other.run

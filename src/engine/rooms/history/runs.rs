@@ -1,9 +1,9 @@
-//! The record of a **run**: the lines that an author numbers from 0 after a start. It notes which lines have
-//! arrived and which were appended to the room's log. The ledger holds these records, and the database stores
-//! them. A record outlasts its messages, so that an expired message is not accepted again.
+//! The record of a **run**: the messages that an author numbers from 0 after a start. It notes which messages
+//! have arrived and which were appended to the room's log. The ledger holds these records, and the database
+//! stores them. A record outlasts its messages, so that an expired message is not accepted again.
 //!
-//! A *line* is one message. A room's *log* has its lines in the order of their delivery, and an *offset* is a
-//! position in the log. The *ledger* is the room's record of which lines have arrived.
+//! A *message* is one message. A room's *log* has its messages in the order of their delivery, and an
+//! *offset* is a position in the log. The *ledger* is the room's record of which messages have arrived.
 
 use std::time::Duration;
 
@@ -13,9 +13,9 @@ pub(crate) use super::entry::RunId;
 use super::{Entry, limits};
 use crate::base::model::{
     Nick, Timestamp,
+    batch::{Appended, Batch},
     cursor::{SequenceNumber, author_of},
     dating::{Dating, Steady},
-    post::{Appended, Post},
     spans::Spans,
 };
 
@@ -24,54 +24,54 @@ use crate::base::model::{
 pub(crate) struct Run {
     pub(crate) author: PeerId,
     pub(crate) nick: Option<Nick>,
-    /// The run's ID and the lines that have arrived, whether the history still has them or not. Below
-    /// [`Spans::exact_from`], the set may also include lines that never arrived.
-    pub(crate) received_lines: Spans,
+    /// The run's ID and the messages that have arrived, whether the history still has them or not. Below
+    /// [`Spans::exact_from`], the set may also include messages that never arrived.
+    pub(crate) received_messages: Spans,
     /// Bytes of the history's memory budget that the run's messages have taken: first for chat, then for all
     /// other messages.
     pub(crate) bytes: [u64; 2],
-    /// When the run's first line was written. `Steady` is a time by this node's count of the milliseconds for
-    /// which it has been running.
+    /// When the run's first message was written. `Steady` is a time by this node's count of the milliseconds
+    /// for which it has been running.
     pub(crate) began: Steady,
-    /// When the run's latest line was written.
+    /// When the run's latest message was written.
     pub(crate) last_written_at: Steady,
     /// How many numbered messages had arrived in the room once the run's latest message had arrived. The
     /// ledger calls this its count of *changes*.
     pub(crate) last_change: u64,
-    /// The lines before this number have been appended to the log, or given up as lost.
+    /// The messages before this number have been appended to the log, or given up as lost.
     pub(crate) next_number: u32,
-    /// The timestamp of the run's latest appended *post*, a validated message on its way to the readers.
+    /// The timestamp of the run's latest appended *batch*, a validated message on its way to the readers.
     pub(crate) time: Timestamp,
-    /// The offset in the log just after that post.
+    /// The offset in the log just after that batch.
     pub(crate) end_offset: u64,
     pub(crate) end: End,
     pub(crate) since_join: Option<PartSinceJoin>,
     pub(crate) unseen: Option<UnseenStart>,
 }
 
-/// The part of a run that may have been written while this node was in the room, so that missing lines of it
-/// count as lost. `offset` and `number` are those of the part's first line.
+/// The part of a run that may have been written while this node was in the room, so that missing messages of
+/// it count as lost. `offset` and `number` are those of the part's first message.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(crate) struct PartSinceJoin {
     #[prost(uint64, tag = "1")]
     pub(crate) offset: u64,
     #[prost(uint32, tag = "2")]
     pub(crate) number: u32,
-    /// The part's last line was written no later than this time.
+    /// The part's last message was written no later than this time.
     #[prost(sint64, tag = "3")]
     pub(crate) written_until: i64,
 }
 
-/// The first lines of a run that began before this node was in the room, if no neighbour had them.
+/// The first messages of a run that began before this node was in the room, if no neighbour had them.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(crate) struct UnseenStart {
     /// The length of the log when this node learnt of the run.
     #[prost(uint64, tag = "1")]
     pub(crate) offset: u64,
-    /// The number of those lines.
+    /// The number of those messages.
     #[prost(uint32, tag = "2")]
-    pub(crate) lines: u32,
-    /// Those lines may have been written until this time. See [`Appended::unseen_until`].
+    pub(crate) messages: u32,
+    /// Those messages may have been written until this time. See [`Appended::unseen_until`].
     #[prost(sint64, tag = "3")]
     pub(crate) until: i64,
 }
@@ -82,21 +82,21 @@ pub(crate) enum End {
     /// The author has reported no end.
     #[default]
     Open,
-    /// The author has crashed, and does not know how many lines the run had.
+    /// The author has crashed, and does not know how many messages the run had.
     Unknown,
-    /// The author has reported how many lines the run had.
+    /// The author has reported how many messages the run had.
     Known,
 }
 
 impl Run {
-    /// Creates the record of a run without any line. `written_at`: when its first known post was written.
+    /// Creates the record of a run without any message. `written_at`: when its first known batch was written.
     pub(crate) fn new(author: PeerId, run: u64, written_at: Steady) -> Self {
-        let mut received_lines = Spans::default();
-        received_lines.set_run(run);
+        let mut received_messages = Spans::default();
+        received_messages.set_run(run);
         Run {
             author,
             nick: None,
-            received_lines,
+            received_messages,
             bytes: [0; 2],
             began: written_at,
             last_written_at: written_at,
@@ -112,53 +112,53 @@ impl Run {
     }
 
     pub(crate) fn id(&self) -> RunId {
-        (author_of(&self.author), self.received_lines.run())
+        (author_of(&self.author), self.received_messages.run())
     }
 
-    /// Returns the run and number of the next line to append.
+    /// Returns the run and number of the next message to append.
     pub(crate) fn place(&self) -> SequenceNumber {
-        SequenceNumber { run: self.received_lines.run(), number: self.next_number }
+        SequenceNumber { run: self.received_messages.run(), number: self.next_number }
     }
 
-    /// Returns a *head*: a post without lines, which reports that the run has reached [`Self::place`].
-    pub(crate) fn head(&self) -> Post {
-        // A post implies that its run began `run_age` before its timestamp. `run_age` includes lines that have
-        // arrived but are not appended yet, and `self.time` does not. The timestamp is therefore raised, so
-        // that the run does not seem to have begun earlier than it did.
+    /// Returns a *head*: a batch without messages, which reports that the run has reached [`Self::place`].
+    pub(crate) fn head(&self) -> Batch {
+        // A batch implies that its run began `run_age` before its timestamp. `run_age` includes messages that
+        // have arrived but are not appended yet, and `self.time` does not. The timestamp is therefore raised,
+        // so that the run does not seem to have begun earlier than it did.
         let run_age = self.last_written_at - self.began;
         let time = self.time.max(
             Timestamp::before_run(self.place().run).ahead(Duration::from_millis(run_age.unsigned_abs())),
         );
-        Post {
+        Batch {
             written: Dating { at: self.last_written_at, is_exact: true, is_shown_time_trusted: false },
             run_age,
-            ..Post::head(self.author, self.nick.clone(), time, self.place())
+            ..Batch::head(self.author, self.nick.clone(), time, self.place())
         }
     }
 
     /// Records the arrival of a message. `last_change` is the ledger's new count of changes.
     pub(crate) fn add(&mut self, entry: &Entry, last_change: u64) {
-        self.received_lines.cover(entry.span(), self.next_number);
+        self.received_messages.cover(entry.span(), self.next_number);
         self.bytes[usize::from(!entry.is_chat())] += (limits::HISTORY_ENTRY_BYTES + entry.size()) as u64;
         self.began = self.began.min(entry.said.at);
         self.last_written_at = self.last_written_at.max(entry.said.at);
         self.last_change = last_change;
     }
 
-    /// Updates `unseen` for a post that is appended at `offset`. If the post is itself one of the unseen
-    /// lines and has arrived late, only the lines before it remain unseen.
-    pub(crate) fn note_unseen_start(&mut self, Appended { post, unseen_until, .. }: &Appended, offset: u64) {
-        let lines_before_post = post.place.number;
+    /// Updates `unseen` for a batch that is appended at `offset`. If the batch is itself one of the unseen
+    /// messages and has arrived late, only the messages before it remain unseen.
+    pub(crate) fn note_unseen_start(&mut self, Appended { batch, unseen_until, .. }: &Appended, offset: u64) {
+        let messages_before_batch = batch.place.number;
         let unseen = match self.unseen {
-            None => unseen_until.map(|until| UnseenStart { offset, lines: lines_before_post, until }),
-            Some(known) if lines_before_post >= known.lines => Some(known),
+            None => unseen_until.map(|until| UnseenStart { offset, messages: messages_before_batch, until }),
+            Some(known) if messages_before_batch >= known.messages => Some(known),
             Some(known) => Some(UnseenStart {
-                lines: lines_before_post,
-                until: known.until.min(post.written.at),
+                messages: messages_before_batch,
+                until: known.until.min(batch.written.at),
                 ..known
             }),
         };
-        self.unseen = unseen.filter(|unseen| unseen.lines > 0);
+        self.unseen = unseen.filter(|unseen| unseen.messages > 0);
     }
 
     /// Merges another record of the same run into this one. A record in memory may have been created anew
@@ -173,7 +173,7 @@ impl Run {
         self.next_number = self.next_number.max(other.next_number);
         self.time = self.time.max(other.time);
         self.end = self.end.max(other.end);
-        self.unseen = self.unseen.into_iter().chain(other.unseen).min_by_key(|unseen| unseen.lines);
+        self.unseen = self.unseen.into_iter().chain(other.unseen).min_by_key(|unseen| unseen.messages);
         self.since_join = match (self.since_join, other.since_join) {
             (Some(own_part), Some(other_part)) => {
                 let earlier = if own_part.offset <= other_part.offset { own_part } else { other_part };
@@ -184,9 +184,9 @@ impl Run {
             }
             (own_part, other_part) => own_part.or(other_part),
         };
-        self.received_lines.mark_inexact_below(other.received_lines.exact_from());
-        for span in other.received_lines.iter() {
-            self.received_lines.cover(span, self.next_number);
+        self.received_messages.mark_inexact_below(other.received_messages.exact_from());
+        for span in other.received_messages.iter() {
+            self.received_messages.cover(span, self.next_number);
         }
     }
 }

@@ -136,12 +136,12 @@ impl Window {
     }
 }
 
-/// How far a node has got in an author's current *run*: the series of messages (*lines*) that the author has
-/// numbered from 0 since its start.
+/// How far a node has got in an author's current *run*: the series of messages (*messages*) that the author
+/// has numbered from 0 since its start.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Progress {
-    /// The run and number of the next line to deliver.
+    /// The run and number of the next message to deliver.
     pub(crate) next: SequenceNumber,
-    /// The number of the first line after the latest *gap* (lines that were given up as lost), or 0.
+    /// The number of the first message after the latest *gap* (messages that were given up as lost), or 0.
     pub(crate) gap_end: u32,
 }

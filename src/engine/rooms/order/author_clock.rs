@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_line_makes_no_live_message_stale() {
+    fn a_slow_message_makes_no_live_message_stale() {
         let messages: [_; 100] = std::array::from_fn(|n| (500 + n as u64, 0, 3 * n as u64));
         let oldest = ages(messages).into_iter().max().expect("ages");
         assert!((5..limits::MQTT_STALE_AGE.as_secs()).contains(&oldest), "{oldest}");

@@ -1,10 +1,10 @@
 //! Records since when this node and its readers have listened in a room. The ordering stage uses that to
-//! distinguish lost lines from lines that were written before anybody here listened.
+//! distinguish lost messages from messages that were written before anybody here listened.
 //!
-//! A *line* is one message, and a *run* is the sequence of lines that an author has numbered from 0 since a
-//! start. A line is *heard* if it was written while this node listened, so that its absence is a loss. A
-//! *reader* is a client that follows the room, and its *cursor* records how far it has read. `Steady` is this
-//! node's monotonic time, and a line's `written.at` tells in that time when it was written.
+//! A *message* is one message, and a *run* is the sequence of messages that an author has numbered from 0
+//! since a start. A message is *heard* if it was written while this node listened, so that its absence is a
+//! loss. A *reader* is a client that follows the room, and its *cursor* records how far it has read. `Steady`
+//! is this node's monotonic time, and a message's `written.at` tells in that time when it was written.
 
 use std::time::Instant;
 
@@ -13,7 +13,7 @@ use libp2p::PeerId;
 use crate::{
     base::model::dating::Steady,
     engine::{
-        api::start_point::{LineInfo, StartPoint},
+        api::start_point::{MessageInfo, StartPoint},
         rooms::{history::runs::Run, limits},
     },
 };
@@ -21,15 +21,15 @@ use crate::{
 /// Maximum number of readers per room whose cursors decide which earlier messages are worth waiting for.
 const MAX_TRACKED_READERS: usize = 4;
 
-/// The times since which this node and its readers expect a room's lines.
+/// The times since which this node and its readers expect a room's messages.
 pub(crate) struct Listening {
-    /// Since when the node would have noticed new lines. If the history is on disk, this outlasts restarts:
-    /// it is the time at which the node first joined the room.
+    /// Since when the node would have noticed new messages. If the history is on disk, this outlasts
+    /// restarts: it is the time at which the node first joined the room.
     pub(crate) start: Steady,
-    /// Lines from before this time are fetched only as history, or if their absence would be a loss.
+    /// Messages from before this time are fetched only as history, or if their absence would be a loss.
     pub(crate) horizon: Steady,
-    /// The ledger, which records the arrived lines of each run, forgets old runs. A line that was written up
-    /// to this time may have arrived even if the ledger does not list it.
+    /// The ledger, which records the arrived messages of each run, forgets old runs. A message that was
+    /// written up to this time may have arrived even if the ledger does not list it.
     pub(crate) forgotten_until: Steady,
     /// This node's own ID. Its earlier runs had ended before it joined the room.
     pub(crate) local: Option<PeerId>,
@@ -58,14 +58,15 @@ impl Listening {
         self.caught_up_at = Some(now);
     }
 
-    /// Whether by `time` this node had caught up, and the online members had announced their line numbers. If
-    /// a run later turns out to be longer, its further lines may have been written while this node listened.
+    /// Whether by `time` this node had caught up, and the online members had announced their message numbers.
+    /// If a run later turns out to be longer, its further messages may have been written while this node
+    /// listened.
     pub(super) fn had_caught_up(&self, time: Instant) -> bool {
         self.caught_up_at.is_some_and(|caught_up_at| caught_up_at + limits::ORDER_SETTLE <= time)
     }
 
-    /// Whether a run of `author` that ended at `until` at the latest can have lines that were written while
-    /// this node listened.
+    /// Whether a run of `author` that ended at `until` at the latest can have messages that were written
+    /// while this node listened.
     pub(super) fn overlaps(&self, author: &PeerId, until: Steady) -> bool {
         until >= self.start && self.local != Some(*author)
     }
@@ -76,7 +77,7 @@ impl Listening {
         if self.local == Some(*author) { until.min(self.joined_at - 1) } else { until }
     }
 
-    /// Adds a reader that wants lines from the past. At the limit, the oldest reader is forgotten.
+    /// Adds a reader that wants messages from the past. At the limit, the oldest reader is forgotten.
     pub(crate) fn add_reader(&mut self, start_point: StartPoint) {
         if self.readers.len() >= MAX_TRACKED_READERS {
             self.readers.remove(0);
@@ -84,16 +85,16 @@ impl Listening {
         self.readers.push(start_point);
     }
 
-    /// Returns the number from which on a run's lines were written while this node listened, if there is one.
-    /// `first` is the run's first line, and `run` is the ledger's record of the run. `follows_heard` says
-    /// that this node has heard an earlier run of the same author.
+    /// Returns the number from which on a run's messages were written while this node listened, if there is
+    /// one. `first` is the run's first message, and `run` is the ledger's record of the run. `follows_heard`
+    /// says that this node has heard an earlier run of the same author.
     pub(super) fn first_heard_number(
         &self,
-        first: &LineInfo,
+        first: &MessageInfo,
         run: Option<&Run>,
         follows_heard: bool,
     ) -> Option<u32> {
-        // `run.next_number` is the first line that was neither appended to the room's log nor given up as
+        // `run.next_number` is the first message that was neither appended to the room's log nor given up as
         // lost.
         let began_while_listening = first.written.at >= self.start && first.written.at > self.forgotten_until;
         let continued_while_listening =
@@ -106,14 +107,14 @@ impl Listening {
     }
 
     /// Returns the number at which a run continues, if this node has caught up and has appended a part of the
-    /// run to the room's log. No neighbour had further lines when this node caught up, so their author may
+    /// run to the room's log. No neighbour had further messages when this node caught up, so their author may
     /// have queued them while this node listened.
     pub(super) fn continuation_number(&self, run: &Run) -> Option<u32> {
         (self.caught_up_at.is_some() && run.next_number > 0).then_some(run.next_number)
     }
 
-    /// Returns the lowest line number of a run that a reader would miss, or `u32::MAX` if there is none.
-    pub(super) fn first_unread_number(&self, first: &LineInfo) -> u32 {
+    /// Returns the lowest message number of a run that a reader would miss, or `u32::MAX` if there is none.
+    pub(super) fn first_unread_number(&self, first: &MessageInfo) -> u32 {
         if first.written.at <= self.forgotten_until {
             return u32::MAX;
         }

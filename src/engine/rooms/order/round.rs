@@ -2,8 +2,8 @@
 //! [`Order`](super::Order) begins the rounds, and `waiting.rs` decides from their state when to stop waiting.
 //!
 //! A *neighbour* is a connected member of the room. It is asked in a history *exchange*, a stream on which
-//! two nodes compare their stored messages. A *post* is a received message that may have to wait for earlier
-//! messages (*lines*) of its author.
+//! two nodes compare their stored messages. A *batch* is a received message that may have to wait for earlier
+//! messages (*messages*) of its author.
 
 use std::time::{Duration, Instant};
 
@@ -23,7 +23,7 @@ pub(crate) struct Neighbours {
     pub(crate) peers: Vec<PeerId>,
     /// Whether a history exchange that this node has begun is in progress.
     pub(crate) is_exchanging: bool,
-    /// All other members that can have the room's lines. `None` if they are unknown, because the room is
+    /// All other members that can have the room's messages. `None` if they are unknown, because the room is
     /// public or has keepers, which store its history without being members.
     pub(crate) holders: Option<Vec<PeerId>>,
 }
@@ -55,9 +55,9 @@ pub(super) struct Round {
 pub(super) struct RoundState {
     /// Whether no connected neighbour's answer is pending, or the round has timed out.
     pub(super) has_ended: bool,
-    /// Whether the round has lasted long enough to release the first posts of an author, which wait only in
+    /// Whether the round has lasted long enough to release the first batches of an author, which wait only in
     /// case earlier ones exist: `ORDER_SETTLE` with at least one answer, or that long without a success.
-    pub(super) may_release_first_posts: bool,
+    pub(super) may_release_first_batches: bool,
     /// Whether all `Neighbours::holders` and all neighbours have answered, and none of them while its history
     /// on disk was unavailable.
     pub(super) has_all_answers: bool,
@@ -113,7 +113,7 @@ impl Round {
             .is_some_and(|all| all.iter().chain(&neighbours.peers).all(|peer| self.has_answer_of(peer)));
         RoundState {
             has_ended,
-            may_release_first_posts: has_one_answer || is_silent_for(limits::ORDER_SETTLE),
+            may_release_first_batches: has_one_answer || is_silent_for(limits::ORDER_SETTLE),
             has_all_answers: has_all_answers && !self.has_partial_answer,
         }
     }
@@ -122,10 +122,10 @@ impl Round {
         self.answered.contains(peer)
     }
 
-    /// Whether the next round may bring lines of an author. A neighbour that waits for an author counts only
-    /// if this node has not asked the author itself. Otherwise two nodes that have both asked the author
+    /// Whether the next round may bring messages of an author. A neighbour that waits for an author counts
+    /// only if this node has not asked the author itself. Otherwise two nodes that have both asked the author
     /// would keep each other waiting.
-    pub(super) fn may_bring_lines_of(&self, author: &PeerId) -> bool {
+    pub(super) fn may_bring_messages_of(&self, author: &PeerId) -> bool {
         let may_still_spread = self.is_spreading && !self.has_answer_of(author);
         let may_come_through_neighbour = self.neighbour_awaits_author && !self.asked.contains(author);
         may_still_spread || may_come_through_neighbour

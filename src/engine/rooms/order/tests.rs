@@ -4,9 +4,9 @@ use super::*;
 use crate::{
     base::model::{
         Content, Data,
+        batch::Origin,
         cursor::{Cursor, SequenceNumber},
         dating::Dating,
-        post::Origin,
     },
     engine::{
         api::{
@@ -66,13 +66,14 @@ impl Test {
         let (room, nick) = ("den".parse().expect("valid"), "ada".parse().expect("valid"));
         let time = Timestamp::from_ms(run_ms + u64::from(number));
         let envelope = Envelope { author: self.author, room, nick, time, body };
-        let post = Post::new(envelope, &SequenceNumber { run: run_ms << 16, number }.into(), [0; 32], origin);
+        let batch =
+            Batch::new(envelope, &SequenceNumber { run: run_ms << 16, number }.into(), [0; 32], origin);
         let said = Dating {
             at: (time.ms() + self.lag_ms).cast_signed(),
             is_exact: true,
             is_shown_time_trusted: true,
         };
-        self.order.push(Post { written: said, ..post }, true, self.now);
+        self.order.push(Batch { written: said, ..batch }, true, self.now);
     }
 
     fn say(&mut self, run_ms: u64, numbers: &[u32]) {
@@ -107,10 +108,10 @@ impl Test {
     /// What was appended since the last call.
     fn appended(&mut self) -> String {
         let mut words = Vec::new();
-        while let Some(Appended { post, gap, is_late, .. }) = self.order.next_appended() {
+        while let Some(Appended { batch, gap, is_late, .. }) = self.order.next_appended() {
             words.extend((gap > 0).then(|| format!("gap:{gap}")));
             let late = if is_late { "late:" } else { "" };
-            words.extend(post.message.map(|message| format!("{late}{}", message.content.text().0)));
+            words.extend(batch.message.map(|message| format!("{late}{}", message.content.text().0)));
         }
         words.join(" ")
     }
@@ -160,8 +161,8 @@ fn the_tail_of_a_run_that_was_open_when_this_node_had_caught_up_is_waited_for() 
     test.order.on_compared(Timestamp::END, test.now);
     test.order.listening.on_caught_up(test.now);
     test.wait(limits::ORDER_SETTLE);
-    let end = Post::head(test.author, None, began, SequenceNumber { run: began.bits(), number: 3 });
-    test.order.push(Post { is_goodbye: true, ..end }, false, test.now);
+    let end = Batch::head(test.author, None, began, SequenceNumber { run: began.bits(), number: 3 });
+    test.order.push(Batch { is_goodbye: true, ..end }, false, test.now);
     test.push(START - 9, 1, Body::text("1"), Origin::Earlier);
     test.answer(true);
     assert_eq!(test.appended(), "0 1 gap:1");
@@ -174,7 +175,7 @@ fn the_tail_of_a_run_from_before_the_join_is_needed_once_this_node_has_caught_up
     test.push(START - 9, 0, Body::text("0"), Origin::Earlier);
     test.order.on_compared(Timestamp::END, test.now);
     let said = Dating { at: began.ms().cast_signed(), is_exact: true, is_shown_time_trusted: true };
-    let first = LineInfo::first(author_of(&test.author), began.bits(), said);
+    let first = MessageInfo::first(author_of(&test.author), began.bits(), said);
     assert_eq!(test.order.first_needed_number(&first), u32::MAX, "history is fetched only as far as it fits");
     test.order.listening.on_caught_up(test.now);
     assert_eq!(test.order.first_needed_number(&first), 1);
@@ -192,17 +193,17 @@ fn all_holes_are_given_up_when_no_member_has_them() {
 
 #[test]
 fn after_a_restart_the_end_of_a_run_is_not_given_up_because_another_neighbour_lacks_it() {
-    for (has_lines, expected) in [(true, "1 2"), (false, "gap:2")] {
+    for (has_messages, expected) in [(true, "1 2"), (false, "gap:2")] {
         let mut before = Test::settled();
         before.say(START + 1, &[0]);
         let mut test = Test { author: before.author, ..Test::new() };
         test.order.ledger = before.order.ledger;
         let began = Timestamp::from_ms(START + 1);
-        let end = Post::head(test.author, None, began, SequenceNumber { run: began.bits(), number: 3 });
-        test.order.push(Post { is_goodbye: true, ..end }, false, test.now);
+        let end = Batch::head(test.author, None, began, SequenceNumber { run: began.bits(), number: 3 });
+        test.order.push(Batch { is_goodbye: true, ..end }, false, test.now);
         test.order.on_compared(Timestamp::END, test.now);
         assert_eq!(test.appended(), "");
-        match has_lines {
+        match has_messages {
             true => test.say(START + 1, &[1, 2]),
             false => test.answer(true),
         }
@@ -224,7 +225,7 @@ fn without_the_author_a_hole_is_waited_for_and_longer_while_the_node_is_alone() 
 }
 
 #[test]
-fn lines_from_before_the_start_are_waited_for_while_a_neighbour_still_fetches() {
+fn messages_from_before_the_start_are_waited_for_while_a_neighbour_still_fetches() {
     let mut test = Test::new();
     test.say(START - 9, &[1]);
     test.wait(limits::ORDER_PACE);
@@ -238,7 +239,7 @@ fn lines_from_before_the_start_are_waited_for_while_a_neighbour_still_fetches() 
 }
 
 #[test]
-fn lines_from_before_the_start_are_needed_if_a_reader_would_miss_them() {
+fn messages_from_before_the_start_are_needed_if_a_reader_would_miss_them() {
     let mut test = Test::settled();
     let (mut cursor, time) = (Cursor::default(), Timestamp::from_ms(START - 9));
     let next = SequenceNumber { run: time.bits(), number: 1 };
@@ -307,7 +308,7 @@ fn a_lost_tail_shows_at_the_goodbye_and_the_next_run_need_not_wait() {
 }
 
 #[test]
-fn the_first_line_follows_an_announcement_at_once_and_a_late_announcement_changes_nothing() {
+fn the_first_message_follows_an_announcement_at_once_and_a_late_announcement_changes_nothing() {
     let (mut test, here) = (Test::settled(), Body::Here(Vec::new(), Vec::new()));
     test.push(START + 50, 0, here.clone(), Origin::Gossip);
     test.say(START + 100, &[0]);
@@ -374,7 +375,7 @@ fn messages_without_numbers_are_sorted_until_the_first_comparison() {
         let (room, nick) = ("den".parse().expect("valid"), "ada".parse().expect("valid"));
         let time = Timestamp::from_bits(START << 16 | count);
         let envelope = Envelope { author: test.author, room, nick, time, body: Body::text(text) };
-        test.order.push(Post::new(envelope, &Default::default(), [0; 32], Origin::Gossip), true, test.now);
+        test.order.push(Batch::new(envelope, &Default::default(), [0; 32], Origin::Gossip), true, test.now);
     }
     test.order.on_compared(Timestamp::END, test.now);
     assert_eq!(test.appended(), "a b c");
@@ -422,7 +423,7 @@ fn few_of_the_authors_that_have_been_silent_for_days_stay() {
 }
 
 #[test]
-fn a_held_post_is_counted_with_at_least_its_size() {
+fn a_held_batch_is_counted_with_at_least_its_size() {
     let size = size_of::<sequence::Held>();
     assert!(size <= sequence::ORDER_ITEM_BYTES, "{size}");
 }

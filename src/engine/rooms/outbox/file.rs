@@ -1,29 +1,29 @@
 //! Encodes and decodes the file `outbox`, in which the [`Outbox`](super::Outbox) stores unconfirmed chat
-//! lines.
+//! messages.
 //!
 //! ```text
 //! file   = "warren outbox 1\n", (length as a varint, record)*
 //! record = a protobuf message, encrypted to the node's identity unless the build has no private rooms:
 //!          1 varints: ID, time typed in ms, 1 if the room is private, 1 if it is an action
 //!          2 room   3 meeting point   4 text   5 envelope   6 message ID
-//!          7 the line that it answers   8 the line that it corrects   9 the envelope of that line, while 5 is empty
-//!          or only 10: the IDs of lines that are gone, as varints
+//!          7 the message that it answers   8 the message that it corrects   9 the envelope of that message, while 5 is empty
+//!          or only 10: the IDs of messages that are gone, as varints
 //! ```
 //! Changes are appended. A record replaces an earlier one with the same ID, and takes its position.
 //!
-//! The *envelope* is the signed line, and the *meeting point* identifies a private room. The code calls a
-//! `RoomQueue`, the queue of lines for one room, a *tray*.
+//! The *envelope* is the signed message, and the *meeting point* identifies a private room. The code calls a
+//! `RoomQueue`, the queue of messages for one room, a *tray*.
 
 use std::str::FromStr;
 
 use libp2p::identity::Keypair;
 
-use super::{Destination, Line, RoomQueue};
+use super::{Destination, RoomQueue, Unsent};
 use crate::{
     base::{
         features,
         flat::FlatSet,
-        model::{Content, Room, links::LineRef},
+        model::{Content, Room, links::MessageRef},
         protobuf::{Fields, take, varint, varints, write_bytes, write_varint, write_varints},
     },
     engine::rooms::private::sealed,
@@ -31,17 +31,17 @@ use crate::{
 
 const FIRST_LINE: &[u8] = b"warren outbox 1\n";
 
-/// The tag of the field that lists removed lines.
+/// The tag of the field that lists removed messages.
 const REMOVED_IDS_TAG: u64 = 10;
 
 /// Tracks what the file will contain once all pending writes have completed.
 #[derive(Default)]
 pub(super) struct Contents {
-    /// The IDs of the lines in the file.
+    /// The IDs of the messages in the file.
     ids: FlatSet<u64>,
     /// The file's length, or 0 if it is unknown. Nothing can be appended then.
     file_bytes: usize,
-    /// Whether the file has earlier versions of lines, or lines that were removed.
+    /// Whether the file has earlier versions of messages, or messages that were removed.
     pub(super) has_outdated: bool,
 }
 
@@ -51,9 +51,9 @@ impl Contents {
         seal_changed(trays, key);
         let mut bytes = FIRST_LINE.to_vec();
         let mut ids = FlatSet::default();
-        for line in trays.iter().flat_map(|tray| &tray.lines) {
-            push_record(&mut bytes, &line.record);
-            ids.insert(line.id);
+        for unsent in trays.iter().flat_map(|tray| &tray.messages) {
+            push_record(&mut bytes, &unsent.record);
+            ids.insert(unsent.id);
         }
         *self = Contents { ids, file_bytes: bytes.len(), has_outdated: false };
         bytes
@@ -63,19 +63,20 @@ impl Contents {
     /// it would grow to more than twice the size of the current records.
     pub(super) fn encode_changes(&mut self, trays: &mut [RoomQueue], key: &Keypair) -> Option<Vec<u8>> {
         let (mut bytes, changed_count) = seal_changed(trays, key);
-        // The loop takes out the IDs of the lines that still exist, which leaves those of the removed ones.
+        // The loop takes out the IDs of the messages that still exist, which leaves those of the removed
+        // ones.
         let mut removed_ids = std::mem::take(&mut self.ids);
         let mut new_count = 0;
         let mut live_bytes = 0;
-        for line in trays.iter().flat_map(|tray| &tray.lines) {
-            let was_in_file = removed_ids.remove(&line.id);
+        for unsent in trays.iter().flat_map(|tray| &tray.messages) {
+            let was_in_file = removed_ids.remove(&unsent.id);
             if !was_in_file {
                 new_count += 1;
             }
-            live_bytes += line.record.len();
-            self.ids.insert(line.id);
+            live_bytes += unsent.record.len();
+            self.ids.insert(unsent.id);
         }
-        // A changed line that is not new makes its earlier record outdated.
+        // A changed message that is not new makes its earlier record outdated.
         self.has_outdated |= changed_count > new_count || !removed_ids.is_empty();
         if !removed_ids.is_empty() {
             let mut ids = Vec::new();
@@ -91,37 +92,37 @@ impl Contents {
         (is_length_known && self.file_bytes <= 2 * live_bytes).then_some(bytes)
     }
 
-    /// Decodes the file. Returns the readable lines, and whether the file was intact.
-    pub(super) fn decode(&mut self, bytes: &[u8], key: &Keypair) -> (Vec<(Destination, Line)>, bool) {
+    /// Decodes the file. Returns the readable messages, and whether the file was intact.
+    pub(super) fn decode(&mut self, bytes: &[u8], key: &Keypair) -> (Vec<(Destination, Unsent)>, bool) {
         let mut rest = bytes.get(FIRST_LINE.len()..).unwrap_or_default();
         let mut is_intact = bytes.starts_with(FIRST_LINE);
-        let mut lines = Vec::new();
+        let mut messages = Vec::new();
         while !rest.is_empty() {
             let Some(record) = varint(&mut rest).and_then(|length| take(&mut rest, length.try_into().ok()?))
             else {
-                return (lines, false);
+                return (messages, false);
             };
-            let before = lines.len();
-            if apply(record, key, &mut lines).is_none() {
+            let before = messages.len();
+            if apply(record, key, &mut messages).is_none() {
                 is_intact = false;
             }
-            // A record that adds no line has replaced or removed one, or is damaged.
-            self.has_outdated |= lines.len() <= before;
+            // A record that adds no message has replaced or removed one, or is damaged.
+            self.has_outdated |= messages.len() <= before;
         }
-        (lines, is_intact)
+        (messages, is_intact)
     }
 }
 
-/// Encodes and encrypts each line that is new or has changed, which its empty `record` shows. Returns the new
-/// records in the file's format, and their number.
+/// Encodes and encrypts each message that is new or has changed, which its empty `record` shows. Returns the
+/// new records in the file's format, and their number.
 fn seal_changed(trays: &mut [RoomQueue], key: &Keypair) -> (Vec<u8>, usize) {
     let mut bytes = Vec::new();
     let mut count = 0;
-    for RoomQueue { to, lines, .. } in trays {
-        for line in lines.iter_mut().filter(|line| line.record.is_empty()) {
+    for RoomQueue { to, messages, .. } in trays {
+        for unsent in messages.iter_mut().filter(|unsent| unsent.record.is_empty()) {
             // Encryption fails only for a key that cannot be exported, and this key is stored in a file.
-            line.record = encode_line(to, line, key).unwrap_or_default();
-            push_record(&mut bytes, &line.record);
+            unsent.record = encode_message(to, unsent, key).unwrap_or_default();
+            push_record(&mut bytes, &unsent.record);
             count += 1;
         }
     }
@@ -134,33 +135,33 @@ fn push_record(bytes: &mut Vec<u8>, record: &[u8]) {
     bytes.extend_from_slice(record);
 }
 
-/// Applies one record to `lines`: it adds or replaces a line, or removes some. Returns `None` if the record
-/// is damaged.
-fn apply(record: &[u8], key: &Keypair, lines: &mut Vec<(Destination, Line)>) -> Option<()> {
+/// Applies one record to `lines`: it adds or replaces a message, or removes some. Returns `None` if the
+/// record is damaged.
+fn apply(record: &[u8], key: &Keypair, messages: &mut Vec<(Destination, Unsent)>) -> Option<()> {
     let plaintext = if features::PRIVATE.is_built { sealed::open(key, record)? } else { record.into() };
     let mut removed_ids = Fields(&plaintext).bytes(REMOVED_IDS_TAG);
     if removed_ids.is_empty() {
-        let (to, new_line) = decode_line(record, &plaintext)?;
-        match lines.iter_mut().find(|(_, line)| line.id == new_line.id) {
-            Some(earlier) => *earlier = (to, new_line),
-            None => lines.push((to, new_line)),
+        let (to, new_message) = decode_message(record, &plaintext)?;
+        match messages.iter_mut().find(|(_, unsent)| unsent.id == new_message.id) {
+            Some(earlier) => *earlier = (to, new_message),
+            None => messages.push((to, new_message)),
         }
     }
     while let Some(id) = varint(&mut removed_ids) {
-        lines.retain(|(_, line)| line.id != id);
+        messages.retain(|(_, unsent)| unsent.id != id);
     }
     Some(())
 }
 
-fn encode_line(to: &Destination, line: &Line, key: &Keypair) -> Option<Vec<u8>> {
-    let (text, is_action) = line.content.text();
+fn encode_message(to: &Destination, unsent: &Unsent, key: &Keypair) -> Option<Vec<u8>> {
+    let (text, is_action) = unsent.content.text();
     let [reply, corrects] =
-        [line.reply, line.corrects].map(|other| other.map(|other| other.encode()).unwrap_or_default());
-    let message = line.message.as_ref().map_or(&[][..], |id| id);
-    let corrected_envelope = if line.envelope.is_empty() { &line.corrected_envelope[..] } else { &[] };
+        [unsent.reply, unsent.corrects].map(|other| other.map(|other| other.encode()).unwrap_or_default());
+    let message = unsent.message.as_ref().map_or(&[][..], |id| id);
+    let corrected_envelope = if unsent.envelope.is_empty() { &unsent.corrected_envelope[..] } else { &[] };
     let mut numbers = Vec::new();
     let mut record = Vec::new();
-    write_varints(&mut numbers, &[line.id, line.time_ms, to.is_private.into(), is_action.into()]);
+    write_varints(&mut numbers, &[unsent.id, unsent.time_ms, to.is_private.into(), is_action.into()]);
     let room = to.room.as_str();
     let point = to.meeting_point.as_ref().map_or("", Room::as_str);
     let fields: [&[u8]; _] = [
@@ -168,7 +169,7 @@ fn encode_line(to: &Destination, line: &Line, key: &Keypair) -> Option<Vec<u8>> 
         room.as_bytes(),
         point.as_bytes(),
         text.as_bytes(),
-        &line.envelope,
+        &unsent.envelope,
         message,
         &reply,
         &corrects,
@@ -189,8 +190,8 @@ fn seal(record: Vec<u8>, key: &Keypair) -> Option<Vec<u8>> {
     }
 }
 
-/// Decodes a line from `plaintext`, the plaintext of `record`.
-fn decode_line(record: &[u8], plaintext: &[u8]) -> Option<(Destination, Line)> {
+/// Decodes a message from `plaintext`, the plaintext of `record`.
+fn decode_message(record: &[u8], plaintext: &[u8]) -> Option<(Destination, Unsent)> {
     let field = |tag| Fields(plaintext).bytes(tag);
     let [id, time_ms, is_private, kind] = varints(&mut field(1))?;
     let content = match kind {
@@ -202,15 +203,15 @@ fn decode_line(record: &[u8], plaintext: &[u8]) -> Option<(Destination, Line)> {
         Destination { room: parse(field(2))?, is_private: is_private != 0, meeting_point: parse(field(3)) };
     Some((
         to,
-        Line {
+        Unsent {
             id,
             envelope: field(5).into(),
             message: field(6).try_into().ok(),
-            reply: LineRef::decode(field(7)),
-            corrects: LineRef::decode(field(8)),
+            reply: MessageRef::decode(field(7)),
+            corrects: MessageRef::decode(field(8)),
             corrected_envelope: field(9).into(),
             record: record.into(),
-            ..Line::new(None, time_ms, content)
+            ..Unsent::new(None, time_ms, content)
         },
     ))
 }
@@ -223,7 +224,8 @@ fn parse<T: FromStr>(bytes: &[u8]) -> Option<T> {
 mod tests {
     use super::{super::Outbox, *};
 
-    /// Types, signs and delivers lines, each with a write of its own. Returns the bytes written after each of these stages.
+    /// Types, signs and delivers messages, each with a write of its own. Returns the bytes written after each
+    /// of these stages.
     fn written(count: usize) -> [usize; 3] {
         let key = &Keypair::generate_ed25519();
         let Outbox { trays, contents, .. } = &mut {
@@ -235,15 +237,15 @@ mod tests {
             });
             outbox
         };
-        let stages: [fn(&mut Vec<Line>, usize); 3] = [
-            |lines, _| lines.push(Line::new(None, 0, Content::Text("x".repeat(100)))),
-            |lines, at| lines[at].set_envelope(&[7; 300]),
-            |lines, _| drop(lines.remove(0)),
+        let stages: [fn(&mut Vec<Unsent>, usize); 3] = [
+            |messages, _| messages.push(Unsent::new(None, 0, Content::Text("x".repeat(100)))),
+            |messages, at| messages[at].set_envelope(&[7; 300]),
+            |messages, _| drop(messages.remove(0)),
         ];
         let (mut file, mut total) = (Vec::new(), 0);
         let totals = stages.map(|change| {
             for at in 0..count {
-                change(&mut trays[0].lines, at);
+                change(&mut trays[0].messages, at);
                 let bytes = contents.encode_changes(trays, key).unwrap_or_else(|| {
                     file.clear();
                     contents.encode(trays, key)
@@ -256,8 +258,8 @@ mod tests {
                         is_intact
                             && read
                                 .iter()
-                                .map(|(_, line)| &line.record)
-                                .eq(trays[0].lines.iter().map(|line| &line.record))
+                                .map(|(_, unsent)| &unsent.record)
+                                .eq(trays[0].messages.iter().map(|unsent| &unsent.record))
                     );
                 }
             }
@@ -268,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn ten_times_the_lines_write_at_most_twelve_times_the_bytes() {
+    fn ten_times_the_messages_write_at_most_twelve_times_the_bytes() {
         let (few, many) = (written(20), written(200));
         assert!(few.iter().zip(many).all(|(few, many)| many <= 12 * few), "{few:?} {many:?}");
     }

@@ -17,11 +17,11 @@ pub(crate) fn record(input: &[u8]) -> bool {
         let record = sealed::seal(key, &sealed::public_key(key)?, record)?;
         write_varint(&mut bytes, record.len() as u64);
         bytes.extend(record);
-        let (to, line) = outbox.contents.decode(&bytes, key).0.pop()?;
-        outbox.tray(to).lines.push(line);
-        outbox.trays[0].lines[0].record.clear();
+        let (to, unsent) = outbox.contents.decode(&bytes, key).0.pop()?;
+        outbox.tray(to).messages.push(unsent);
+        outbox.trays[0].messages[0].record.clear();
         outbox.contents.encode(&mut outbox.trays, key);
-        sealed::open(key, &outbox.trays[0].lines[0].record)
+        sealed::open(key, &outbox.trays[0].messages[0].record)
     })
 }
 

@@ -1,31 +1,32 @@
-//! Limits of the outbox, which keeps this node's chat messages (*lines*) until another member has them. A
-//! *question* asks a connected member, a *neighbour*, which lines it has. A *receipt* is an answer which
-//! shows that the neighbour has a line.
+//! Limits of the outbox, which keeps this node's chat messages (*messages*) until another member has them. A
+//! *question* asks a connected member, a *neighbour*, which messages it has. A *receipt* is an answer which
+//! shows that the neighbour has a message.
 
 use std::time::Duration;
 
 use crate::{base::rate_limit::Rate, engine::rooms::history::limits::HISTORY_PACE_PER_OWNER};
 
-/// Maximum number of waiting lines in all rooms: more than a person types while the others are on holiday.
-pub(crate) const LINES: usize = 1000;
+/// Maximum number of waiting messages in all rooms: more than a person types while the others are on holiday.
+pub(crate) const MESSAGES: usize = 1000;
 
-/// The pause after an attempt to send a line was refused, so that the node does not spin.
+/// The pause after an attempt to send a message was refused, so that the node does not spin.
 pub(crate) const RETRY: Duration = Duration::from_secs(2);
 
-/// Delay from sending a line to asking for its receipt. Gossip usually arrives first, so one question is
+/// Delay from sending a message to asking for its receipt. Gossip usually arrives first, so one question is
 /// enough.
 pub(crate) const FIRST_QUESTION_DELAY: Duration = Duration::from_millis(300);
 
 /// How many times the interval between questions doubles while no receipt arrives. It reaches five minutes.
 pub(crate) const QUESTION_BACKOFF_DOUBLINGS: u32 = 10;
 
-/// Number of questions without a receipt after which the user is notified, which is about 9 s after the line.
+/// Number of questions without a receipt after which the user is notified, which is about 9 s after the
+/// message.
 pub(crate) const QUESTIONS_BEFORE_WARNING: u32 = 5;
 
 /// Rate limit for questions. Each is an *exchange*, in which two nodes compare their histories. Questions use
 /// half the rate of exchanges that a neighbour allows, which leaves the rest for fetching missed messages.
 pub(crate) const QUESTIONS: Rate = Rate { burst: 16, interval: HISTORY_PACE_PER_OWNER.saturating_mul(2) };
 
-/// Number of exchanges without a receipt after which a neighbour evidently does not accept a line's
+/// Number of exchanges without a receipt after which a neighbour evidently does not accept a message's
 /// *envelope*, its signed form. Normally one exchange delivers the envelope, and the next brings the receipt.
 pub(crate) const EXCHANGES_WITHOUT_RECEIPT: u32 = 3;

@@ -1,14 +1,14 @@
 //! The rooms' side of the link between a hub and a leaf. A *leaf* is a device that reaches a room only
-//! through one member, its *hub*. Each end reads lines from its own log, and the other end publishes them as
-//! its own. `engine/leaves.rs` decides who is at the other end, and when lines cross.
+//! through one member, its *hub*. Each end reads messages from its own log, and the other end publishes them
+//! as its own. `engine/leaves.rs` decides who is at the other end, and when messages cross.
 //!
-//! A *line* is one message, and the *log* has a room's lines in order. An *offset* is a position in this
-//! node's log. A *command* is a line that goes from the hub to a leaf.
+//! A *message* is one message, and the *log* has a room's messages in order. An *offset* is a position in
+//! this node's log. A *command* is a message that goes from the hub to a leaf.
 //!
 //! For each far end, the room's ledger stores a [`LinkProgress`]: how far that end has
 //! acknowledged this node's log, and where its first waiting command is. When a link opens, the far
-//! end sends its *mark*, the ID of this node's log and the offset up to which it has the lines. This node
-//! continues from there, and sends a *gap*, a line that stands for lost lines, if some may be lost.
+//! end sends its *mark*, the ID of this node's log and the offset up to which it has the messages. This node
+//! continues from there, and sends a *gap*, a message that stands for lost messages, if some may be lost.
 
 mod index;
 mod outbound;
@@ -20,7 +20,7 @@ use async_channel::Receiver;
 
 pub(crate) use self::outbound::Read;
 pub(super) use self::outbound::{BridgePage, Outbound};
-pub(crate) use super::bridged_line::BridgedLine;
+pub(crate) use super::bridged_message::BridgedMessage;
 use super::{
     sending::{Arrival, Outcome, Progress, Sending},
     shared::Shared,
@@ -93,23 +93,24 @@ impl FarEnd {
         self.scopes[0]
     }
 
-    /// Whether the hub sends the lines of a subject to the leaf.
+    /// Whether the hub sends the messages of a subject to the leaf.
     pub(crate) fn is_for_leaf(&self, subject: &str) -> bool {
         leaf::scope(subject) == leaf::ALL || leaf::scope(subject).strip_prefix("to/") == Some(&self.name)
     }
 
-    /// Returns the subject under which a line of the log is sent, if the line is for the far end.
+    /// Returns the subject under which a message of the log is sent, if the message is for the far end.
     fn subject_on_wire<'s>(&self, subject: &'s str) -> Option<&'s str> {
         if self.is_hub() {
             // The leaf's name is cut off, and the hub puts the enrolled one back: `NAME/temp` is sent as
-            // `/temp`. Any name is accepted, since lines from before the enrolment may have an earlier one.
+            // `/temp`. Any name is accepted, since messages from before the enrolment may have an earlier
+            // one.
             (!leaf::is_downward(subject)).then(|| &subject[leaf::scope(subject).len()..])
         } else {
             self.is_for_leaf(subject).then_some(subject)
         }
     }
 
-    /// Returns the subject under which a received line is published, if the far end may send it.
+    /// Returns the subject under which a received message is published, if the far end may send it.
     pub(crate) fn subject_in_room(&self, on_wire: &str) -> Option<String> {
         if self.is_hub() {
             self.is_for_leaf(on_wire).then(|| on_wire.into())
@@ -118,7 +119,7 @@ impl FarEnd {
         }
     }
 
-    /// Returns the subject of a *gap*, the line that stands for lost lines of the far end.
+    /// Returns the subject of a *gap*, the message that stands for lost messages of the far end.
     pub(crate) fn gap_subject(&self) -> String {
         let scope = if self.is_hub() { leaf::scope_to(&self.name) } else { self.name.clone() };
         format!("{scope}/{}", leaf::GAP)
@@ -147,7 +148,7 @@ impl Bridge<'_> {
         self.outbound.prefixes.is_used(room, name, self.shared)
     }
 
-    /// Returns why no line can cross for a room now. If the link waits for a first commit, that commit is
+    /// Returns why no message can cross for a room now. If the link waits for a first commit, that commit is
     /// started.
     pub(crate) fn obstacle(&mut self, room: &Room) -> Option<&'static str> {
         let Shared { membership, log, clocks, .. } = &*self.shared;
@@ -158,7 +159,7 @@ impl Bridge<'_> {
         if !can_write {
             return Some("the node cannot write in the room");
         }
-        // A leaf can still send the lines that it has in memory.
+        // A leaf can still send the messages that it has in memory.
         if log.has_failed() && membership.leaf(room).is_none() {
             return Some("the history cannot be written");
         }
@@ -174,7 +175,7 @@ impl Bridge<'_> {
         is_unstored.then_some("the node waits for its history's disk")
     }
 
-    /// Returns the *ledger* of a joined room: its record of arrived lines, which a *commit* writes to the
+    /// Returns the *ledger* of a joined room: its record of arrived messages, which a *commit* writes to the
     /// disk. It also stores the positions towards all far ends.
     pub(crate) fn ledger(&self, room: &Room) -> Option<&Ledger> {
         Some(&self.shared.log.logged(room)?.order.ledger)
@@ -249,8 +250,8 @@ impl Bridge<'_> {
         }
     }
 
-    /// Returns the offset at which to continue for a far end that has stored the lines up to a *mark*, which
-    /// is an offset with the ID of its log.
+    /// Returns the offset at which to continue for a far end that has stored the messages up to a *mark*,
+    /// which is an offset with the ID of its log.
     pub(crate) fn resume_offset(&self, far: &FarEnd, mark: Mark) -> Option<u64> {
         let ledger = self.ledger(&far.room)?;
         let LinkProgress { first_offset_for_hub, acknowledged_offset, .. } =
@@ -258,21 +259,21 @@ impl Bridge<'_> {
         let offset = match ledger.counts_of(mark.log) {
             // The mark is in a log that this node knows. A crash may have shortened that log since.
             Some(counts) => counts.length.min(mark.offset),
-            // The leaf needs the retained values, and gets the other lines only from its first unacknowledged
-            // command on.
+            // The leaf needs the retained values, and gets the other messages only from its first
+            // unacknowledged command on.
             None if !far.is_hub() => 0,
             None if is_of_other_history(mark, ledger) => acknowledged_offset,
-            // A restored hub lacks lines that it has acknowledged.
+            // A restored hub lacks messages that it has acknowledged.
             None => acknowledged_offset.min(mark.offset),
         };
         Some(offset.max(first_offset_for_hub))
     }
 
-    /// Checks whether a far end has to be sent a gap. Lines for it may have been lost if its mark is from
+    /// Checks whether a far end has to be sent a gap. Messages for it may have been lost if its mark is from
     /// another history or hub, if this leaf has crashed, or if this node was restored from a backup.
     ///
-    /// A crash or a restore is identified by a *run*, the lines that a node has numbered since one start. If
-    /// a gap is owed, returns the latest such run, or 0 if there is none. The caller sets
+    /// A crash or a restore is identified by a *run*, the messages that a node has numbered since one start.
+    /// If a gap is owed, returns the latest such run, or 0 if there is none. The caller sets
     /// [`LinkProgress::cut_run`] to that once the far end has stored the gap, so that each loss is reported
     /// once.
     pub(crate) fn owed_gap(&mut self, far: &FarEnd, mark: Mark) -> Option<u64> {
@@ -290,10 +291,11 @@ impl Bridge<'_> {
         (is_of_other_history || has_unreported_loss).then_some(gap_run)
     }
 
-    /// Returns the offset up to which lines may be sent. `is_leaf` is set if this node is the leaf.
+    /// Returns the offset up to which messages may be sent. `is_leaf` is set if this node is the leaf.
     ///
-    /// A line that a crash removes from the log can come back at another offset, and would then cross twice.
-    /// Only a leaf's own lines never come back, so a leaf that does not sync need not wait for the disk.
+    /// A message that a crash removes from the log can come back at another offset, and would then cross
+    /// twice. Only a leaf's own messages never come back, so a leaf that does not sync need not wait for the
+    /// disk.
     pub(crate) fn sendable_end(&self, room: &Room, is_leaf: bool) -> u64 {
         let log = &self.shared.log;
         if is_leaf && (!log.stores_before_acknowledging() || log.has_failed()) {
@@ -303,10 +305,15 @@ impl Bridge<'_> {
         }
     }
 
-    /// Reads one step of the log from `offset` on, and adds the lines that are for the far end to `lines`.
-    pub(crate) fn read(&mut self, far: &FarEnd, offset: u64, lines: &mut VecDeque<BridgedLine>) -> Read {
+    /// Reads one step of the log from `offset` on, and adds the messages that are for the far end to `lines`.
+    pub(crate) fn read(
+        &mut self,
+        far: &FarEnd,
+        offset: u64,
+        messages: &mut VecDeque<BridgedMessage>,
+    ) -> Read {
         let end = self.sendable_end(&far.room, far.is_hub());
-        if offset < end { self.outbound.read(far, offset..end, lines, self.shared) } else { Read::End }
+        if offset < end { self.outbound.read(far, offset..end, messages, self.shared) } else { Read::End }
     }
 
     /// Returns the offset after the next `count` commands for a leaf, or after all commands that may be sent
@@ -328,18 +335,20 @@ impl Bridge<'_> {
         &mut self,
         far: &FarEnd,
         offsets: Range<u64>,
-        lines: &mut VecDeque<BridgedLine>,
+        messages: &mut VecDeque<BridgedMessage>,
     ) -> Read {
         let own = FarEnd { scopes: far.scopes[..1].to_vec(), ..far.clone() };
-        self.outbound.read_retained(&own, offsets, lines, self.shared)
+        self.outbound.read_retained(&own, offsets, messages, self.shared)
     }
 
     /// Returns the retained large values that a leaf lacks, and that have at most `max_bytes` bytes.
     /// `missed` has the offsets just after those values.
-    pub(crate) fn missed_values(&self, far: &FarEnd, missed: &[u64], max_bytes: u64) -> Vec<BridgedLine> {
-        let lines = missed.iter().filter_map(|end| self.outbound.retained_line(far, *end, self.shared));
-        lines
-            .filter(|line| Large::decode(&line.large).is_some_and(|large| large.size as u64 <= max_bytes))
+    pub(crate) fn missed_values(&self, far: &FarEnd, missed: &[u64], max_bytes: u64) -> Vec<BridgedMessage> {
+        let messages = missed.iter().filter_map(|end| self.outbound.retained_message(far, *end, self.shared));
+        messages
+            .filter(|message| {
+                Large::decode(&message.large).is_some_and(|large| large.size as u64 <= max_bytes)
+            })
             .collect()
     }
 
@@ -354,7 +363,7 @@ impl Bridge<'_> {
         self.outbound.awaits_page() && !self.shared.log.has_answer()
     }
 
-    /// Records that the far end has stored its lines up to an offset.
+    /// Records that the far end has stored its messages up to an offset.
     pub(crate) fn record_stored_up_to(&mut self, far: &FarEnd, offset: u64) -> Option<()> {
         let first_wanted = self.outbound.next_wanted(far, offset, self.shared);
         let ledger = self.shared.log.ledger_mut(&far.room)?;
@@ -365,7 +374,7 @@ impl Bridge<'_> {
             progress.commands = 0;
         }
         if far.is_hub() {
-            // A leaf's lines count as queued until its hub has them.
+            // A leaf's messages count as queued until its hub has them.
             ledger.queued = ledger.queued.min(length.saturating_sub(offset));
             ledger.undelivered.on_hub_stored(offset, ledger.queued == 0);
             ledger.has_unsaved_deliveries = true;
@@ -411,10 +420,10 @@ impl Bridge<'_> {
         !self.sending.is_blocked(self.shared) && !self.shared.log.has_failed()
     }
 
-    /// Stores received lines together with their senders' marks, and then publishes them.
+    /// Stores received messages together with their senders' marks, and then publishes them.
     /// [`Self::take_outcome`] returns the result.
-    pub(crate) fn stage(&mut self, room: &Room, lines: &[Arrival], marks: Vec<Progress>) {
-        self.sending.stage(room, lines, marks, self.shared);
+    pub(crate) fn stage(&mut self, room: &Room, messages: &[Arrival], marks: Vec<Progress>) {
+        self.sending.stage(room, messages, marks, self.shared);
     }
 
     /// Takes the result of the latest `Self::stage`, once there is one.

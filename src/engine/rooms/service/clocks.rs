@@ -15,9 +15,9 @@ use crate::{
         files,
         model::{
             MessageId, Timestamp,
+            batch::{Batch, Origin},
             dating::{Dating, Steady, millis},
             limits::CLOCKS_AGREE,
-            post::{Origin, Post},
         },
     },
     engine::{
@@ -99,21 +99,21 @@ impl Clocks {
         self.hybrid.header(time)
     }
 
-    /// Creates the *post*, the validated form for readers, of an envelope that gossip has just delivered, or
+    /// Creates the *batch*, the validated form for readers, of an envelope that gossip has just delivered, or
     /// that this node has just written.
-    pub(super) fn live_post(
+    pub(super) fn live_batch(
         &self,
         envelope: Envelope,
         header: &Header,
         id: MessageId,
         origin: Origin,
-    ) -> Post {
+    ) -> Batch {
         let at = self.steady();
-        let post = Post::new(envelope, header, id, origin);
-        // This node's own clock always agrees with its own posts, so those need a confirmed clock.
-        let is_shown_time_trusted = self.is_shown_time_near(post.time.shown_ms(post.lead), at)
-            && (!post.is_own() || self.hybrid.is_confirmed());
-        Post { written: Dating { at, is_exact: true, is_shown_time_trusted }, ..post }
+        let batch = Batch::new(envelope, header, id, origin);
+        // This node's own clock always agrees with its own batches, so those need a confirmed clock.
+        let is_shown_time_trusted = self.is_shown_time_near(batch.time.shown_ms(batch.lead), at)
+            && (!batch.is_own() || self.hybrid.is_confirmed());
+        Batch { written: Dating { at, is_exact: true, is_shown_time_trusted }, ..batch }
     }
 
     /// Dates a message by its shown time, for when no neighbour has reported its age.
@@ -148,11 +148,11 @@ impl Clocks {
     /// Returns the age of a retained message by the time of day, if a restart has hidden some of its age, and
     /// otherwise zero. The clock need not be confirmed, since a broker may be alone, and decides at its start
     /// what has expired. A clock that has jumped while the node ran shows nothing.
-    pub(super) fn age_of_retained(&self, post: &Post, is_own: bool) -> Duration {
-        let data = post.message.as_ref().and_then(|message| message.content.data());
-        let shown = Timestamp::from_ms(post.time.shown_ms(post.lead));
-        let is_dated = shown.is_plausible() && (is_own || post.written.is_shown_time_trusted);
-        let has_hidden_age = data.is_some_and(|data| data.is_retained) && !post.written.is_exact;
+    pub(super) fn age_of_retained(&self, batch: &Batch, is_own: bool) -> Duration {
+        let data = batch.message.as_ref().and_then(|message| message.content.data());
+        let shown = Timestamp::from_ms(batch.time.shown_ms(batch.lead));
+        let is_dated = shown.is_plausible() && (is_own || batch.written.is_shown_time_trusted);
+        let has_hidden_age = data.is_some_and(|data| data.is_retained) && !batch.written.is_exact;
         if has_hidden_age && is_dated && !self.hybrid.has_been_set() {
             Duration::from_millis(self.time().ms().saturating_sub(shown.ms()))
         } else {

@@ -1,8 +1,8 @@
 //! The methods of `Rooms` that the rest of the node calls for commands and queries. Each forwards to the part
 //! that owns the state.
 //!
-//! A *line* is one message, and a *client* is a frontend or program that gives commands. A *roster* lists the
-//! devices of a private room. A *retained* value is the current one of its subject.
+//! A *message* is one message, and a *client* is a frontend or program that gives commands. A *roster* lists
+//! the devices of a private room. A *retained* value is the current one of its subject.
 
 use async_channel::Sender;
 use libp2p::PeerId;
@@ -23,11 +23,11 @@ use crate::{
         faults::FaultList,
         features,
         memory::Usage,
-        model::{HistoryExtent, Nick, Room, dating::millis, invitation::secret::RoomId, large::BodyId},
+        model::{HistoryExtent, Nick, Room, dating::millis, invitation::secret::RoomId, large::PayloadId},
     },
     engine::{
         api::{
-            Answer, Earlier, Line, Paging, Refusal, SendMode, Start,
+            Answer, Earlier, Paging, Refusal, SendMode, Start, Submission,
             filter::SubjectFilter,
             internal::{Responder, Retained},
             reply,
@@ -124,20 +124,20 @@ impl Rooms {
 
     /// Publishes several messages. `client` is the client's number, and optionally one answer channel for all
     /// the messages. With that channel, sending stops at the first refusal.
-    pub(crate) fn send_lines(
+    pub(crate) fn send_messages(
         &mut self,
         room: Option<Room>,
-        lines: Vec<Line>,
+        messages: Vec<Submission>,
         mode: SendMode,
         client: (u32, Option<Sender<Result<Answer, Refusal>>>),
         cx: &mut Context<'_>,
     ) {
-        self.sending.send_lines(room, lines, mode, client, &mut self.shared, cx);
+        self.sending.send_messages(room, messages, mode, client, &mut self.shared, cx);
         self.route(cx);
     }
 
-    /// Handles a request to reply to, edit or delete a line. A first call finds the line, and a second call
-    /// sends the message.
+    /// Handles a request to reply to, edit or delete a message. A first call finds the message, and a second
+    /// call sends the message.
     pub(crate) fn revise(
         &mut self,
         request: ReviseRequest,
@@ -163,18 +163,19 @@ impl Rooms {
     pub(crate) fn confirm(
         &mut self,
         room: Option<Room>,
-        lines: u32,
+        messages: u32,
         answer: Sender<Result<Answer, Refusal>>,
     ) {
-        self.confirmations.confirm(room, lines, answer, &self.sending, &self.shared);
+        self.confirmations.confirm(room, messages, answer, &self.sending, &self.shared);
     }
 
-    /// Lists the lines that wait in the outbox because no other member has them yet, room by room.
+    /// Lists the messages that wait in the outbox because no other member has them yet, room by room.
     pub(crate) fn list_outbox(&self) -> Answer {
         self.sending.list_outbox()
     }
 
-    /// Withdraws an unsent line from the outbox: the line with this ID, or else the latest line of a room.
+    /// Withdraws an unsent message from the outbox: the message with this ID, or else the latest message of a
+    /// room.
     pub(crate) fn unsend(
         &mut self,
         room: Option<Room>,
@@ -206,8 +207,8 @@ impl Rooms {
         self.sending.set_card(card);
     }
 
-    /// Returns the number that this node's next line in a room will get.
-    pub(crate) fn next_line_number(&self, room: &Room) -> u32 {
+    /// Returns the number that this node's next message in a room will get.
+    pub(crate) fn next_message_number(&self, room: &Room) -> u32 {
         self.sending.next_place(room).number
     }
 
@@ -229,16 +230,16 @@ impl Rooms {
         )
     }
 
-    /// Answers whether the node still has all lines that a client has queued and that no member has fetched.
-    /// See [`RoomLog::check_queued_lines_kept`].
-    pub(crate) fn check_queued_lines_kept(
+    /// Answers whether the node still has all messages that a client has queued and that no member has
+    /// fetched. See [`RoomLog::check_queued_messages_kept`].
+    pub(crate) fn check_queued_messages_kept(
         &mut self,
         room: &Room,
         client: u32,
-        has_body: &dyn Fn(BodyId) -> bool,
+        has_body: &dyn Fn(PayloadId) -> bool,
         answer: Sender<Result<Answer, Refusal>>,
     ) {
-        self.shared.log.check_queued_lines_kept(room, client, has_body, answer);
+        self.shared.log.check_queued_messages_kept(room, client, has_body, answer);
         self.route_answers();
     }
 
@@ -298,7 +299,8 @@ impl Rooms {
         listing::visit_authors(visit, &self.shared);
     }
 
-    /// Returns the extent of the history of each joined room, and of other rooms in which queued lines wait.
+    /// Returns the extent of the history of each joined room, and of other rooms in which queued messages
+    /// wait.
     pub(crate) fn history_extents(&self) -> Vec<(Room, HistoryExtent)> {
         let joined = self.membership().room_names();
         joined
@@ -347,7 +349,7 @@ impl Rooms {
         self.references.take_references()
     }
 
-    /// Takes the lines that were edited or deleted since the last call.
+    /// Takes the messages that were edited or deleted since the last call.
     pub(crate) fn take_replaced(&mut self) -> Vec<(Room, Referrer)> {
         self.references.take_replaced()
     }

@@ -1,9 +1,9 @@
 //! Answers a waiting client, such as `warren pub`, once the *neighbours* (the connected members) have got its
-//! *lines* (messages) or are known not to. This node numbers its lines from 0 in each *run*, which begins at
-//! a start.
+//! *messages* (messages) or are known not to. This node numbers its messages from 0 in each *run*, which
+//! begins at a start.
 //!
 //! Gossip drops the queue of a neighbour that stops reading. Such a neighbour is *lagging*: when it reads
-//! again, an *exchange* of histories sends it the dropped lines, and the client's answer waits for the
+//! again, an *exchange* of histories sends it the dropped messages, and the client's answer waits for the
 //! result.
 
 mod handover;
@@ -30,19 +30,20 @@ use crate::{
 /// The clients that wait for a confirmation, and the neighbours that delay it.
 #[derive(Default)]
 pub(super) struct Confirmations {
-    /// Confirmations in rooms where this node only sends, so that nobody can fetch its lines once it has
-    /// left. They move to `confirmations` once a member that stays in the room or reads there has the lines.
+    /// Confirmations in rooms where this node only sends, so that nobody can fetch its messages once it has
+    /// left. They move to `confirmations` once a member that stays in the room or reads there has the
+    /// messages.
     handovers: Vec<Handover>,
     confirmations: Vec<Confirmation>,
     /// The lagging neighbours, at most [`limits::LAGGING_NEIGHBOURS`] for each joined room.
     lagging: Vec<Lagging>,
 }
 
-/// A client that waits until the neighbours have its lines.
+/// A client that waits until the neighbours have its messages.
 struct Confirmation {
     room: Room,
-    /// The number of the client's first line in this node's run.
-    first_line: u32,
+    /// The number of the client's first message in this node's run.
+    first_message: u32,
     answer: Sender<Result<Answer, Refusal>>,
     /// When the client gets its answer at the latest.
     deadline: Instant,
@@ -57,8 +58,8 @@ struct Lagging {
     state: State,
     /// When the neighbour last made progress.
     last_progress_at: Instant,
-    /// How many lines of this node the neighbour is known to have delivered or given up.
-    passed_lines: u32,
+    /// How many messages of this node the neighbour is known to have delivered or given up.
+    passed_messages: u32,
 }
 
 /// How far a lagging neighbour has caught up.
@@ -66,10 +67,11 @@ struct Lagging {
 enum State {
     /// The neighbour does not read.
     Stalled,
-    /// The neighbour reads again, but may lack lines of this node before this number.
+    /// The neighbour reads again, but may lack messages of this node before this number.
     Behind(u32),
-    /// The neighbour has delivered or given up all lines before the number in `Behind`. A *gap* is a range of
-    /// lines that it has given up waiting for. Its latest gap ends at `gap_end`, which is 0 without a gap.
+    /// The neighbour has delivered or given up all messages before the number in `Behind`. A *gap* is a range
+    /// of messages that it has given up waiting for. Its latest gap ends at `gap_end`, which is 0 without a
+    /// gap.
     Passed { gap_end: u32 },
 }
 
@@ -78,7 +80,7 @@ impl Confirmations {
     pub(super) fn confirm(
         &mut self,
         room: Option<Room>,
-        lines: u32,
+        messages: u32,
         answer: Sender<Result<Answer, Refusal>>,
         sending: &Sending,
         shared: &Shared,
@@ -86,13 +88,15 @@ impl Confirmations {
         match shared.membership.resolve_room(room) {
             Ok(room) => {
                 let next_number = sending.next_place(&room);
-                let first_line = next_number.number.saturating_sub(lines);
+                let first_message = next_number.number.saturating_sub(messages);
                 let deadline = shared.clocks.now() + DELIVERY;
-                let confirmation = Confirmation { room, first_line, answer, deadline };
+                let confirmation = Confirmation { room, first_message, answer, deadline };
                 if shared.membership.visits().sends_only(&confirmation.room) && !shared.membership.is_plain()
                 {
-                    let span =
-                        Span { first: next_number.before(lines), lines: next_number.number - first_line };
+                    let span = Span {
+                        first: next_number.before(messages),
+                        messages: next_number.number - first_message,
+                    };
                     self.handovers.push(Handover::new(confirmation, span, shared.clocks.now()));
                 } else {
                     self.confirmations.push(confirmation);
@@ -109,7 +113,8 @@ impl Confirmations {
             if !state.members().is_neighbour(&peer) || state.is_sender(&peer) {
                 continue;
             }
-            // A neighbour that has not yet caught up from an earlier stall still lacks the lines from then.
+            // A neighbour that has not yet caught up from an earlier stall still lacks the messages from
+            // then.
             let unfinished =
                 self.take_lagging(room, &peer).filter(|before| !matches!(before.state, State::Passed { .. }));
             let dropped_since =
@@ -127,7 +132,7 @@ impl Confirmations {
                 dropped_since,
                 state: State::Stalled,
                 last_progress_at,
-                passed_lines: 0,
+                passed_messages: 0,
             });
         }
     }
@@ -143,16 +148,16 @@ impl Confirmations {
         let Some(lagging) = self.lagging.iter_mut().find(is_match) else { return };
         let progress = ended.window.progress;
         let State::Behind(lacking_end) = lagging.state else { return };
-        let passed_lines =
+        let passed_messages =
             if progress.next.shares_run(sending.next_place(&ended.room)) { progress.next.number } else { 0 };
-        if passed_lines > lagging.passed_lines || ended.has_reached_send_limit {
-            lagging.passed_lines = passed_lines;
+        if passed_messages > lagging.passed_messages || ended.has_reached_send_limit {
+            lagging.passed_messages = passed_messages;
             lagging.last_progress_at = shared.clocks.now();
         }
         // Only a neighbour with 0.2 sends no terms, which say how much history it can keep.
         let reports_progress = ended.window.terms.is_some();
         let is_done =
-            if reports_progress { passed_lines >= lacking_end } else { !ended.has_reached_send_limit };
+            if reports_progress { passed_messages >= lacking_end } else { !ended.has_reached_send_limit };
         let is_own_exchange = ended.sweep.is_some();
         if is_done && ended.result.is_ok() && is_own_exchange {
             lagging.state = State::Passed { gap_end: progress.gap_end };
@@ -176,7 +181,7 @@ impl Confirmations {
             if lagging.state == State::Stalled && !cx.mesh.is_peer_stalled(&peer) {
                 lagging.state = State::Behind(sending.next_place(room).number);
                 lagging.last_progress_at = now;
-                // If no more lines follow, only an announcement shows the neighbour that the last ones are
+                // If no more messages follow, only an announcement shows the neighbour that the last ones are
                 // missing.
                 if let Some(announcer) = shared.membership.announcer(room) {
                     announcer.answer(now, limits::ORDER_TICK);
@@ -212,19 +217,20 @@ impl Confirmations {
         has_unsent: bool,
         shared: &Shared,
     ) -> Option<Result<Answer, Refusal>> {
-        let Confirmation { room, first_line, deadline, .. } = confirmation;
+        let Confirmation { room, first_message, deadline, .. } = confirmation;
         let now = shared.clocks.now();
         let is_late = now >= *deadline;
         // Success, unless a lagging neighbour turns it into a failure or postpones it.
         let mut verdict = (is_late || !has_unsent).then_some(Ok(Answer::Done));
         for lagging in self.lagging.iter().filter(|lagging| lagging.room == *room) {
             let why = match lagging.state {
-                // Whatever the neighbour lacks comes before this client's lines.
-                State::Behind(end) | State::Passed { gap_end: end } if end <= *first_line => continue,
+                // Whatever the neighbour lacks comes before this client's messages.
+                State::Behind(end) | State::Passed { gap_end: end } if end <= *first_message => continue,
                 State::Passed { .. } => "the history no longer had them; raise --keep-bytes",
                 _ if is_late || now >= lagging.last_progress_at + limits::CONFIRM_PATIENCE => {
-                    // The history may have dropped lines for lack of space. The neighbour waits longer than
-                    // this confirmation before it gives those up, so its state does not show the loss yet.
+                    // The history may have dropped messages for lack of space. The neighbour waits longer
+                    // than this confirmation before it gives those up, so its state does not show the loss
+                    // yet.
                     let has_dropped =
                         shared.log.extent(room).whole_since_ms > Some(lagging.dropped_since.ms());
                     if has_dropped && lagging.state != State::Stalled {

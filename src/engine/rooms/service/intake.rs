@@ -1,11 +1,11 @@
 //! Decides which received messages are valid and new, and gives those messages to the log. `Rooms` calls this
 //! file for messages from gossip, and `intake/fetched.rs` for messages from a neighbour's history.
 //!
-//! An *envelope* is a signed message as it travels, and a *post* is a validated envelope. A message is
+//! An *envelope* is a signed message as it travels, and a *batch* is a validated envelope. A message is
 //! *stale* if its timestamp cannot rule out a replay. Its author is then asked for an *echo*, the answer to a
 //! challenge.
 //!
-//! A *line* is one message of a user or program. An *announcement* says that its author is online, and a
+//! A *message* is one message of a user or program. An *announcement* says that its author is online, and a
 //! *neighbour* is a connected member.
 
 mod fetched;
@@ -20,7 +20,7 @@ use crate::{
     base::{
         logs,
         metrics::Validation,
-        model::{MessageId, Room, Timestamp, limits::TEXT_BYTES, post::Origin},
+        model::{MessageId, Room, Timestamp, batch::Origin, limits::TEXT_BYTES},
     },
     engine::{
         api::Stats,
@@ -136,7 +136,7 @@ impl Intake {
             return Err(Validation::Unknown);
         }
         if shared.membership.moderation().denies(&envelope.author) {
-            shared.ignore(shared.clocks.live_post(envelope, &header, delivery.id, Origin::Gossip), room, cx);
+            shared.ignore(shared.clocks.live_batch(envelope, &header, delivery.id, Origin::Gossip), room, cx);
             return Err(Validation::Ignored);
         }
         let is_live = delivery.from == envelope.author;
@@ -164,10 +164,11 @@ impl Intake {
                 Err(Validation::Known)
             }
             Freshness::Stale => {
-                // A stale line may be genuine. So request an *exchange*, which compares the neighbour's
-                // history with this node's. It fetches the line by its number, which is safe against replays.
-                let is_numbered_line = header.place.run != 0 && envelope.body.is_said();
-                if is_numbered_line {
+                // A stale message may be genuine. So request an *exchange*, which compares the neighbour's
+                // history with this node's. It fetches the message by its number, which is safe against
+                // replays.
+                let is_numbered_message = header.place.run != 0 && envelope.body.is_said();
+                if is_numbered_message {
                     shared.exchanges.request(room, delivery.from, shared.clocks.now() + limits::HISTORY_PACE);
                 }
                 cx.stats.stale = cx.stats.stale.wrapping_add(1);
@@ -319,18 +320,18 @@ fn accept_within_rate(
     if retaining::is_refused_to_sender(&envelope, data.len(), shared) {
         return Err(Validation::Ignored);
     }
-    // Even above its rate, an author can edit or delete a line.
+    // Even above its rate, an author can edit or delete a message.
     accept_replacements(room, header, shared, cx);
     let moderation = shared.membership.moderation_mut();
-    if !moderation.admit_within_rate(&envelope.author, envelope.body.lines(), shared.clocks.now()) {
-        shared.ignore(shared.clocks.live_post(envelope, header, id, Origin::Gossip), room, cx);
+    if !moderation.admit_within_rate(&envelope.author, envelope.body.messages(), shared.clocks.now()) {
+        shared.ignore(shared.clocks.live_batch(envelope, header, id, Origin::Gossip), room, cx);
         return Err(Validation::Ignored);
     }
     accept_live(envelope, header, (id, data), from, shared, cx);
     Ok(())
 }
 
-/// Stores a new envelope, and gives its post to [`RoomLog::push`](super::RoomLog::push). `from` is the
+/// Stores a new envelope, and gives its batch to [`RoomLog::push`](super::RoomLog::push). `from` is the
 /// address of the peer that delivered the envelope.
 fn accept_live(
     envelope: Envelope,
@@ -341,8 +342,8 @@ fn accept_live(
     cx: &mut Context<'_>,
 ) {
     let room = &envelope.room.clone();
-    // A *run* is the lines that an author has numbered since one start. A new run shows that the member has
-    // restarted, perhaps without seeming to leave. The member has to learn the others' names again.
+    // A *run* is the messages that an author has numbered since one start. A new run shows that the member
+    // has restarted, perhaps without seeming to leave. The member has to learn the others' names again.
     let known_run = shared.log.logged(room).map(|state| state.order.progress(&envelope.author).next.run);
     let has_restarted = known_run.is_some_and(|run| run != 0 && run != header.place.run);
     let is_announcement = matches!(envelope.body, Body::Here(..));
@@ -357,14 +358,14 @@ fn accept_live(
     }
 
     let entry = envelope.body.is_said().then(|| Entry::of(&envelope, header, id, data));
-    let post = shared.clocks.live_post(envelope, header, id, Origin::Gossip);
-    shared.log.push_goodbyes(room, &post, &header.endings, &shared.clocks);
+    let batch = shared.clocks.live_batch(envelope, header, id, Origin::Gossip);
+    shared.log.push_goodbyes(room, &batch, &header.endings, &shared.clocks);
     if let Some(entry) = entry {
-        shared.log.store_post(room, &post, entry, &shared.clocks);
+        shared.log.store_batch(room, &batch, entry, &shared.clocks);
     }
-    let author = post.author;
+    let author = batch.author;
     let is_new = true;
-    shared.log.push(room, post, is_new, &shared.clocks);
+    shared.log.push(room, batch, is_new, &shared.clocks);
     shared.acknowledge(room, &author, cx.mesh);
 }
 

@@ -3,7 +3,7 @@
 //!
 //! A node *stays* in a room that the user has joined, and *visits* a room for as long as a client is
 //! connected. A private room is *closed* while this node cannot read it, and *keyless* if the node has not
-//! even an invitation. A *line* is one message.
+//! even an invitation. A *message* is one message.
 //!
 //! A node *knows* a private room if it has a record of it, which holds the keys or an invitation. The names
 //! of private rooms are recorded separately, so that a room does not become public when its record is lost.
@@ -23,7 +23,7 @@ use crate::{
 impl Rooms {
     /// Returns the number of this node's messages for a room that no other member has.
     pub(crate) fn unshared_message_count(&self, room: &Room) -> u64 {
-        self.shared.log.extent(room).queued + self.sending.unsigned_lines(room) as u64
+        self.shared.log.extent(room).queued + self.sending.unsigned_messages(room) as u64
     }
 
     /// Joins a room in order to stay there. A visit to the room becomes a stay.
@@ -36,7 +36,7 @@ impl Rooms {
             self.enter(&room, is_closed, cx)?;
         }
         let Shared { membership, log, clocks, .. } = &mut self.shared;
-        // With a disk, lines that were written since this node first stayed in the room are fetched or
+        // With a disk, messages that were written since this node first stayed in the room are fetched or
         // reported as lost, even if the node was off at that time.
         log.listen_since_first_stay(&room, membership.is_private(&room), clocks);
         Ok(())
@@ -63,8 +63,8 @@ impl Rooms {
         Ok(())
     }
 
-    /// Keeps a configured room that cannot be joined in the list, as a closed room. Otherwise lines that are
-    /// typed for it would go to the next room.
+    /// Keeps a configured room that cannot be joined in the list, as a closed room. Otherwise messages that
+    /// are typed for it would go to the next room.
     pub(crate) fn list_as_closed(
         &mut self,
         room: &Room,
@@ -151,7 +151,8 @@ impl Rooms {
         let result = self.leave_keeping_keys(room, cx);
         // The only error is that this node was not in the room.
         let was_joined = result.is_ok();
-        let has_messages = self.shared.log.may_have_messages(room) || self.sending.unsigned_lines(room) > 0;
+        let has_messages =
+            self.shared.log.may_have_messages(room) || self.sending.unsigned_messages(room) > 0;
         let privacy = self.shared.membership.privacy_mut();
         privacy.on_left_by_user(room, was_joined);
         let is_forgotten = !has_messages && privacy.has_never_opened(room) && privacy.forget(room);
@@ -166,7 +167,7 @@ impl Rooms {
     /// Leaves a room if this node is in it, and deletes the room's history, its undelivered messages and its
     /// keys. An owner keeps the keys, since nothing could restore them.
     pub(crate) fn delete_room(&mut self, room: &Room, cx: &mut Context<'_>) -> Result<(), Refusal> {
-        let has_dropped_messages = self.sending.drop_outbox_lines(room, &self.shared);
+        let has_dropped_messages = self.sending.drop_outbox_messages(room, &self.shared);
         let result = self.leave_keeping_keys(room, cx);
         let privacy = self.shared.membership.privacy_mut();
         let is_known = privacy.is_private(room) || self.shared.log.has_left(room);
@@ -230,8 +231,8 @@ impl Rooms {
         }
     }
 
-    /// Ends this node's *run*, its sequence of numbered lines, in a room. Also gives the readers the messages
-    /// that still wait for their authors' earlier lines.
+    /// Ends this node's *run*, its sequence of numbered messages, in a room. Also gives the readers the
+    /// messages that still wait for their authors' earlier messages.
     fn say_goodbye(&mut self, room: &Room, cx: &mut Context<'_>) {
         self.sending.end_run(room, &mut self.shared, cx);
         self.shared.log.flush_ordering_stage(room, &self.shared.clocks);

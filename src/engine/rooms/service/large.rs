@@ -1,51 +1,53 @@
 //! Collects the references to large values that enter a room's log of messages. The message of a *large
-//! value* only names its *body*, the payload, which travels separately. The node takes the references from
-//! here, and passes them to the store that fetches and keeps bodies.
+//! value* only names its *large payload*, the payload, which travels separately. The node takes the
+//! references from here, and passes them to the store that fetches and keeps large payloads.
 //!
-//! A *line* is one message, and a *post* is a validated one. An *attachment* is a large value that carries a
-//! file for the chat. A *retained* value is kept as the current one of its subject.
+//! A *message* is one message, and a *batch* is a validated one. An *attachment* is a large value that
+//! carries a file for the chat. A *retained* value is kept as the current one of its subject.
 
-use super::{privacy::decode_post, shared::Shared};
+use super::{privacy::decode_batch, shared::Shared};
 use crate::{
     base::{
         features,
         model::{
             MessageId, Room, Timestamp,
+            batch::{Batch, Origin},
             cursor::Author,
             dating::Steady,
-            large::BodyId,
+            large::PayloadId,
             leaf,
-            post::{Origin, Post},
         },
     },
     engine::rooms::history::Entry,
 };
 
-/// The changes of the log that the store of bodies has yet to get.
+/// The changes of the log that the store of large payloads has yet to get.
 #[derive(Default)]
 pub(super) struct References {
     /// Large values that have entered the log.
     references: Vec<Reference>,
-    /// Lines that were edited or deleted. If such a line was an attachment, its body may no longer be needed.
+    /// Messages that were edited or deleted. If such a message was an attachment, its large payload may no
+    /// longer be needed.
     replaced: Vec<(Room, Referrer)>,
 }
 
 /// A large value that was published in a room.
 pub(crate) struct Reference {
     pub(crate) room: Room,
-    pub(crate) body: BodyId,
+    pub(crate) payload: PayloadId,
     pub(crate) author: libp2p::PeerId,
     pub(crate) claim: Claim,
-    /// The number of the value's line, if this node has just sent the value.
-    pub(crate) own_line_number: Option<u32>,
-    /// Whether the value was sent a moment ago, so that its body may still be on its way to the neighbours.
+    /// The number of the value's message, if this node has just sent the value.
+    pub(crate) own_message_number: Option<u32>,
+    /// Whether the value was sent a moment ago, so that its large payload may still be on its way to the
+    /// neighbours.
     pub(crate) is_young: bool,
 }
 
-/// The author and the timestamp of a line that may refer to a body.
+/// The author and the timestamp of a message that may refer to a large payload.
 pub(crate) type Referrer = (Author, Timestamp);
 
-/// The message that refers to a body, and so is the reason for keeping that body.
+/// The message that refers to a large payload, and so is the reason for keeping that large payload.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Claim {
     /// The hash of the subject if the value is retained, or else 0.
@@ -61,10 +63,10 @@ pub(crate) struct Claim {
 }
 
 impl References {
-    /// Collects a post for [`Self::take_references`], if it has a large value.
-    pub(super) fn note_large(&mut self, room: &Room, post: &Post, shared: &Shared) {
+    /// Collects a batch for [`Self::take_references`], if it has a large value.
+    pub(super) fn note_large(&mut self, room: &Room, batch: &Batch, shared: &Shared) {
         if features::HAS_LARGE {
-            self.references.extend(reference(room, post, shared.clocks.steady(), shared));
+            self.references.extend(reference(room, batch, shared.clocks.steady(), shared));
         }
     }
 
@@ -78,11 +80,11 @@ impl References {
 
     /// Collects a stored message, if it has a large value.
     pub(super) fn note_stored(&mut self, room: &Room, entry: &Entry, shared: &Shared) {
-        let post = decode_post(&shared.membership.privacy().private_rooms, room, entry, Origin::Earlier);
-        self.references.extend(post.and_then(|post| reference(room, &post, entry.arrived, shared)));
+        let batch = decode_batch(&shared.membership.privacy().private_rooms, room, entry, Origin::Earlier);
+        self.references.extend(batch.and_then(|batch| reference(room, &batch, entry.arrived, shared)));
     }
 
-    /// Collects an edited or deleted line for [`Self::take_replaced`].
+    /// Collects an edited or deleted message for [`Self::take_replaced`].
     pub(super) fn note_replaced(&mut self, room: &Room, entry: &Entry) {
         if features::HAS_LARGE {
             self.replaced.push((room.clone(), (entry.author(), entry.time)));
@@ -93,39 +95,39 @@ impl References {
         std::mem::take(&mut self.references)
     }
 
-    /// Takes the lines that were edited or deleted since the last call.
+    /// Takes the messages that were edited or deleted since the last call.
     pub(super) fn take_replaced(&mut self) -> Vec<(Room, Referrer)> {
         std::mem::take(&mut self.replaced)
     }
 }
 
-/// Returns the reference to a post's large value, unless it has none or its author is muted.
-fn reference(room: &Room, post: &Post, arrived: Steady, shared: &Shared) -> Option<Reference> {
-    let message = post.message.as_ref()?;
+/// Returns the reference to a batch's large value, unless it has none or its author is muted.
+fn reference(room: &Room, batch: &Batch, arrived: Steady, shared: &Shared) -> Option<Reference> {
+    let message = batch.message.as_ref()?;
     let data = message.content.data()?;
     let large = data.large()?;
-    if shared.membership.moderation().is_muted(&post.author) {
+    if shared.membership.moderation().is_muted(&batch.author) {
         return None;
     }
-    let body = large.id();
+    let payload = large.id();
     let subject = if data.is_retained { data.subject.hash() } else { 0 };
     let claim = Claim {
         subject,
-        time: post.time,
+        time: batch.time,
         id: message.id,
         arrived,
         is_attachment: message.content.attachment().is_some(),
         is_command: leaf::is_downward(data.subject.as_str()),
     };
-    let own_line_number = post.is_own().then_some(post.place.number);
+    let own_message_number = batch.is_own().then_some(batch.place.number);
     Some(Reference {
         room: room.clone(),
-        body,
-        author: post.author,
+        payload,
+        author: batch.author,
         claim,
-        own_line_number,
-        is_young: own_line_number.is_some()
-            || matches!(post.origin, Origin::Gossip)
-            || shared.clocks.seems_young(post.time),
+        own_message_number,
+        is_young: own_message_number.is_some()
+            || matches!(batch.origin, Origin::Gossip)
+            || shared.clocks.seems_young(batch.time),
     })
 }

@@ -1,16 +1,16 @@
 //! Answers a client's request for a page of a room's history. A program asks for the next page by the time of
 //! its oldest message, so a page may exceed its limit in order not to end within a millisecond.
 //!
-//! An *entry* is a signed envelope as the history stores it, and can have several *lines*, which are single
-//! messages. A *retained* value is the current one of its subject. A *large* value, such as an attachment,
-//! has a payload that is fetched separately.
+//! An *entry* is a signed envelope as the history stores it, and can have several *messages*, which are
+//! single messages. A *retained* value is the current one of its subject. A *large* value, such as an
+//! attachment, has a payload that is fetched separately.
 
 use async_channel::Sender;
 use libp2p::PeerId;
 
 use super::{
     Requester,
-    presentation::{fill_quotes_from_page, lines_of},
+    presentation::{fill_quotes_from_page, messages_of},
     readers::unreadable_values,
     shared::Shared,
 };
@@ -38,17 +38,17 @@ pub(crate) struct Listing {
     wanted: Earlier,
     /// Whether the client wants attachments, too.
     has_attachments: bool,
-    /// The number of lines that the client has asked for.
+    /// The number of messages that the client has asked for.
     limit: usize,
-    /// The hard bound on the lines of the page: `limit` plus the allowed surplus.
-    max_lines: usize,
+    /// The hard bound on the messages of the page: `limit` plus the allowed surplus.
+    max_messages: usize,
     /// The shown time in milliseconds, the timestamp and the ID of the entry before which the next query
     /// continues.
     before: (u64, Timestamp, MessageId),
-    /// The lines collected so far, the latest first.
-    lines: Vec<Message>,
+    /// The messages collected so far, the latest first.
+    messages: Vec<Message>,
     /// How many of `lines` count against `limit`. Large values count only with `has_attachments`.
-    counted_lines: usize,
+    counted_messages: usize,
     /// The time at which the page ends so far.
     oldest_ms: u64,
 }
@@ -114,7 +114,7 @@ fn list_retained(
         if let Some(messages) = add_entries(room, &mut listing, &found, shared) {
             return reply(&answer, Ok(Answer::History(room.clone(), messages)));
         }
-        if listing.lines.iter().map(|line| line.content.size()).sum::<usize>() > max_bytes {
+        if listing.messages.iter().map(|message| message.content.size()).sum::<usize>() > max_bytes {
             let why = "these retained messages are too large for one answer; ask for fewer, or use 'warren sub --last'";
             return reply(&answer, Err(Refusal::File(why.into())));
         }
@@ -159,13 +159,13 @@ fn add_entries(room: &Room, listing: &mut Listing, found: &Found, shared: &Share
     let mut is_full = false;
     'entries: for entry in &found.entries {
         listing.before = entry.page_key();
-        let lines = lines_of(room, entry, &listing.wanted, listing.has_attachments, shared);
+        let messages = messages_of(room, entry, &listing.wanted, listing.has_attachments, shared);
         // `Earlier::Last` asks for retained values, which are listed even if their entry has expired.
         if !matches!(listing.wanted, Earlier::Last(_)) && shared.log.is_expired(room, entry, &shared.clocks) {
             continue;
         }
-        for line in lines.into_iter().rev() {
-            if !listing.try_add(line) {
+        for message in messages.into_iter().rev() {
+            if !listing.try_add(message) {
                 is_full = true;
                 break 'entries;
             }
@@ -174,13 +174,13 @@ fn add_entries(room: &Room, listing: &mut Listing, found: &Found, shared: &Share
     if !is_full && found.continues_at.is_some() {
         return None;
     }
-    // Drop the uncounted lines that are older than the end of the page. The next page has them.
-    listing.lines.retain(|line| line.time_ms >= listing.oldest_ms);
-    listing.lines.reverse();
+    // Drop the uncounted messages that are older than the end of the page. The next page has them.
+    listing.messages.retain(|message| message.time_ms >= listing.oldest_ms);
+    listing.messages.reverse();
     if features::HAS_EDITING {
-        fill_quotes_from_page(&mut listing.lines);
+        fill_quotes_from_page(&mut listing.messages);
     }
-    Some(std::mem::take(&mut listing.lines))
+    Some(std::mem::take(&mut listing.messages))
 }
 
 /// Creates an empty listing of the messages before a time.
@@ -190,37 +190,37 @@ fn new_listing(
     (wanted, Paging { has_attachments, is_exact }): (&Earlier, Paging),
     shared: &Shared,
 ) -> Listing {
-    // The number of lines by which a page may exceed `limit` to finish its oldest millisecond.
+    // The number of messages by which a page may exceed `limit` to finish its oldest millisecond.
     let surplus =
-        (shared.log.keep().bytes / limits::HISTORY_PAGE_LINE_BYTES).max(limits::HISTORY_PAGE_SURPLUS);
+        (shared.log.keep().bytes / limits::HISTORY_PAGE_MESSAGE_BYTES).max(limits::HISTORY_PAGE_SURPLUS);
     Listing {
         wanted: wanted.clone(),
         has_attachments,
         limit,
-        max_lines: if is_exact { limit } else { limit.saturating_add(surplus) },
+        max_messages: if is_exact { limit } else { limit.saturating_add(surplus) },
         before: (before.unwrap_or(u64::MAX), Timestamp::default(), [0; _]),
-        lines: Vec::new(),
-        counted_lines: 0,
+        messages: Vec::new(),
+        counted_messages: 0,
         oldest_ms: u64::MAX,
     }
 }
 
 impl Listing {
-    /// Adds the next older line, or returns `false` if the page is full. A page is full when it has `limit`
-    /// counted lines and the rest of their oldest millisecond, or `max_lines` lines in all.
-    fn try_add(&mut self, line: Message) -> bool {
-        let is_past_limit = self.counted_lines >= self.limit && line.time_ms < self.oldest_ms;
-        if is_past_limit || self.lines.len() >= self.max_lines {
+    /// Adds the next older message, or returns `false` if the page is full. A page is full when it has
+    /// `limit` counted messages and the rest of their oldest millisecond, or `max_lines` messages in all.
+    fn try_add(&mut self, message: Message) -> bool {
+        let is_past_limit = self.counted_messages >= self.limit && message.time_ms < self.oldest_ms;
+        if is_past_limit || self.messages.len() >= self.max_messages {
             return false;
         }
         // Large values do not count unless the client has asked for attachments. A program written for 0.2
         // does not see them, and would mistake a page of them for the end of the history.
-        let is_counted = self.has_attachments || !line.content.data().is_some_and(Data::is_large);
-        if is_counted || self.lines.len() < self.limit {
-            self.oldest_ms = line.time_ms;
+        let is_counted = self.has_attachments || !message.content.data().is_some_and(Data::is_large);
+        if is_counted || self.messages.len() < self.limit {
+            self.oldest_ms = message.time_ms;
         }
-        self.counted_lines += usize::from(is_counted);
-        self.lines.push(line);
+        self.counted_messages += usize::from(is_counted);
+        self.messages.push(message);
         true
     }
 

@@ -1,12 +1,12 @@
-//! Finds the *line* (chat message) that a user wants to reply to, edit or delete, for `Sending::revise`. The
-//! history is searched page by page, on the disk if the node has one. An *entry* is a stored envelope, which
-//! can have several lines.
+//! Finds the *message* (chat message) that a user wants to reply to, edit or delete, for `Sending::revise`.
+//! The history is searched page by page, on the disk if the node has one. An *entry* is a stored envelope,
+//! which can have several messages.
 
 use async_channel::Sender;
 
 use super::{
     Requester,
-    presentation::{lines_of, may_contain_line},
+    presentation::{may_contain_message, messages_of},
     shared::Shared,
 };
 use crate::{
@@ -14,7 +14,7 @@ use crate::{
     engine::{
         api::{
             Answer, Earlier, Refusal, reply,
-            revising::{FoundLine, MessageSelector, ReviseAction, ReviseRequest},
+            revising::{FoundMessage, MessageSelector, ReviseAction, ReviseRequest},
         },
         rooms::history::query::{Found, Query},
     },
@@ -22,21 +22,21 @@ use crate::{
 
 type Reply = Sender<Result<Answer, Refusal>>;
 
-/// A search for a line, from the latest one backwards.
+/// A search for a message, from the latest one backwards.
 pub(crate) struct Lookup {
     request: ReviseRequest,
     answer: Reply,
     /// The `page_key` (shown time in milliseconds, timestamp and ID) of the entry before which the search
     /// continues. It starts after all entries.
     before: (u64, Timestamp, MessageId),
-    /// Whether a line has matched, but is by another author. That decides which refusal the user gets.
+    /// Whether a message has matched, but is by another author. That decides which refusal the user gets.
     has_matched_other_author: bool,
-    /// How many edits and deletions this node had sent when the search began. It shows later whether the line
-    /// may have changed meanwhile. See [`FoundLine::corrections`].
+    /// How many edits and deletions this node had sent when the search began. It shows later whether the
+    /// message may have changed meanwhile. See [`FoundMessage::corrections`].
     corrections: u32,
 }
 
-/// Starts the search for the line of a request. `answer` gets the line or a refusal.
+/// Starts the search for the message of a request. `answer` gets the message or a refusal.
 pub(super) fn look_up(request: ReviseRequest, corrections: u32, answer: Reply, shared: &mut Shared) {
     let room = match shared.membership.resolve_room(request.room.clone()) {
         Ok(room) => room,
@@ -74,26 +74,28 @@ fn search_page(room: &Room, lookup: &mut Lookup, found: &Found, shared: &Shared)
         if shared.log.is_expired(room, entry, &shared.clocks) {
             continue;
         }
-        if matches!(selector, MessageSelector::Id(id) if !may_contain_line(entry, id)) {
+        if matches!(selector, MessageSelector::Id(id) if !may_contain_message(entry, id)) {
             continue;
         }
         let has_attachments = true;
-        let mut lines = lines_of(room, entry, &Earlier::Conversation, has_attachments, shared).into_iter();
-        let Some(message) = lines.rfind(|line| selector.fits(line)) else { continue };
+        let mut messages =
+            messages_of(room, entry, &Earlier::Conversation, has_attachments, shared).into_iter();
+        let Some(message) = messages.rfind(|found_message| selector.fits(found_message)) else { continue };
         let is_own = message.author == Some(shared.membership.local());
-        // A reply to the latest line means the latest line of somebody else. Only own lines can be changed.
+        // A reply to the latest message means the latest message of somebody else. Only own messages can be
+        // changed.
         let is_match = match action {
             ReviseAction::Reply(_) => !is_own || *selector != MessageSelector::Latest,
             ReviseAction::Edit(_) | ReviseAction::Delete => is_own,
         };
         if is_match {
-            let line = FoundLine {
+            let found_message = FoundMessage {
                 room: room.clone(),
                 message,
                 data: data.clone(),
                 corrections: lookup.corrections,
             };
-            reply(&lookup.answer, Ok(Answer::Found(Box::new(line))));
+            reply(&lookup.answer, Ok(Answer::Found(Box::new(found_message))));
             return true;
         }
         lookup.has_matched_other_author = *selector != MessageSelector::Latest;

@@ -16,7 +16,7 @@
 //! changed.
 //!
 //! A *neighbour* is a connected member. A *roster* lists the devices of a private room, and such a room is
-//! *closed* while this node cannot read it. A *line* is one message, and an *envelope* is its signed form.
+//! *closed* while this node cannot read it. A *message* is one message, and an *envelope* is its signed form.
 
 mod admissions;
 mod exclusion;
@@ -97,7 +97,8 @@ pub(super) enum MemberEvent {
     NewKey(Room),
     /// The owners' notice, which lists members and keys, may have changed and unlocked unreadable messages.
     NewNotice(Room),
-    /// A member has said goodbye. `was_reader` is set if the member was a neighbour and has written no line.
+    /// A member has said goodbye. `was_reader` is set if the member was a neighbour and has written no
+    /// message.
     Goodbye { room: Room, peer: PeerId, was_reader: bool },
 }
 
@@ -336,7 +337,7 @@ impl Membership {
 
     /// Whether this node fetches the *bodies* (the separate payloads) of a room's large messages even if no
     /// client asks for them.
-    pub(crate) fn keeps_bodies(&self, room: &Room) -> bool {
+    pub(crate) fn keeps_payloads(&self, room: &Room) -> bool {
         self.joined.contains_key(room) && !self.is_visited(room)
     }
 

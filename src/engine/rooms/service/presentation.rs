@@ -1,18 +1,18 @@
 //! Turns stored messages into what frontends show: with current names, with quotes, and without the messages
 //! of muted peers. The readers, the listings of the history and the searches all use it.
 //!
-//! An *entry* is a signed envelope as the history stores it, and a *post* is its decoded form. Either can
-//! have several *lines*, which are single messages. A *leaf* is a device that reaches the room only through
-//! one member, its *hub*, which publishes the leaf's messages.
+//! An *entry* is a signed envelope as the history stores it, and a *batch* is its decoded form. Either can
+//! have several *messages*, which are single messages. A *leaf* is a device that reaches the room only
+//! through one member, its *hub*, which publishes the leaf's messages.
 
-use super::{privacy::decode_post, shared::Shared};
+use super::{privacy::decode_batch, shared::Shared};
 use crate::{
     base::{
         features,
         model::{
             Content, Message, MessageId, Room, Timestamp,
-            links::LineRef,
-            post::{Origin, Post},
+            batch::{Batch, Origin},
+            links::MessageRef,
         },
     },
     engine::{
@@ -24,29 +24,29 @@ use crate::{
     },
 };
 
-/// Prepares a post for the frontends. The post of a muted peer loses its name and its message.
-pub(super) fn present(room: &Room, post: &mut Post, shared: &Shared) {
-    post.nick = shared.membership.shown_name(room, &post.author, post.nick.take());
-    if shared.membership.moderation().is_muted(&post.author)
-        || post.message.as_ref().is_some_and(|message| is_of_muted_leaves(room, message, shared))
+/// Prepares a batch for the frontends. The batch of a muted peer loses its name and its message.
+pub(super) fn present(room: &Room, batch: &mut Batch, shared: &Shared) {
+    batch.nick = shared.membership.shown_name(room, &batch.author, batch.nick.take());
+    if shared.membership.moderation().is_muted(&batch.author)
+        || batch.message.as_ref().is_some_and(|message| is_of_muted_leaves(room, message, shared))
     {
-        post.message = None;
+        batch.message = None;
     }
     // For a retained value: whether it has won or lost against the other values of its subject.
-    post.standing = shared.log.standing(room, post, &shared.clocks);
-    let is_earlier = post.is_earlier();
-    if let Some(message) = &mut post.message {
-        message.nick = post.nick.clone();
+    batch.standing = shared.log.standing(room, batch, &shared.clocks);
+    let is_earlier = batch.is_earlier();
+    if let Some(message) = &mut batch.message {
+        message.nick = batch.nick.clone();
         if let Some(links) = &mut message.links {
-            // An edited line is shown under the ID of its original.
+            // An edited message is shown under the ID of its original.
             message.id = links.original.unwrap_or(message.id);
             links.quote = match links.reply {
-                Some(line) if features::HAS_EDITING => quote(room, line, post.time, shared),
+                Some(quoted) if features::HAS_EDITING => quote(room, quoted, batch.time, shared),
                 _ => None,
             };
         }
         if is_earlier {
-            unmark_if_superseded(message, post.time, shared);
+            unmark_if_superseded(message, batch.time, shared);
         }
     }
 }
@@ -71,42 +71,43 @@ fn unmark_if_superseded(message: &mut Message, time: Timestamp, shared: &Shared)
     }
 }
 
-/// Returns the lines of a stored envelope that match `wanted`, the oldest first. With `has_attachments`, a
+/// Returns the messages of a stored envelope that match `wanted`, the oldest first. With `has_attachments`, a
 /// message with an attachment is returned whether or not it matches.
-pub(super) fn lines_of(
+pub(super) fn messages_of(
     room: &Room,
     entry: &Entry,
     wanted: &Earlier,
     has_attachments: bool,
     shared: &Shared,
 ) -> Vec<Message> {
-    let mut lines = Vec::new();
-    let Some(mut post) =
-        decode_post(&shared.membership.privacy().private_rooms, room, entry, Origin::Earlier)
+    let mut messages = Vec::new();
+    let Some(mut batch) =
+        decode_batch(&shared.membership.privacy().private_rooms, room, entry, Origin::Earlier)
     else {
-        return lines;
+        return messages;
     };
-    present(room, &mut post, shared);
-    let Some(message) = post.message.filter(|message| message.corrects().is_none()) else { return lines };
+    present(room, &mut batch, shared);
+    let Some(message) = batch.message.filter(|message| message.corrects().is_none()) else { return messages };
     if has_attachments && message.content.attachment().is_some() {
-        lines.push(*message);
+        messages.push(*message);
     } else if message.content.is_chat() == matches!(wanted, Earlier::Conversation) {
-        message.unpack(&mut |line| {
-            // An envelope from before a leaf was muted can have the lines of other leaves, too.
-            if wanted.includes(&line.content) && !is_of_muted_leaves(room, line, shared) {
-                lines.push(line.clone());
+        message.unpack(&mut |single| {
+            // An envelope from before a leaf was muted can have the messages of other leaves, too.
+            if wanted.includes(&single.content) && !is_of_muted_leaves(room, single, shared) {
+                messages.push(single.clone());
             }
         });
     }
-    lines
+    messages
 }
 
-/// Returns an excerpt of a line, if the line is in memory. `reply` is the timestamp of the line that quotes
-/// it.
-fn quote(room: &Room, line: LineRef, reply: Timestamp, shared: &Shared) -> Option<Message> {
+/// Returns an excerpt of a message, if the message is in memory. `reply` is the timestamp of the message that
+/// quotes it.
+fn quote(room: &Room, message: MessageRef, reply: Timestamp, shared: &Shared) -> Option<Message> {
     let history = shared.log.history();
-    let mut nearby_entries = history.entries(room, Timestamp::from_ms(line.time_ms.min(Timestamp::END.ms())));
-    if line.time_ms == 0 {
+    let mut nearby_entries =
+        history.entries(room, Timestamp::from_ms(message.time_ms.min(Timestamp::END.ms())));
+    if message.time_ms == 0 {
         // The reference has no time, so the iterator starts at the oldest entry. Skip ahead to the last
         // `QUERY_ENTRIES` entries before the reply.
         let entries_before_reply = nearby_entries.len() - history.entries(room, reply).len();
@@ -115,19 +116,20 @@ fn quote(room: &Room, line: LineRef, reply: Timestamp, shared: &Shared) -> Optio
         }
     }
     let is_candidate = |entry: &&Entry| {
-        let fits_time = line.time_ms == 0 || line.time_ms == entry.shown_ms();
-        entry.is_chat() && may_contain_line(entry, &line.id) && fits_time
+        let fits_time = message.time_ms == 0 || message.time_ms == entry.shown_ms();
+        entry.is_chat() && may_contain_message(entry, &message.id) && fits_time
     };
     nearby_entries.take(QUERY_ENTRIES).filter(is_candidate).find_map(|entry| {
-        let mut post = decode_post(&shared.membership.privacy().private_rooms, room, entry, Origin::Earlier)?;
+        let mut batch =
+            decode_batch(&shared.membership.privacy().private_rooms, room, entry, Origin::Earlier)?;
         // A quote has no quote of its own.
-        if let Some(links) = &mut post.message.as_mut()?.links {
+        if let Some(links) = &mut batch.message.as_mut()?.links {
             links.reply = None;
         }
-        present(room, &mut post, shared);
+        present(room, &mut batch, shared);
         let mut found = None;
-        post.message?.unpack(&mut |other| {
-            if other.id == line.id {
+        batch.message?.unpack(&mut |other| {
+            if other.id == message.id {
                 found = Some(excerpt(other));
             }
         });
@@ -136,33 +138,33 @@ fn quote(room: &Room, line: LineRef, reply: Timestamp, shared: &Shared) -> Optio
 }
 
 /// Completes the quotes in a page of the history from the page itself, since the memory has only the latest
-/// lines.
-pub(super) fn fill_quotes_from_page(lines: &mut [Message]) {
-    for at in 0..lines.len() {
-        let (earlier, rest) = lines.split_at_mut(at);
+/// messages.
+pub(super) fn fill_quotes_from_page(messages: &mut [Message]) {
+    for at in 0..messages.len() {
+        let (earlier, rest) = messages.split_at_mut(at);
         if let Some(links) = rest[0].links.as_mut().filter(|links| links.quote.is_none())
             && let Some(reply) = links.reply
         {
             links.quote =
-                earlier.iter().rev().take(QUERY_ENTRIES).find(|line| line.id == reply.id).map(excerpt);
+                earlier.iter().rev().take(QUERY_ENTRIES).find(|message| message.id == reply.id).map(excerpt);
         }
     }
 }
 
-/// Whether an entry may hold the line with an ID, and so is worth decoding. The IDs of the lines in one entry
-/// differ only in the last two of their 32 bytes. An edited line (`revision > 0`) always qualifies, since its
-/// original ID is inside the envelope.
-pub(super) fn may_contain_line(entry: &Entry, id: &MessageId) -> bool {
+/// Whether an entry may hold the message with an ID, and so is worth decoding. The IDs of the messages in one
+/// entry differ only in the last two of their 32 bytes. An edited message (`revision > 0`) always qualifies,
+/// since its original ID is inside the envelope.
+pub(super) fn may_contain_message(entry: &Entry, id: &MessageId) -> bool {
     entry.revision > 0 || entry.id[..30] == id[..30]
 }
 
-/// Shortens a message to the beginning of its first line.
-fn excerpt(line: &Message) -> Message {
-    let full_text = line.words();
+/// Shortens a message to the beginning of its first message.
+fn excerpt(message: &Message) -> Message {
+    let full_text = message.words();
     let mut text: String =
         full_text.lines().next().unwrap_or_default().chars().take(limits::QUOTE_CHARS).collect();
     if text.len() < full_text.trim_end().len() {
         text.push('…');
     }
-    Message { content: Content::Text(text), links: None, ..line.clone() }
+    Message { content: Content::Text(text), links: None, ..message.clone() }
 }

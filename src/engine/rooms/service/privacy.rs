@@ -18,8 +18,8 @@ use crate::{
         features,
         model::{
             Room, Timestamp,
+            batch::{Batch, Origin},
             names::look,
-            post::{Origin, Post},
             recovery_code::CodeGuard,
             roster_name::RosterName,
         },
@@ -453,24 +453,24 @@ pub(super) fn decode_stored(private_rooms: &PrivateRooms, room: &Room, data: &[u
     read(private_rooms, room, data, Source::Memory).ok().map(|(message, _)| message.trust())
 }
 
-/// Decodes a stored message into a *post*, the form in which readers get it.
-pub(super) fn decode_post(
+/// Decodes a stored message into a *batch*, the form in which readers get it.
+pub(super) fn decode_batch(
     private_rooms: &PrivateRooms,
     room: &Room,
     entry: &Entry,
     origin: Origin,
-) -> Option<Post> {
-    decode_post_with_header(private_rooms, room, entry, origin).map(|(post, _)| post)
+) -> Option<Batch> {
+    decode_batch_with_header(private_rooms, room, entry, origin).map(|(batch, _)| batch)
 }
 
-/// Like [`decode_post`], and also returns the message's header.
-pub(super) fn decode_post_with_header(
+/// Like [`decode_batch`], and also returns the message's header.
+pub(super) fn decode_batch_with_header(
     private_rooms: &PrivateRooms,
     room: &Room,
     entry: &Entry,
     origin: Origin,
-) -> Option<(Post, envelope::Header)> {
+) -> Option<(Batch, envelope::Header)> {
     let (message, _) = read(private_rooms, room, entry.data.as_ref()?, Source::Memory).ok()?;
     let header = message.header();
-    Some((Post { written: entry.said, ..Post::new(message.trust(), &header, entry.id, origin) }, header))
+    Some((Batch { written: entry.said, ..Batch::new(message.trust(), &header, entry.id, origin) }, header))
 }

@@ -2,8 +2,8 @@
 //! secrets, *seals* it (numbers, signs and, in a private room, encrypts it), and hands it to gossip. It also
 //! holds the batch that is being sent.
 //!
-//! A *line* is one message of a client, and an *envelope* is the signed form in which one or several lines
-//! travel. An *announcement* says that this node is online.
+//! A *message* is one message of a client, and an *envelope* is the signed form in which one or several
+//! messages travel. An *announcement* says that this node is online.
 
 use std::{
     collections::VecDeque,
@@ -30,7 +30,7 @@ use crate::{
         protobuf::write_varints,
     },
     engine::{
-        api::{Answer, Line, Refusal, reply},
+        api::{Answer, Refusal, Submission, reply},
         limits::DELIVERY,
         rooms::{
             Settings,
@@ -57,11 +57,11 @@ pub(super) struct Publisher {
     plain_signer: Option<Signer>,
     /// The batch that is being sent. Further messages wait until it is done, which is the back-pressure on
     /// clients.
-    pub(super) batch: Option<Box<Batch>>,
-    /// The clients whose latest command has sent all of its lines, the latest first. Only they may send a
-    /// *chained* command, whose lines must not overtake unsent lines of the command before it.
+    pub(super) batch: Option<Box<OpenBatch>>,
+    /// The clients whose latest command has sent all of its messages, the latest first. Only they may send a
+    /// *chained* command, whose messages must not overtake unsent messages of the command before it.
     pub(super) chainable_clients: Vec<u32>,
-    /// The number of edits and deletions that this node has sent. It shows whether a line may have changed
+    /// The number of edits and deletions that this node has sent. It shows whether a message may have changed
     /// since it was looked up for an edit or a deletion.
     pub(super) corrections_sent: u32,
     /// The rooms in which texts share envelopes.
@@ -69,7 +69,7 @@ pub(super) struct Publisher {
     /// When a client of this node sent the latest message.
     last_sent_at: Option<Instant>,
     /// Keeps invitations to private rooms out of public ones. All clients share it: a script may start one
-    /// for each line.
+    /// for each message.
     invitation_guard: Collector,
     /// Keeps *recovery codes*, the secrets that make their holders owners of a private room, out of public
     /// rooms and out of the chat of private ones.
@@ -78,14 +78,14 @@ pub(super) struct Publisher {
     configured_texts: Vec<String>,
 }
 
-/// This node's *run* in a room: the sequence of lines that it numbers from 0.
+/// This node's *run* in a room: the sequence of messages that it numbers from 0.
 #[derive(Default)]
 pub(super) struct OwnRun {
-    /// The run's ID and the number of the next line. The ID is 0 until the first envelope is sealed.
+    /// The run's ID and the number of the next message. The ID is 0 until the first envelope is sealed.
     pub(super) place: SequenceNumber,
     /// When the run began. Unlike an `Instant`, the steady time includes the time for which the machine sleeps.
     began: Steady,
-    /// When the latest line was sealed.
+    /// When the latest message was sealed.
     last_line_at: Steady,
     /// The latest timestamp of the run.
     pub(super) latest_time: Timestamp,
@@ -101,10 +101,10 @@ pub(super) struct Target<'a> {
     pub(super) run: &'a mut OwnRun,
     /// The version that a new *retained value* (the current message of a subject) has to exceed.
     pub(super) version_to_exceed: Version,
-    /// When the lines were first published, if they have crossed between a *leaf* (a device outside the room)
-    /// and its *hub*, the member that it connects to.
+    /// When the messages were first published, if they have crossed between a *leaf* (a device outside the
+    /// room) and its *hub*, the member that it connects to.
     pub(super) taken_ms: Vec<u64>,
-    /// The number of this node's lines that no other member is known to have.
+    /// The number of this node's messages that no other member is known to have.
     pub(super) backlog: u64,
     pub(super) clock: &'a mut PersistentClock,
     /// The records of how this node's earlier runs have ended.
@@ -115,7 +115,7 @@ pub(super) struct Target<'a> {
 }
 
 /// Messages of one client that were ready together.
-pub(super) struct Batch {
+pub(super) struct OpenBatch {
     pub(super) room: Room,
     pub(super) client: u32,
     /// Whether the messages are accepted even if no receiver is online. Members fetch them from the history
@@ -125,17 +125,18 @@ pub(super) struct Batch {
     pub(super) is_impatient: bool,
     /// Whether the client wants no IDs in the answer.
     pub(super) is_brief: bool,
-    /// Whether the batch holds the line that the *outbox*, the store of undelivered chat lines, is sending.
+    /// Whether the batch holds the message that the *outbox*, the store of undelivered chat messages, is
+    /// sending.
     pub(super) is_from_outbox: bool,
     /// The messages that are not sent yet.
-    pub(super) lines: VecDeque<Line>,
-    /// The line that the messages reply to or correct.
+    pub(super) messages: VecDeque<Submission>,
+    /// The message that the messages reply to or correct.
     pub(super) draft: Option<Draft>,
     /// The sealed envelope with the first of `lines`, while it waits to be sent.
     pub(super) outgoing: Option<Outgoing>,
     pub(super) began: Instant,
-    /// The channel for one answer to the whole batch, which reports `ids` and `refusal`. `None` if each line
-    /// has a channel of its own.
+    /// The channel for one answer to the whole batch, which reports `ids` and `refusal`. `None` if each
+    /// message has a channel of its own.
     pub(super) answer: Option<Sender<Result<Answer, Refusal>>>,
     pub(super) ids: Vec<MessageId>,
     pub(super) refusal: Option<Box<Refusal>>,
@@ -145,13 +146,13 @@ impl Drop for Publisher {
     /// Tells the client of a waiting batch which of its messages the node has sent before it stopped.
     fn drop(&mut self) {
         let Some(batch) = self.batch.take() else { return };
-        let Batch { room, lines, answer, ids, is_brief, .. } = *batch;
-        for answer in lines.iter().filter_map(|(_, answer)| answer.as_ref()) {
+        let OpenBatch { room, messages, answer, ids, is_brief, .. } = *batch;
+        for answer in messages.iter().filter_map(|(_, answer)| answer.as_ref()) {
             reply(answer, Err(Refusal::Stopping));
         }
         if let Some(answer) = answer {
             let refusal = Some(Box::new(Refusal::Stopping));
-            reply(&answer, Ok(Answer::SentLines { room, ids, refusal, is_brief }));
+            reply(&answer, Ok(Answer::SentMessages { room, ids, refusal, is_brief }));
         }
     }
 }
@@ -160,7 +161,7 @@ impl Drop for Publisher {
 pub(super) struct Outgoing {
     pub(super) body: Body,
     /// How many of the client's messages the envelope carries.
-    pub(super) line_count: usize,
+    pub(super) message_count: usize,
     /// The sealed form of `body`, which is kept from one try to the next.
     pub(super) sealed: SealedMessage,
     /// When the envelope stops waiting.
@@ -210,25 +211,26 @@ impl From<PublishError> for SendError {
 
 impl OwnRun {
     /// Records the timestamp `time` of the next envelope, and begins a new run with that envelope if the
-    /// current run cannot continue. `has_lines` is set if the envelope has a user's message, and not one of
-    /// the node itself.
+    /// current run cannot continue. `has_messages` is set if the envelope has a user's message, and not one
+    /// of the node itself.
     fn begin_anew_if_needed(
         &mut self,
         time: Timestamp,
-        has_lines: bool,
+        has_messages: bool,
         endings: &mut Endings,
         steady: Steady,
     ) {
-        // A run begins with the first envelope, and again with the first line. A reader that was there before
-        // that line thus knows that it should get the whole run.
+        // A run begins with the first envelope, and again with the first message. A reader that was there
+        // before that message thus knows that it should get the whole run.
         let is_first_envelope = self.place.run == 0;
-        let is_first_line = has_lines && self.place.number == 0;
+        let is_first_message = has_messages && self.place.number == 0;
         // Timestamps must rise within a run, so a clock that was set back begins a new run.
         let is_clock_set_back = time < self.latest_time;
-        // A run also ends before its numbers could overflow. An envelope has fewer than `TEXT_BYTES` lines.
+        // A run also ends before its numbers could overflow. An envelope has fewer than `TEXT_BYTES`
+        // messages.
         let may_overflow = self.place.after(TEXT_BYTES as u32).number == u32::MAX;
         self.latest_time = time;
-        if is_first_envelope || is_first_line || is_clock_set_back || may_overflow {
+        if is_first_envelope || is_first_message || is_clock_set_back || may_overflow {
             endings.end(self.place, steady);
             self.place = SequenceNumber { run: time.bits(), number: 0 };
             self.began = steady;
@@ -236,7 +238,8 @@ impl OwnRun {
     }
 
     /// Records the next envelope, and returns its [`Header::pause`]. From that, a new member can tell whether
-    /// it has missed the line before. A line leaves out a pause so short that even a visitor fetches both lines.
+    /// it has missed the message before. A message leaves out a pause so short that even a visitor fetches
+    /// both messages.
     fn pause_before(&mut self, body: &Body, now: Steady) -> u64 {
         let pause_ms = age(self.last_line_at, now).max(1);
         let is_implied = body.is_said() && pause_ms < millis(limits::GOSSIP_SPREAD_TIME).cast_unsigned();
@@ -308,7 +311,7 @@ impl Publisher {
     }
 
     /// Checks a single message. Unlike `find_codes`, this does not detect a recovery code that is split over
-    /// lines.
+    /// messages.
     pub(super) fn check(&mut self, target: &Target<'_>, content: &Content) -> Result<(), Refusal> {
         let bytes = bytes_to_search(content, target.privacy().is_private(target.room));
         if features::PRIVATE.is_built
@@ -319,23 +322,24 @@ impl Publisher {
         self.check_except_codes(target, content)
     }
 
-    /// Returns the indices of the lines that contain a recovery code or a part of one. `stops_at_first` is
-    /// set if the caller sends nothing after the first such line.
+    /// Returns the indices of the messages that contain a recovery code or a part of one. `stops_at_first` is
+    /// set if the caller sends nothing after the first such message.
     pub(super) fn find_codes(
         &mut self,
         target: &Target<'_>,
-        lines: &[Line],
+        messages: &[Submission],
         stops_at_first: bool,
     ) -> Vec<usize> {
         let is_private = target.privacy().is_private(target.room);
-        let channel = match lines.first() {
+        let channel = match messages.first() {
             Some((content, _)) if !content.is_chat() => Channel::Values(target.room.clone()),
             _ => Channel::Chat(target.room.clone()),
         };
-        let lines: Vec<_> = lines.iter().map(|line| bytes_to_search(&line.0, is_private)).collect();
+        let messages: Vec<_> =
+            messages.iter().map(|message| bytes_to_search(&message.0, is_private)).collect();
         self.code_guard.refused(
             channel,
-            &lines,
+            &messages,
             &target.privacy().private_rooms.code_heads(),
             stops_at_first,
             target.now,
@@ -385,21 +389,27 @@ impl Publisher {
         self.check_secret(target, text).map_err(|e| Refusal::Publish(e.to_string()))
     }
 
-    /// Packs the first of `lines` into the body of one envelope. Returns the body, and how many lines it
-    /// carries. `is_linked` is set if the lines reply to or correct another line, and so are sent one by one.
-    pub(super) fn pack(&self, target: &Target<'_>, lines: &VecDeque<Line>, is_linked: bool) -> (Body, usize) {
-        let first = &lines[0].0;
+    /// Packs the first of `lines` into the body of one envelope. Returns the body, and how many messages it
+    /// carries. `is_linked` is set if the messages reply to or correct another message, and so are sent one
+    /// by one.
+    pub(super) fn pack(
+        &self,
+        target: &Target<'_>,
+        messages: &VecDeque<Submission>,
+        is_linked: bool,
+    ) -> (Body, usize) {
+        let first = &messages[0].0;
         // Values share an envelope in any room, and chat only in the rooms that are configured for that.
         let may_share_envelope =
             || !first.is_chat() || (!self.is_plain() && self.text_batching_rooms.contains(target.room));
-        // A reader with warren 0.2 loses lines that arrive faster than it takes them. While such a member is
-        // there, each line gets its own envelope. Checking a signature for each line then slows that member's
-        // node down enough for its reader.
+        // A reader with warren 0.2 loses messages that arrive faster than it takes them. While such a member
+        // is there, each message gets its own envelope. Checking a signature for each message then slows that
+        // member's node down enough for its reader.
         let has_old_member = || target.state.members().has_older_version(target.now);
-        let is_batched = lines.len() > 1 && !is_linked && may_share_envelope() && !has_old_member();
+        let is_batched = messages.len() > 1 && !is_linked && may_share_envelope() && !has_old_member();
         if is_batched
             && let Some((content, count)) =
-                Content::batch_of(&mut lines.iter().map(|line| &line.0), limits::BATCH_LINES)
+                Content::batch_of(&mut messages.iter().map(|message| &message.0), limits::BATCH_MESSAGES)
         {
             return (Body::Said(content), count);
         }
@@ -461,19 +471,26 @@ impl Publisher {
             header.run_age = millis(run_age).max(1).cast_unsigned();
         }
         header.pause = run.pause_before(body, *steady);
-        // The first line of a run, and each envelope without lines, says how the earlier runs have ended.
+        // The first message of a run, and each envelope without messages, says how the earlier runs have
+        // ended.
         if run.place.number == 0 || !body.is_said() {
             identify_room(endings, room, membership, *steady);
             header.endings = endings.encode(room, *steady);
         }
-        // A reply refers to another line. A correction also carries that line's new version, which the
+        // A reply refers to another message. A correction also carries that message's new version, which the
         // closure signs and encrypts as an envelope of its own.
         if features::HAS_EDITING
             && let Some(draft) = draft
         {
-            header.links = draft.encode(time, &header, &|line, header| {
-                let data = seal_with_header(&self.key, &topic, &line.nick, (line.time, header), &line.body)?;
-                target.encrypt(&line.body, line.time, data)
+            header.links = draft.encode(time, &header, &|message, header| {
+                let data = seal_with_header(
+                    &self.key,
+                    &topic,
+                    &message.nick,
+                    (message.time, header),
+                    &message.body,
+                )?;
+                target.encrypt(&message.body, message.time, data)
             })?;
         }
         let data = match body {
@@ -602,9 +619,9 @@ impl Target<'_> {
         }
         // An owner may have changed the key while this node was away.
         let is_confirmed = privacy.private_rooms.is_confirmed(room);
-        // A line needs a neighbour that has proven to be a member, not just a subscriber. A *keeper*, which
-        // stores a private room's messages but cannot read them, gives no such proof, so a room with a keeper
-        // is exempt.
+        // A message needs a neighbour that has proven to be a member, not just a subscriber. A *keeper*,
+        // which stores a private room's messages but cannot read them, gives no such proof, so a room with a
+        // keeper is exempt.
         let has_keeper = || privacy.private_rooms.get(room).is_some_and(Access::has_keeper);
         if is_confirmed && (!body.is_said() || state.receiving_neighbours() > 0 || has_keeper()) {
             Ok((topic, wire_name))

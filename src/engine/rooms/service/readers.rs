@@ -1,8 +1,9 @@
-//! Gives the log's posts to the readers: at once to readers that keep up, and page by page to readers that
-//! are behind. `Rooms` calls it for each post that the log appends.
+//! Gives the log's batches to the readers: at once to readers that keep up, and page by page to readers that
+//! are behind. `Rooms` calls it for each batch that the log appends.
 //!
-//! A *post* is a validated message, also called a *line*, and its *offset* is its position in this node's log
-//! of the room. A *reader* is a client that receives a room's posts, and a *feed* is its state in that room.
+//! A *batch* is a validated message, also called a *message*, and its *offset* is its position in this node's
+//! log of the room. A *reader* is a client that receives a room's batches, and a *feed* is its state in that
+//! room.
 
 mod backlog;
 mod floors;
@@ -18,7 +19,7 @@ pub(super) use self::{
     pages::Page,
     retained::{ValueRequest, unreadable_values},
 };
-use super::{Context, presentation::present, privacy::decode_post, shared::Shared};
+use super::{Context, presentation::present, privacy::decode_batch, shared::Shared};
 use crate::{
     base::{
         features,
@@ -26,9 +27,9 @@ use crate::{
         logs,
         model::{
             Room, Timestamp,
+            batch::{Appended, Batch, Origin},
             cursor::author_of,
             leaf,
-            post::{Appended, Origin, Post},
         },
     },
     engine::{
@@ -47,7 +48,7 @@ use crate::{
     },
 };
 
-/// The pages, backlogs and pauses of the readers that cannot simply get each new post.
+/// The pages, backlogs and pauses of the readers that cannot simply get each new batch.
 #[derive(Default)]
 pub(super) struct Readers {
     /// The next page for each reader that is behind.
@@ -72,8 +73,8 @@ pub(super) struct FollowRequest {
 }
 
 impl Readers {
-    /// Reports the *gap* (the lost lines) before an appended post, and calls [`Delivery::offer_to`] for each
-    /// reader. `end` is the offset just after the post.
+    /// Reports the *gap* (the lost messages) before an appended batch, and calls [`Delivery::offer_to`] for
+    /// each reader. `end` is the offset just after the batch.
     pub(super) fn deliver(
         &mut self,
         room: &Room,
@@ -82,34 +83,34 @@ impl Readers {
         shared: &Shared,
         cx: &mut Context<'_>,
     ) {
-        let post = &mut appended.post;
+        let batch = &mut appended.batch;
         let is_leaving = shared.log.logged(room).is_some_and(|state| state.is_leaving);
 
-        present(room, post, shared);
+        present(room, batch, shared);
         // The collected earlier messages are shown before a live message or a gap, to keep the order.
-        let is_live_message = post.message.is_some() && !post.is_earlier();
+        let is_live_message = batch.message.is_some() && !batch.is_earlier();
         if appended.gap > 0 || is_live_message {
             self.show_backlog(room, shared);
         }
         if appended.gap > 0 {
-            report_gap(room, post, appended.gap, is_leaving, shared, cx);
+            report_gap(room, batch, appended.gap, is_leaving, shared, cx);
         }
-        // The author has crashed while this node listened, so the last lines before the crash may be lost.
-        if post.is_cut && appended.was_listening {
-            // A gap of 0 lines has an unknown size.
-            report_gap(room, post, 0, is_leaving, shared, cx);
+        // The author has crashed while this node listened, so the last messages before the crash may be lost.
+        if batch.is_cut && appended.was_listening {
+            // A gap of 0 messages has an unknown size.
+            report_gap(room, batch, 0, is_leaving, shared, cx);
         }
         let now = shared.clocks.time();
-        match &post.message {
-            Some(message) if post.is_earlier() => self.backlog(room).push(message, now),
-            Some(_) if !post.is_own() => {
+        match &batch.message {
+            Some(message) if batch.is_earlier() => self.backlog(room).push(message, now),
+            Some(_) if !batch.is_own() => {
                 // An envelope of a *series*, the numbered messages of an MQTT server, counts as one.
-                let count = if post.is_of_series() { 1 } else { post.lines };
+                let count = if batch.is_of_series() { 1 } else { batch.messages };
                 cx.stats.delivered = cx.stats.delivered.wrapping_add(count);
             }
             _ => {}
         }
-        let age = shared.log.age_of(room, post, &shared.clocks);
+        let age = shared.log.age_of(room, batch, &shared.clocks);
         let may_precede = &|author, run, other| {
             shared.log.logged(room)?.order.ledger.run_order.may_precede(author, run, other)
         };
@@ -121,20 +122,20 @@ impl Readers {
             .each_reader(&mut |feeds, queue| delivery.offer_to(feeds, queue, is_leaving));
     }
 
-    /// Puts the new version of an edited or deleted line into the pages and the backlog that wait to be
+    /// Puts the new version of an edited or deleted message into the pages and the backlog that wait to be
     /// shown.
-    pub(super) fn on_replaced(&mut self, room: &Room, mut post: Post, entry: &Entry, shared: &Shared) {
+    pub(super) fn on_replaced(&mut self, room: &Room, mut batch: Batch, entry: &Entry, shared: &Shared) {
         for page in &mut self.pages {
             page.update(room, entry);
         }
-        present(room, &mut post, shared);
-        if let Some((backlog, message)) = self.backlogs.get_mut(room).zip(post.message) {
+        present(room, &mut batch, shared);
+        if let Some((backlog, message)) = self.backlogs.get_mut(room).zip(batch.message) {
             backlog.replace(&message);
         }
     }
 
     /// Makes a client a reader of a room. `own_run` returns the ID of this node's current run in a room. A
-    /// *run* is the lines that an author has numbered since one start.
+    /// *run* is the messages that an author has numbered since one start.
     pub(super) fn follow(
         &mut self,
         FollowRequest { room, start, wants_retained, filter, client }: FollowRequest,
@@ -153,15 +154,16 @@ impl Readers {
             floors::set_floors(&mut start_point, &state.order.ledger, entries);
         }
         let cursor = start_point.cursor.clone();
-        // The reader pauses if lines in the log could overtake earlier lines that this node has yet to fetch.
-        // That can happen in two cases. First, the cursor comes from another log (it is not `is_native`), and
-        // stands in an earlier run of this node: the lines of the current run do not wait for the rest of
-        // that run. Second, the node has only visited the room, and so lacks all lines from before the visit.
+        // The reader pauses if messages in the log could overtake earlier messages that this node has yet to
+        // fetch. That can happen in two cases. First, the cursor comes from another log (it is not
+        // `is_native`), and stands in an earlier run of this node: the messages of the current run do not
+        // wait for the rest of that run. Second, the node has only visited the room, and so lacks all
+        // messages from before the visit.
         let own_earlier_position = cursor
             .latest(author_of(&shared.membership.local()))
             .filter(|read| read.next.run != own_run(&room) && !start_point.is_native);
-        let has_lines_from_visit = was_visited && state.order.ledger.len() > 0;
-        let may_be_overtaken = own_earlier_position.is_some() || has_lines_from_visit;
+        let has_messages_from_visit = was_visited && state.order.ledger.len() > 0;
+        let may_be_overtaken = own_earlier_position.is_some() || has_messages_from_visit;
         let may_yet_fetch = !state.order.is_settled() && shared.log.history().is_on();
         let mut walk = wants_retained.then(Walk::default);
         if let Some(walk) = &mut walk {
@@ -208,7 +210,7 @@ impl Readers {
             if schedule.is_fetching(room) {
                 *until = now + limits::ORDER_SETTLE;
             }
-            // The last lines of a killed run may have reached only one of the neighbours.
+            // The last messages of a killed run may have reached only one of the neighbours.
             let is_settled = shared.log.logged(room).is_some_and(|state| state.order.is_settled());
             now < *until && (!is_settled || schedule.has_work(room))
         });
@@ -256,16 +258,16 @@ impl Readers {
 
     /// Adds a stored message to the backlog, unless the message has expired.
     fn add_to_backlog(&mut self, room: &Room, entry: &Entry, shared: &Shared) {
-        let Some(mut post) =
-            decode_post(&shared.membership.privacy().private_rooms, room, entry, Origin::Earlier)
+        let Some(mut batch) =
+            decode_batch(&shared.membership.privacy().private_rooms, room, entry, Origin::Earlier)
         else {
             return;
         };
         if shared.log.is_expired(room, entry, &shared.clocks) {
             return;
         }
-        present(room, &mut post, shared);
-        if let Some(message) = post.message
+        present(room, &mut batch, shared);
+        if let Some(message) = batch.message
             && shared.membership.joined().contains_key(room)
         {
             self.backlog(room).push(&message, shared.clocks.time());
@@ -290,13 +292,20 @@ impl Readers {
     }
 }
 
-/// Reports that `count` lines before a post are lost, unless the post's author has no name to show.
+/// Reports that `count` messages before a batch are lost, unless the batch's author has no name to show.
 /// `is_leaving` is set if this node is leaving the room.
-fn report_gap(room: &Room, post: &Post, count: u32, is_leaving: bool, shared: &Shared, cx: &mut Context<'_>) {
-    if post.nick.is_none() {
+fn report_gap(
+    room: &Room,
+    batch: &Batch,
+    count: u32,
+    is_leaving: bool,
+    shared: &Shared,
+    cx: &mut Context<'_>,
+) {
+    if batch.nick.is_none() {
         return;
     }
-    let peer = post.author;
+    let peer = batch.author;
     let why = if is_leaving { "this node leaves" } else { "no neighbour has them" };
     match count {
         0 => logs::info!("{peer} has crashed, and its last messages in '{room}' may be lost"),
@@ -306,7 +315,7 @@ fn report_gap(room: &Room, post: &Post, count: u32, is_leaving: bool, shared: &S
     shared.membership.event_bus().emit(Event::Gap {
         room: room.clone(),
         peer: Some(peer),
-        nick: post.nick.clone(),
+        nick: batch.nick.clone(),
         count,
         is_of_leaf: false,
     });
@@ -322,7 +331,7 @@ pub(super) fn rejoin_readers(room: &Room, shared: &mut Shared) {
     });
 }
 
-/// Registers a reader with the log, and asks the neighbours again if the reader wants older lines than
+/// Registers a reader with the log, and asks the neighbours again if the reader wants older messages than
 /// before.
 fn start_point(room: &Room, start: Start, shared: &mut Shared) -> Option<StartPoint> {
     let (start_point, wants_older) = shared.log.add_reader(room, start, &shared.clocks)?;

@@ -1,13 +1,13 @@
-//! Adds posts to the log that gossip has not delivered directly: lines from a neighbour's history, and the
-//! [replacements](crate::base::model::links) of edited or deleted lines. The code that validates received
-//! messages is the main caller.
+//! Adds batches to the log that gossip has not delivered directly: messages from a neighbour's history, and
+//! the [replacements](crate::base::model::links) of edited or deleted messages. The code that validates
+//! received messages is the main caller.
 //!
-//! A *line* is one message, a *post* is a validated envelope, and a *neighbour* is a connected member. A
-//! *replacement* is the new version of a line, and a *correction* is the message that carries it.
+//! A *message* is one message, a *batch* is a validated envelope, and a *neighbour* is a connected member. A
+//! *replacement* is the new version of a message, and a *correction* is the message that carries it.
 //!
-//! The *ledger* records the numbers of the lines that have arrived, and keeps the number of a line that is
-//! replaced. So an outdated version is never mistaken for a new line. The history keeps that version's ID, so
-//! a neighbour that compares its history with this one by time sends the version only once.
+//! The *ledger* records the numbers of the messages that have arrived, and keeps the number of a message that
+//! is replaced. So an outdated version is never mistaken for a new message. The history keeps that version's
+//! ID, so a neighbour that compares its history with this one by time sends the version only once.
 
 use std::time::Duration;
 
@@ -20,8 +20,8 @@ use crate::{
         metrics::Recall,
         model::{
             Room, Timestamp,
+            batch::{Batch, Origin},
             dating::Steady,
-            post::{Origin, Post},
         },
     },
     engine::{
@@ -34,22 +34,23 @@ use crate::{
     net::gossip::message_id,
 };
 
-/// How a line was fetched.
+/// How a message was fetched.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Fetch {
-    /// How long the exchange that brought the line has taken.
+    /// How long the exchange that brought the message has taken.
     pub(super) exchange_duration: Steady,
-    /// Whether the neighbour that sent the line is its author.
+    /// Whether the neighbour that sent the message is its author.
     pub(super) is_from_author: bool,
-    /// Whether gossip has already delivered the line, perhaps before this node left the room and came back.
+    /// Whether gossip has already delivered the message, perhaps before this node left the room and came
+    /// back.
     pub(super) was_live: bool,
 }
 
-/// Stores a valid fetched message, and gives its post to the ordering stage, which holds a line until its
-/// author's earlier lines have arrived. Returns whether the message is new.
+/// Stores a valid fetched message, and gives its batch to the ordering stage, which holds a message until its
+/// author's earlier messages have arrived. Returns whether the message is new.
 pub(super) fn accept_recovered(
     room: &Room,
-    mut post: Post,
+    mut batch: Batch,
     entry: Entry,
     Fetch { exchange_duration, is_from_author, was_live }: Fetch,
     shared: &mut Shared,
@@ -59,23 +60,23 @@ pub(super) fn accept_recovered(
     let since_join = shared.clocks.now() - state.joined_at;
     let now = shared.clocks.time();
     let bytes = entry.size();
-    // Run 0 means that the line has no number, so the ledger cannot tell whether it was delivered.
-    let was_shown = post.place.run == 0 && post.time >= now.back(since_join) && was_live;
-    // A line is *young* if it was written since this node joined, and at most `HISTORY_YOUNG` ago. The second
-    // limit does not apply to a *series*, which is the numbered envelopes of an MQTT server.
-    let max_young_age = if post.is_of_series() { since_join } else { since_join.min(HISTORY_YOUNG) };
-    let is_young = |extra_age: Steady| post.written.age(shared.clocks.steady() + extra_age) <= max_young_age;
-    // A young line is delivered like a live one (`Origin::Recovered`), and not as history. A neighbour could
-    // claim any age for a replay, so the age needs support. Either the author's timestamp fits this node's
-    // clock. Or the age is exact, and the author itself has sent the line or one of its live posts confirms
-    // the age (`vouches_for`).
-    let is_young_by_timestamp = is_young(0) && is_only_late(&post, since_join, now, shared);
-    let is_age_supported = || is_from_author || state.order.vouches_for(&post);
-    let is_young_by_age = || post.written.is_exact && is_young(exchange_duration) && is_age_supported();
+    // Run 0 means that the message has no number, so the ledger cannot tell whether it was delivered.
+    let was_shown = batch.place.run == 0 && batch.time >= now.back(since_join) && was_live;
+    // A message is *young* if it was written since this node joined, and at most `HISTORY_YOUNG` ago. The
+    // second limit does not apply to a *series*, which is the numbered envelopes of an MQTT server.
+    let max_young_age = if batch.is_of_series() { since_join } else { since_join.min(HISTORY_YOUNG) };
+    let is_young = |extra_age: Steady| batch.written.age(shared.clocks.steady() + extra_age) <= max_young_age;
+    // A young message is delivered like a live one (`Origin::Recovered`), and not as history. A neighbour
+    // could claim any age for a replay, so the age needs support. Either the author's timestamp fits this
+    // node's clock. Or the age is exact, and the author itself has sent the message or one of its live
+    // batches confirms the age (`vouches_for`).
+    let is_young_by_timestamp = is_young(0) && is_only_late(&batch, since_join, now, shared);
+    let is_age_supported = || is_from_author || state.order.vouches_for(&batch);
+    let is_young_by_age = || batch.written.is_exact && is_young(exchange_duration) && is_age_supported();
     if is_young_by_timestamp || is_young_by_age() {
-        post.origin = Origin::Recovered;
+        batch.origin = Origin::Recovered;
     }
-    let is_stored = shared.log.store_post(room, &post, entry, &shared.clocks);
+    let is_stored = shared.log.store_batch(room, &batch, entry, &shared.clocks);
     if is_stored {
         logs::trace!("missed {bytes} bytes");
     }
@@ -83,7 +84,7 @@ pub(super) fn accept_recovered(
     if is_new {
         cx.metrics.recalled(Recall::Recovered);
     }
-    shared.push_post(room, post, is_new, cx);
+    shared.push_batch(room, batch, is_new, cx);
     is_stored
 }
 
@@ -94,9 +95,9 @@ pub(super) fn accept_replacements(room: &Room, header: &Header, shared: &mut Sha
     }
 }
 
-/// Validates and applies a version of a line. Returns `None` if the version is ignored. An invalid version is
-/// no error, because older nodes pass it on unchecked. Without a `supplier` that vouches for the version, a
-/// borrowed key does not open it.
+/// Validates and applies a version of a message. Returns `None` if the version is ignored. An invalid version
+/// is no error, because older nodes pass it on unchecked. Without a `supplier` that vouches for the version,
+/// a borrowed key does not open it.
 pub(super) fn accept_version(
     room: &Room,
     data: &[u8],
@@ -110,7 +111,7 @@ pub(super) fn accept_version(
     let time = message.time();
     let header = message.header();
     let has_arrived_before = shared.log.has_received_before(room, &message, &id);
-    // An unedited line that is new to this node is an ordinary message, and no version of anything.
+    // An unedited message that is new to this node is an ordinary message, and no version of anything.
     let is_new_original = !has_arrived_before && header.revision() == 0;
     if !message.may_have_versions() || is_new_original {
         return None;
@@ -127,8 +128,8 @@ pub(super) fn accept_version(
     let mut entry = Entry::of(&envelope, &header, id, data);
     entry.said = shared.clocks.date_by_time(entry.shown_ms());
     entry.arrived = shared.clocks.steady();
-    let post = Post { written: entry.said, ..Post::new(envelope, &header, id, Origin::Earlier) };
-    shared.log.replace(room, &post, &entry, &shared.clocks);
+    let batch = Batch { written: entry.said, ..Batch::new(envelope, &header, id, Origin::Earlier) };
+    shared.log.replace(room, &batch, &entry, &shared.clocks);
 
     // Gossip must no longer pass on the versions that this one replaces.
     for other in shared.log.history().entries(room, time).take_while(|other| other.time == time) {
@@ -139,25 +140,25 @@ pub(super) fn accept_version(
     if has_arrived_before {
         return Some(());
     }
-    // No version of the line has arrived before, so readers get this one as the line itself.
+    // No version of the message has arrived before, so readers get this one as the message itself.
     let is_within_rate = author == shared.membership.local()
         || shared.membership.moderation_mut().admit_within_rate(&author, 1, shared.clocks.now());
     if is_within_rate {
-        accept_recovered(room, post, entry, Fetch::default(), shared, cx);
+        accept_recovered(room, batch, entry, Fetch::default(), shared, cx);
     }
     Some(())
 }
 
-/// Whether a post is merely late: its time shows that it was written a moment ago, and after this node
+/// Whether a batch is merely late: its time shows that it was written a moment ago, and after this node
 /// joined. For a series, any time since the join counts. `since_join` is how long this node has been in the
 /// room.
-fn is_only_late(post: &Post, since_join: Duration, now: Timestamp, shared: &Shared) -> bool {
-    let since = if post.is_of_series() {
+fn is_only_late(batch: &Batch, since_join: Duration, now: Timestamp, shared: &Shared) -> bool {
+    let since = if batch.is_of_series() {
         now.back(since_join)
     } else {
         now.back(HISTORY_YOUNG).max(latest_join_time(since_join, shared))
     };
-    (since.ms()..=now.ahead(HISTORY_YOUNG).ms()).contains(&post.time.shown_ms(post.lead))
+    (since.ms()..=now.ahead(HISTORY_YOUNG).ms()).contains(&batch.time.shown_ms(batch.lead))
 }
 
 /// Returns the latest timestamp at which this node may have joined a room that it has been in for

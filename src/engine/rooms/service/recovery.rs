@@ -1,7 +1,7 @@
 //! Recovers missed messages. `Recovery` decides when this node compares its history with that of a neighbour
 //! (a connected member), and queues the fetched envelopes for their validation. It reports how each
-//! comparison has ended to the *ordering stage*, which holds received messages (*lines*) until their authors'
-//! earlier lines have arrived. `Rooms` polls it.
+//! comparison has ended to the *ordering stage*, which holds received messages (*messages*) until their
+//! authors' earlier messages have arrived. `Rooms` polls it.
 //!
 //! An *exchange* is one stream on which two neighbours compare a *window*, which is a span of time. A *sweep*
 //! is the series of windows that covers a history.
@@ -521,7 +521,7 @@ fn is_withheld(room: &Room, shared: &Shared) -> bool {
         && shared.log.logged(room).is_some_and(|state| state.order.ledger.queued > 0)
 }
 
-/// Runs the timers of a room's ordering stage, and asks neighbours for the lines that it misses.
+/// Runs the timers of a room's ordering stage, and asks neighbours for the messages that it misses.
 pub(super) fn poll_order(room: &Room, mesh: &Router, shared: &mut Shared) {
     let now = shared.clocks.now();
     let due_at = shared.log.logged(room).and_then(|state| state.order.next_timeout());
@@ -534,7 +534,7 @@ pub(super) fn poll_order(room: &Room, mesh: &Router, shared: &mut Shared) {
         .into_iter()
         .flat_map(|topic| mesh.subscribers(topic).copied())
         .collect();
-    // The members that can have the room's lines are known only in a private room that lists all of them.
+    // The members that can have the room's messages are known only in a private room that lists all of them.
     let mut holders = shared
         .membership
         .private()
@@ -548,7 +548,7 @@ pub(super) fn poll_order(room: &Room, mesh: &Router, shared: &mut Shared) {
     if let Some(Some(question)) =
         shared.log.with_ordering_stage(room, |order| order.poll(&neighbours, now), &shared.clocks)
     {
-        ask_for_missing_lines(room, question, shared);
+        ask_for_missing_messages(room, question, shared);
     }
 }
 
@@ -565,8 +565,12 @@ pub(super) fn has_just_caught_up(room: &Room, mesh: &Router, shared: &Shared) ->
     has_fetched_all || (has_waited_enough && !schedule.is_fetching(room))
 }
 
-/// Schedules exchanges with the neighbours that the ordering stage wants to ask for missing lines.
-fn ask_for_missing_lines(room: &Room, Question { peers, from, needed_after }: Question, shared: &mut Shared) {
+/// Schedules exchanges with the neighbours that the ordering stage wants to ask for missing messages.
+fn ask_for_missing_messages(
+    room: &Room,
+    Question { peers, from, needed_after }: Question,
+    shared: &mut Shared,
+) {
     logs::debug!("asks {} neighbours for what was said in '{room}' since {from}", peers.len());
     let sweep = Sweep::awaited(from, needed_after);
     for (position, peer) in (0..).zip(peers) {
@@ -581,7 +585,7 @@ fn ask_for_missing_lines(room: &Room, Question { peers, from, needed_after }: Qu
 /// Makes the ordering stage stop waiting for a neighbour that cannot be asked.
 fn on_no_answer(room: &Room, peer: &PeerId, shared: &mut Shared) {
     let now = shared.clocks.now();
-    // This is no complete answer, so it does not show that the neighbour lacks the lines.
+    // This is no complete answer, so it does not show that the neighbour lacks the messages.
     let is_complete = false;
     shared.log.with_ordering_stage(
         room,
@@ -604,19 +608,20 @@ fn update_order(order: &mut Order, fetched: &Fetched, is_sweep_finished: bool, n
     let is_complete = ended.result.is_ok() && !ended.is_cut() && !ended.window.is_fetching;
     // Only an exchange that this node has begun belongs to a sweep.
     let is_own_exchange = ended.sweep.is_some();
-    // An exchange that a peer begins must not prolong the wait for missing lines unless it brings something.
+    // An exchange that a peer begins must not prolong the wait for missing messages unless it brings
+    // something.
     if has_news || (is_own_exchange && ended.result.is_ok()) {
         order.on_exchanged(ended.window.is_fetching || has_news, now);
     }
     if is_complete {
         order.on_compared(ended.until, now);
     } else if ended.has_more_by_numbers() && is_own_exchange {
-        // This needs an exchange of this node's own: a neighbour that sends lines unasked leaves out the
+        // This needs an exchange of this node's own: a neighbour that sends messages unasked leaves out the
         // unnumbered ones before them.
         order.on_fetched(latest, now);
     }
     if is_sweep_finished && is_own_exchange {
-        // The neighbour's greeting gives the reasons why it may get further lines later.
+        // The neighbour's greeting gives the reasons why it may get further messages later.
         if ended.window.is_fetching {
             order.on_fetching();
         }

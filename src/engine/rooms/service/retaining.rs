@@ -4,11 +4,11 @@
 
 use libp2p::PeerId;
 
-use super::{privacy::decode_post, shared::Shared};
+use super::{privacy::decode_batch, shared::Shared};
 use crate::{
     base::{
         features,
-        model::{Content, Data, Room, cursor::author_of, leaf, post::Origin, space::Cost},
+        model::{Content, Data, Room, batch::Origin, cursor::author_of, leaf, space::Cost},
     },
     engine::{
         api::Refusal,
@@ -82,8 +82,8 @@ fn exceeds_leaf_quota(room: &Room, data: &Data, shared: &Shared) -> bool {
         return false;
     }
     for entry in values {
-        let post = decode_post(&shared.membership.privacy().private_rooms, room, entry, Origin::Earlier);
-        if let Some(other) = post.as_ref().and_then(|post| post.message.as_ref()?.content.data())
+        let batch = decode_batch(&shared.membership.privacy().private_rooms, room, entry, Origin::Earlier);
+        if let Some(other) = batch.as_ref().and_then(|batch| batch.message.as_ref()?.content.data())
             && !other.bytes.is_empty()
             && leaf::scope(other.subject.as_str()) == own.name.as_str()
         {

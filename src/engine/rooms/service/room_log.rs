@@ -1,12 +1,13 @@
 //! The log of each room, into which received and sent messages are put, and from which the *readers* (the
 //! clients that follow the room) get them.
 //!
-//! A validated message, or *post*, has one or more *lines*, the single messages that readers see. An author
-//! numbers its lines from 0 in each *run*. Releases before 0.3 number no lines, and their run is 0.
+//! A validated message, or *batch*, has one or more *messages*, the single messages that readers see. An
+//! author numbers its messages from 0 in each *run*. Releases before 0.3 number no messages, and their run is
+//! 0.
 //!
-//! A post is first stored as an *entry* of the history. It then waits in the ordering stage for its author's
-//! earlier lines, and gets its *offset*. An offset counts the lines of a room in the order in which this node
-//! delivers them. Its SQL column is named `turn`.
+//! A batch is first stored as an *entry* of the history. It then waits in the ordering stage for its author's
+//! earlier messages, and gets its *offset*. An offset counts the messages of a room in the order in which
+//! this node delivers them. Its SQL column is named `turn`.
 
 mod left;
 mod lone;
@@ -40,16 +41,16 @@ use crate::{
         metrics::Recall,
         model::{
             Content, Keep, Message, MessageId, Room, Timestamp,
+            batch::{Appended, Batch, Origin},
             cursor::{SequenceNumber, author_of},
             dating::{Dating, Steady, millis},
-            post::{Appended, Origin, Post},
         },
     },
     engine::rooms::{
         Settings, endings,
         history::{
             Entry, History, Key,
-            ledger::undelivered::StoredLine,
+            ledger::undelivered::StoredMessage,
             limits::{CACHE_BYTES, RETAINED_REPORT, RUN_BYTES, RUNS},
             query::Found,
             record::{ExpiryContext, Write},
@@ -84,11 +85,11 @@ pub(crate) struct RoomLog {
 
 /// A change of the log that concerns another part.
 pub(super) enum LogEvent {
-    /// A post has left the ordering stage. `end` is the offset just after the post.
+    /// A batch has left the ordering stage. `end` is the offset just after the batch.
     Appended { room: Room, appended: Appended, end: u64 },
-    /// A line has a later version. `is_latest` is set if the node knows no version that is later still.
-    Replaced { room: Room, post: Post, entry: Box<Entry>, is_latest: bool },
-    /// This node's line that is dated `time_ms` may have edits that its deletion has missed.
+    /// A message has a later version. `is_latest` is set if the node knows no version that is later still.
+    Replaced { room: Room, batch: Batch, entry: Box<Entry>, is_latest: bool },
+    /// This node's message that is dated `time_ms` may have edits that its deletion has missed.
     MayHaveStrayEdits { room: Room, time_ms: u64 },
 }
 
@@ -133,50 +134,57 @@ impl RoomLog {
         (log, steady)
     }
 
-    /// Stores the message of a post, and adds it to the room's *ledger*, which records the lines of each run
-    /// that have arrived. Returns `false` if the history refuses it.
-    pub(super) fn store_post(&mut self, room: &Room, post: &Post, mut entry: Entry, clocks: &Clocks) -> bool {
-        entry.said = post.written;
-        entry.place = post.place;
-        entry.lines = post.lines;
-        self.look_up_run(room, post);
-        // This node's own correction of a line has come back from elsewhere: this node is its author, but has
-        // not just sent it (`is_own`). The line may then have *stray edits*, which its deletion has missed.
-        if let Some(line) = post.message.as_ref().and_then(|message| message.corrects())
-            && post.author == self.local
-            && !post.is_own()
+    /// Stores the message of a batch, and adds it to the room's *ledger*, which records the messages of each
+    /// run that have arrived. Returns `false` if the history refuses it.
+    pub(super) fn store_batch(
+        &mut self,
+        room: &Room,
+        batch: &Batch,
+        mut entry: Entry,
+        clocks: &Clocks,
+    ) -> bool {
+        entry.said = batch.written;
+        entry.place = batch.place;
+        entry.messages = batch.messages;
+        self.look_up_run(room, batch);
+        // This node's own correction of a message has come back from elsewhere: this node is its author, but
+        // has not just sent it (`is_own`). The message may then have *stray edits*, which its deletion has
+        // missed.
+        if let Some(original) = batch.message.as_ref().and_then(|message| message.corrects())
+            && batch.author == self.local
+            && !batch.is_own()
         {
-            self.suspect_stray_edits(room, line.time_ms);
+            self.suspect_stray_edits(room, original.time_ms);
         }
-        if post.place.run != 0
+        if batch.place.run != 0
             && let Some(state) = self.rooms.get_mut(room)
         {
-            state.order.ledger.add(post, &entry);
+            state.order.ledger.add(batch, &entry);
         }
-        self.insert(room, entry, Some(post), clocks)
+        self.insert(room, entry, Some(batch), clocks)
     }
 
-    /// Gives a valid post to [`Order::push`], and [appends](Self::append) the posts which that releases.
-    /// `is_new` is set if this node has not had the post before.
-    pub(super) fn push(&mut self, room: &Room, post: Post, is_new: bool, clocks: &Clocks) {
-        // An unnumbered post counts only if it is new and has lines. Nothing shows whether a known one was
-        // appended already.
-        let is_unnumbered = post.place.run == 0;
-        let has_new_lines = is_new && post.message.is_some();
-        let is_ignored = is_unnumbered && !has_new_lines;
-        self.look_up_run(room, &post);
+    /// Gives a valid batch to [`Order::push`], and [appends](Self::append) the batches which that releases.
+    /// `is_new` is set if this node has not had the batch before.
+    pub(super) fn push(&mut self, room: &Room, batch: Batch, is_new: bool, clocks: &Clocks) {
+        // An unnumbered batch counts only if it is new and has messages. Nothing shows whether a known one
+        // was appended already.
+        let is_unnumbered = batch.place.run == 0;
+        let has_new_messages = is_new && batch.message.is_some();
+        let is_ignored = is_unnumbered && !has_new_messages;
+        self.look_up_run(room, &batch);
         if is_ignored {
             return;
         }
         let Some(state) = self.rooms.get_mut(room) else { return };
 
-        state.order.push(post, is_new, clocks.now());
+        state.order.push(batch, is_new, clocks.now());
         let is_holding = state.order.bytes() > 0;
 
         self.append_ready(room, clocks);
         let max_bytes = limits::ORDER_BYTES.max(self.keep().bytes / limits::ORDER_BUDGET_DIVISOR);
         let max_bytes = if self.is_low_on_memory { max_bytes / 2 } else { max_bytes };
-        // All rooms share one budget for held posts. Above the budget, the room that holds most has to
+        // All rooms share one budget for held batches. Above the budget, the room that holds most has to
         // release some.
         while is_holding
             && self.rooms.values().map(|state| state.order.bytes()).sum::<usize>() > max_bytes
@@ -188,23 +196,23 @@ impl RoomLog {
         }
     }
 
-    /// Appends the posts that the ordering stage of a room has released.
+    /// Appends the batches that the ordering stage of a room has released.
     fn append_ready(&mut self, room: &Room, clocks: &Clocks) {
         while let Some(appended) = self.rooms.get_mut(room).and_then(|state| state.order.next_appended()) {
             self.append(room, appended, clocks);
         }
     }
 
-    /// Stores the offset of a released post, and queues the post for
+    /// Stores the offset of a released batch, and queues the batch for
     /// [`Readers::deliver`](super::Readers::deliver).
     fn append(&mut self, room: &Room, appended: Appended, clocks: &Clocks) {
-        let post = &appended.post;
-        if let Some((message, offset)) = post.message.as_ref().zip(appended.offset) {
+        let batch = &appended.batch;
+        if let Some((message, offset)) = batch.message.as_ref().zip(appended.offset) {
             self.set_offset(
                 room,
-                (post.time, message.id),
-                (offset, post.origin),
-                is_deferrable(post),
+                (batch.time, message.id),
+                (offset, batch.origin),
+                is_deferrable(batch),
                 clocks.now(),
             );
         }
@@ -213,21 +221,21 @@ impl RoomLog {
             self.mark_ledger_changed(room, clocks.now());
         }
         let length = self.logged(room).map_or(0, |state| state.order.ledger.counts.length);
-        let lines = if post.message.is_some() { post.lines } else { 0 };
-        let end = appended.offset.map_or(length, |offset| offset + u64::from(lines));
+        let messages = if batch.message.is_some() { batch.messages } else { 0 };
+        let end = appended.offset.map_or(length, |offset| offset + u64::from(messages));
         debug_assert!(end <= length, "the ledger has counted each line that has an offset");
         self.events.push_back(LogEvent::Appended { room: room.clone(), appended, end });
     }
 
-    /// Pushes a goodbye, which is a post without lines, for each earlier run whose end a post reports in
+    /// Pushes a goodbye, which is a batch without messages, for each earlier run whose end a batch reports in
     /// `endings`. Ends that are known already are skipped.
-    pub(super) fn push_goodbyes(&mut self, room: &Room, post: &Post, endings: &[u8], clocks: &Clocks) {
+    pub(super) fn push_goodbyes(&mut self, room: &Room, batch: &Batch, endings: &[u8], clocks: &Clocks) {
         if endings.is_empty() {
             return;
         }
-        let goodbyes = endings::goodbyes(post, endings);
+        let goodbyes = endings::goodbyes(batch, endings);
         if let Some(state) = self.rooms.get_mut(room) {
-            state.order.note_runs(post, &goodbyes);
+            state.order.note_runs(batch, &goodbyes);
         }
         for goodbye in goodbyes {
             if self.rooms.get(room).is_some_and(|state| state.order.is_goodbye_pending(&goodbye)) {
@@ -237,8 +245,8 @@ impl RoomLog {
         }
     }
 
-    /// Calls `handle` with the ordering stage of a room, and appends the posts that the stage then releases.
-    /// Returns `None` if the room is not joined.
+    /// Calls `handle` with the ordering stage of a room, and appends the batches that the stage then
+    /// releases. Returns `None` if the room is not joined.
     pub(super) fn with_ordering_stage<T>(
         &mut self,
         room: &Room,
@@ -272,10 +280,10 @@ impl RoomLog {
             taken_ms: None,
         };
         let said = Dating { at: clocks.steady(), is_exact: true, is_shown_time_trusted: true };
-        let head = Post::head(author, None, time, SequenceNumber::default());
-        let post = Post { lines: 1, message: Some(Box::new(message)), origin, written: said, ..head };
+        let head = Batch::head(author, None, time, SequenceNumber::default());
+        let batch = Batch { messages: 1, message: Some(Box::new(message)), origin, written: said, ..head };
         if let Some(state) = self.rooms.get_mut(room) {
-            let appended = state.order.ledger.assign_offset(post.into());
+            let appended = state.order.ledger.assign_offset(batch.into());
             self.append(room, appended, clocks);
         }
     }
@@ -285,7 +293,7 @@ impl RoomLog {
     pub(super) fn append_retained(
         &mut self,
         room: &Room,
-        post: Post,
+        batch: Batch,
         mut entry: Entry,
         clocks: &Clocks,
         cx: &mut Context<'_>,
@@ -294,7 +302,7 @@ impl RoomLog {
         let is_retained = self.retain(room, &entry, clocks.now());
         if is_retained {
             cx.metrics.recalled(Recall::Recovered);
-            self.append(room, Appended { is_late: true, ..post.into() }, clocks);
+            self.append(room, Appended { is_late: true, ..batch.into() }, clocks);
         }
         is_retained
     }
@@ -302,7 +310,8 @@ impl RoomLog {
     pub(super) fn next_log_event(&mut self) -> Option<LogEvent> {
         let event = self.events.pop_front();
         if event.is_none() {
-            // Free the capacity that is left when a missing line has arrived and released many posts at once.
+            // Free the capacity that is left when a missing message has arrived and released many batches at
+            // once.
             self.events.shrink_to(1);
         }
         event
@@ -313,27 +322,27 @@ impl RoomLog {
         self.events.is_empty()
     }
 
-    /// Keeps the later of two versions of a line: the given version, and the version that the node has.
-    pub(super) fn replace(&mut self, room: &Room, post: &Post, entry: &Entry, clocks: &Clocks) {
+    /// Keeps the later of two versions of a message: the given version, and the version that the node has.
+    pub(super) fn replace(&mut self, room: &Room, batch: &Batch, entry: &Entry, clocks: &Clocks) {
         let _entered = Account::History.enter();
         self.history.replace(room, entry.clone());
         if let Some(store) = self.store_mut() {
             store.replace(room, entry, clocks.now());
         }
-        // Revision 0 is the unedited line, so there is no change to report.
+        // Revision 0 is the unedited message, so there is no change to report.
         if entry.revision == 0 {
             return;
         }
         if let Some(state) = self.rooms.get_mut(room) {
-            state.order.replace(post);
+            state.order.replace(batch);
         }
         let mut versions =
             self.history.entries(room, entry.time).take_while(|other| other.time == entry.time);
         let is_latest = !versions.any(|other| other.replaces(entry));
         let room = room.clone();
-        let post = post.clone();
+        let batch = batch.clone();
         let entry = Box::new(entry.clone());
-        self.events.push_back(LogEvent::Replaced { room, post, entry, is_latest });
+        self.events.push_back(LogEvent::Replaced { room, batch, entry, is_latest });
     }
 
     /// Stores a message that this node cannot read. Without `data`, records only that the message exists.
@@ -351,8 +360,8 @@ impl RoomLog {
     }
 
     /// Stores an entry, and returns whether it is new or becomes its subject's retained value. The ordering
-    /// stage gives an offset only to a post with a message, so any other entry gets its offset here.
-    fn insert(&mut self, room: &Room, mut entry: Entry, post: Option<&Post>, clocks: &Clocks) -> bool {
+    /// stage gives an offset only to a batch with a message, so any other entry gets its offset here.
+    fn insert(&mut self, room: &Room, mut entry: Entry, batch: Option<&Batch>, clocks: &Clocks) -> bool {
         let key = (entry.time, entry.id);
         let now = clocks.now();
         let _entered = Account::History.enter();
@@ -365,20 +374,20 @@ impl RoomLog {
         // The disk write does not depend on `put`, which also refuses entries that the memory has just
         // dropped.
         let is_known = self.history.is_message(room, entry.time, &entry.id);
-        let lines = entry.lines;
-        let has_no_post = post.is_none_or(|post| post.message.is_none());
+        let messages = entry.messages;
+        let has_no_batch = batch.is_none_or(|batch| batch.message.is_none());
         let mut is_written = false;
         if !is_known && let Some(store) = self.store_mut() {
-            let may_wait = post.is_some_and(is_deferrable);
+            let may_wait = batch.is_some_and(is_deferrable);
             store.archive.write_or_defer(room, Write::Add(entry.clone()), may_wait, now);
             is_written = true;
         }
         let is_new = self.history.put(room, entry) || is_written;
         if is_new
-            && has_no_post
+            && has_no_batch
             && let Some(state) = self.rooms.get_mut(room)
         {
-            let offset = state.order.ledger.take_offsets(lines);
+            let offset = state.order.ledger.take_offsets(messages);
             let may_wait = false;
             self.set_offset(room, key, (offset, Origin::Earlier), may_wait, now);
         }
@@ -475,7 +484,7 @@ impl RoomLog {
         self.history.expire_arrived(cutoff, confirmed, &|room, entry| {
             records
                 .iter()
-                .any(|(other, undelivered)| other == room && undelivered.keeps(&StoredLine::of(entry)))
+                .any(|(other, undelivered)| other == room && undelivered.keeps(&StoredMessage::of(entry)))
         });
         if let Some(Some(store)) = self.store.get_mut() {
             let confirmed_ms = confirmed.map(Timestamp::ms);
@@ -531,11 +540,11 @@ impl RoomLog {
     }
 }
 
-/// Whether the commit of a post may wait. That is so for a small, numbered value that gossip has delivered,
+/// Whether the commit of a batch may wait. That is so for a small, numbered value that gossip has delivered,
 /// and that is not retained.
-fn is_deferrable(post: &Post) -> bool {
-    let data = post.message.as_ref().and_then(|message| message.content.data());
-    post.origin == Origin::Gossip
-        && post.place.run != 0
+fn is_deferrable(batch: &Batch) -> bool {
+    let data = batch.message.as_ref().and_then(|message| message.content.data());
+    batch.origin == Origin::Gossip
+        && batch.place.run != 0
         && data.is_some_and(|data| !data.is_retained && data.large().is_none())
 }

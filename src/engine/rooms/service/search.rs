@@ -1,11 +1,11 @@
 //! Searches a room's chat for words, one page of the history per command. The client sends the `Search` back
 //! to continue. There is no index, since that would hold the words of private rooms in the clear.
 //!
-//! An *entry* of the history stores one *envelope*, which is a signed message with one or more chat lines.
+//! An *entry* of the history stores one *envelope*, which is a signed message with one or more chat messages.
 
 use async_channel::Sender;
 
-use super::{Requester, presentation::lines_of, shared::Shared};
+use super::{Requester, presentation::messages_of, shared::Shared};
 use crate::{
     base::model::{Room, cursor::author_of, words::Words},
     engine::{
@@ -60,18 +60,18 @@ pub(super) fn scan_page(
         {
             // The file names of attachments are searched too.
             let has_attachments = true;
-            let mut lines = lines_of(room, entry, &Earlier::Conversation, has_attachments, shared);
-            // Skip the latest lines of this entry if an earlier command has scanned them already.
-            lines.truncate(lines.len().saturating_sub(next.lines as usize));
-            while let Some(line) = lines.pop() {
-                // `take` adds the line to the hits if it matches, and returns `false` if it does not fit.
-                if !search.add_if_match(line) {
+            let mut messages = messages_of(room, entry, &Earlier::Conversation, has_attachments, shared);
+            // Skip the latest messages of this entry if an earlier command has scanned them already.
+            messages.truncate(messages.len().saturating_sub(next.messages as usize));
+            while let Some(message) = messages.pop() {
+                // `take` adds the message to the hits if it matches, and returns `false` if it does not fit.
+                if !search.add_if_match(message) {
                     return Some(next);
                 }
-                next.lines += 1;
+                next.messages += 1;
             }
         }
-        next = Bookmark { before: entry.page_key(), lines: 0 };
+        next = Bookmark { before: entry.page_key(), messages: 0 };
     }
     found.continues_at.map(|_| next)
 }

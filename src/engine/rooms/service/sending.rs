@@ -1,17 +1,19 @@
-//! Sends this node's messages. A client's *lines* (single texts or values) are checked, sealed and given to
-//! gossip. Then they enter the *log*, which holds a room's lines in the order of delivery, like received
-//! lines. `Sending` decides when a line is sent, waits or is refused. `Publisher` builds the *envelopes*, the
-//! signed messages that carry one or more lines. A *post* is an envelope on its way to this node's readers.
+//! Sends this node's messages. A client's *messages* (single texts or values) are checked, sealed and given
+//! to gossip. Then they enter the *log*, which holds a room's messages in the order of delivery, like
+//! received messages. `Sending` decides when a message is sent, waits or is refused. `Publisher` builds the
+//! *envelopes*, the signed messages that carry one or more messages. A *batch* is an envelope on its way to
+//! this node's readers.
 //!
-//! The lines of one command form a *batch*, and only one batch is sent at a time. [`Sending::send_lines`]
-//! checks the lines and creates the batch. Each [`Sending::send_next_envelope`] then seals and publishes one
-//! envelope, or leaves it waiting for a later call. The client is answered when the batch is empty.
+//! The messages of one command form a *batch*, and only one batch is sent at a time.
+//! [`Sending::send_messages`] checks the messages and creates the batch. Each [`Sending::send_next_envelope`]
+//! then seals and publishes one envelope, or leaves it waiting for a later call. The client is answered when
+//! the batch is empty.
 //!
 //! To *seal* a message is to number and sign it, and in a private room to encrypt it. A *run* is the sequence
-//! of lines that this node has numbered from 0 in a room. A line is *queued* if it is accepted although no
-//! member receives it now, so that members fetch it from the history later.
+//! of messages that this node has numbered from 0 in a room. A message is *queued* if it is accepted although
+//! no member receives it now, so that members fetch it from the history later.
 //!
-//! A *leaf* is a node that is no member of the room, and exchanges its lines with one member, its *hub*.
+//! A *leaf* is a node that is no member of the room, and exchanges its messages with one member, its *hub*.
 
 mod announcements;
 mod dispatch;
@@ -30,7 +32,7 @@ use self::staging::Staging;
 pub(crate) use self::staging::{Arrival, Outcome, Progress};
 use super::{
     Context,
-    publisher::{Batch, Outgoing, OwnRun, Publisher, SealedMessage, SendError, Target},
+    publisher::{OpenBatch, Outgoing, OwnRun, Publisher, SealedMessage, SendError, Target},
     recovered::accept_replacements,
     retaining,
     shared::Shared,
@@ -42,13 +44,13 @@ use crate::{
         flat::FlatMap,
         model::{
             Content, MessageId, Room,
+            batch::{Batch, Origin},
             cursor::SequenceNumber,
-            post::{Origin, Post},
             spans::Span,
         },
     },
     engine::{
-        api::{Answer, Line, Refusal, SendMode, limits::SEND_LINES_TIME, line_id, reply},
+        api::{Answer, Refusal, SendMode, Submission, id_in_batch, limits::SEND_MESSAGES_TIME, reply},
         rooms::{
             Settings,
             endings::{self, Endings},
@@ -69,14 +71,14 @@ pub(super) struct Sending {
     publisher: Publisher,
     /// The current run of this node in each joined room.
     runs: FlatMap<Room, OwnRun>,
-    /// The record of how this node's earlier runs have ended, from which members learn of lost lines.
+    /// The record of how this node's earlier runs have ended, from which members learn of lost messages.
     endings: Endings,
-    /// The typed lines that wait until a member has them.
+    /// The typed messages that wait until a member has them.
     outbox: Optional<Outbox, { features::OUTBOX.is_built as usize }>,
     /// Finds the version that a new retained value has to exceed to replace the room's current value.
     version_lookups: VersionLookups,
-    /// The *staged* lines: those from a hub or a leaf, which have to be committed to the disk before they are
-    /// published.
+    /// The *staged* messages: those from a hub or a leaf, which have to be committed to the disk before they
+    /// are published.
     staging: Optional<Staging, { features::LEAVES.is_built as usize }>,
 }
 
@@ -96,79 +98,88 @@ impl Sending {
     }
 
     /// Publishes messages that are ready together. The answer comes when they are on their way, which may be
-    /// after this call. With `answer`, all lines share that one answer, and sending stops at the first
-    /// refusal. Without it, each line is answered on its own channel, if it has one.
-    pub(super) fn send_lines(
+    /// after this call. With `answer`, all messages share that one answer, and sending stops at the first
+    /// refusal. Without it, each message is answered on its own channel, if it has one.
+    pub(super) fn send_messages(
         &mut self,
         room: Option<Room>,
-        lines: Vec<Line>,
+        messages: Vec<Submission>,
         mode: SendMode,
         (client, answer): (u32, Option<Sender<Result<Answer, Refusal>>>),
         shared: &mut Shared,
         cx: &mut Context<'_>,
     ) {
-        self.send_with_draft(room, (lines, mode.reply.map(Draft::Reply)), mode, (client, answer), shared, cx);
+        self.send_with_draft(
+            room,
+            (messages, mode.reply.map(Draft::Reply)),
+            mode,
+            (client, answer),
+            shared,
+            cx,
+        );
     }
 
-    /// Like `send_lines`, with a `draft` that names the line which the messages reply to or correct.
+    /// Like `send_messages`, with a `draft` that names the message which the messages reply to or correct.
     pub(super) fn send_with_draft(
         &mut self,
         room: Option<Room>,
-        (mut lines, draft): (Vec<Line>, Option<Draft>),
+        (mut messages, draft): (Vec<Submission>, Option<Draft>),
         mode: SendMode,
         (client, answer): (u32, Option<Sender<Result<Answer, Refusal>>>),
         shared: &mut Shared,
         cx: &mut Context<'_>,
     ) {
         let has_previous_finished = self.break_chain(client);
-        let room = match admit_lines(room, mode, shared) {
+        let room = match admit_messages(room, mode, shared) {
             Ok(room) => room,
             Err(refusal) => {
-                for (_, own_answer) in lines {
+                for (_, own_answer) in messages {
                     reply_if_asked(own_answer, Err(refusal.clone()));
                 }
                 return reply_if_asked(answer, Err(refusal));
             }
         };
-        // A chained command is dropped if its lines would overtake unsent lines of the command before it.
+        // A chained command is dropped if its messages would overtake unsent messages of the command before
+        // it.
         let is_dropped = mode.is_chained && !has_previous_finished;
         let mut refusal = None;
         if features::PRIVATE.is_built && !is_dropped {
-            refusal = self.refuse_codes(&room, &mut lines, answer.is_some(), shared);
+            refusal = self.refuse_codes(&room, &mut messages, answer.is_some(), shared);
         }
         // The outbox keeps text that a person has typed until another member has it.
         if features::OUTBOX.is_built
             && mode.uses_outbox
             && refusal.is_none()
-            && may_use_outbox(&room, &lines, shared)
+            && may_use_outbox(&room, &messages, shared)
         {
-            for (content, answer) in lines {
+            for (content, answer) in messages {
                 if let Some(answer) = answer {
-                    let mut line = outbox::Line::new(Some(client), shared.clocks.time().ms(), content);
-                    line.reply = mode.reply;
-                    self.add_to_outbox(&room, line, answer, shared, cx);
+                    let mut message = outbox::Unsent::new(Some(client), shared.clocks.time().ms(), content);
+                    message.reply = mode.reply;
+                    self.add_to_outbox(&room, message, answer, shared, cx);
                 }
             }
             return;
         }
         if is_dropped {
-            let none = Answer::SentLines { room, ids: Vec::new(), refusal: None, is_brief: mode.is_brief };
+            let none = Answer::SentMessages { room, ids: Vec::new(), refusal: None, is_brief: mode.is_brief };
             return reply_if_asked(answer, Ok(none));
         }
-        let mut checked = VecDeque::with_capacity(lines.len());
+        let mut checked = VecDeque::with_capacity(messages.len());
         let Some((publisher, target)) = self.target(&room, shared) else { return };
-        for line in lines {
-            match publisher.check_except_codes(&target, &line.0) {
-                Ok(()) => checked.push_back(line),
-                Err(why) if answer.is_none() => reply_if_asked(line.1, Err(why)),
+        for message in messages {
+            match publisher.check_except_codes(&target, &message.0) {
+                Ok(()) => checked.push_back(message),
+                Err(why) if answer.is_none() => reply_if_asked(message.1, Err(why)),
                 Err(why) => {
                     refusal = Some(Box::new(why));
                     break;
                 }
             }
         }
-        let batch = Batch {
-            // A leaf's lines need no peer, since the link to the hub reads them from the log, now or later.
+        let batch = OpenBatch {
+            // A leaf's messages need no peer, since the link to the hub reads them from the log, now or
+            // later.
             is_queued: mode.is_queued
                 || shared
                     .membership
@@ -181,7 +192,7 @@ impl Sending {
             is_from_outbox: false,
             began: shared.clocks.now(),
             ids: Vec::with_capacity(checked.len()),
-            lines: checked,
+            messages: checked,
             draft,
             outgoing: None,
             answer,
@@ -191,24 +202,24 @@ impl Sending {
         self.send_next_envelope(shared, cx);
     }
 
-    /// Removes the lines that contain parts of recovery codes, the secrets that make any node an owner of a
-    /// private room. If all lines share an answer, the later lines are removed too, and the refusal is
-    /// returned.
+    /// Removes the messages that contain parts of recovery codes, the secrets that make any node an owner of
+    /// a private room. If all messages share an answer, the later messages are removed too, and the refusal
+    /// is returned.
     fn refuse_codes(
         &mut self,
         room: &Room,
-        lines: &mut Vec<Line>,
+        messages: &mut Vec<Submission>,
         shares_answer: bool,
         shared: &mut Shared,
     ) -> Option<Box<Refusal>> {
         let (publisher, target) = self.target(room, shared)?;
-        let refused = publisher.find_codes(&target, lines, shares_answer);
+        let refused = publisher.find_codes(&target, messages, shares_answer);
         if shares_answer {
-            lines.truncate(*refused.first()?);
+            messages.truncate(*refused.first()?);
             return Some(Box::new(Refusal::RecoveryCode));
         }
         for at in refused.into_iter().rev() {
-            let (_, answer) = lines.remove(at);
+            let (_, answer) = messages.remove(at);
             reply_if_asked(answer, Err(Refusal::RecoveryCode));
         }
         None
@@ -220,8 +231,8 @@ impl Sending {
     }
 
     /// Marks a client's latest command as unfinished until [`Self::extend_chain`]. Returns whether the
-    /// previous command has sent all its lines. A *chained* command is dropped otherwise, so that its lines
-    /// cannot overtake the unsent ones.
+    /// previous command has sent all its messages. A *chained* command is dropped otherwise, so that its
+    /// messages cannot overtake the unsent ones.
     fn break_chain(&mut self, client: u32) -> bool {
         let chainable_clients = &mut self.publisher.chainable_clients;
         let Some(at) = chainable_clients.iter().position(|other| *other == client) else { return false };
@@ -229,7 +240,7 @@ impl Sending {
         true
     }
 
-    /// Records that all lines of a client's command are sent, so that a chained command may follow.
+    /// Records that all messages of a client's command are sent, so that a chained command may follow.
     fn extend_chain(&mut self, client: u32) {
         self.publisher.chainable_clients.insert(0, client);
         self.publisher.chainable_clients.truncate(limits::CHAINED_CLIENTS);
@@ -243,30 +254,32 @@ impl Sending {
         }
         let Some(mut batch) = self.publisher.batch.take() else { return };
         if let Err(refusal) = self.try_send(&mut batch, shared, cx) {
-            for (_, answer) in batch.lines.drain(..) {
+            for (_, answer) in batch.messages.drain(..) {
                 reply_if_asked(answer, Err(refusal.clone()));
             }
             batch.refusal = Some(Box::new(refusal));
         }
-        if batch.lines.is_empty() && batch.refusal.is_none() && batch.answer.is_some() {
+        if batch.messages.is_empty() && batch.refusal.is_none() && batch.answer.is_some() {
             self.extend_chain(batch.client);
         }
-        // A slow batch is cut short. The client learns from the IDs in the answer how many lines were sent.
-        let is_overdue = batch.outgoing.is_none() && shared.clocks.now() > batch.began + SEND_LINES_TIME;
-        if is_overdue && !batch.ids.is_empty() && !batch.lines.is_empty() {
-            batch.lines.clear();
+        // A slow batch is cut short. The client learns from the IDs in the answer how many messages were
+        // sent.
+        let is_overdue = batch.outgoing.is_none() && shared.clocks.now() > batch.began + SEND_MESSAGES_TIME;
+        if is_overdue && !batch.ids.is_empty() && !batch.messages.is_empty() {
+            batch.messages.clear();
             batch.refusal = None;
         }
-        if batch.lines.is_empty() {
-            // The batch is finished. If it had a line of the outbox that was not sent, that line waits again.
+        if batch.messages.is_empty() {
+            // The batch is finished. If it had a message of the outbox that was not sent, that message waits
+            // again.
             self.outbox.with(|outbox| outbox.cancel_current(shared.clocks.now()));
-            let Batch { room, answer, ids, refusal, is_brief, .. } = *batch;
+            let OpenBatch { room, answer, ids, refusal, is_brief, .. } = *batch;
             let has_sent_nothing = ids.is_empty();
-            let result = Ok(Answer::SentLines { room, ids, refusal, is_brief });
+            let result = Ok(Answer::SentMessages { room, ids, refusal, is_brief });
             if has_sent_nothing {
                 reply_if_asked(answer, result);
             } else {
-                // The answer may have to wait until the disk has the lines.
+                // The answer may have to wait until the disk has the messages.
                 shared.log.answer_sent(answer, result, &shared.clocks);
             }
             return;
@@ -278,18 +291,18 @@ impl Sending {
     /// earlier envelopes, or is expected back.
     fn try_send(
         &mut self,
-        batch: &mut Batch,
+        batch: &mut OpenBatch,
         shared: &mut Shared,
         cx: &mut Context<'_>,
     ) -> Result<(), Refusal> {
-        let Batch { room, lines, draft, outgoing: waiting_envelope, .. } = batch;
+        let OpenBatch { room, messages, draft, outgoing: waiting_envelope, .. } = batch;
         let give_up_at = shared.clocks.now() + PUBLISH_PATIENCE;
-        if lines.is_empty() {
+        if messages.is_empty() {
             return Ok(());
         }
         // The reason why this node may not write in the private room, if there is one.
         let exclusion = shared.membership.exclusion(room, &shared.clocks);
-        let awaits_version = self.version_lookups.awaits_version(room, &lines[0].0, shared);
+        let awaits_version = self.version_lookups.awaits_version(room, &messages[0].0, shared);
         let may_resolve_soon = awaits_version
             || exclusion.is_some_and(|why| shared.membership.may_end_soon(room, why, &shared.clocks));
         let (publisher, mut target) =
@@ -297,10 +310,10 @@ impl Sending {
         let mut outgoing = match waiting_envelope.take() {
             Some(outgoing) => publisher.reseal_if_outdated(&mut target, outgoing),
             None => {
-                let (body, count) = publisher.pack(&target, lines, draft.is_some());
+                let (body, count) = publisher.pack(&target, messages, draft.is_some());
                 let sealed = publisher.seal(&mut target, &body, draft.as_ref());
                 match sealed.map_err(|e| Refusal::Publish(e.to_string()))? {
-                    Some(sealed) => Outgoing { body, line_count: count, sealed, give_up_at },
+                    Some(sealed) => Outgoing { body, message_count: count, sealed, give_up_at },
                     None => return Err(shared.membership.privacy().why_closed(room)),
                 }
             }
@@ -317,7 +330,7 @@ impl Sending {
             return Err(Refusal::NotAdmitted(exclusion.why(room)));
         }
         if let Err(refusal) = retaining::check_own(room, &outgoing.body, outgoing.sealed.data.len(), shared) {
-            return refuse_envelope(batch, outgoing.line_count, refusal);
+            return refuse_envelope(batch, outgoing.message_count, refusal);
         }
         if self.awaits_outbox(&outgoing, shared) {
             *waiting_envelope = Some(outgoing);
@@ -336,15 +349,15 @@ impl Sending {
                 None => return Ok(()),
             },
         };
-        let Batch { room, client, draft, .. } = &*batch;
+        let OpenBatch { room, client, draft, .. } = &*batch;
         self.on_handed_over(room, &outgoing.sealed, draft.as_ref(), shared, cx);
         self.on_sent(room, outgoing.body, &outgoing.sealed, (id, Origin::Client(*client)), shared, cx);
-        answer_sent_lines(batch, outgoing.line_count, id, shared);
+        answer_sent_messages(batch, outgoing.message_count, id, shared);
         Ok(())
     }
 
     /// Handles a client's envelope that was published or queued. If it is a correction, which edits or
-    /// deletes an earlier line, it takes effect at this node, too.
+    /// deletes an earlier message, it takes effect at this node, too.
     fn on_handed_over(
         &mut self,
         room: &Room,
@@ -360,7 +373,7 @@ impl Sending {
             accept_replacements(room, &sealed.header, shared, cx);
             self.on_corrected(room, change, shared);
         }
-        self.on_line_sent(sealed, shared);
+        self.on_message_sent(sealed, shared);
     }
 
     /// Whether an envelope still waits for the outbox to store it. The wait is bounded, so that a disk that
@@ -381,7 +394,7 @@ impl Sending {
         shared: &mut Shared,
         cx: &mut Context<'_>,
     ) {
-        cx.stats.sent = cx.stats.sent.wrapping_add(body.lines());
+        cx.stats.sent = cx.stats.sent.wrapping_add(body.messages());
         // In plain mode, rooms carry bare text instead of envelopes.
         if shared.membership.is_plain()
             && let Body::Said(content) = &body
@@ -398,35 +411,35 @@ impl Sending {
             body,
         };
         let entry = Entry::of(&envelope, &sealed.header, id, &sealed.data);
-        let post = shared.clocks.live_post(envelope, &sealed.header, id, origin);
-        shared.log.store_post(room, &post, entry, &shared.clocks);
-        let is_first_of_run = post.place.number == 0;
+        let batch = shared.clocks.live_batch(envelope, &sealed.header, id, origin);
+        shared.log.store_batch(room, &batch, entry, &shared.clocks);
+        let is_first_of_run = batch.place.number == 0;
         if is_first_of_run {
             // A node that only sends need not record that its run has begun, since a receiver confirms each
-            // of its lines.
+            // of its messages.
             if !shared.membership.visits().sends_only(room) {
-                self.endings.begin(room, &post, shared.log.stores_before_acknowledging());
+                self.endings.begin(room, &batch, shared.log.stores_before_acknowledging());
             }
             // The IDs of this node's own runs can be out of order, too. So the log is told of the new run,
             // and of the goodbyes, which say where the earlier runs have ended.
-            let goodbyes = endings::goodbyes(&post, &sealed.header.endings);
-            shared.log.with_ordering_stage(room, |order| order.note_runs(&post, &goodbyes), &shared.clocks);
+            let goodbyes = endings::goodbyes(&batch, &sealed.header.endings);
+            shared.log.with_ordering_stage(room, |order| order.note_runs(&batch, &goodbyes), &shared.clocks);
         }
         if let Some(run) = self.runs.get_mut(room) {
-            run.place = post.place.after(post.lines);
-            // A line that has waited for a slow peer can be sent after the goodbye that ends the run.
+            run.place = batch.place.after(batch.messages);
+            // A message that has waited for a slow peer can be sent after the goodbye that ends the run.
             if shared.log.logged(room).is_some_and(|state| state.is_leaving) {
-                self.endings.end(run.place, post.written.at);
+                self.endings.end(run.place, batch.written.at);
             }
         }
         // A retained value that is written without a neighbour is noted for `republish_lone_values`. `taken`
-        // is empty unless the lines have come from a hub or a leaf.
+        // is empty unless the messages have come from a hub or a leaf.
         let is_alone = self.version_lookups.is_alone(room) && sealed.header.taken.is_empty();
         let version_to_exceed = self.version_lookups.version_to_exceed(room);
-        shared.log.track_lone_value(room, &post, is_alone, version_to_exceed, &shared.clocks);
-        expect_acknowledgement(room, &post, shared, cx);
+        shared.log.track_lone_value(room, &batch, is_alone, version_to_exceed, &shared.clocks);
+        expect_acknowledgement(room, &batch, shared, cx);
         let is_new = true;
-        shared.push_post(room, post, is_new, cx);
+        shared.push_batch(room, batch, is_new, cx);
     }
 
     /// Seals the waiting envelope again, because the room has a new key or another message has taken the
@@ -466,7 +479,7 @@ impl Sending {
         self.publisher.batch.is_some() || shared.log.is_disk_behind() || self.is_staging()
     }
 
-    /// Whether lines from a hub or a leaf wait for their commit. No other line may be sealed meanwhile.
+    /// Whether messages from a hub or a leaf wait for their commit. No other message may be sealed meanwhile.
     fn is_staging(&self) -> bool {
         self.staging.get().is_some_and(Staging::is_waiting)
     }
@@ -476,7 +489,7 @@ impl Sending {
         self.publisher.has_just_sent(shared.clocks.now())
     }
 
-    /// Returns the run and the number of this node's next line in a room.
+    /// Returns the run and the number of this node's next message in a room.
     pub(super) fn next_place(&self, room: &Room) -> SequenceNumber {
         self.runs.get(room).map_or_else(SequenceNumber::default, |run| run.place)
     }
@@ -508,13 +521,20 @@ impl Sending {
             if self.publisher.batch.is_none()
                 && let Some((data, client)) = shared.log.take_lone_to_repeat(room, &shared.clocks)
             {
-                let lines = vec![(Content::Data(data), None)];
-                self.send_lines(Some(room.clone()), lines, SendMode::default(), (client, None), shared, cx);
+                let messages = vec![(Content::Data(data), None)];
+                self.send_messages(
+                    Some(room.clone()),
+                    messages,
+                    SendMode::default(),
+                    (client, None),
+                    shared,
+                    cx,
+                );
             }
         }
     }
 
-    /// Sends the staged lines, the waiting batch and the outbox's lines, as far as they are due.
+    /// Sends the staged messages, the waiting batch and the outbox's messages, as far as they are due.
     pub(super) fn poll(&mut self, now: Instant, shared: &mut Shared, cx: &mut Context<'_>) {
         self.poll_staged(shared, cx);
         if self.version_lookups.expire(shared.clocks.now())
@@ -535,12 +555,12 @@ impl Sending {
     }
 }
 
-/// Removes the first `count` lines from a batch, after they were sent in the envelope with the ID `envelope`.
-/// A line with an answer channel of its own is answered, and the IDs of the others are collected in the
-/// batch.
-fn answer_sent_lines(batch: &mut Batch, count: usize, envelope: MessageId, shared: &mut Shared) {
-    for (index, (_, answer)) in batch.lines.drain(..count).enumerate() {
-        let id = line_id(envelope, index);
+/// Removes the first `count` messages from a batch, after they were sent in the envelope with the ID
+/// `envelope`. A message with an answer channel of its own is answered, and the IDs of the others are
+/// collected in the batch.
+fn answer_sent_messages(batch: &mut OpenBatch, count: usize, envelope: MessageId, shared: &mut Shared) {
+    for (index, (_, answer)) in batch.messages.drain(..count).enumerate() {
+        let id = id_in_batch(envelope, index);
         if answer.is_some() {
             shared.log.answer_sent(answer, Ok(Answer::Sent { room: batch.room.clone(), id }), &shared.clocks);
         } else {
@@ -549,21 +569,21 @@ fn answer_sent_lines(batch: &mut Batch, count: usize, envelope: MessageId, share
     }
 }
 
-/// Refuses the envelope with the first `count` lines of a batch. If the lines share an answer, the refusal is
-/// returned, and ends the batch. Otherwise the later lines are still tried, since they may need no peer or
-/// less space.
-fn refuse_envelope(batch: &mut Batch, count: usize, refusal: Refusal) -> Result<(), Refusal> {
+/// Refuses the envelope with the first `count` messages of a batch. If the messages share an answer, the
+/// refusal is returned, and ends the batch. Otherwise the later messages are still tried, since they may need
+/// no peer or less space.
+fn refuse_envelope(batch: &mut OpenBatch, count: usize, refusal: Refusal) -> Result<(), Refusal> {
     if batch.answer.is_some() {
         return Err(refusal);
     }
-    for (_, answer) in batch.lines.drain(..count) {
+    for (_, answer) in batch.messages.drain(..count) {
         reply_if_asked(answer, Err(refusal.clone()));
     }
     Ok(())
 }
 
 /// Resolves the room for a client's messages, and checks that they can be queued if `mode` asks for that.
-fn admit_lines(room: Option<Room>, mode: SendMode, shared: &Shared) -> Result<Room, Refusal> {
+fn admit_messages(room: Option<Room>, mode: SendMode, shared: &Shared) -> Result<Room, Refusal> {
     let room = shared.membership.resolve_room(room)?;
     if mode.is_queued {
         shared.check_queue(&room).map_err(Refusal::NoQueue)?;
@@ -572,10 +592,10 @@ fn admit_lines(room: Option<Room>, mode: SendMode, shared: &Shared) -> Result<Ro
 }
 
 /// Whether messages can wait in the outbox. A keeper, which stores a private room without being able to read
-/// it, can never write. And the confirmation that a member has a line comes from comparing histories, so the
-/// node needs a history.
-fn may_use_outbox(room: &Room, lines: &[Line], shared: &Shared) -> bool {
-    lines.iter().all(|(content, answer)| content.is_chat() && answer.is_some())
+/// it, can never write. And the confirmation that a member has a message comes from comparing histories, so
+/// the node needs a history.
+fn may_use_outbox(room: &Room, messages: &[Submission], shared: &Shared) -> bool {
+    messages.iter().all(|(content, answer)| content.is_chat() && answer.is_some())
         && shared.check_queue(room).is_ok()
         && !shared.membership.privacy().is_keeper_of(room)
 }
@@ -583,7 +603,7 @@ fn may_use_outbox(room: &Room, lines: &[Line], shared: &Shared) -> bool {
 /// Queues or refuses an envelope that gossip has not taken, or leaves it in the batch for another try. Returns
 /// the envelope if it is queued.
 fn handle_unsent(
-    batch: &mut Batch,
+    batch: &mut OpenBatch,
     outgoing: Outgoing,
     error: SendError,
     has_time_left: bool,
@@ -591,8 +611,8 @@ fn handle_unsent(
     cx: &Context<'_>,
 ) -> Result<Option<Outgoing>, Refusal> {
     let room = &batch.room;
-    // Queued lines and the lines of a series (the numbered messages of an MQTT server) need no peer now: peers
-    // fetch them from the history, and put them in order.
+    // Queued messages and the messages of a series (the numbered messages of an MQTT server) need no peer
+    // now: peers fetch them from the history, and put them in order.
     let wants_queue = may_queue(room, &outgoing, batch.is_queued, &error, shared, cx);
     if !wants_queue && may_wait(&error, batch.is_impatient) && has_time_left {
         batch.outgoing = Some(outgoing);
@@ -603,15 +623,15 @@ fn handle_unsent(
     let is_accepted = wants_queue || (is_alone && is_wanted_here(batch.client, room, &outgoing.body, shared));
     if !is_accepted {
         let refusal = refusal_of(error, room);
-        return refuse_envelope(batch, outgoing.line_count, refusal).map(|()| None);
+        return refuse_envelope(batch, outgoing.message_count, refusal).map(|()| None);
     }
-    // The outbox and the MQTT server have accepted their lines already.
+    // The outbox and the MQTT server have accepted their messages already.
     let is_of_series = matches!(&outgoing.body, Body::Said(content) if content.is_of_series());
     if !batch.is_from_outbox && !is_of_series {
         match shared.log.queue_space(outgoing.sealed.data.len(), batch.began) {
             QueueSpace::Full => {
                 let why = "the disk has no space for another queued message; make room on it";
-                return refuse_envelope(batch, outgoing.line_count, Refusal::Publish(why.into()))
+                return refuse_envelope(batch, outgoing.message_count, Refusal::Publish(why.into()))
                     .map(|()| None);
             }
             QueueSpace::Measuring if has_time_left => {
@@ -624,7 +644,7 @@ fn handle_unsent(
     if wants_queue {
         shared.compare_room(room, shared.clocks.now() + limits::HISTORY_PACE);
     }
-    // The outbox has a copy of its own lines, so they need no tracking.
+    // The outbox has a copy of its own messages, so they need no tracking.
     let is_tracked = wants_queue && batch.is_queued && !batch.is_from_outbox;
     accept_as_queued(room, is_tracked.then_some(batch.client), &outgoing, shared);
     Ok(Some(outgoing))
@@ -640,7 +660,7 @@ fn accept_as_queued(
     if !is_for_leaves(room, body, shared) {
         shared.log.on_queued(room, client, sealed.header.place, body, &shared.clocks);
     } else if let Some(client) = client {
-        // The hub need not have other members. It lists the leaves for which lines wait.
+        // The hub need not have other members. It lists the leaves for which messages wait.
         shared.log.note_input(room, client, sealed.header.place, body);
     }
 }
@@ -682,8 +702,9 @@ fn may_wait(error: &SendError, is_impatient: bool) -> bool {
 }
 
 /// Whether a message that gossip has refused is accepted anyway, for members to fetch from the history. Only
-/// queued lines and the numbered messages of an MQTT server (a *series*) qualify. If peers are merely busy,
-/// the message waits instead, until the topic has stalled or a queued line has waited until `give_up_at`.
+/// queued messages and the numbered messages of an MQTT server (a *series*) qualify. If peers are merely
+/// busy, the message waits instead, until the topic has stalled or a queued message has waited until
+/// `give_up_at`.
 fn may_queue(
     room: &Room,
     outgoing: &Outgoing,
@@ -707,15 +728,15 @@ fn may_queue(
     }
 }
 
-/// Makes gossip track the acknowledgements for a sent post. They matter only to a node that visits the room
-/// just to send. At any other node, the post counts as acknowledged at once.
-fn expect_acknowledgement(room: &Room, post: &Post, shared: &Shared, cx: &mut Context<'_>) {
+/// Makes gossip track the acknowledgements for a sent batch. They matter only to a node that visits the room
+/// just to send. At any other node, the batch counts as acknowledged at once.
+fn expect_acknowledgement(room: &Room, batch: &Batch, shared: &Shared, cx: &mut Context<'_>) {
     let Some(spans) = shared.membership.topic_of(room).and_then(|topic| cx.mesh.acknowledged(topic)) else {
         return;
     };
-    spans.set_run(post.place.run);
+    spans.set_run(batch.place.run);
     if !shared.membership.visits().sends_only(room) {
-        spans.insert(Span { first: post.place, lines: post.lines });
+        spans.insert(Span { first: batch.place, messages: batch.messages });
     }
 }
 
@@ -726,7 +747,7 @@ fn refusal_of(error: SendError, room: &Room) -> Refusal {
     }
 }
 
-/// Sends an answer, if the line has a client that waits for one.
+/// Sends an answer, if the message has a client that waits for one.
 fn reply_if_asked(to: Option<Sender<Result<Answer, Refusal>>>, answer: Result<Answer, Refusal>) {
     if let Some(to) = to {
         reply(&to, answer);

@@ -1,9 +1,9 @@
 //! The state that intake, recovery, sending and the readers all borrow from `Rooms`, and the few operations
-//! that touch several of its parts. A *post* is a validated message on its way to the readers, and an
+//! that touch several of its parts. A *batch* is a validated message on its way to the readers, and an
 //! *exchange* is a stream on which this node compares its history with a neighbour's.
 //!
-//! The *log* holds a room's messages in the order of delivery. Before a post enters it, the *ordering stage*
-//! holds the post until its author's earlier messages have arrived or are given up.
+//! The *log* holds a room's messages in the order of delivery. Before a batch enters it, the *ordering stage*
+//! holds the batch until its author's earlier messages have arrived or are given up.
 
 #[cfg(test)]
 mod tests;
@@ -16,7 +16,7 @@ use super::{Context, clocks::Clocks, membership::Membership, room_log::RoomLog};
 use crate::{
     base::{
         logs,
-        model::{Room, leaf, post::Post},
+        model::{Room, batch::Batch, leaf},
     },
     engine::{
         api::{Earlier, Refusal},
@@ -42,25 +42,25 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// Gives a valid post to the ordering stage, and acknowledges it. `is_new` is set if this node has not
-    /// had the post before.
-    pub(super) fn push_post(&mut self, room: &Room, post: Post, is_new: bool, cx: &mut Context<'_>) {
-        let author = post.author;
-        if post.is_own() && !self.has_come_from_hub(room, &post) {
-            self.log.keep_until_delivered(room, post.written.at, &self.membership);
+    /// Gives a valid batch to the ordering stage, and acknowledges it. `is_new` is set if this node has not
+    /// had the batch before.
+    pub(super) fn push_batch(&mut self, room: &Room, batch: Batch, is_new: bool, cx: &mut Context<'_>) {
+        let author = batch.author;
+        if batch.is_own() && !self.has_come_from_hub(room, &batch) {
+            self.log.keep_until_delivered(room, batch.written.at, &self.membership);
         }
-        self.log.push(room, post, is_new, &self.clocks);
+        self.log.push(room, batch, is_new, &self.clocks);
         self.acknowledge(room, &author, cx.mesh);
     }
 
-    /// Whether this node is a leaf, and has only published a post on behalf of its hub.
-    fn has_come_from_hub(&self, room: &Room, post: &Post) -> bool {
-        let data = post.message.as_ref().and_then(|message| message.content.data());
+    /// Whether this node is a leaf, and has only published a batch on behalf of its hub.
+    fn has_come_from_hub(&self, room: &Room, batch: &Batch) -> bool {
+        let data = batch.message.as_ref().and_then(|message| message.content.data());
         self.membership.leaf(room).is_some()
             && data.is_some_and(|data| leaf::is_downward(data.subject.as_str()))
     }
 
-    /// Acknowledges the lines that this node has of an author, if the author is in the room only to send.
+    /// Acknowledges the messages that this node has of an author, if the author is in the room only to send.
     pub(super) fn acknowledge(&mut self, room: &Room, author: &PeerId, mesh: &mut Router) {
         let state = self.membership.joined().get(room).filter(|state| state.is_sender(author));
         if let Some(topic) = state.and_then(|state| state.topic()) {
@@ -91,19 +91,19 @@ impl Shared {
 
     /// Drops the content of a valid message. Its ID and numbers are stored, so that neighbours do not send it
     /// again.
-    pub(super) fn ignore(&mut self, mut post: Post, room: &Room, cx: &mut Context<'_>) {
-        cx.stats.ignored = cx.stats.ignored.wrapping_add(post.lines.max(1));
-        logs::debug!("a message of {} is ignored", post.author);
-        if let Some(message) = post.message.take() {
+    pub(super) fn ignore(&mut self, mut batch: Batch, room: &Room, cx: &mut Context<'_>) {
+        cx.stats.ignored = cx.stats.ignored.wrapping_add(batch.messages.max(1));
+        logs::debug!("a message of {} is ignored", batch.author);
+        if let Some(message) = batch.message.take() {
             let class = if message.content.is_chat() { Class::Chat } else { Class::Data };
-            let key = Key { class, ..Key::new(&post.author, post.time, message.id) };
-            self.log.store_post(room, &post, Entry::new(key, None), &self.clocks);
+            let key = Key { class, ..Key::new(&batch.author, batch.time, message.id) };
+            self.log.store_batch(room, &batch, Entry::new(key, None), &self.clocks);
         }
-        // The emptied post still goes to the ordering stage, so that its author's next message does not wait
+        // The emptied batch still goes to the ordering stage, so that its author's next message does not wait
         // for this one.
-        if !self.membership.moderation().denies(&post.author) {
+        if !self.membership.moderation().denies(&batch.author) {
             let is_new = false;
-            self.push_post(room, post, is_new, cx);
+            self.push_batch(room, batch, is_new, cx);
         }
     }
 

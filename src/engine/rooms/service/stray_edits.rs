@@ -1,14 +1,15 @@
-//! Removes the texts of earlier edits that remain in the history after this node has deleted a line. `Rooms`
-//! polls the search.
+//! Removes the texts of earlier edits that remain in the history after this node has deleted a message.
+//! `Rooms` polls the search.
 //!
-//! A line lists the corrections that have edited it, and deleting the line replaces those corrections too. If
-//! the author was restored from a backup or has lost its history, its list may lack some: the **stray
+//! A message lists the corrections that have edited it, and deleting the message replaces those corrections
+//! too. If the author was restored from a backup or has lost its history, its list may lack some: the **stray
 //! edits**. Only the author can sign their replacements. So a node searches its history after it has deleted
-//! a line or has fetched a correction of its own, and repeats the deletion for the stray edits that it finds.
+//! a message or has fetched a correction of its own, and repeats the deletion for the stray edits that it
+//! finds.
 //!
-//! A *line* is a chat message, and a *correction* is a message that edits or deletes one. A *replacement* is
-//! the signed new version that takes the place of a stored message. A *shown time* is the time of a line as
-//! readers see it, in milliseconds since 1970.
+//! A *message* is a chat message, and a *correction* is a message that edits or deletes one. A *replacement*
+//! is the signed new version that takes the place of a stored message. A *shown time* is the time of a
+//! message as readers see it, in milliseconds since 1970.
 
 use super::{
     Context, Requester,
@@ -22,7 +23,7 @@ use crate::{
         model::{
             Content, MessageId, Room, Timestamp,
             cursor::author_of,
-            links::{DELETED, DELETION_TEXT, LineRef, edited_text},
+            links::{DELETED, DELETION_TEXT, MessageRef, edited_text},
         },
     },
     engine::{
@@ -42,7 +43,7 @@ use crate::{
 /// The pending searches for stray edits, and the deletions that result from them.
 #[derive(Default)]
 pub(super) struct StrayEdits {
-    /// The rooms to search, each with the shown time of the earliest line in question.
+    /// The rooms to search, each with the shown time of the earliest message in question.
     rooms_to_search: Vec<(Room, u64)>,
     /// The search that is running.
     search: Option<Box<Search>>,
@@ -52,20 +53,20 @@ pub(super) struct StrayEdits {
     deletions: Vec<Change>,
 }
 
-/// A pass through a room's chat, from the latest line back to a shown time.
+/// A pass through a room's chat, from the latest message back to a shown time.
 struct Search {
     room: Room,
     /// The shown time at which the search ends.
     since_ms: u64,
     /// The shown time, timestamp and ID of the history's entry before which the search continues.
     before: (u64, Timestamp, MessageId),
-    /// The edits whose original lines the search has not reached yet. Each has the line that it edits, and
-    /// its own encoding for that line's list of corrections ([`correction_item`]).
-    edits: Vec<(LineRef, Vec<u8>)>,
+    /// The edits whose original messages the search has not reached yet. Each has the message that it edits,
+    /// and its own encoding for that message's list of corrections ([`correction_item`]).
+    edits: Vec<(MessageRef, Vec<u8>)>,
 }
 
 impl StrayEdits {
-    /// Schedules a search back to this node's line with the shown time `time_ms`.
+    /// Schedules a search back to this node's message with the shown time `time_ms`.
     pub(super) fn suspect(&mut self, room: &Room, time_ms: u64) {
         match self.rooms_to_search.iter_mut().find(|(other, _)| other == room) {
             Some((_, since_ms)) => *since_ms = time_ms.min(*since_ms),
@@ -91,27 +92,31 @@ impl StrayEdits {
             .map(|search| (search.room.clone(), Query::Page { before: search.before, only_chat: true }))
     }
 
-    /// Examines a message of this node. The search runs backwards, so it meets edits before their line, and
-    /// collects them. At a line that is deleted, it queues a repeated deletion that lists the line's edits.
+    /// Examines a message of this node. The search runs backwards, so it meets edits before their message,
+    /// and collects them. At a message that is deleted, it queues a repeated deletion that lists the
+    /// message's edits.
     fn on_message(&mut self, header: &Header, envelope: &Envelope) -> Option<()> {
         let search = self.search.as_mut()?;
-        // The *links* say which line a message corrects, or of which line it is a later version.
+        // The *links* say which message a message corrects, or of which message it is a later version.
         let links = header.decode_links()?;
-        if let (Some(line), Body::Said(content)) = (links.corrects, &envelope.body) {
+        if let (Some(message), Body::Said(content)) = (links.corrects, &envelope.body) {
             let is_edit = edited_text(content.text().0).is_some();
-            if is_edit && line.time_ms >= search.since_ms && search.edits.len() < limits::SEARCHED_EDITS {
-                search.edits.push((line, correction_item(envelope.time, header)));
+            if is_edit && message.time_ms >= search.since_ms && search.edits.len() < limits::SEARCHED_EDITS {
+                search.edits.push((message, correction_item(envelope.time, header)));
             }
             return Some(());
         }
-        let line = LineRef { id: links.original?, time_ms: envelope.time.shown_ms(header.lead) };
+        let message = MessageRef { id: links.original?, time_ms: envelope.time.shown_ms(header.lead) };
         let edits = Vec::from_iter(
-            search.edits.extract_if(.., |(edited_line, _)| edited_line.id == line.id).map(|(_, item)| item),
+            search
+                .edits
+                .extract_if(.., |(edited_message, _)| edited_message.id == message.id)
+                .map(|(_, item)| item),
         );
         if links.revision == DELETED {
             // One deletion lists at most `limits::EDITS` edits.
             for items in edits.chunks(limits::EDITS.into()) {
-                self.deletions.push(Change::repeated_deletion(line, envelope, header, &items.concat()));
+                self.deletions.push(Change::repeated_deletion(message, envelope, header, &items.concat()));
             }
         }
         Some(())
@@ -152,10 +157,10 @@ impl StrayEdits {
         }
         if let Some(change) = self.deletions.pop() {
             let room = change.envelope.room.clone();
-            let lines = vec![(Content::Action(DELETION_TEXT.into()), None)];
+            let messages = vec![(Content::Action(DELETION_TEXT.into()), None)];
             let mode = SendMode { is_queued: shared.check_queue(&room).is_ok(), ..SendMode::default() };
             let draft = Some(Draft::Correction(Box::new(change)));
-            sending.send_with_draft(Some(room), (lines, draft), mode, (NO_CLIENT, None), shared, cx);
+            sending.send_with_draft(Some(room), (messages, draft), mode, (NO_CLIENT, None), shared, cx);
         } else if let Some((room, query)) = self.next_query() {
             shared.log.query(&room, query, Requester::StrayEdits);
         }

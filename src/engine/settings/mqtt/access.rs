@@ -52,7 +52,7 @@ pub(crate) struct AclLine {
     /// `pattern` line, which applies to all clients.
     pub(crate) user: Option<String>,
     /// A combination of [`Self::READ`] and [`Self::WRITE`]. A `deny` line has neither.
-    pub(crate) rights: u8,
+    pub(crate) permissions: u8,
     pub(crate) filter: Pattern,
 }
 

@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_holder_with_the_right_id_joins_or_resumes_a_hold() {
+    fn only_the_holder_with_the_permission_id_joins_or_resumes_a_hold() {
         let admission = Admission { hold: Some(Hold { holder: peer(1), id: 7 }), is_drained: true };
         let cases = [
             (1, "join 7\n", Some("?")),

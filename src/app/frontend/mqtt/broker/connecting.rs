@@ -192,7 +192,7 @@ impl Broker {
             is_present,
             expiry,
             assigned_id.as_deref(),
-            self.bodies.max_payload_bytes(),
+            self.payloads.max_payload_bytes(),
         );
         session.client_id = name.into();
         session.user = user.into();

@@ -122,7 +122,7 @@ impl Broker {
             return self.on_complete(incoming, false, slot, connection);
         }
         let size = body.0.len() + missing;
-        let max_payload_bytes = self.bodies.max_payload_bytes();
+        let max_payload_bytes = self.payloads.max_payload_bytes();
         // If `incoming.payload` stays `None`, the payload is read and discarded, and the message is refused.
         // The payload's reference has to fit into the space that the beginning of the payload had.
         let has_space_for_reference = body.0.len() >= limits::MQTT_REFERENCE_BYTES;
@@ -179,7 +179,7 @@ impl Broker {
     pub(in crate::app::frontend::mqtt) fn poll_uploads(&mut self) {
         self.uploads.finished_this_turn.clear();
         for mut upload in std::mem::take(&mut self.uploads.waiting) {
-            let Poll::Ready(result) = self.bodies.poll(&mut upload.request) else {
+            let Poll::Ready(result) = self.payloads.poll(&mut upload.request) else {
                 self.uploads.waiting.push(upload);
                 continue;
             };
@@ -190,7 +190,7 @@ impl Broker {
                     let message = Publication::new(&value, message.is_retained, Duration::ZERO, self.now);
                     let code = self.publish_packet(&message, slot, &mut 0);
                     if code == SUCCESS {
-                        self.outbox.hold_body(body);
+                        self.outbox.hold_payload(body);
                     }
                     code
                 }
@@ -336,7 +336,7 @@ impl Broker {
                 Some(NOT_STORED)
             }
             (Some(payload), Ok(subject)) => {
-                let request = self.bodies.store(Data::new(subject, payload, message.is_retained));
+                let request = self.payloads.store(Data::new(subject, payload, message.is_retained));
                 self.uploads.bytes += incoming.reserved;
                 self.uploads.waiting.push(Upload { incoming, request, slot, connection: connection.number });
                 awaits_upload = true;

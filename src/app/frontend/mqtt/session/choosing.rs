@@ -3,8 +3,8 @@
 //! The retained messages of a new subscription go before later messages. A message whose large payload is
 //! still being fetched holds up only its own topic, and messages on other topics overtake it.
 //!
-//! Sending a new subscription its retained messages is called a *replay*. A large payload is called a *body*:
-//! the message has only a reference to it, and the node fetches it from other members.
+//! Sending a new subscription its retained messages is called a *replay*. A large payload is called a *large
+//! payload*: the message has only a reference to it, and the node fetches it from other members.
 
 use std::{sync::Arc, task::Poll, time::Duration};
 
@@ -14,7 +14,7 @@ use crate::{
         limits,
         mqtt::{
             connection::Connection,
-            large::Bodies,
+            large::Payloads,
             losses::{Loss, Losses},
             publication::Publication,
             retained::Retained,
@@ -22,17 +22,17 @@ use crate::{
         },
     },
     base::model::large::Large,
-    engine::api::{Body, Refusal},
+    engine::api::{LargePayload, Refusal},
 };
 
-/// Delay before the body of a retained message is requested again.
+/// Delay before the large payload of a retained message is requested again.
 const REFETCH_DELAY: Duration = Duration::from_secs(5);
 
-/// Maximum number of topics of one connection that wait for a body while other topics proceed.
+/// Maximum number of topics of one connection that wait for a large payload while other topics proceed.
 const MAX_FETCHING_TOPICS: usize = 64;
 
-/// Maximum number of queued messages that may be overtaken while their topics wait for a body. Each is
-/// examined for every message that is sent.
+/// Maximum number of queued messages that may be overtaken while their topics wait for a large payload. Each
+/// is examined for every message that is sent.
 const MAX_OVERTAKEN_MESSAGES: usize = 1024;
 
 /// A client is sent more retained messages only up to this many unacknowledged bytes, so that publishers
@@ -42,7 +42,7 @@ const MQTT_REPLAY_BYTES: usize = limits::MQTT_CONGESTED_BYTES / 2;
 /// The parts of the broker that a queue needs for sending.
 pub(in crate::app::frontend::mqtt) struct SendContext<'a> {
     pub(in crate::app::frontend::mqtt) retained: &'a Retained,
-    pub(in crate::app::frontend::mqtt) bodies: &'a Bodies,
+    pub(in crate::app::frontend::mqtt) payloads: &'a Payloads,
     pub(in crate::app::frontend::mqtt) losses: &'a mut Losses,
     /// The work done in this poll of the server, which the broker bounds.
     pub(in crate::app::frontend::mqtt) turn_work: &'a mut usize,
@@ -50,7 +50,7 @@ pub(in crate::app::frontend::mqtt) struct SendContext<'a> {
 
 /// The large payload to write after the head of a packet, `None` for an ordinary payload, or the reason why
 /// the message is lost.
-pub(super) type Payload = Result<Option<Body>, Loss>;
+pub(super) type Payload = Result<Option<LargePayload>, Loss>;
 
 impl Queue {
     /// Schedules the retained messages for a subscription, behind the messages that are already waiting.
@@ -83,7 +83,7 @@ impl Queue {
         context: &mut SendContext<'_>,
     ) -> Option<(usize, Payload)> {
         let is_in_flight_full = self.in_flight.len() >= connection.max_in_flight;
-        // One message for each topic that waits for a body.
+        // One message for each topic that waits for a large payload.
         let mut blocked: Vec<Arc<Publication>> = Vec::new();
         for at in 0..MAX_OVERTAKEN_MESSAGES {
             if self.is_replay_next(at) {
@@ -112,14 +112,14 @@ impl Queue {
                 continue;
             }
             if is_in_flight_full && next.options.qos > 0 {
-                // Give back the bodies that have arrived. The node cannot free one while it is held here, and
-                // the client may never acknowledge enough to be sent it.
+                // Give back the large payloads that have arrived. The node cannot free one while it is held
+                // here, and the client may never acknowledge enough to be sent it.
                 for delivery in self.waiting.iter_mut().take(MAX_OVERTAKEN_MESSAGES) {
-                    delivery.release_body(context.bodies);
+                    delivery.release_payload(context.payloads);
                 }
                 return None;
             }
-            // Bodies that nobody provides may occupy only half of the topics that can wait.
+            // Large payloads that nobody provides may occupy only half of the topics that can wait.
             let may_keep_retrying = blocked.len() < MAX_FETCHING_TOPICS / 2;
             match next.poll_payload(connection, context, may_keep_retrying) {
                 Poll::Ready(payload) => return Some((at, payload)),
@@ -150,38 +150,38 @@ impl Delivery {
         if large.size > connection.max_packet_bytes {
             return Poll::Ready(Err(Loss::TooLarge));
         }
-        let SendContext { retained, bodies, .. } = context;
+        let SendContext { retained, payloads, .. } = context;
         let options = &mut self.options;
         let is_still_retained = retained
             .get(&self.message.topic)
             .is_some_and(|entry| entry.message.payload == self.message.payload);
         let mut pause = Duration::ZERO;
-        while !options.has_body_request_failed || is_still_retained && may_keep_retrying {
-            let request = options.body.get_or_insert_with(|| bodies.fetch(&large, pause));
-            let result = std::task::ready!(bodies.poll(request));
-            options.body = None;
+        while !options.has_payload_request_failed || is_still_retained && may_keep_retrying {
+            let request = options.payload.get_or_insert_with(|| payloads.fetch(&large, pause));
+            let result = std::task::ready!(payloads.poll(request));
+            options.payload = None;
             match result {
-                Ok((body, _)) => {
-                    options.has_body_request_failed = false;
-                    return Poll::Ready(Ok(Some(body)));
+                Ok((payload, _)) => {
+                    options.has_payload_request_failed = false;
+                    return Poll::Ready(Ok(Some(payload)));
                 }
                 Err(Refusal::TooLarge { .. }) => return Poll::Ready(Err(Loss::TooLarge)),
-                Err(Refusal::NoBody(_)) => {
-                    options.has_body_request_failed = true;
+                Err(Refusal::NoPayload(_)) => {
+                    options.has_payload_request_failed = true;
                     pause = REFETCH_DELAY;
                 }
                 Err(_) => break,
             }
         }
-        Poll::Ready(Err(Loss::NoBody))
+        Poll::Ready(Err(Loss::NoPayload))
     }
 
-    /// Drops a body that has arrived. It is requested again when it is needed.
-    fn release_body(&mut self, bodies: &Bodies) {
-        if let Some(request) = &mut self.options.body
-            && bodies.poll(request).is_ready()
+    /// Drops a large payload that has arrived. It is requested again when it is needed.
+    fn release_payload(&mut self, payloads: &Payloads) {
+        if let Some(request) = &mut self.options.payload
+            && payloads.poll(request).is_ready()
         {
-            self.options.body = None;
+            self.options.payload = None;
         }
     }
 }

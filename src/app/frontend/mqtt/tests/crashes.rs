@@ -134,7 +134,7 @@ fn retained_values_are_in_flight_together_and_other_messages_gather_meanwhile() 
     (0..49).for_each(|_| broker.outbox.on_stored(broker.now));
     assert_eq!(talk(broker, client, &[]), Ok([0x40, 2, 0, 1].repeat(49)));
     broker.outbox.rewind();
-    let counts = [0, 1].map(|time| store(broker, time).content.lines());
+    let counts = [0, 1].map(|time| store(broker, time).content.messages());
     assert_eq!(counts, [1, 2]);
 }
 

@@ -162,7 +162,7 @@ impl Attached {
                     screen.draw("* the node is back").await?;
                 }
             }
-            self.send_lines().await;
+            self.send_messages().await;
         }
         Ok(())
     }
@@ -251,7 +251,7 @@ impl Attached {
 
     /// Sends the waiting lines, but no more than the socket's buffer holds. A write that blocks could
     /// deadlock, since the node may itself be waiting for this terminal to read.
-    async fn send_lines(&mut self) {
+    async fn send_messages(&mut self) {
         let Connection::Linked(link) = &mut self.node else { return };
         while let Some(line) = self.unhandled_lines.get(link.sent_lines) {
             let bytes: usize = self.unhandled_lines.range(..link.sent_lines).map(String::len).sum();

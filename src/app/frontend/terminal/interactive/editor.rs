@@ -93,7 +93,7 @@ impl Editor {
             Keystroke::DeleteToStart => self.delete(0, self.cursor),
             Keystroke::DeleteToEnd => self.delete(self.cursor, self.text.len()),
             Keystroke::Left => self.cursor = clusters::start(&self.text, self.cursor),
-            Keystroke::Right => self.cursor = clusters::end(&self.text, self.cursor),
+            Keystroke::Permission => self.cursor = clusters::end(&self.text, self.cursor),
             Keystroke::WordLeft => self.cursor = self.word_start(),
             Keystroke::WordRight => self.cursor = self.word_end(),
             Keystroke::Home => self.cursor = 0,

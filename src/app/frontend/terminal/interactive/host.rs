@@ -171,7 +171,7 @@ impl Host<'_> {
         }
         if let Ok(lines) = node.outbox().await {
             for line in lines {
-                events.push(Event::Line(Box::new(line)));
+                events.push(Event::Outbox(Box::new(line)));
             }
         }
         if let Ok(all) = node.transfers().await {

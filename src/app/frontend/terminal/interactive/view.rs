@@ -18,7 +18,7 @@ use crate::{
         text,
     },
     base::{features, model::Room},
-    engine::api::{Event, Item, LineState, MailEvent, OutboxLine, Transfer, TransferState},
+    engine::api::{Event, Item, MailEvent, OutboxMessage, OutboxState, Transfer, TransferState},
 };
 
 const BELL: &str = "\x07";
@@ -86,7 +86,7 @@ impl<'a> View<'a> {
     pub(super) fn on_event(&mut self, event: &Event) -> Option<String> {
         let text = match event {
             _ if self.note_typing_and_check_repeat(event) => None,
-            Event::Line(line) => Some(self.on_outbox_change(line, event)),
+            Event::Outbox(line) => Some(self.on_outbox_change(line, event)),
             Event::Transfer { transfer, .. } if features::TRANSFERS.is_built => {
                 self.on_transfer(transfer);
                 if transfer.state == TransferState::Running {
@@ -133,20 +133,20 @@ impl<'a> View<'a> {
     /// Tracks a message in the outbox, and returns the text to show. The prompt counts all waiting messages.
     /// A single one is reported only when it first has a reason to wait, when it is delivered after such a
     /// report, and when it is dropped.
-    fn on_outbox_change(&mut self, line: &OutboxLine, event: &Event) -> String {
+    fn on_outbox_change(&mut self, line: &OutboxMessage, event: &Event) -> String {
         // Remove the message's entry. It is added again below if the message still waits.
         let was_reported = match self.waiting.iter().position(|message| message.outbox_id == line.id) {
             Some(at) => self.waiting.remove(at).is_reported,
             None => false,
         };
         let is_shown = match line.state {
-            LineState::Waiting(reason) => {
+            OutboxState::Waiting(reason) => {
                 let is_reported = was_reported || reason.is_some();
                 self.waiting.push(WaitingMessage { outbox_id: line.id, is_reported });
                 is_reported && !was_reported
             }
-            LineState::Delivered => was_reported,
-            LineState::Dropped => true,
+            OutboxState::Delivered => was_reported,
+            OutboxState::Dropped => true,
         };
         let fields = if is_shown { json::read(&json::event_line(event)) } else { None };
         fields.map(|fields| format!("* {}", outbox::line(&fields))).unwrap_or_default()

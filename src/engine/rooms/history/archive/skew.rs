@@ -49,7 +49,7 @@ impl Skew {
     pub(super) fn query_to_database_clock(self, query: &mut Query) {
         match query {
             Query::Changed { since, .. } => *since = self.convert_time(*since),
-            Query::Lines { wants, .. } => {
+            Query::Messages { wants, .. } => {
                 for want in wants {
                     want.since = self.convert_time(want.since);
                 }

@@ -263,7 +263,7 @@ fn first_page_since(database: &mut Database, room: &Room, mut from: u64, since: 
             found.continues_at.is_some() && found.entries.iter().all(|entry| entry.arrived < since);
         let page_end = found.entries.last().and_then(|last| {
             let (offset, _) = last.offset?;
-            Some(offset + u64::from(last.lines))
+            Some(offset + u64::from(last.messages))
         });
         match page_end {
             // All messages up to `end` are too old, and more follow.

@@ -4,8 +4,8 @@
 //! The [`Globals`] apply to all rooms, and each room has a [`Tally`]. A [`Share`] counts the messages of one
 //! class (chat, data or deletions) of one author in a room.
 //!
-//! A *start* is one start of the node, and a *line* is a message. A *run* is the series of lines that an
-//! author numbers from 0 after a start.
+//! A *start* is one start of the node, and a *message* is a message. A *run* is the series of messages that
+//! an author numbers from 0 after a start.
 
 use std::{cell::RefCell, path::Path, time::Duration};
 
@@ -26,7 +26,7 @@ use crate::{
         floors::Floors,
         ledger::{
             Ledger,
-            undelivered::{StoredLine, Undelivered},
+            undelivered::{StoredMessage, Undelivered},
         },
         record::{Extent, Trace},
     },
@@ -157,19 +157,20 @@ pub(super) struct Tally {
     /// and queries skip the others.
     #[prost(uint32, tag = "15")]
     pub(super) kinds: u32,
-    /// The *floors*, which summarise the runs that were pruned, so that their lines are not accepted twice.
+    /// The *floors*, which summarise the runs that were pruned, so that their messages are not accepted
+    /// twice.
     #[prost(message, required, tag = "16")]
     pub(super) floors: Floors,
-    /// Whether the room has lines of this node that no other member has yet.
+    /// Whether the room has messages of this node that no other member has yet.
     #[prost(bool, tag = "17")]
     pub(super) has_queue: bool,
-    /// For each author, the latest shown time of an evicted line without a number. warren 0.4 stores only
+    /// For each author, the latest shown time of an evicted message without a number. warren 0.4 stores only
     /// `evicted_ms`.
     #[prost(message, optional, tag = "18")]
     pub(super) unnumbered_floors: Option<Floors>,
-    /// The number of lines of the present queue that were evicted.
+    /// The number of messages of the present queue that were evicted.
     #[prost(uint64, tag = "19")]
-    pub(super) dropped_queued_lines: u64,
+    pub(super) dropped_queued_messages: u64,
     /// Whether the node has dropped retained values of the room for lack of space.
     #[prost(bool, tag = "20")]
     pub(super) lacks_values: bool,
@@ -475,7 +476,7 @@ impl Tally {
         Extent {
             reach,
             unnumbered: self.unnumbered_floors.clone().unwrap_or(self.shared_floor()),
-            dropped_queued_lines: self.dropped_queued_lines,
+            dropped_queued_messages: self.dropped_queued_messages,
             lacks_values: self.lacks_values,
         }
     }
@@ -499,8 +500,8 @@ impl Tally {
     /// that is alone by design waits for nobody.
     fn has_waiting(&self) -> bool {
         let undelivered = self.undelivered();
-        let next_line = StoredLine { author: 0, written_at: 0, offsets: u64::MAX..u64::MAX };
-        let is_for_hub = undelivered.is_waiting(&next_line, false);
+        let next_message = StoredMessage { author: 0, written_at: 0, offsets: u64::MAX..u64::MAX };
+        let is_for_hub = undelivered.is_waiting(&next_message, false);
         (self.has_queue && (is_for_hub || undelivered.kept_since().is_some())) || undelivered.has_commands()
     }
 

@@ -3,16 +3,16 @@
 //! messages. A message that waits for its receiver goes only at `--keep-disk`, and only if no other can. If the
 //! disk is what runs short, the node refuses new messages instead: see [`Database::queue_space`].
 //!
-//! The database's metadata has a *tally* for each room. `seq` is the primary
-//! key of a message's row. A *run* is the series of messages (*lines*) that an author numbers from 0 after a
-//! start. The *shown time* of a message is the time that readers see. Its timestamp may be ahead of that.
+//! The database's metadata has a *tally* for each room. `seq` is the primary key of a message's row. A *run*
+//! is the series of messages (*messages*) that an author numbers from 0 after a start. The *shown time* of a
+//! message is the time that readers see. Its timestamp may be ahead of that.
 
 use std::cmp::Reverse;
 
 use super::{
     Database, View, Writer,
     books::Share,
-    expiring::{Removal, stored_line},
+    expiring::{Removal, stored_message},
     failure::{Failure, Result},
     rows::{ANY_KIND, RoomId, ShareId, cost_of},
     sql::{numbers_of, value_of},
@@ -22,7 +22,7 @@ use crate::{
     base::model::dating::Steady,
     engine::rooms::history::{
         Class,
-        ledger::{Ledger, undelivered::StoredLine},
+        ledger::{Ledger, undelivered::StoredMessage},
         limits::EVICTION_DIVISOR,
     },
 };
@@ -49,7 +49,7 @@ enum Loss {
     /// This node passed the message to a neighbour before its queue began, and lacks only the confirmation.
     Unconfirmed,
     Queued {
-        lines: u64,
+        messages: u64,
     },
     /// A leaf may lack the message.
     Command,
@@ -119,7 +119,7 @@ impl Writer<'_> {
         let Some((room, _)) = rooms.max_by_key(|(_, tally)| tally.total.cost) else { return Ok(false) };
         let shares = self.metadata.largest_shares(&self.sql, room, 2)?;
         let Some(largest) = shares.first() else { return Ok(false) };
-        let (mut victims, mut shown_ms_limit) = self.future_dated_lines(room, largest, max_rows)?;
+        let (mut victims, mut shown_ms_limit) = self.future_dated_messages(room, largest, max_rows)?;
         if victims.is_empty() {
             victims = self.oldest_victims(room, largest, shares.get(1), max_rows)?;
             // The times of these messages are credible.
@@ -140,8 +140,8 @@ impl Writer<'_> {
         let removed_count = self.remove(room, &victims, Removal::Eviction { shown_ms_limit })?;
         for loss in &losses[..removed_count] {
             let tally = self.metadata.tally_mut(room);
-            if let Loss::Queued { lines } = loss {
-                tally.dropped_queued_lines += lines;
+            if let Loss::Queued { messages } = loss {
+                tally.dropped_queued_messages += messages;
             }
             if matches!(loss, Loss::Queued { .. } | Loss::Command) {
                 self.space.dropped_queue = Some(tally.name.clone());
@@ -155,34 +155,34 @@ impl Writer<'_> {
         let tally = self.metadata.tally(room);
         let undelivered = tally.undelivered();
         let queued_since = Ledger::queued_since_of(&tally.ledger_state).unwrap_or(Steady::MIN);
-        let loss_of = |line: StoredLine, lines: i64| {
-            if !undelivered.is_waiting(&line, tally.has_queue) {
+        let loss_of = |stored: StoredMessage, messages: i64| {
+            if !undelivered.is_waiting(&stored, tally.has_queue) {
                 Loss::Delivered
-            } else if undelivered.is_command(&line) {
+            } else if undelivered.is_command(&stored) {
                 Loss::Command
-            } else if line.written_at < queued_since {
+            } else if stored.written_at < queued_since {
                 Loss::Unconfirmed
             } else {
-                Loss::Queued { lines: lines.unsigned_abs() }
+                Loss::Queued { messages: messages.unsigned_abs() }
             }
         };
         let mut losses = Vec::new();
         for [seq] in messages {
             let text = "SELECT share, said, ifnull(turn, -1), lines FROM messages WHERE seq = ?";
-            let columns @ [_, _, _, lines] =
+            let columns @ [_, _, _, messages] =
                 self.sql.first(text, &[seq], numbers_of)?.ok_or(Failure::Damaged)?;
-            losses.push(loss_of(stored_line(columns), lines));
+            losses.push(loss_of(stored_message(columns), messages));
         }
         Ok(losses)
     }
 
-    /// Finds lines that a wrong clock has dated in the future, for example by days, so that they would
-    /// otherwise be evicted last. These are the share's numbered lines with the highest timestamps, if they
-    /// arrived before the line with the lowest timestamp was written (the column `said`).
+    /// Finds messages that a wrong clock has dated in the future, for example by days, so that they would
+    /// otherwise be evicted last. These are the share's numbered messages with the highest timestamps, if
+    /// they arrived before the message with the lowest timestamp was written (the column `said`).
     ///
-    /// Returns their `seq`, and the shown time of the line with the lowest timestamp, as a substitute for
+    /// Returns their `seq`, and the shown time of the message with the lowest timestamp, as a substitute for
     /// their wrong times.
-    fn future_dated_lines(
+    fn future_dated_messages(
         &self,
         room: RoomId,
         share: &Share,
@@ -192,17 +192,17 @@ impl Writer<'_> {
             "SELECT said, shown FROM messages INDEXED BY by_share WHERE room = ? AND share = ? ORDER BY time";
         let [first_written_at, first_shown_ms] =
             self.sql.numbers(text, &[&room, &share.id], 1)?.pop().unwrap_or_default();
-        let mut lines = Vec::new();
+        let mut messages = Vec::new();
         let text = "SELECT seq, run != 0 AND arrived < ? FROM messages INDEXED BY by_share WHERE room = ? AND share = ? ORDER BY time DESC";
         self.sql.each(text, &[&first_written_at, &room, &share.id], &mut |row| {
             let [seq, arrived_earlier] = numbers_of(row)?;
             let is_future_dated = arrived_earlier != 0;
             if is_future_dated {
-                lines.push([seq]);
+                messages.push([seq]);
             }
-            Ok(is_future_dated && lines.len() < max_rows)
+            Ok(is_future_dated && messages.len() < max_rows)
         })?;
-        Ok((lines, first_shown_ms))
+        Ok((messages, first_shown_ms))
     }
 
     /// Returns the `seq` of up to `max_rows` old messages to evict, given the room's two largest shares.
@@ -308,13 +308,13 @@ impl View<'_, '_> {
         let text = "SELECT share, said, ifnull(turn, -1), lines, seq, ifnull(size, 0) FROM messages INDEXED BY by_share \
                     WHERE room = ? AND share = ? ORDER BY time";
         self.sql.each(text, &[&room, &share], &mut |row| {
-            let line = stored_line(numbers_of(row)?);
-            if !undelivered.is_waiting(&line, tally.has_queue) {
+            let message = stored_message(numbers_of(row)?);
+            if !undelivered.is_waiting(&message, tally.has_queue) {
                 return Ok(visit(value_of(row, 4)?, value_of(row, 5)?));
             }
             // A queue reaches to the end of its share, whereas commands lie among other messages.
             passed_count += 1;
-            Ok(undelivered.is_command(&line) && passed_count < MAX_PASSED_COMMANDS)
+            Ok(undelivered.is_command(&message) && passed_count < MAX_PASSED_COMMANDS)
         })?;
         Ok(())
     }

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     base::model::dating::{Steady, millis},
-    engine::rooms::history::{ledger::undelivered::StoredLine, record::ExpiryContext},
+    engine::rooms::history::{ledger::undelivered::StoredMessage, record::ExpiryContext},
 };
 
 /// How long the record of a run outlives its messages: three times as long as warren 0.3 can keep them. A
@@ -109,11 +109,11 @@ impl Writer<'_> {
             let from = *skipped_end;
             let earlier_count = expired.len();
             self.sql.each(text, &[&from, &end], &mut |row| {
-                let [share, said, turn, lines, seq, arrived] = numbers_of(row)?;
+                let [share, said, turn, messages, seq, arrived] = numbers_of(row)?;
                 if arrived >= horizon || expired.len() >= max_rows || skipped_count >= MAX_SKIPPED_ROWS {
                     return Ok(false);
                 }
-                if undelivered.keeps(&stored_line([share, said, turn, lines])) {
+                if undelivered.keeps(&stored_message([share, said, turn, messages])) {
                     skipped_count += 1;
                     if expired.len() == earlier_count {
                         *skipped_end = seq + 1;
@@ -274,7 +274,7 @@ impl Writer<'_> {
 }
 
 /// Converts the columns `share`, `said`, `turn` and `lines` of a message. A `turn` of -1 stands for null.
-pub(super) fn stored_line([share, said, turn, lines]: [i64; 4]) -> StoredLine {
-    let offsets = u64::try_from(turn).map_or(0..0, |first| first..first.saturating_add_signed(lines));
-    StoredLine { author: author_of_share(share) as u64, written_at: said, offsets }
+pub(super) fn stored_message([share, said, turn, messages]: [i64; 4]) -> StoredMessage {
+    let offsets = u64::try_from(turn).map_or(0..0, |first| first..first.saturating_add_signed(messages));
+    StoredMessage { author: author_of_share(share) as u64, written_at: said, offsets }
 }

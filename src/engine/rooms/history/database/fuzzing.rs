@@ -8,7 +8,7 @@ use crate::{
     base::{
         faults::FaultList,
         hash::sha256,
-        model::{cursor::SequenceNumber, post::Origin},
+        model::{batch::Origin, cursor::SequenceNumber},
     },
     engine::rooms::history::{Entry, Key, runs::Run},
     net::fuzzing::{parsed, peer, with_file},
@@ -58,7 +58,7 @@ fn open(dir: &Path) -> io::Result<Database> {
     Ok(Database::open(dir, DiskKeep::default(), NOW, &mut |_, _| Import::Never, &FaultList::default())?.0)
 }
 
-/// Stores one line, with a different author for each `number`.
+/// Stores one message, with a different author for each `number`.
 fn add(database: &mut Database, number: u8) -> io::Result<()> {
     let (author, data) = (peer(number), [number; 8]);
     let entry = Entry {

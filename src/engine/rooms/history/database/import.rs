@@ -23,8 +23,8 @@ use crate::{
         logs,
         model::{
             DiskKeep, Nick, Room, Timestamp,
+            batch::Origin,
             dating::{Dating, Steady},
-            post::Origin,
         },
         store,
     },
@@ -303,7 +303,7 @@ impl Writer<'_> {
         }
         let tally = self.metadata.tally_mut(room);
         entry.offset = Some((tally.log_length, Origin::Earlier));
-        let length = tally.log_length + u64::from(entry.lines);
+        let length = tally.log_length + u64::from(entry.messages);
         let changes = tally.changes + 1;
         tally.log_length = length;
         tally.changes = changes;

@@ -91,7 +91,7 @@ impl View<'_, '_> {
                 let floors = self.metadata.tally(room).floors.clone();
                 Ok(Found { runs: self.runs(room, &mut ids.iter().copied())?, floors, ..Found::default() })
             }
-            Query::Lines { wants, after, max_bytes } => self.lines(room, wants, *after, *max_bytes),
+            Query::Messages { wants, after, max_bytes } => self.messages(room, wants, *after, *max_bytes),
             Query::Window { window, max_bytes, only_unnumbered } => {
                 self.window(room, window, *max_bytes, *only_unnumbered, cutoffs)
             }
@@ -102,7 +102,7 @@ impl View<'_, '_> {
     /// Answers [`Query::FromOffset`].
     fn page_at_offset(&self, room: RoomId, from: u64) -> Result<Found> {
         let from = signed(from);
-        // An entry with several lines takes `lines` offsets. If `from` is among them, start at that entry.
+        // An entry with several messages takes `lines` offsets. If `from` is among them, start at that entry.
         let text = "SELECT CASE WHEN turn + lines > ?2 THEN turn ELSE ?2 END FROM messages INDEXED BY by_turn \
                     WHERE room = ?1 AND turn <= ?2 ORDER BY turn DESC";
         let first = self.sql.number(text, &[&room, &from])?.unwrap_or(from);

@@ -4,7 +4,7 @@
 //! The new file is named `history.db.part` until it is complete. Only then is the old one set aside, so an
 //! interruption at any point loses nothing.
 //!
-//! A *run* is the series of messages (*lines*) that an author numbers from 0 after a start. The database's
+//! A *run* is the series of messages (*messages*) that an author numbers from 0 after a start. The database's
 //! metadata has a *tally* for each room, and *globals* (row 0) that apply to all rooms.
 
 use std::{
@@ -274,7 +274,7 @@ fn restore_run(
 ) -> Result<()> {
     let stored = writer.view().run(room, entry.run())?;
     let is_unnumbered = entry.place.run == 0;
-    let has_entry = |run: &Run| run.received_lines.missing(entry.span()) == 0;
+    let has_entry = |run: &Run| run.received_messages.missing(entry.span()) == 0;
     if is_unnumbered || stored.as_ref().is_some_and(has_entry) {
         return Ok(());
     }
@@ -296,8 +296,8 @@ fn restore_run(
     writer.merge_run(room, run, stored.as_ref())
 }
 
-/// Returns the offset (the position in the room's order of delivery) after the entry's last line, or 0 if the
-/// entry has no offset.
+/// Returns the offset (the position in the room's order of delivery) after the entry's last message, or 0 if
+/// the entry has no offset.
 fn end_offset_of(entry: &Entry) -> u64 {
-    entry.offset.map_or(0, |(offset, _)| offset.saturating_add(entry.lines.into()))
+    entry.offset.map_or(0, |(offset, _)| offset.saturating_add(entry.messages.into()))
 }

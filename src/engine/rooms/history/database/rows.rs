@@ -9,7 +9,7 @@
 //! | `wall` | Unused, and null in new rows. Dropping it would rewrite every stored history. |
 //! | `size` | Bytes of `data`, or null. |
 //! | `exact` | The start for which `said` is exact, or 0. A restart makes it inexact. |
-//! | `version` | The version of a retained value. For an edited or deleted line, the negative of its revision. |
+//! | `version` | The version of a retained value. For an edited or deleted message, the negative of its revision. |
 //! | `turn` | The offset of the message in the room's log, or null. |
 //! | `start` | The start in which the message was appended, and for which `origin` holds. |
 //!
@@ -29,9 +29,9 @@ use crate::{
         hash::sha256,
         model::{
             Timestamp,
+            batch::Origin,
             cursor::{Author, SequenceNumber},
             dating::Dating,
-            post::Origin,
         },
     },
     engine::rooms::history::{Class, Entry, limits::HISTORY_ENTRY_BYTES, version::Version},
@@ -74,7 +74,7 @@ pub(super) enum Column {
     Subject,
     Run,
     Number,
-    Lines,
+    Messages,
     Lead,
     Large,
     Said,
@@ -282,7 +282,7 @@ fn decode(row: &Row<'_>, current_start: i64) -> Option<Entry> {
         data,
         shed_bytes: 0,
         place: SequenceNumber { run: integer(Column::Run)? as u64, number: small_integer(Column::Number)? },
-        lines: small_integer(Column::Lines)?,
+        messages: small_integer(Column::Messages)?,
         lead: small_integer(Column::Lead)?,
         is_large: integer(Column::Large)? != 0,
         revision,

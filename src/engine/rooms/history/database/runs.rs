@@ -1,4 +1,4 @@
-//! Reads and writes the table `runs`. A *run* is the series of lines that an author numbers from 0 after a
+//! Reads and writes the table `runs`. A *run* is the series of messages that an author numbers from 0 after a
 //! start.
 //!
 //! The record of a run outlives its messages, so that they are not fetched again. Records of runs that have
@@ -7,8 +7,8 @@
 //! Three columns repeat fields of the record for the indexes: `changed` is [`Run::last_change`], `said` is
 //! [`Run::last_written_at`], and `period` is a coarse `said`.
 //!
-//! A *floor* summarises the pruned runs of an author, so that their lines are not accepted twice. A *line* is
-//! one message.
+//! A *floor* summarises the pruned runs of an author, so that their messages are not accepted twice. A
+//! *message* is one message.
 
 use std::collections::BinaryHeap;
 
@@ -29,7 +29,7 @@ use crate::{
     },
 };
 
-/// The length of a period in milliseconds. The column `period` is `said`, the time of a run's latest line,
+/// The length of a period in milliseconds. The column `period` is `said`, the time of a run's latest message,
 /// divided by this. So a run's entry in the index `by_period` changes once in a period, and not with each
 /// message.
 const RUN_PERIOD_MS: i64 = 15 * 60 * 1000;
@@ -45,9 +45,9 @@ struct Record {
     author: Vec<u8>,
     #[prost(string, tag = "2")]
     nick: String,
-    /// The numbers of the lines that have arrived, as the first number and the length of each span.
+    /// The numbers of the messages that have arrived, as the first number and the length of each span.
     #[prost(uint32, repeated, tag = "3")]
-    received_lines: Vec<u32>,
+    received_messages: Vec<u32>,
     #[prost(uint64, tag = "4")]
     chat_bytes: u64,
     #[prost(uint64, tag = "5")]
@@ -64,11 +64,11 @@ struct Record {
     time: u64,
     #[prost(uint64, tag = "11")]
     end_offset: u64,
-    /// How the run has ended: 0 not yet, 1 after an unknown number of lines, 2 after a known number.
+    /// How the run has ended: 0 not yet, 1 after an unknown number of messages, 2 after a known number.
     #[prost(uint32, tag = "12")]
     end: u32,
-    /// The number from which on `received_lines` lists only lines that have really arrived. warren 0.4 does
-    /// not write it.
+    /// The number from which on `received_lines` lists only messages that have really arrived. warren 0.4
+    /// does not write it.
     #[prost(uint32, optional, tag = "13")]
     exact_from: Option<u32>,
     #[prost(message, optional, tag = "14")]
@@ -254,7 +254,7 @@ fn encode(run: &Run) -> Record {
     let Run {
         author,
         ref nick,
-        ref received_lines,
+        ref received_messages,
         bytes: [chat_bytes, other_bytes],
         began,
         last_written_at,
@@ -269,7 +269,10 @@ fn encode(run: &Run) -> Record {
     Record {
         author: author.to_bytes(),
         nick: nick.as_ref().map_or("", |nick| nick.as_str()).into(),
-        received_lines: received_lines.iter().flat_map(|span| [span.first.number, span.lines]).collect(),
+        received_messages: received_messages
+            .iter()
+            .flat_map(|span| [span.first.number, span.messages])
+            .collect(),
         chat_bytes,
         other_bytes,
         began,
@@ -279,7 +282,7 @@ fn encode(run: &Run) -> Record {
         time: time.bits(),
         end_offset,
         end: end as u32,
-        exact_from: Some(received_lines.exact_from()),
+        exact_from: Some(received_messages.exact_from()),
         since_join,
         unseen,
     }
@@ -300,12 +303,14 @@ fn decode(run: u64, record: &Record) -> Option<Run> {
         unseen: record.unseen,
         ..Run::new(PeerId::from_bytes(&record.author).ok()?, run, last_written_at)
     };
-    for &[number, lines] in record.received_lines.as_chunks().0 {
-        decoded.received_lines.cover(Span { first: SequenceNumber { run, number }, lines }, next_number);
+    for &[number, messages] in record.received_messages.as_chunks().0 {
+        decoded
+            .received_messages
+            .cover(Span { first: SequenceNumber { run, number }, messages }, next_number);
     }
     match record.exact_from {
-        Some(number) => decoded.received_lines.mark_inexact_below(number),
-        None => decoded.received_lines.mark_inexact_if_full(),
+        Some(number) => decoded.received_messages.mark_inexact_below(number),
+        None => decoded.received_messages.mark_inexact_if_full(),
     }
     Some(decoded)
 }

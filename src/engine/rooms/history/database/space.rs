@@ -10,8 +10,8 @@
 //! download would erase the history. The files of the node's own jobs count as free space, since they give way.
 //!
 //! A *retained value* is the message that members keep as the current one of its *subject*, a label such as
-//! `kitchen/temp`. Retained values are never evicted. The *queue* is this node's own messages (*lines*) that
-//! no other member has yet.
+//! `kitchen/temp`. Retained values are never evicted. The *queue* is this node's own messages (*messages*)
+//! that no other member has yet.
 
 use std::{
     fs,
@@ -34,7 +34,7 @@ pub(super) const HEADROOM_BYTES: u64 = 4 * 1024 * 1024;
 /// space. A large file system that is nearly full still has gigabytes free.
 const GRANTED_DIVISOR: u64 = 1000;
 
-/// While the database has the only copy of some lines, it may fill a large disk until only
+/// While the database has the only copy of some messages, it may fill a large disk until only
 /// `disk size / QUEUE_FREE_DIVISOR + HEADROOM_BYTES` is free.
 const QUEUE_FREE_DIVISOR: u64 = 100;
 
@@ -84,7 +84,7 @@ pub(super) struct Space {
     /// The ceiling when only retained values are left, which cannot be evicted. They may take half of the
     /// headroom.
     retained_ceiling: u64,
-    /// The ceiling while the database has lines of this node that no other member has yet.
+    /// The ceiling while the database has messages of this node that no other member has yet.
     queue_ceiling: u64,
     /// The ceiling when only messages are left that wait for a receiver. It exceeds the point at which the node
     /// refuses more, so that those which it has accepted by then still fit.
@@ -225,7 +225,7 @@ impl Space {
         has_risen
     }
 
-    /// Raises the ceiling because an eviction might remove the only copy of a line. Returns whether it has
+    /// Raises the ceiling because an eviction might remove the only copy of a message. Returns whether it has
     /// risen.
     pub(super) fn raise_ceiling_for_queue(&mut self) -> bool {
         let has_risen = self.ceiling < self.queue_ceiling;
@@ -359,8 +359,8 @@ fn allowed(disk: Option<Disk>, taken_bytes: u64) -> Allowed {
     disk.map_or(Allowed { usual: u64::MAX, for_retained: u64::MAX }, |disk| allowed_of(disk, taken_bytes))
 }
 
-/// Returns the bytes that the disk allows while lines are queued. It is 0, which raises no limit, for a small
-/// disk: a router's flash has nothing to spare.
+/// Returns the bytes that the disk allows while messages are queued. It is 0, which raises no limit, for a
+/// small disk: a router's flash has nothing to spare.
 fn allowed_for_queue(disk: Disk, taken_bytes: u64) -> u64 {
     let free = disk.size / QUEUE_FREE_DIVISOR + HEADROOM_BYTES;
     if disk.size < limits::SMALL_DISK_BYTES {

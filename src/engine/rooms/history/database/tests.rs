@@ -20,7 +20,7 @@ use crate::{
         faults::{FaultList, Kind},
         files::TestDir,
         hash::sha256,
-        model::{cursor::SequenceNumber, dating::Dating, post::Origin},
+        model::{batch::Origin, cursor::SequenceNumber, dating::Dating},
     },
     engine::rooms::history::{
         Class, Entry, Key,
@@ -56,8 +56,8 @@ fn peer(author: u32) -> PeerId {
     PeerId::from_bytes(&[&[0x12, 32][..], &sha256(author.to_be_bytes())].concat()).expect("a peer ID")
 }
 
-/// Line `number` of an author's run 1, which also is its offset.
-fn line(author: u32, number: u32, size: usize) -> Entry {
+/// Message `number` of an author's run 1, which also is its offset.
+fn message(author: u32, number: u32, size: usize) -> Entry {
     let data = format!("{:size$}", format!("secret {author} {number} ")).into_bytes();
     let time = Timestamp::from_ms(NOW_MS + u64::from(number));
     Entry {

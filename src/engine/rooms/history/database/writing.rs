@@ -18,7 +18,7 @@ use super::{
     sql::numbers_of,
 };
 use crate::{
-    base::model::{MessageId, Room, Timestamp, cursor::Author, post::Origin},
+    base::model::{MessageId, Room, Timestamp, batch::Origin, cursor::Author},
     engine::rooms::history::{Entry, record::Write},
 };
 
@@ -37,8 +37,8 @@ impl<'sql> Writer<'sql> {
                     let is_new = self.find(room, entry.time, &entry.id)?.is_none();
                     if is_new {
                         self.make_space(entry.size())?;
-                        let is_version_of_stored_line = self.replace(room, &entry)?;
-                        if !is_version_of_stored_line {
+                        let is_version_of_stored_message = self.replace(room, &entry)?;
+                        if !is_version_of_stored_message {
                             self.add(room, &entry)?;
                         }
                     } else if let Some(offset) = entry.offset {
@@ -80,7 +80,7 @@ impl<'sql> Writer<'sql> {
                     let tally = self.metadata.tally_mut(room);
                     tally.has_queue = has_queue;
                     if !has_queue {
-                        tally.dropped_queued_lines = 0;
+                        tally.dropped_queued_messages = 0;
                     }
                 }
                 Write::LacksValues(lacks_values) => self.metadata.tally_mut(room).lacks_values = lacks_values,
@@ -179,7 +179,7 @@ impl<'sql> Writer<'sql> {
             entry.subject as i64,
             place.run as i64,
             place.number,
-            entry.lines,
+            entry.messages,
             entry.lead,
             entry.is_large,
             said.at,

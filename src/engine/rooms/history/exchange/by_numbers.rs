@@ -1,11 +1,11 @@
 //! The I/O of the first part of an exchange, in which members with 0.4 or later compare the numbers of their
-//! lines. Both sides run [`compare`]. [`numbers`] describes the protocol.
+//! messages. Both sides run [`compare`]. [`numbers`] describes the protocol.
 //!
 //! An *exchange* is one stream on which two neighbours compare their histories of a room. Its *initiator* has
-//! opened it, and the other side is the *responder*. A *run* is the series of messages (*lines*) that an
+//! opened it, and the other side is the *responder*. A *run* is the series of messages (*messages*) that an
 //! author numbers from 0 after a start. Each side lists the numbers that it has of each run, and the other
 //! answers with its *wants*, the ranges that it lacks. A *step* is one message on the stream, and an
-//! *envelope* is a signed message with one or more lines.
+//! *envelope* is a signed message with one or more messages.
 
 use std::io;
 
@@ -30,20 +30,20 @@ use crate::{
     },
 };
 
-/// Bytes of lines after which a step ends. Such a step is sent before the timeout even at 64 kbit/s, and is
-/// not lost if the exchange fails later.
-const LINES_STEP_BYTES: usize = 32 * 1024;
+/// Bytes of messages after which a step ends. Such a step is sent before the timeout even at 64 kbit/s, and
+/// is not lost if the exchange fails later.
+const MESSAGES_STEP_BYTES: usize = 32 * 1024;
 
-const _: () = assert!(HISTORY_SYNC_BYTES / LINES_STEP_BYTES < limits::HISTORY_STEPS);
+const _: () = assert!(HISTORY_SYNC_BYTES / MESSAGES_STEP_BYTES < limits::HISTORY_STEPS);
 
-/// In a step with lines, the field `handled` is no count, but says what follows. This value means that
+/// In a step with messages, the field `handled` is no count, but says what follows. This value means that
 /// another such step follows.
 const ANOTHER_STEP: u32 = 1;
-/// The value of `handled` in the last step with lines if more lines are left for the next exchange.
+/// The value of `handled` in the last step with messages if more messages are left for the next exchange.
 const ANOTHER_EXCHANGE: u32 = 2;
 
-/// The value of `handled` in the last step with lines if all wanted lines were sent.
-const NO_MORE_LINES: u32 = 0;
+/// The value of `handled` in the last step with messages if all wanted messages were sent.
+const NO_MORE_MESSAGES: u32 = 0;
 
 /// The outcome of a comparison by numbers.
 #[derive(Default)]
@@ -51,17 +51,17 @@ pub(crate) struct ByNumbers {
     /// The encoded age of each envelope that was received by numbers, for [`numbers::decode_dating`]. Those
     /// envelopes come first in [`Ended::envelopes`].
     pub(crate) datings: Vec<u64>,
-    /// The checkpoint after the runs that the peer has listed, if it has sent all their wanted lines. The
+    /// The checkpoint after the runs that the peer has listed, if it has sent all their wanted messages. The
     /// next exchange asks only for what has changed since that checkpoint.
     pub(crate) checkpoint: Option<Checkpoint>,
-    /// Whether the peer has more runs or lines.
+    /// Whether the peer has more runs or messages.
     pub(crate) has_more: bool,
     /// Whether the peer was sent all that it wants.
     pub(crate) has_sent_all_wanted: bool,
 }
 
-/// Exchanges runs, wants and lines. `request` is the peer's, and `window` is the initiator's. Returns the IDs
-/// of the retained values that were sent.
+/// Exchanges runs, wants and messages. `request` is the peer's, and `window` is the initiator's. Returns the
+/// IDs of the retained values that were sent.
 pub(super) async fn compare(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     link: &Link,
@@ -87,33 +87,34 @@ pub(super) async fn compare(
     // none.
     let peer_header = numbers::decode_runs_header(&mut &peer_runs[..]);
     let peer_wants = trade_ranges(stream, link.get(room, peer, Need::Wants(peer_runs)).await?.bytes).await?;
-    // The initiator's lines have a fixed limit. The window limits the responder's.
+    // The initiator's messages have a fixed limit. The window limits the responder's.
     let max_bytes = |is_from_initiator| {
         if is_from_initiator { limits::HISTORY_PUSH_BYTES } else { window.max_surplus_bytes() }
     };
-    let lines =
-        link.get_for(room, peer, is_peer_staying, Need::Lines(peer_wants, max_bytes(is_initiator))).await?;
+    let messages = link
+        .get_for(room, peer, is_peer_staying, Need::Messages(peer_wants, max_bytes(is_initiator)))
+        .await?;
     // The responder sends and then receives. The initiator does it the other way round.
     for is_sending in [!is_initiator, is_initiator] {
         if is_sending {
-            send(stream, &lines).await?;
+            send(stream, &messages).await?;
             continue;
         }
         let max_bytes = max_bytes(!is_initiator);
-        let has_more_lines =
+        let has_more_messages =
             receive(stream, max_bytes, &mut ended.envelopes, &mut outcome.datings, &mut ended.lent_keys)
                 .await?;
         let has_more_runs = peer_header.is_some_and(|(_, has_more_runs)| has_more_runs);
-        outcome.has_more = has_more_lines || has_more_runs;
+        outcome.has_more = has_more_messages || has_more_runs;
         outcome.checkpoint =
-            if has_more_lines { None } else { peer_header.map(|(checkpoint, _)| checkpoint) };
+            if has_more_messages { None } else { peer_header.map(|(checkpoint, _)| checkpoint) };
     }
-    // If this node's runs or lines were cut short, the peer may still lack some.
-    let was_cut_short = own_runs.found.continues_at.is_some() || lines.found.continues_at.is_some();
+    // If this node's runs or messages were cut short, the peer may still lack some.
+    let was_cut_short = own_runs.found.continues_at.is_some() || messages.found.continues_at.is_some();
     ended.has_reached_send_limit = was_cut_short;
     outcome.has_sent_all_wanted = offers_runs && !was_cut_short;
     // Only a retained value, the current message of its subject, has a `subject` other than 0.
-    Ok(lines.found.entries.iter().filter(|entry| entry.subject != 0).map(|entry| entry.id).collect())
+    Ok(messages.found.entries.iter().filter(|entry| entry.subject != 0).map(|entry| entry.id).collect())
 }
 
 /// Sends this node's runs or wants, and returns those of the peer.
@@ -125,24 +126,24 @@ async fn trade_ranges(
     Ok(read_with_timeout::<Step>(stream).await?.ranges)
 }
 
-/// Sends the wanted lines, in as many steps as they need.
-async fn send(stream: &mut (impl AsyncWrite + Unpin), lines: &DataResponse) -> io::Result<()> {
-    let mut entries = lines.found.entries.iter();
-    let mut keys = lines.keys.clone();
+/// Sends the wanted messages, in as many steps as they need.
+async fn send(stream: &mut (impl AsyncWrite + Unpin), messages: &DataResponse) -> io::Result<()> {
+    let mut entries = messages.found.entries.iter();
+    let mut keys = messages.keys.clone();
     loop {
         let mut step = Step { keys: std::mem::take(&mut keys), ..Step::default() };
-        while step.envelopes.len() < LINES_STEP_BYTES
+        while step.envelopes.len() < MESSAGES_STEP_BYTES
             && let Some(entry) = entries.next()
         {
             sync::append(&mut step.envelopes, entry.data.as_deref().unwrap_or_default());
-            write_varints(&mut step.ranges, &[numbers::encode_dating(entry.said, lines.now)]);
+            write_varints(&mut step.ranges, &[numbers::encode_dating(entry.said, messages.now)]);
         }
         step.handled = if entries.len() > 0 {
             ANOTHER_STEP
-        } else if lines.found.continues_at.is_some() {
+        } else if messages.found.continues_at.is_some() {
             ANOTHER_EXCHANGE
         } else {
-            NO_MORE_LINES
+            NO_MORE_MESSAGES
         };
         write(stream, step).await?;
         if entries.len() == 0 {
@@ -151,7 +152,8 @@ async fn send(stream: &mut (impl AsyncWrite + Unpin), lines: &DataResponse) -> i
     }
 }
 
-/// Receives up to `bytes_left` bytes of lines. Returns whether the peer has left some for the next exchange.
+/// Receives up to `bytes_left` bytes of messages. Returns whether the peer has left some for the next
+/// exchange.
 async fn receive(
     stream: &mut (impl AsyncRead + Unpin),
     mut bytes_left: usize,

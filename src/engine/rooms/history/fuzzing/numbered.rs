@@ -10,16 +10,19 @@ use crate::{
 };
 
 /// Decodes the input as a stored state and as each part of the comparison. Checks that a node wants only
-/// lines that were offered.
+/// messages that were offered.
 pub(crate) fn part(input: &[u8]) -> bool {
     let ledger = Ledger::restore(Counts::default(), input, Vec::new());
     assert_eq!(ledger.writes(Counts::default()).count(), 1);
     let (request, runs) = (numbers::decode_request(input, &ledger, 0), numbers::decode_runs(input, 0));
-    let wants =
-        numbers::wants(&runs, 1000, &|_| Interest { received_lines: None, needed_from_number: 5, since: 0 });
+    let wants = numbers::wants(&runs, 1000, &|_| Interest {
+        received_messages: None,
+        needed_from_number: 5,
+        since: 0,
+    });
     for want in &wants {
         let mut offered =
-            runs.iter().filter(|run| run.id == want.run).flat_map(|run| run.received_lines.iter());
+            runs.iter().filter(|run| run.id == want.run).flat_map(|run| run.received_messages.iter());
         assert!(
             offered
                 .any(|span| span.numbers().start <= want.numbers.start
@@ -27,7 +30,7 @@ pub(crate) fn part(input: &[u8]) -> bool {
         );
     }
     let has_wants = round_trip(input, &|bytes| match numbers::decode_wants(bytes, 1000, 0)? {
-        Query::Lines { wants, after, .. } if !wants.is_empty() => {
+        Query::Messages { wants, after, .. } if !wants.is_empty() => {
             Some(numbers::encode_wants(&wants, after, 0))
         }
         _ => None,

@@ -1,13 +1,13 @@
 //! The progress of the links between a hub and its leaves. A *leaf* is a device that reaches a room only
-//! through its *hub*. Each of the two copies *lines* (single messages) from the other's *log*, which has the
-//! room's lines in the order of their delivery. An *offset* is a position in a log.
+//! through its *hub*. Each of the two copies *messages* (single messages) from the other's *log*, which has
+//! the room's messages in the order of their delivery. An *offset* is a position in a log.
 //!
 //! Each end remembers how far it has stored the other's log, and how far the other has acknowledged its own,
-//! so that a new link continues where the previous one has stopped. If lines may have been lost in between,
-//! as after a crash, the new link begins with a *gap*, which reports that loss.
+//! so that a new link continues where the previous one has stopped. If messages may have been lost in
+//! between, as after a crash, the new link begins with a *gap*, which reports that loss.
 //!
 //! `engine/leaves` updates this state. It is a part of the room's *ledger*, the record of which messages have
-//! arrived, so that one commit stores it together with the lines.
+//! arrived, so that one commit stores it together with the messages.
 
 use super::{late_commands::LateCommands, prefixes::UsedPrefixes};
 use crate::base::{
@@ -24,17 +24,17 @@ pub(crate) struct LeafLinkStates {
     /// The state for each leaf, or for the hub, sorted by peer.
     #[prost(message, repeated, tag = "1")]
     pub(crate) links: Vec<LinkProgress>,
-    /// Signed messages with received lines that are not in the log yet. After a crash, the next start
+    /// Signed messages with received messages that are not in the log yet. After a crash, the next start
     /// publishes them.
     #[prost(bytes = "vec", repeated, tag = "2")]
     pub(crate) staged: Vec<Vec<u8>>,
     /// At a hub: the subject prefixes that members use. `None`: the hub has not begun to track them.
     #[prost(message, optional, tag = "3")]
     pub(crate) prefixes: Option<UsedPrefixes>,
-    /// This node's latest run whose last lines may be lost, or 0. A *run* is the series of lines that an
-    /// author numbers from 0 after a start. The other end of a link has to get a *gap*, a report that lines
-    /// may be lost, however long it is away. The file `runs` cannot ensure that, since it forgets a run after
-    /// a few more starts.
+    /// This node's latest run whose last messages may be lost, or 0. A *run* is the series of messages that
+    /// an author numbers from 0 after a start. The other end of a link has to get a *gap*, a report that
+    /// messages may be lost, however long it is away. The file `runs` cannot ensure that, since it forgets a
+    /// run after a few more starts.
     #[prost(uint64, tag = "4")]
     pub(crate) cut_run: u64,
     /// The run that stands for this node's latest restore from a backup, or 0. It is kept here for the same
@@ -42,7 +42,7 @@ pub(crate) struct LeafLinkStates {
     #[prost(uint64, tag = "5")]
     pub(crate) restore_run: u64,
     /// At a hub: the offsets of the commands that arrived after later messages of their authors, if there
-    /// were any. A *command* is a line that goes down to a leaf.
+    /// were any. A *command* is a message that goes down to a leaf.
     #[prost(message, optional, tag = "6")]
     pub(crate) late: Option<LateCommands>,
 }
@@ -53,12 +53,12 @@ pub(crate) struct LinkProgress {
     #[prost(fixed64, tag = "1")]
     pub(crate) peer: Author,
     /// This node's *mark*, its position in the other end's log: the ID of that log, and the offset up to
-    /// which this node has stored its lines.
+    /// which this node has stored its messages.
     #[prost(fixed64, tag = "2")]
     log: u64,
     #[prost(uint64, tag = "3")]
     offset: u64,
-    /// The offset in this node's log up to which the other end has acknowledged its lines.
+    /// The offset in this node's log up to which the other end has acknowledged its messages.
     #[prost(uint64, tag = "4")]
     pub(crate) acknowledged_offset: u64,
     /// At a hub: the offset from which on the log has commands that the leaf has not acknowledged.
@@ -71,7 +71,7 @@ pub(crate) struct LinkProgress {
     /// The time of the latest contact, in seconds since 1970.
     #[prost(uint32, tag = "7")]
     pub(crate) last_contact_secs: u32,
-    /// The number of lines that the other end had yet to send at that time.
+    /// The number of messages that the other end had yet to send at that time.
     #[prost(uint64, tag = "8")]
     pub(crate) backlog: u64,
     /// The offsets just after the latest large values (payloads that are fetched separately) for which the
@@ -81,7 +81,7 @@ pub(crate) struct LinkProgress {
     /// At a leaf: the current hub.
     #[prost(fixed64, tag = "10")]
     pub(crate) hub: Author,
-    /// At a leaf: the offset of the first line that is for the current hub.
+    /// At a leaf: the offset of the first message that is for the current hub.
     #[prost(uint64, tag = "11")]
     pub(crate) first_offset_for_hub: u64,
     /// The latest run that a crash or a restore has cut short, and for which the other end has got a gap.
@@ -199,7 +199,7 @@ impl LinkProgress {
     /// The key under which a leaf stores the state for its hub, whichever peer that is.
     pub(crate) const HUB: Author = 1;
 
-    /// Returns the position in the other end's log up to which this node has stored the lines.
+    /// Returns the position in the other end's log up to which this node has stored the messages.
     pub(crate) fn received(&self) -> Mark {
         Mark { log: self.log, offset: self.offset }
     }
@@ -210,8 +210,8 @@ impl LinkProgress {
     }
 
     /// Records a new link, with the mark and the count of stored gaps from the other end's greeting. That
-    /// end's mark keeps naming the same start until it stores a line of `current_start`, this node's current
-    /// start.
+    /// end's mark keeps naming the same start until it stores a message of `current_start`, this node's
+    /// current start.
     pub(crate) fn on_linked(&mut self, mark: Mark, stored_gaps: u32, current_start: u64) {
         if self.unconfirmed_gap.is_some_and(|gap| gap.gaps_before < stored_gaps) {
             self.on_gap_stored();
@@ -234,7 +234,7 @@ impl LinkProgress {
         self.unconfirmed_gap = None;
     }
 
-    /// Records the current hub of a leaf. A new hub gets only the lines that the former one has not
+    /// Records the current hub of a leaf. A new hub gets only the messages that the former one has not
     /// acknowledged.
     pub(crate) fn set_hub(&mut self, hub: Author) {
         if self.hub != hub {
@@ -253,8 +253,8 @@ impl LinkProgress {
         is_owed
     }
 
-    /// Records that the other end has stored the first line of the latest link, which confirms a gap if one
-    /// was sent.
+    /// Records that the other end has stored the first message of the latest link, which confirms a gap if
+    /// one was sent.
     pub(crate) fn on_gap_stored(&mut self) {
         if let Some(gap) = self.unconfirmed_gap.take() {
             self.cut_run = gap.cut_run;

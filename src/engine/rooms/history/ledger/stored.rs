@@ -1,9 +1,9 @@
 //! Converts a ledger to and from its form in the database. Each run is a row, and the other fields are
 //! encoded in the room's `state`.
 //!
-//! A *run* is the series of messages (*lines*) that an author numbers from 0 after a start. A room's *ledger*
-//! records which lines of each run have arrived. It counts those arrivals (its *changes*), and the *offsets*
-//! of the room's *log*, which has the lines in the order of their delivery.
+//! A *run* is the series of messages (*messages*) that an author numbers from 0 after a start. A room's
+//! *ledger* records which messages of each run have arrived. It counts those arrivals (its *changes*), and
+//! the *offsets* of the room's *log*, which has the messages in the order of their delivery.
 
 use prost::Message as _;
 
@@ -55,7 +55,7 @@ struct State {
     #[prost(message, required, tag = "12")]
     leaf_links: super::link_progress::LeafLinkStates,
     /// The length of the log for which `late_offset` is valid. An import extends the log without a ledger, in
-    /// the order of its files, so any of its lines may be late. 0.4 did not record that.
+    /// the order of its files, so any of its messages may be late. 0.4 did not record that.
     #[prost(uint64, tag = "13")]
     length: u64,
     #[prost(message, optional, tag = "14")]
@@ -106,7 +106,7 @@ impl Ledger {
             ledger.runs().map(|run| (run.last_written_at, run.time.ms())).max().unwrap_or((0, u64::MAX));
         let stored_joined = state.joined.map(|steady| (steady, state.joined_ms));
         let joined = stored_joined.or(is_imported.then_some(latest_message));
-        // Lines that an import has added since the state was written may all be late.
+        // Messages that an import has added since the state was written may all be late.
         let late_offset = if state.length < counts.length { counts.length - 1 } else { state.late_offset };
 
         let mut ledger = Ledger {
@@ -188,8 +188,8 @@ impl Ledger {
         self.undelivered.append(&later.undelivered, length);
         self.has_unsaved_deliveries = true;
         // `leaf_links` tracks the links to leaves, the devices that reach the room through this node. No such
-        // link runs without the disk, so the later lines were never searched for commands, the messages that
-        // go to leaves. Assume a command for all leaves at the first such line.
+        // link runs without the disk, so the later messages were never searched for commands, the messages
+        // that go to leaves. Assume a command for all leaves at the first such message.
         let all_leaves = None;
         let is_counted = false;
         self.leaf_links.on_command(length, all_leaves, is_counted);

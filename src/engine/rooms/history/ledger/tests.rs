@@ -13,7 +13,7 @@ fn said(run: u64) -> Steady {
 /// Records a run of which one message has arrived and was appended.
 fn add_run(ledger: &mut Ledger, author: PeerId, run: u64, number: u32) {
     let mut record = Run::new(author, run, said(run));
-    record.received_lines.insert(Span { first: SequenceNumber { run, number }, lines: 1 });
+    record.received_messages.insert(Span { first: SequenceNumber { run, number }, messages: 1 });
     record.end_offset = ledger.take_offsets(1) + 1;
     ledger.merge(record);
 }

@@ -80,7 +80,7 @@ struct Reach {
 }
 
 /// The fields of a stored message that decide whether it is undelivered.
-pub(crate) struct StoredLine {
+pub(crate) struct StoredMessage {
     pub(crate) author: Author,
     pub(crate) written_at: Steady,
     /// Empty if the message is not in the log yet.
@@ -132,9 +132,9 @@ impl Undelivered {
     }
 
     /// Whether a message is exempt from expiry.
-    pub(crate) fn keeps(&self, line: &StoredLine) -> bool {
-        let is_in_periods = line.author == self.author && self.keeps_own(line.written_at);
-        is_in_periods || self.is_for_hub(line) || self.is_command(line)
+    pub(crate) fn keeps(&self, message: &StoredMessage) -> bool {
+        let is_in_periods = message.author == self.author && self.keeps_own(message.written_at);
+        is_in_periods || self.is_for_hub(message) || self.is_command(message)
     }
 
     /// Whether a message of this node with this time of writing is exempt from expiry.
@@ -145,16 +145,16 @@ impl Undelivered {
 
     /// Whether a message certainly still waits for its receiver. Without a [queue](Ledger::queued), gossip
     /// has most likely delivered this node's messages, and only the confirmation is missing.
-    pub(crate) fn is_waiting(&self, line: &StoredLine, has_queue: bool) -> bool {
+    pub(crate) fn is_waiting(&self, message: &StoredMessage, has_queue: bool) -> bool {
         let is_queued = has_queue
-            && line.author == self.author
-            && self.waiting.is_some_and(|period| period.contains(line.written_at));
-        is_queued || self.is_for_hub(line) || self.is_command(line)
+            && message.author == self.author
+            && self.waiting.is_some_and(|period| period.contains(message.written_at));
+        is_queued || self.is_for_hub(message) || self.is_command(message)
     }
 
     /// Whether a message may be a command that a leaf lacks.
-    pub(crate) fn is_command(&self, line: &StoredLine) -> bool {
-        self.has_command_at(&line.offsets)
+    pub(crate) fn is_command(&self, message: &StoredMessage) -> bool {
+        self.has_command_at(&message.offsets)
     }
 
     /// Whether the log may have a command at these offsets that a leaf lacks.
@@ -293,8 +293,8 @@ impl Undelivered {
         self.waiting.iter().chain(&self.delivered_late)
     }
 
-    fn is_for_hub(&self, line: &StoredLine) -> bool {
-        self.for_hub_from.is_some_and(|offset| line.offsets.end > offset)
+    fn is_for_hub(&self, message: &StoredMessage) -> bool {
+        self.for_hub_from.is_some_and(|offset| message.offsets.end > offset)
     }
 
     fn merge_closest_commands(&mut self) {
@@ -310,9 +310,9 @@ impl Undelivered {
     }
 }
 
-impl StoredLine {
+impl StoredMessage {
     pub(crate) fn of(entry: &Entry) -> Self {
-        StoredLine { author: entry.author(), written_at: entry.said.at, offsets: entry.offsets() }
+        StoredMessage { author: entry.author(), written_at: entry.said.at, offsets: entry.offsets() }
     }
 }
 

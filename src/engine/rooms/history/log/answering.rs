@@ -1,8 +1,8 @@
 //! Answers a [`Query`] from the history in memory. `database/reading.rs` answers the same queries from the
 //! disk.
 //!
-//! An *entry* is a stored message, with one or more *lines*. A *run* is the series of lines that an author
-//! numbers from 0 after a start. An *offset* is a line's position in the order of delivery.
+//! An *entry* is a stored message, with one or more *messages*. A *run* is the series of messages that an
+//! author numbers from 0 after a start. An *offset* is a message's position in the order of delivery.
 
 use super::Log;
 use crate::{
@@ -37,19 +37,19 @@ impl History {
 
         match query {
             Query::FromOffset(from) => {
-                // Begin at the last entry at or before `from`, whose later lines may reach that offset.
+                // Begin at the last entry at or before `from`, whose later messages may reach that offset.
                 let first = log.offsets.partition_point(|(offset, _)| offset <= from).saturating_sub(1);
                 let mut entries = log.offsets.range(first..).filter_map(|(offset, time)| {
-                    log.at_offset(*offset, *time).filter(|entry| offset + u64::from(entry.lines) > *from)
+                    log.at_offset(*offset, *time).filter(|entry| offset + u64::from(entry.messages) > *from)
                 });
                 collect_page(&mut entries, since, PAGE_LIMITS)
             }
             Query::Page { before, only_chat } => {
                 collect_page(&mut log.page_before(*before, *only_chat), since, PAGE_LIMITS)
             }
-            Query::Lines { wants, after, max_bytes } => {
-                // A run's ID is the timestamp of its beginning, so no wanted line is earlier than the lowest
-                // ID.
+            Query::Messages { wants, after, max_bytes } => {
+                // A run's ID is the timestamp of its beginning, so no wanted message is earlier than the
+                // lowest ID.
                 let earliest = wants.iter().map(|want| Timestamp::from_bits(want.run.1)).min();
                 let mut entries = log
                     .since(earliest.unwrap_or(Timestamp::END))
@@ -101,7 +101,7 @@ impl Log {
     }
 }
 
-/// Whether one of the sorted `wants`, each a range of numbers in one run, asks for a line of the entry.
+/// Whether one of the sorted `wants`, each a range of numbers in one run, asks for a message of the entry.
 fn is_wanted(wants: &[Want], entry: &Entry) -> bool {
     let run = entry.run();
     let numbers = entry.span().numbers();

@@ -13,8 +13,8 @@ use super::{Class, Entry, History, Log, shares::Measure};
 use crate::{
     base::model::{
         Room,
+        batch::Origin,
         cursor::Author,
-        post::Origin,
         space::{Cost, Space, UNLIMITED},
     },
     engine::rooms::{

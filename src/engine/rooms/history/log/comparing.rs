@@ -306,8 +306,8 @@ impl Remembered {
         });
     }
 
-    /// Leaves out the retained values that the peer gets as numbered lines, in their order: the values that
-    /// it has just been sent, and the numbered values that have arrived since the exchange `began`.
+    /// Leaves out the retained values that the peer gets as numbered messages, in their order: the values
+    /// that it has just been sent, and the numbered values that have arrived since the exchange `began`.
     pub(crate) fn leave_out_sent(&mut self, sent_ids: &[MessageId], began: Steady) {
         self.retained.retain(|entry| {
             let is_numbered = entry.place.run != 0;

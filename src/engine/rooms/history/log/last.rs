@@ -11,7 +11,7 @@ use std::collections::vec_deque::Iter;
 
 use super::{DroppedValues, Entry, History, Log};
 use crate::{
-    base::model::{MessageId, Room, Timestamp, post::Standing, space::Cost},
+    base::model::{MessageId, Room, Timestamp, batch::Standing, space::Cost},
     engine::{
         api::walk::Bookmark,
         rooms::{

@@ -1,16 +1,17 @@
 //! Applies edits and deletions to the history in memory.
 //!
-//! An edited line has several versions with the same author, timestamp and number. The log keeps the envelope
-//! of the latest version, and only the IDs of the others. `database/replacing.rs` does the same on disk.
+//! An edited message has several versions with the same author, timestamp and number. The log keeps the
+//! envelope of the latest version, and only the IDs of the others. `database/replacing.rs` does the same on
+//! disk.
 //!
-//! A *line* is one chat message, and its *envelope* is its signed data. The *log* has the stored messages of
-//! one room.
+//! A *message* is one chat message, and its *envelope* is its signed data. The *log* has the stored messages
+//! of one room.
 
 use super::{Entry, History};
 use crate::{base::model::Room, engine::rooms::history::limits};
 
 impl History {
-    /// Stores another version of a line. Does nothing if the log does not have that line.
+    /// Stores another version of a message. Does nothing if the log does not have that message.
     pub(crate) fn replace(&mut self, room: &Room, mut entry: Entry) {
         let Some(log) = self.logs.get_mut(room) else { return };
         let mut current = None::<(usize, &Entry)>;
@@ -19,7 +20,7 @@ impl History {
             if other.time != entry.time {
                 break;
             }
-            if other.is_same_line(&entry) {
+            if other.is_same_message(&entry) {
                 if current.is_none_or(|(_, best)| other.replaces(best)) {
                     current = Some((at, other));
                 }
@@ -27,7 +28,7 @@ impl History {
             }
         }
         let Some((at, current)) = current else { return };
-        // All versions share the times at which the line was written (`said`) and arrived here.
+        // All versions share the times at which the message was written (`said`) and arrived here.
         entry.said = current.said;
         entry.arrived = current.arrived;
         if entry.replaces(current) {

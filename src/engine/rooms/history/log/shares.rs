@@ -131,7 +131,7 @@ impl Log {
 
     /// Evicts messages until the rest takes at most `budget` bytes. They are not accepted again.
     ///
-    /// Timestamps start lower again when a clock that was days ahead is corrected. A numbered line is
+    /// Timestamps start lower again when a clock that was days ahead is corrected. A numbered message is
     /// therefore spared if it was written after its author's highest timestamp had arrived. Another call may
     /// then be needed.
     pub(super) fn evict(&mut self, measure: Measure, budget: usize) {
@@ -143,8 +143,8 @@ impl Log {
                 cutoff.last_entry_arrived = entry.arrived.max(entry.said.at);
             }
         }
-        // Only a log of retained values has `subjects`, and it spares nothing. Run 0 means that a line has no
-        // number, and `said.at` is when it was written, by this node's steady clock.
+        // Only a log of retained values has `subjects`, and it spares nothing. Run 0 means that a message has
+        // no number, and `said.at` is when it was written, by this node's steady clock.
         let is_message_log = self.subjects.is_empty();
         self.remove_if(&mut |entry, share| {
             let Some(&Cutoff { kept_cost, time: cutoff, last_entry_arrived }) = cutoffs.get(&entry.author)

@@ -70,7 +70,7 @@ fn old_messages_are_forgotten_and_do_not_come_back() {
 }
 
 #[test]
-fn a_full_log_keeps_the_latest_lines_of_an_author_whose_clock_was_set_back() {
+fn a_full_log_keeps_the_latest_messages_of_an_author_whose_clock_was_set_back() {
     let (mut history, ada) = (History::new(KEEP), PeerId::random());
     for n in 0..120 {
         let (run, ahead) = if n < 100 { (2, 1 << 30) } else { (1, 0) };
@@ -432,7 +432,7 @@ fn a_dropped_message_that_is_offered_again_is_refused() {
 }
 
 #[test]
-fn only_the_author_replaces_a_line() {
+fn only_the_author_replaces_a_message() {
     let [author, other] = [(); 2].map(|()| PeerId::random());
     let version = |author: &PeerId, n: usize, revision: u8| Entry {
         place: SequenceNumber { run: 1, number: 0 },

@@ -7,14 +7,15 @@ fn spans(ranges: &[(u32, u32)]) -> Spans {
     let mut spans = Spans::default();
     spans.set_run(RUN);
     for &(number, end) in ranges {
-        spans.cover(Span { first: SequenceNumber { run: RUN, number }, lines: end - number }, u32::MAX);
+        spans.cover(Span { first: SequenceNumber { run: RUN, number }, messages: end - number }, u32::MAX);
     }
     spans
 }
 
 /// A run as it comes out of the wire.
 fn offered(had: &[(u32, u32)], bytes: [u64; 2]) -> Vec<Offered> {
-    let runs = vec![Run { received_lines: spans(had), bytes, ..Run::new(libp2p::PeerId::random(), RUN, 0) }];
+    let runs =
+        vec![Run { received_messages: spans(had), bytes, ..Run::new(libp2p::PeerId::random(), RUN, 0) }];
     decode_runs(&encode_runs(&Found { runs, ..Found::default() }, Checkpoint::default(), 0, 0), 0)
 }
 
@@ -23,7 +24,7 @@ fn ranges(wants: &[Want]) -> Vec<(u32, u32, bool)> {
 }
 
 #[test]
-fn exactly_the_lines_are_wanted_that_only_the_neighbour_has_had() {
+fn exactly_the_messages_are_wanted_that_only_the_neighbour_has_had() {
     for seed in 0..200 {
         let mut random = fastrand::Rng::with_seed(seed);
         let mut draw =
@@ -31,11 +32,11 @@ fn exactly_the_lines_are_wanted_that_only_the_neighbour_has_had() {
         let (theirs, own) = (draw(), draw());
         let had = spans(&own);
         let wants = wants(&offered(&theirs, [1, 1]), 100, &|_| Interest {
-            received_lines: Some(&had),
+            received_messages: Some(&had),
             needed_from_number: 30,
             since: -5,
         });
-        let Some(Query::Lines { wants, .. }) =
+        let Some(Query::Messages { wants, .. }) =
             decode_wants(&encode_wants(&wants, Timestamp::default(), 0), 1, 0)
         else {
             panic!("no query")
@@ -54,7 +55,11 @@ fn exactly_the_lines_are_wanted_that_only_the_neighbour_has_had() {
 fn a_small_budget_takes_the_latest_data_and_all_chat_unless_more_would_be_missed() {
     let runs = offered(&[(0, 1000)], [500, 1_000_000]);
     let wanted = |needed_from_number| {
-        ranges(&wants(&runs, 100_500, &|_| Interest { received_lines: None, needed_from_number, since: 0 }))
+        ranges(&wants(&runs, 100_500, &|_| Interest {
+            received_messages: None,
+            needed_from_number,
+            since: 0,
+        }))
     };
     assert_eq!(wanted(u32::MAX), [(0, 900, true), (900, 1000, false)]);
     assert_eq!(wanted(40), [(0, 40, true), (40, 1000, false)]);
@@ -67,11 +72,13 @@ fn any_numbers_from_a_neighbour_give_sorted_wants_within_their_bounds() {
         let edges = [0, 1, 2, 3, 40, u32::MAX.into(), u64::from(u32::MAX) - 1, 1 << 63, u64::MAX];
         write_varints(&mut bytes, &Vec::from_iter((0..40).filter_map(|_| random.choice(edges))));
         let own = wants(&decode_runs(&bytes, 9), 4 << 20, &|_| Interest {
-            received_lines: None,
+            received_messages: None,
             needed_from_number: 2,
             since: Steady::MIN,
         });
-        let Some(Query::Lines { wants: theirs, .. }) = decode_wants(&bytes, 1, 9) else { panic!("no query") };
+        let Some(Query::Messages { wants: theirs, .. }) = decode_wants(&bytes, 1, 9) else {
+            panic!("no query")
+        };
         for wants in [own, theirs] {
             assert!(
                 wants.is_sorted_by(|one, next| (one.run, one.numbers.end) <= (next.run, next.numbers.start)),
@@ -84,11 +91,11 @@ fn any_numbers_from_a_neighbour_give_sorted_wants_within_their_bounds() {
 #[test]
 fn holes_that_a_list_has_closed_are_no_receipts() {
     let even = Vec::from_iter((0..61).step_by(2).map(|number| (number, number + 1)));
-    let run = Run { received_lines: spans(&even), ..Run::new(libp2p::PeerId::random(), RUN, 0) };
+    let run = Run { received_messages: spans(&even), ..Run::new(libp2p::PeerId::random(), RUN, 0) };
     let author = run.id().0;
     // 0.4 gives the author the same list as any other peer.
     let list = encode_runs(&Found { runs: vec![run], ..Found::default() }, Checkpoint::default(), 0, 0);
     let confirmed =
-        Vec::from_iter(decode_receipts(&list, author, 0)[0].received_lines.iter().flat_map(Span::numbers));
+        Vec::from_iter(decode_receipts(&list, author, 0)[0].received_messages.iter().flat_map(Span::numbers));
     assert_eq!(confirmed, Vec::from_iter((32..61).step_by(2)));
 }

@@ -1,9 +1,9 @@
-//! Indexes where a room's log has lines for each leaf, so that a hub need not read the messages of all leaves
-//! for each leaf. `Outbound` keeps one index for each room. It does no I/O.
+//! Indexes where a room's log has messages for each leaf, so that a hub need not read the messages of all
+//! leaves for each leaf. `Outbound` keeps one index for each room. It does no I/O.
 //!
-//! A *leaf* is a device that reaches a room only through one member, its *hub*. A *command* is a *line* (one
-//! message) for leaves. Its *scope* tells for which leaves: it is the hash of the subject's beginning, such
-//! as `all` or `to/NAME`.
+//! A *leaf* is a device that reaches a room only through one member, its *hub*. A *command* is a *message*
+//! (one message) for leaves. Its *scope* tells for which leaves: it is the hash of the subject's beginning,
+//! such as `all` or `to/NAME`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,7 +23,7 @@ use crate::{
 /// command is *stale*: too old to be sent to a leaf (see `leaf::COMMAND_LIFETIME`).
 const MIN_RECORDED_DELAY: Duration = Duration::from_secs(1);
 
-/// The hash of a subject's beginning, which selects the leaves that get the line.
+/// The hash of a subject's beginning, which selects the leaves that get the message.
 type Scope = u32;
 
 /// A position in the room's log.
@@ -39,7 +39,7 @@ pub(super) struct Index {
     /// The offset from which on `commands` is complete. Before this offset, the log has to be read entry by
     /// entry.
     complete_from: u64,
-    /// The number of lines of each envelope with commands, by scope and first offset.
+    /// The number of messages of each envelope with commands, by scope and first offset.
     commands: BTreeMap<(Scope, Offset), u32>,
     /// The size in bytes of each *retained* value (the current one of its subject), by scope and hash of the
     /// subject. The history may have dropped some of these values.
@@ -67,12 +67,12 @@ impl Index {
     }
 
     /// Adds an envelope with commands. A full index forgets the older half of the offsets that it covers.
-    pub(super) fn add_command(&mut self, scope: u32, offset: u64, lines: u32) {
+    pub(super) fn add_command(&mut self, scope: u32, offset: u64, messages: u32) {
         while self.commands.len() >= limits::INDEXED_COMMANDS && self.complete_from < offset {
             self.complete_from += (offset - self.complete_from).div_ceil(2);
-            self.commands.retain(|(_, first), lines| *first + u64::from(*lines) > self.complete_from);
+            self.commands.retain(|(_, first), messages| *first + u64::from(*messages) > self.complete_from);
         }
-        self.commands.insert((scope, offset), lines);
+        self.commands.insert((scope, offset), messages);
     }
 
     /// Returns the first offset at or after `offset` that may have a command of a scope.
@@ -83,7 +83,7 @@ impl Index {
         }
         // An envelope that begins at or before `offset` may reach beyond it.
         let previous = self.commands.range((scope, 0)..=(scope, offset)).next_back();
-        if previous.is_some_and(|((_, first), lines)| first + u64::from(*lines) > offset) {
+        if previous.is_some_and(|((_, first), messages)| first + u64::from(*messages) > offset) {
             return Some(offset);
         }
         self.commands.range((scope, offset)..=(scope, u64::MAX)).next().map(|((_, first), _)| *first)

@@ -1,6 +1,6 @@
-//! Reads from a room's log the *lines* (messages) that a hub sends to a leaf, or a leaf to its hub, for
+//! Reads from a room's log the *messages* (messages) that a hub sends to a leaf, or a leaf to its hub, for
 //! `Bridge`. A *leaf* is a device that reaches a room only through one member, its *hub*. The other end of
-//! the link is the *far end*, and a line for leaves is a *command*.
+//! the link is the *far end*, and a message for leaves is a *command*.
 //!
 //! `Rooms` passes each message that it appends to the log here, so that an index knows at which *offsets*, or
 //! positions in the log, each leaf has commands. The link then reads the log in steps. A step skips ahead to
@@ -8,19 +8,19 @@
 //! before.
 //!
 //! A *retained* value is the current message of its subject. It outlasts the messages around it, and is sent
-//! even where the step skips. For lines that the history has lost, the far end gets a *gap*.
+//! even where the step skips. For messages that the history has lost, the far end gets a *gap*.
 
 use std::{collections::VecDeque, ops::Range};
 
-use super::{BridgedLine, FarEnd, index::Index, prefixes::PrefixTracker};
+use super::{BridgedMessage, FarEnd, index::Index, prefixes::PrefixTracker};
 use crate::{
     base::{
         flat::FlatMap,
         model::{
             Room, Timestamp,
+            batch::{Appended, Batch, Origin},
             cursor::author_of,
             leaf,
-            post::{Appended, Origin, Post},
         },
     },
     engine::rooms::{
@@ -33,11 +33,11 @@ use crate::{
             limits::{QUERY_BYTES, QUERY_ENTRIES},
             query::{Found, Query},
         },
-        service::{Requester, privacy::decode_post, shared::Shared},
+        service::{Requester, privacy::decode_batch, shared::Shared},
     },
 };
 
-/// The indexes and the page of the log from which lines for far ends are read.
+/// The indexes and the page of the log from which messages for far ends are read.
 #[derive(Default)]
 pub(crate) struct Outbound {
     /// An index for each room that has a hub or leaves.
@@ -88,8 +88,8 @@ impl Outbound {
             for entry in shared.log.history().retained(room) {
                 if entry.is_shed() {
                     index.unindexed.push(entry.subject);
-                } else if let Some(post) = decode(room, entry, shared) {
-                    add_value(index, room, &post, shared);
+                } else if let Some(batch) = decode(room, entry, shared) {
+                    add_value(index, room, &batch, shared);
                 }
             }
         }
@@ -100,16 +100,16 @@ impl Outbound {
         self.indexes.remove(room);
     }
 
-    /// Records which leaves a new *post* (a validated envelope) is for. This is done at once, so that the
-    /// record is written to disk together with the post. `end` is the offset just after the post.
+    /// Records which leaves a new *batch* (a validated envelope) is for. This is done at once, so that the
+    /// record is written to disk together with the batch. `end` is the offset just after the batch.
     pub(crate) fn on_appended(&mut self, room: &Room, appended: &Appended, end: u64, shared: &mut Shared) {
-        let post = &appended.post;
+        let batch = &appended.batch;
         let lost = appended.lost_offsets();
         let offset = appended.offset.unwrap_or(end);
-        self.prefixes.on_appended(room, post, shared);
+        self.prefixes.on_appended(room, batch, shared);
         let Some(index) = self.index(room, offset.saturating_sub(lost.into()), shared) else { return };
-        add_value(index, room, post, shared);
-        note_delay(index, room, post, offset, shared);
+        add_value(index, room, batch, shared);
+        note_delay(index, room, batch, offset, shared);
         let Some(ledger) = shared.log.ledger_mut(room) else { return };
         // A node that has a position towards a hub is a leaf, and sends no commands.
         if ledger.is_ending || ledger.leaf_links.get(LinkProgress::HUB).is_some() {
@@ -117,9 +117,9 @@ impl Outbound {
         }
         // A subject's *scope* is the part that selects the leaves: `all` or `to/NAME`. `is_counted` is
         // whether the command adds to a leaf's count of unacknowledged commands.
-        let mut add_command = |subject: &str, offset: u64, lines: u32, is_counted: bool| {
+        let mut add_command = |subject: &str, offset: u64, messages: u32, is_counted: bool| {
             let scope = scope_hash(subject);
-            index.add_command(scope, offset, lines);
+            index.add_command(scope, offset, messages);
             let leaf_scope = (leaf::scope(subject) != leaf::ALL).then_some(scope);
             ledger.leaf_links.on_command(offset, leaf_scope, is_counted);
             // A retained value that was fetched without the messages around it does not lengthen the log.
@@ -128,15 +128,15 @@ impl Outbound {
             ledger.counts.length = ledger.counts.length.max(offset + 1);
         };
         if lost > 0 {
-            // Lost lines may have been for any leaf.
+            // Lost messages may have been for any leaf.
             let is_counted = false;
             add_command(leaf::ALL, offset - u64::from(lost), lost, is_counted);
         }
         let mut has_command = false;
-        if let Some(data) = post.message.as_ref().and_then(|message| message.content.data()) {
+        if let Some(data) = batch.message.as_ref().and_then(|message| message.content.data()) {
             for value in data.values().filter(|value| leaf::is_downward(value.subject)) {
                 let is_counted = !data.is_retained && value.qos != 0;
-                add_command(value.subject, offset, post.lines, is_counted);
+                add_command(value.subject, offset, batch.messages, is_counted);
                 has_command = true;
             }
             if has_command && !data.is_retained {
@@ -149,7 +149,7 @@ impl Outbound {
         }
     }
 
-    /// Returns the first offset from `offset` on whose lines may be for the far end, retained or not.
+    /// Returns the first offset from `offset` on whose messages may be for the far end, retained or not.
     pub(super) fn next_wanted(&self, far: &FarEnd, offset: u64, shared: &Shared) -> Option<u64> {
         if far.is_hub() {
             return Some(offset);
@@ -166,13 +166,13 @@ impl Outbound {
         far.scopes.iter().filter_map(|scope| index.next_command(*scope, offset.max(due))).min()
     }
 
-    /// Adds the far end's lines at the start of `offsets` to `lines`. If the index shows no command there,
+    /// Adds the far end's messages at the start of `offsets` to `lines`. If the index shows no command there,
     /// skips ahead, and adds only the retained values on the way.
     pub(super) fn read(
         &mut self,
         far: &FarEnd,
         offsets: Range<u64>,
-        lines: &mut VecDeque<BridgedLine>,
+        messages: &mut VecDeque<BridgedMessage>,
         shared: &Shared,
     ) -> Read {
         if let Some(wait) = self.index_shed_values(&far.room, shared) {
@@ -182,7 +182,7 @@ impl Outbound {
         let wanted =
             self.next_wanted(far, offset, shared).map_or(offsets.end, |wanted| wanted.min(offsets.end));
         if wanted > offset {
-            return self.read_retained(far, offset..wanted, lines, shared);
+            return self.read_retained(far, offset..wanted, messages, shared);
         }
         let log_id = self.indexes.get(&far.room).map(|index| index.log_id);
         let Some(page) =
@@ -193,14 +193,14 @@ impl Outbound {
         // The first entry that ends after `offset`. It either contains `offset`, or follows a hole.
         let next = page.entries.get(page.entries.partition_point(|entry| entry.offsets().end <= offset));
         if let Some(entry) = next.filter(|entry| entry.offsets().start <= offset) {
-            return Read::ContinueAt(self.read_entry(far, entry, offsets, lines, shared));
+            return Read::ContinueAt(self.read_entry(far, entry, offsets, messages, shared));
         }
 
         // The page has no entry at `offset`. Send the retained values that remain in this hole, and gaps for
         // the rest.
         let hole_end = next.map_or(page.offsets.end, |entry| entry.offsets().start);
         let hole = offset..hole_end.min(offsets.end);
-        // A disk that is out of reach may still have the lines.
+        // A disk that is out of reach may still have the messages.
         if shared.log.is_disk_away() && Some(offset) < shared.log.stored_length(&far.room) {
             self.page = None;
             return Read::End;
@@ -211,9 +211,9 @@ impl Outbound {
             .first()
             .map_or(hole.end, |entry| entry.offsets().start);
         if gap_end == offset {
-            return self.read_retained(far, hole, lines, shared);
+            return self.read_retained(far, hole, messages, shared);
         }
-        // The hub keeps the commands for an absent leaf, while the lines between them expire.
+        // The hub keeps the commands for an absent leaf, while the messages between them expire.
         let undelivered = shared.log.undelivered(&far.room);
         if !far.is_hub()
             && undelivered
@@ -221,26 +221,26 @@ impl Outbound {
         {
             return Read::ContinueAt(gap_end);
         }
-        // At a hub, most of the missing lines were for other leaves. So the hub reports 0, which means an
+        // At a hub, most of the missing messages were for other leaves. So the hub reports 0, which means an
         // unknown number.
         let lost = if far.is_hub() { (gap_end - offset).try_into().unwrap_or(u32::MAX) } else { 0 };
-        lines.push_back(BridgedLine::gap(lost, gap_end));
+        messages.push_back(BridgedMessage::gap(lost, gap_end));
         Read::ContinueAt(gap_end)
     }
 
-    /// Adds the far end's lines of the entry that contains `offsets.start` to `lines`, from that offset on.
-    /// Returns the offset at which to continue.
+    /// Adds the far end's messages of the entry that contains `offsets.start` to `lines`, from that offset
+    /// on. Returns the offset at which to continue.
     fn read_entry(
         &self,
         far: &FarEnd,
         entry: &Entry,
         offsets: Range<u64>,
-        lines: &mut VecDeque<BridgedLine>,
+        messages: &mut VecDeque<BridgedMessage>,
         shared: &Shared,
     ) -> u64 {
         let delay_ms = self.indexes.get(&far.room).map_or(0, |index| index.delay_ms(entry.offsets().start));
-        let mut entry_lines = lines_of(far, entry, shared);
-        entry_lines.retain(|line| line.end > offsets.start);
+        let mut entry_messages = messages_of(far, entry, shared);
+        entry_messages.retain(|message| message.end > offsets.start);
         if let Some(late_end) = self.end_of_late_commands(far, entry, offsets.end, shared) {
             // Late commands, which arrived after later messages of their author, are not sent. The leaf gets
             // a gap instead. The hub's own late commands need no gap: either they were never acknowledged, or
@@ -248,19 +248,19 @@ impl Outbound {
             let is_own = entry.author() == author_of(&shared.membership.local());
             let late = shared.log.leaf_links(&far.room).and_then(|links| links.late.as_ref());
             let needs_gap = !is_own || late.is_some_and(|late| late.may_be_timely(entry.offsets().start));
-            if needs_gap && entry_lines.iter().any(BridgedLine::is_queued_command) {
-                lines.push_back(BridgedLine::gap(0, late_end));
+            if needs_gap && entry_messages.iter().any(BridgedMessage::is_queued_command) {
+                messages.push_back(BridgedMessage::gap(0, late_end));
                 return late_end;
             }
-            entry_lines.retain(|line| line.is_retained);
+            entry_messages.retain(|message| message.is_retained);
         }
-        for mut line in entry_lines {
-            line.age_ms += delay_ms;
+        for mut message in entry_messages {
+            message.age_ms += delay_ms;
             // A hub drops a command with QoS 0 whose age is not exact. That is so after a restart, since
             // nothing proves for how long the node was off.
-            let may_be_stale = !far.is_hub() && !entry.said.is_exact && line.is_perishable();
+            let may_be_stale = !far.is_hub() && !entry.said.is_exact && message.is_perishable();
             if !may_be_stale {
-                lines.push_back(line);
+                messages.push_back(message);
             }
         }
         entry.offsets().end
@@ -276,10 +276,11 @@ impl Outbound {
         Some(retained.first().map_or(rest.end, |entry| entry.offsets().start))
     }
 
-    /// Returns the line of the retained value that ends at an offset, unless another value has replaced it.
-    pub(super) fn retained_line(&self, far: &FarEnd, end: u64, shared: &Shared) -> Option<BridgedLine> {
+    /// Returns the message of the retained value that ends at an offset, unless another value has replaced
+    /// it.
+    pub(super) fn retained_message(&self, far: &FarEnd, end: u64, shared: &Shared) -> Option<BridgedMessage> {
         let entries = self.first_retained(far, end.checked_sub(1)?..end, shared);
-        lines_of(far, entries.last()?, shared).pop()
+        messages_of(far, entries.last()?, shared).pop()
     }
 
     /// Adds the far end's retained values at the first of these offsets that has any. The next step begins
@@ -288,7 +289,7 @@ impl Outbound {
         &mut self,
         far: &FarEnd,
         offsets: Range<u64>,
-        lines: &mut VecDeque<BridgedLine>,
+        messages: &mut VecDeque<BridgedMessage>,
         shared: &Shared,
     ) -> Read {
         if let Some(wait) = self.index_shed_values(&far.room, shared) {
@@ -313,11 +314,13 @@ impl Outbound {
         // The values share one offset. Only the last may move the far end's position past it, or a link that
         // breaks in between would lose the rest.
         for entry in others {
-            lines.extend(
-                lines_of(far, entry, shared).into_iter().map(|line| BridgedLine { end: start, ..line }),
+            messages.extend(
+                messages_of(far, entry, shared)
+                    .into_iter()
+                    .map(|message| BridgedMessage { end: start, ..message }),
             );
         }
-        lines.extend(lines_of(far, last, shared));
+        messages.extend(messages_of(far, last, shared));
         Read::ContinueAt(end)
     }
 
@@ -340,8 +343,8 @@ impl Outbound {
                     self.loaded = Vec::new();
                     return Some(Read::End);
                 }
-                if let Some(post) = decode(room, &entry, shared) {
-                    add_value(index, room, &post, shared);
+                if let Some(batch) = decode(room, &entry, shared) {
+                    add_value(index, room, &batch, shared);
                 }
             }
             index.unindexed.pop();
@@ -412,13 +415,13 @@ impl Outbound {
     }
 }
 
-fn decode(room: &Room, entry: &Entry, shared: &Shared) -> Option<Post> {
-    decode_post(&shared.membership.privacy().private_rooms, room, entry, Origin::Earlier)
+fn decode(room: &Room, entry: &Entry, shared: &Shared) -> Option<Batch> {
+    decode_batch(&shared.membership.privacy().private_rooms, room, entry, Origin::Earlier)
 }
 
-/// Adds a post to the index, if it is a retained value.
-fn add_value(index: &mut Index, room: &Room, post: &Post, shared: &Shared) {
-    let data = post.message.as_ref().and_then(|message| message.content.data());
+/// Adds a batch to the index, if it is a retained value.
+fn add_value(index: &mut Index, room: &Room, batch: &Batch, shared: &Shared) {
+    let data = batch.message.as_ref().and_then(|message| message.content.data());
     let Some(data) = data.filter(|data| data.is_retained) else { return };
     let retained_entry = |subject| shared.log.history().retained_value(room, subject);
     let scope = scope_hash(data.subject.as_str());
@@ -440,30 +443,31 @@ fn offset_of(entry: &Entry) -> Option<u64> {
     entry.offset.map(|(offset, _)| offset)
 }
 
-/// Records where a post has commands that must not expire before their leaves have them, and where lost lines
-/// may have had some. A retained value outlasts its message anyway, and a command with QoS 0 is meant to expire.
+/// Records where a batch has commands that must not expire before their leaves have them, and where lost
+/// messages may have had some. A retained value outlasts its message anyway, and a command with QoS 0 is
+/// meant to expire.
 fn note_undelivered(ledger: &mut Ledger, appended: &Appended, offset: u64) {
     let lost = u64::from(appended.lost_offsets());
     if lost > 0 {
         ledger.undelivered.add_command(offset - lost..offset, None, &ledger.leaf_links);
     }
-    let post = &appended.post;
-    let data = post.message.as_ref().and_then(|message| message.content.data());
+    let batch = &appended.batch;
+    let data = batch.message.as_ref().and_then(|message| message.content.data());
     let Some(data) = data.filter(|data| !data.is_retained) else { return };
     for value in data.values().filter(|value| value.qos != 0 && leaf::is_downward(value.subject)) {
         let scope = (leaf::scope(value.subject) != leaf::ALL).then(|| scope_hash(value.subject));
-        ledger.undelivered.add_command(offset..offset + u64::from(post.lines), scope, &ledger.leaf_links);
+        ledger.undelivered.add_command(offset..offset + u64::from(batch.messages), scope, &ledger.leaf_links);
     }
 }
 
-/// Records whether a post with unretained commands has arrived after later messages of its author.
+/// Records whether a batch with unretained commands has arrived after later messages of its author.
 fn note_lateness(ledger: &mut Ledger, appended: &Appended, offset: u64) {
     let Ledger { leaf_links, undelivered, .. } = ledger;
-    let post = &appended.post;
-    // Version 0.2 does not number its lines, so their order is not promised.
-    let is_numbered = post.place.run != 0;
+    let batch = &appended.batch;
+    // Version 0.2 does not number its messages, so their order is not promised.
+    let is_numbered = batch.place.run != 0;
     if appended.is_late && is_numbered {
-        let end = offset + u64::from(post.lines);
+        let end = offset + u64::from(batch.messages);
         leaf_links
             .late
             .get_or_insert_default()
@@ -474,25 +478,26 @@ fn note_lateness(ledger: &mut Ledger, appended: &Appended, offset: u64) {
 }
 
 /// Records how long a command with QoS 0 was on its way from its author to this hub.
-fn note_delay(index: &mut Index, room: &Room, post: &Post, offset: u64, shared: &Shared) {
-    let Some(data) = post.message.as_ref().and_then(|message| message.content.data()) else { return };
+fn note_delay(index: &mut Index, room: &Room, batch: &Batch, offset: u64, shared: &Shared) {
+    let Some(data) = batch.message.as_ref().and_then(|message| message.content.data()) else { return };
     let has_qos_0_command = data.values().any(|value| value.qos == 0 && leaf::is_downward(value.subject));
     if has_qos_0_command {
         let now = shared.clocks.steady();
-        // `age_of` includes the time on the way, which the post's own dating may lack.
-        let delay = shared.log.age_of(room, post, &shared.clocks).saturating_sub(post.written.age(now));
+        // `age_of` includes the time on the way, which the batch's own dating may lack.
+        let delay = shared.log.age_of(room, batch, &shared.clocks).saturating_sub(batch.written.age(now));
         index.add_delay(offset, delay, now);
     }
 }
 
-/// Returns the lines of an entry that are for the far end. A batch mixes subjects, so each line is checked.
-fn lines_of(far: &FarEnd, entry: &Entry, shared: &Shared) -> Vec<BridgedLine> {
-    let mut lines = Vec::new();
+/// Returns the messages of an entry that are for the far end. A batch mixes subjects, so each message is
+/// checked.
+fn messages_of(far: &FarEnd, entry: &Entry, shared: &Shared) -> Vec<BridgedMessage> {
+    let mut messages = Vec::new();
     let first = entry.offsets().start;
     let message = decode(&far.room, entry, shared)
-        .and_then(|post| post.message)
+        .and_then(|batch| batch.message)
         .filter(|message| !message.content.is_chat());
-    let Some(data) = message.as_ref().and_then(|message| message.content.data()) else { return lines };
+    let Some(data) = message.as_ref().and_then(|message| message.content.data()) else { return messages };
     // `winner` is the offset of the subject's current value, if that is another one. Skip this value if it
     // comes after the winner, since the far end must end up with the winner. Skip a large one in any case,
     // since its body (its separately stored payload) may be gone.
@@ -500,19 +505,19 @@ fn lines_of(far: &FarEnd, entry: &Entry, shared: &Shared) -> Vec<BridgedLine> {
         && let Some(winner) = shared.log.history().standing(&far.room, entry.subject, &entry.id).winner_offset
         && (winner <= first || data.is_large())
     {
-        return lines;
+        return messages;
     }
     for (end, value) in (first + 1..).zip(data.values()) {
         if let Some(subject) = far.subject_on_wire(value.subject) {
-            lines.push(BridgedLine {
+            messages.push(BridgedMessage {
                 subject: subject.into(),
                 end,
                 age_ms: age_ms(entry, shared),
-                ..BridgedLine::from_value(value, data)
+                ..BridgedMessage::from_value(value, data)
             });
         }
     }
-    lines
+    messages
 }
 
 /// Returns the age of an entry. For an entry from before a restart the wall clock counts too, since only that

@@ -9,8 +9,9 @@ use crate::{
     base::{
         flat::FlatSet,
         model::{
-            Room, leaf,
-            post::{Origin, Post},
+            Room,
+            batch::{Batch, Origin},
+            leaf,
         },
     },
     engine::rooms::{
@@ -20,7 +21,7 @@ use crate::{
             query::{Found, Query},
         },
         limits,
-        service::{Requester, privacy::decode_post, shared::Shared},
+        service::{Requester, privacy::decode_batch, shared::Shared},
     },
 };
 
@@ -73,10 +74,10 @@ impl PrefixTracker {
         is_search_complete.then_some(false)
     }
 
-    /// Records the prefixes of a new post, if the room's prefixes are tracked.
-    pub(crate) fn on_appended(&mut self, room: &Room, post: &Post, shared: &mut Shared) -> Option<()> {
+    /// Records the prefixes of a new batch, if the room's prefixes are tracked.
+    pub(crate) fn on_appended(&mut self, room: &Room, batch: &Batch, shared: &mut Shared) -> Option<()> {
         let prefixes = shared.log.ledger_mut(room)?.leaf_links.prefixes.as_mut()?;
-        for prefix in prefixes_of(post) {
+        for prefix in prefixes_of(batch) {
             prefixes.add(self.key_of(prefix));
         }
         Some(())
@@ -114,8 +115,8 @@ impl PrefixTracker {
     ) -> Vec<u64> {
         let mut keys = Vec::new();
         let private = &shared.membership.privacy().private_rooms;
-        for post in entries.filter_map(|entry| decode_post(private, room, entry, Origin::Earlier)) {
-            keys.extend(prefixes_of(&post).map(|prefix| self.key_of(prefix)));
+        for batch in entries.filter_map(|entry| decode_batch(private, room, entry, Origin::Earlier)) {
+            keys.extend(prefixes_of(&batch).map(|prefix| self.key_of(prefix)));
         }
         keys
     }
@@ -139,12 +140,12 @@ fn is_history_readable(shared: &Shared) -> bool {
     !shared.log.is_disk_away() && !shared.log.has_failed()
 }
 
-/// Returns the prefixes that a member's post uses, and that a leaf could have as its name. Chat, the messages
-/// of leaves and the deletion of a retained message use none.
-fn prefixes_of(post: &Post) -> impl Iterator<Item = &str> {
+/// Returns the prefixes that a member's batch uses, and that a leaf could have as its name. Chat, the
+/// messages of leaves and the deletion of a retained message use none.
+fn prefixes_of(batch: &Batch) -> impl Iterator<Item = &str> {
     // Only a message that has crossed between a hub and a leaf has `taken_ms`.
     let message =
-        post.message.as_ref().filter(|message| message.taken_ms.is_none() && !message.content.is_chat());
+        batch.message.as_ref().filter(|message| message.taken_ms.is_none() && !message.content.is_chat());
     let data = message.and_then(|message| message.content.data());
     let values = data
         .filter(|data| !data.is_retained || !data.bytes.is_empty())

@@ -1,11 +1,11 @@
-//! Confirms the lines of a node that is in a room only to send. Nobody can fetch lines from such a node after
-//! it has left, so its client waits until a *receiver* has them: a member that stays or reads. That wait is a
-//! *handover*.
+//! Confirms the messages of a node that is in a room only to send. Nobody can fetch messages from such a node
+//! after it has left, so its client waits until a *receiver* has them: a member that stays or reads. That
+//! wait is a *handover*.
 //!
-//! A *line* is one message. A receiver acknowledges lines as they arrive
+//! A *message* is one message. A receiver acknowledges messages as they arrive
 //! (`crates/gossip/src/router/senders.rs`). Older versions, browsers and *keepers* (nodes that store a room
 //! without reading it) do not, so the sender compares histories with them, in an *exchange*. A comparison
-//! also resends the lines that were lost with a connection.
+//! also resends the messages that were lost with a connection.
 
 use std::{io::ErrorKind, time::Instant};
 
@@ -25,23 +25,23 @@ use crate::{
     },
 };
 
-/// The wait until receivers have all lines of a client.
+/// The wait until receivers have all messages of a client.
 pub(super) struct Handover {
     confirmation: Confirmation,
-    /// The numbers of the client's lines.
+    /// The numbers of the client's messages.
     span: Span,
-    /// How many of the lines no receiver is known to have.
-    unacknowledged_lines: u32,
+    /// How many of the messages no receiver is known to have.
+    unacknowledged_messages: u32,
     began: Instant,
-    /// When lines were last acknowledged, or this node's messages were last seen queued for a slow link.
+    /// When messages were last acknowledged, or this node's messages were last seen queued for a slow link.
     last_progress_at: Instant,
     /// When receivers were last asked to compare.
     last_asked_at: Option<Instant>,
-    /// Peers of an older version that have the lines, but may themselves be in the room only to send.
+    /// Peers of an older version that have the messages, but may themselves be in the room only to send.
     candidates: Vec<Candidate>,
 }
 
-/// A peer that has the lines, and counts as a receiver if it stays for a while.
+/// A peer that has the messages, and counts as a receiver if it stays for a while.
 struct Candidate {
     peer: PeerId,
     /// When the peer counts as a receiver, if it is still in the room.
@@ -85,7 +85,7 @@ impl Confirmations {
                     handover.add_candidate(peer, is_visitor, shared.clocks.now());
                 }
                 // The peer has no history, or is too busy to compare. But it has read the request, which was
-                // sent after the lines.
+                // sent after the messages.
                 Err(ErrorKind::Unsupported | ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset)
                     if state.members().is_neighbour(&peer) && !cx.mesh.has_own_unsent() =>
                 {
@@ -97,7 +97,8 @@ impl Confirmations {
         }
     }
 
-    /// Handles a member's goodbye. `was_reader` is set if the member was a neighbour and has written no line.
+    /// Handles a member's goodbye. `was_reader` is set if the member was a neighbour and has written no
+    /// message.
     pub(crate) fn on_goodbye(
         &mut self,
         room: &Room,
@@ -114,10 +115,10 @@ impl Confirmations {
             && !cx.mesh.has_own_unsent()
             && let Some(state) = shared.membership.joined().get(room)
         {
-            // Count all lines of this node's current run, from number 0, as acknowledged.
+            // Count all messages of this node's current run, from number 0, as acknowledged.
             let next_number = sending.next_place(room);
             state.record_acknowledged(
-                Span { first: next_number.before(next_number.number), lines: next_number.number },
+                Span { first: next_number.before(next_number.number), messages: next_number.number },
                 cx.mesh,
             );
         }
@@ -134,21 +135,24 @@ impl Confirmations {
         for mut handover in std::mem::take(&mut self.handovers) {
             let should_wait = poll_handover(&mut handover, shared, cx);
             let Handover {
-                confirmation: Confirmation { room, answer, .. }, span, unacknowledged_lines, ..
+                confirmation: Confirmation { room, answer, .. },
+                span,
+                unacknowledged_messages,
+                ..
             } = &handover;
-            // A node that stays in the room by now needs no handover, since members can fetch the lines
+            // A node that stays in the room by now needs no handover, since members can fetch the messages
             // later.
             let is_staying =
                 shared.membership.joined().contains_key(room) && !shared.membership.is_visited(room);
-            if *unacknowledged_lines == 0 || is_staying {
+            if *unacknowledged_messages == 0 || is_staying {
                 self.confirmations.push(handover.confirmation);
             } else if should_wait {
                 self.handovers.push(handover);
             } else {
                 let why = format!(
-                    "{unacknowledged_lines} of {} messages may be lost: no member that stays in '{room}' or reads it has confirmed \
+                    "{unacknowledged_messages} of {} messages may be lost: no member that stays in '{room}' or reads it has confirmed \
                      them; send them again",
-                    span.lines
+                    span.messages
                 );
                 reply(answer, Err(Refusal::Undelivered(why)));
             }
@@ -156,7 +160,7 @@ impl Confirmations {
     }
 }
 
-/// Counts the unacknowledged lines, and asks the receivers if that is due. Returns whether to wait longer.
+/// Counts the unacknowledged messages, and asks the receivers if that is due. Returns whether to wait longer.
 fn poll_handover(handover: &mut Handover, shared: &mut Shared, cx: &mut Context<'_>) -> bool {
     let room = &handover.confirmation.room.clone();
     let now = shared.clocks.now();
@@ -170,11 +174,11 @@ fn poll_handover(handover: &mut Handover, shared: &mut Shared, cx: &mut Context<
     if handover.candidates.iter().any(|candidate| candidate.counts_from <= now) {
         state.record_acknowledged(handover.span, cx.mesh);
     }
-    let before = handover.unacknowledged_lines;
+    let before = handover.unacknowledged_messages;
     if let Some(acknowledged) = cx.mesh.acknowledged(topic) {
-        handover.unacknowledged_lines = acknowledged.missing(handover.span);
+        handover.unacknowledged_messages = acknowledged.missing(handover.span);
     }
-    let has_progressed = handover.unacknowledged_lines < before;
+    let has_progressed = handover.unacknowledged_messages < before;
     if has_progressed || cx.mesh.has_own_unsent() {
         handover.last_progress_at = now;
     } else if handover
@@ -211,7 +215,7 @@ impl Handover {
         Handover {
             confirmation,
             span,
-            unacknowledged_lines: span.lines,
+            unacknowledged_messages: span.messages,
             began: now,
             last_progress_at: now,
             last_asked_at: None,
@@ -231,15 +235,15 @@ impl Handover {
     }
 }
 
-/// Whether the peer of a successful exchange has these lines: it reports so, or it was sent all that it
+/// Whether the peer of a successful exchange has these messages: it reports so, or it was sent all that it
 /// lacked.
 fn has_span(ended: &Ended, span: Span) -> bool {
-    // The peer reports the next line that it will deliver, and where its latest gap of lost lines ends.
+    // The peer reports the next message that it will deliver, and where its latest gap of lost messages ends.
     let progress = ended.window.progress;
     let is_same_run = progress.next.shares_run(span.first);
-    let has_passed = is_same_run && progress.next.number >= span.first.after(span.lines).number;
+    let has_passed = is_same_run && progress.next.number >= span.first.after(span.messages).number;
     let has_gap = is_same_run && progress.gap_end > span.first.number;
-    // If this node has stopped sending at a limit, the peer may still lack lines.
+    // If this node has stopped sending at a limit, the peer may still lack messages.
     let is_in_sync = ended.until == Timestamp::END
         && !ended.has_reached_send_limit
         && ended.sweep.is_some_and(|sweep| !sweep.only_fetches);

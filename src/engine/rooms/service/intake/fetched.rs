@@ -2,9 +2,9 @@
 //! gives the new ones to the log. `Rooms` calls `validate_next_fetched` for one message at a time, so that a
 //! large history does not block the node.
 //!
-//! A *neighbour* is a connected member. An *envelope* is a signed message as it travels, and a *post* is a
-//! validated one. A *line* is one message. Neighbours compare their histories either *by time* or *by
-//! numbers*, the numbers that authors give their lines. Only in the second case does the neighbour report
+//! A *neighbour* is a connected member. An *envelope* is a signed message as it travels, and a *batch* is a
+//! validated one. A *message* is one message. Neighbours compare their histories either *by time* or *by
+//! numbers*, the numbers that authors give their messages. Only in the second case does the neighbour report
 //! each message's age.
 
 use std::cmp::Reverse;
@@ -17,8 +17,8 @@ use crate::{
         features, logs,
         model::{
             MessageId, Room, Timestamp,
+            batch::{Batch, Origin},
             dating::{Dating, Steady, millis},
-            post::{Origin, Post},
         },
     },
     engine::{
@@ -41,18 +41,18 @@ use crate::{
     net::gossip::message_id,
 };
 
-/// A *replacement*, which is the new version of an edited or deleted line. A *correction* is a message that
-/// carries replacements.
+/// A *replacement*, which is the new version of an edited or deleted message. A *correction* is a message
+/// that carries replacements.
 struct PreviewedReplacement {
-    /// The timestamp of the line.
+    /// The timestamp of the message.
     time: Timestamp,
     revision: u8,
     data: Vec<u8>,
 }
 
 impl PreviewedReplacement {
-    /// Returns the key by which replacements are applied: the earliest line first, and of one line the latest
-    /// revision first.
+    /// Returns the key by which replacements are applied: the earliest message first, and of one message the
+    /// latest revision first.
     fn order(&self) -> (Timestamp, Reverse<u8>) {
         (self.time, Reverse(self.revision))
     }
@@ -72,8 +72,8 @@ pub(crate) struct Fetched {
     pub(crate) ended: Ended,
     /// How many envelopes have been validated so far.
     validated_count: usize,
-    /// The latest timestamp among the envelopes. If the neighbour has more numbered lines to send, only the
-    /// envelopes that were fetched by numbers count.
+    /// The latest timestamp among the envelopes. If the neighbour has more numbered messages to send, only
+    /// the envelopes that were fetched by numbers count.
     pub(crate) latest: Timestamp,
     /// Whether any envelope was new to this node.
     pub(crate) has_news: bool,
@@ -169,7 +169,7 @@ impl Intake {
         self.rooms_with_unreadable.extract_if(.., |other| other == room).count() > 0
     }
 
-    /// Validates the next message that a neighbour has sent, stores it and posts it. Returns whether it is
+    /// Validates the next message that a neighbour has sent, stores it and batches it. Returns whether it is
     /// new.
     ///
     /// # Errors
@@ -201,7 +201,7 @@ impl Intake {
         let Verified { envelope, header, is_retained_only } =
             match open_fetched(room, (id, data), peer, has_age, shared, cx) {
                 Ok(Some(verified)) if verified.envelope.body.is_said() => verified,
-                // The message is known or out of range, or has no lines.
+                // The message is known or out of range, or has no messages.
                 Ok(_) => return Ok(false),
                 // An honest neighbour may not recognise weak keys, or may read messages that this node
                 // cannot.
@@ -223,7 +223,7 @@ impl Intake {
         let is_within_rate = *author == shared.membership.local()
             || shared.membership.moderation().admit_fetched(
                 author,
-                (time, envelope.body.lines()),
+                (time, envelope.body.messages()),
                 author_rates,
                 *began,
             );
@@ -235,23 +235,23 @@ impl Intake {
             None => shared.clocks.date_by_time(shown_ms),
         };
         entry.arrived = shared.clocks.steady();
-        let post = Post { written: entry.said, ..Post::new(envelope, &header, id, Origin::Earlier) };
-        // A line below the *floor* belongs to a part of the history of which this node no longer knows what
-        // has arrived. It may have been delivered before, so it counts only as a retained value.
+        let batch = Batch { written: entry.said, ..Batch::new(envelope, &header, id, Origin::Earlier) };
+        // A message below the *floor* belongs to a part of the history of which this node no longer knows
+        // what has arrived. It may have been delivered before, so it counts only as a retained value.
         if is_retained_only || shared.log.is_below_floor(room, &entry) {
-            return Ok(!is_ignored && shared.log.append_retained(room, post, entry, &shared.clocks, cx));
+            return Ok(!is_ignored && shared.log.append_retained(room, batch, entry, &shared.clocks, cx));
         }
         if is_ignored {
-            shared.ignore(post, room, cx);
+            shared.ignore(batch, room, cx);
             return Ok(false);
         }
-        shared.log.push_goodbyes(room, &post, &header.endings, &shared.clocks);
+        shared.log.push_goodbyes(room, &batch, &header.endings, &shared.clocks);
         let source = Fetch {
             exchange_duration: *exchange_duration,
-            is_from_author: post.author == *peer,
-            was_live: self.has_seen(&post.author, post.time),
+            is_from_author: batch.author == *peer,
+            was_live: self.has_seen(&batch.author, batch.time),
         };
-        Ok(accept_recovered(room, post, entry, source, shared, cx))
+        Ok(accept_recovered(room, batch, entry, source, shared, cx))
     }
 
     /// Records a fetched message that this node cannot read now. A later *notice*, the room's state as its
@@ -278,7 +278,7 @@ impl Intake {
 /// Decodes and verifies a fetched message. `has_age` is set if the neighbour has reported the message's age.
 ///
 /// Returns `None` if the message is known or its time is out of range. If it is another version of a known
-/// line, that version is applied first.
+/// message, that version is applied first.
 fn open_fetched(
     room: &Room,
     (id, data): (MessageId, &[u8]),
@@ -304,14 +304,15 @@ fn open_fetched(
             return Ok(None);
         }
     }
-    // Only its number shows whether a line that is older than the history has arrived before.
+    // Only its number shows whether a message that is older than the history has arrived before.
     let since = match header.place.run {
         0 => history.since(shared.clocks.time()),
         _ => shared.log.compared_since(room, &shared.clocks),
     };
     let is_old = !has_age && time < since;
     let is_too_old = is_old && !message.is_retained();
-    // A `run` of 0 means that the line has no number. Only such a line is dropped for a time in the future.
+    // A `run` of 0 means that the message has no number. Only such a message is dropped for a time in the
+    // future.
     let is_too_new = header.place.run == 0 && shared.clocks.is_future(time);
     if is_too_old || is_too_new {
         cx.stats.stale = cx.stats.stale.wrapping_add(1);
@@ -370,7 +371,7 @@ fn store_unreadable_id(room: &Room, data: &[u8], from: &PeerId, shared: &mut Sha
 
 /// Looks ahead for replacements in the next envelopes of an exchange, so that a deleted text is not shown.
 /// *Keepers* (nodes that store a room without reading it) and older nodes, which report no ages, send deleted
-/// lines along with their deletions. Returns `false` if no envelope was left to search.
+/// messages along with their deletions. Returns `false` if no envelope was left to search.
 fn preview(fetched: &mut Fetched, shared: &Shared) -> bool {
     let Fetched { ended, previewed_count, datings, replacements, .. } = fetched;
     let without_age = (*previewed_count..datings.len()).filter(|at| datings[*at].is_none());

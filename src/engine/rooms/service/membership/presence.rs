@@ -184,9 +184,9 @@ impl Membership {
         cx: &mut Context<'_>,
     ) -> bool {
         let Envelope { author, room, nick, body, .. } = envelope;
-        // `Said` is a line (a message of a user or program), `Here` an announcement, and `Gone` a goodbye.
+        // `Said` is a message (a message of a user or program), `Here` an announcement, and `Gone` a goodbye.
         match body {
-            // A line does not bring back a member that has just failed, since the member may be unable to
+            // A message does not bring back a member that has just failed, since the member may be unable to
             // receive.
             Body::Said(_)
                 if self
@@ -215,7 +215,7 @@ impl Membership {
                 }
                 self.on_left(room.clone(), *author, Departure::Goodbye, clocks);
             }
-            Body::Unknown(_) | Body::Letter(_) => {
+            Body::Unknown(_) | Body::Direct(_) => {
                 cx.stats.unknown = cx.stats.unknown.wrapping_add(1);
                 logs::debug!("{author} sent a message of an unknown kind");
                 return false;
@@ -260,8 +260,8 @@ impl Membership {
     }
 
     /// Notifies the MQTT server whether the author of a live envelope is a broker, too. A broker with warren
-    /// 0.2 numbers no lines, so its run is 0. It does not announce itself as a broker, and is recognised by
-    /// sending a *series*, the numbered envelopes of an MQTT server.
+    /// 0.2 numbers no messages, so its run is 0. It does not announce itself as a broker, and is recognised
+    /// by sending a *series*, the numbered envelopes of an MQTT server.
     fn note_broker(&mut self, envelope: &Envelope, place: SequenceNumber, is_announced: bool) {
         let Envelope { author, room, nick, body, .. } = envelope;
         if !self.is_broker(room) {
@@ -300,7 +300,7 @@ impl Membership {
         let now = clocks.now();
         let is_muted = self.moderation.is_muted(author);
         let Some(state) = self.joined.get_mut(room) else { return Ok(()) };
-        // Typing marks have their own rate limit, and do not count against the member's lines.
+        // Typing marks have their own rate limit, and do not count against the member's messages.
         if features::MAIL.is_built
             && kind == TYPING
             && let Some(is_within_rate) = state.presence.on_typing_mark(author, now)

@@ -125,7 +125,7 @@ impl Membership {
     }
 
     /// Unsubscribes from a private room of which this node is no longer a member. The room stays listed as
-    /// closed, so that typed lines do not go to a public room.
+    /// closed, so that typed messages do not go to a public room.
     fn on_closed(&mut self, room: &Room, now: Instant, clocks: &Clocks, cx: &mut Context<'_>) {
         let Some(state) = self.joined.get_mut(room) else { return };
         state.subscription.leave(&self.codecs, cx.mesh, now);

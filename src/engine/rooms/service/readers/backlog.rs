@@ -1,8 +1,8 @@
 //! The *backlog* collects earlier messages of a room, which `Readers` then shows in one piece in frontends
 //! for people, such as the terminal. It does no I/O.
 //!
-//! A *line* is one message, and a batch can have several. A *correction* edits or deletes a line. *Data* are
-//! messages for programs, and a *retained* value is the current one of its subject.
+//! A *message* is one message, and a batch can have several. A *correction* edits or deletes a message.
+//! *Data* are messages for programs, and a *retained* value is the current one of its subject.
 
 use crate::{
     base::{
@@ -24,8 +24,9 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    /// Replaces a line with its later `version`, and removes the quotes of that line, which have its earlier
-    /// text. A correction is replaced too, if `version` has the same time and corrects the same line.
+    /// Replaces a message with its later `version`, and removes the quotes of that message, which have its
+    /// earlier text. A correction is replaced too, if `version` has the same time and corrects the same
+    /// message.
     pub(super) fn replace(&mut self, version: &Message) {
         for message in &mut self.messages {
             let corrects = |message: &Message| message.links.as_ref()?.corrects;
@@ -41,9 +42,9 @@ impl Backlog {
         }
     }
 
-    /// Adds each line of a message.
+    /// Adds each message of a message.
     pub(super) fn push(&mut self, message: &Message, now: Timestamp) {
-        message.unpack(&mut |line| self.push_line(line, now));
+        message.unpack(&mut |single| self.push_message(single, now));
     }
 
     /// Returns two lists: the chat, and all other messages.
@@ -55,8 +56,8 @@ impl Backlog {
         self.messages.into_iter().partition(|message| message.content.is_conversation()).into()
     }
 
-    /// Inserts a line by its time, and trims the backlog once enough bytes were added.
-    fn push_line(&mut self, message: &Message, now: Timestamp) {
+    /// Inserts a message by its time, and trims the backlog once enough bytes were added.
+    fn push_message(&mut self, message: &Message, now: Timestamp) {
         let at = self.messages.partition_point(|other| other.time_ms <= message.time_ms);
         self.messages.insert(at, message.clone());
         self.bytes_since_trim += size(message);

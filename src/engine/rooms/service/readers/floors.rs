@@ -1,18 +1,18 @@
-//! Records in the cursor of a reader that begins at a time how many lines each author had written by then.
+//! Records in the cursor of a reader that begins at a time how many messages each author had written by then.
 //!
-//! The history may drop those lines before the reader resumes, and then only their numbers are left. Without
-//! the record, a gap would count them as lost.
+//! The history may drop those messages before the reader resumes, and then only their numbers are left.
+//! Without the record, a gap would count them as lost.
 
 use crate::{
     base::model::limits::CLOCKS_AGREE,
     engine::{
-        api::start_point::{LineInfo, StartPoint},
+        api::start_point::{MessageInfo, StartPoint},
         rooms::history::{Entry, ledger::Ledger, runs::End},
     },
 };
 
-/// Gives the cursor a floor in each run that may matter to the reader, just after the last line from before
-/// the reader's start. `entries` are the room's messages in memory.
+/// Gives the cursor a floor in each run that may matter to the reader, just after the last message from
+/// before the reader's start. `entries` are the room's messages in memory.
 pub(super) fn set_floors<'a>(
     start_point: &mut StartPoint,
     ledger: &Ledger,
@@ -24,10 +24,10 @@ pub(super) fn set_floors<'a>(
     let mut partly_wanted = Vec::new();
     for run in runs {
         let head = run.head();
-        let last = LineInfo::of(&head, None);
+        let last = MessageInfo::of(&head, None);
         if !start_point.wants(&last) {
             start_point.cursor.set_floor(last.end);
-        } else if !start_point.wants(&LineInfo::first_of(&head)) {
+        } else if !start_point.wants(&MessageInfo::first_of(&head)) {
             partly_wanted.push(run.id());
         }
     }
@@ -35,12 +35,12 @@ pub(super) fn set_floors<'a>(
         if partly_wanted.is_empty() {
             return;
         }
-        let line = entry.line_info();
+        let message = entry.message_info();
         // The ledger's runs are sorted by their IDs.
         if let Ok(at) = partly_wanted.binary_search(&entry.run())
-            && !start_point.wants(&line)
+            && !start_point.wants(&message)
         {
-            start_point.cursor.set_floor(line.end);
+            start_point.cursor.set_floor(message.end);
             partly_wanted.remove(at);
         }
     }

@@ -17,7 +17,7 @@ use crate::{
                 Entry,
                 query::{Found, Query},
             },
-            service::{Requester, presentation::present, privacy::decode_post, shared::Shared},
+            service::{Requester, presentation::present, privacy::decode_batch, shared::Shared},
         },
     },
 };
@@ -66,15 +66,15 @@ pub(crate) fn answer_log_request(request: &LogRequest, found: &Found, shared: &S
 /// Decodes a stored entry for the server. Returns `None` if the entry has no offset or no message to show.
 fn decode_envelope(room: &Room, entry: &Entry, shared: &Shared) -> Option<WholeEnvelope> {
     let (offset, origin) = entry.offset?;
-    let mut post = decode_post(&shared.membership.privacy().private_rooms, room, entry, origin)?;
-    present(room, &mut post, shared);
+    let mut batch = decode_batch(&shared.membership.privacy().private_rooms, room, entry, origin)?;
+    present(room, &mut batch, shared);
     Some(WholeEnvelope {
-        rank: post.standing.rank,
+        rank: batch.standing.rank,
         position: None,
         offsets: entry.offsets(),
-        age: shared.log.age_of(room, &post, &shared.clocks),
-        is_earlier: post.is_earlier(),
-        is_outdated: post.is_outdated(offset),
-        message: *post.message?,
+        age: shared.log.age_of(room, &batch, &shared.clocks),
+        is_earlier: batch.is_earlier(),
+        is_outdated: batch.is_outdated(offset),
+        message: *batch.message?,
     })
 }

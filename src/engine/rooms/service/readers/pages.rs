@@ -1,16 +1,16 @@
 //! Feeds the readers that are behind the end of a room's log, for `Readers::poll`. They get the stored
-//! messages, or *entries*, page by page. For the *lines* (messages) that the history no longer has, they get
-//! reports called *gaps*.
+//! messages, or *entries*, page by page. For the *messages* (messages) that the history no longer has, they
+//! get reports called *gaps*.
 //!
 //! A *reader* is a client that reads a room, and its *feed* is its state there. A reader that is behind has a
 //! *bookmark*, the *offset* (position in the log) at which it continues. A *follower* is a reader that also
-//! has a *cursor*, which records how far it has read so that it can resume. A *run* is the sequence of lines
-//! that an author has numbered since one start.
+//! has a *cursor*, which records how far it has read so that it can resume. A *run* is the sequence of
+//! messages that an author has numbered since one start.
 //!
-//! The log has lines in the order of delivery, which is not always their author's order: if line 2 was given
-//! up and is fetched afterwards, the log reads 1, 3, 4, 2. A follower that has yet to read line 3 takes a
-//! *detour*: it first gets line 2 from an extra query, and then continues at its bookmark. Its cursor makes
-//! it skip line 2 where the log has it.
+//! The log has messages in the order of delivery, which is not always their author's order: if message 2 was
+//! given up and is fetched afterwards, the log reads 1, 3, 4, 2. A follower that has yet to read message 3
+//! takes a *detour*: it first gets message 2 from an extra query, and then continues at its bookmark. Its
+//! cursor makes it skip message 2 where the log has it.
 
 use std::{
     collections::VecDeque,
@@ -24,9 +24,9 @@ use crate::{
         features,
         model::{
             Room, Timestamp,
+            batch::{Appended, Batch, Origin},
             cursor::{Author, Cursor, author_of},
             dating::{Steady, millis},
-            post::{Appended, Origin, Post},
         },
     },
     engine::{
@@ -34,7 +34,7 @@ use crate::{
             delivery::{Cache, Delivery},
             feed::Feed,
             queue::Queue,
-            start_point::{LineInfo, StartPoint},
+            start_point::{MessageInfo, StartPoint},
         },
         rooms::{
             history::{
@@ -46,7 +46,7 @@ use crate::{
             },
             limits,
             order::Order,
-            service::{Requester, presentation::present, privacy::decode_post, shared::Shared},
+            service::{Requester, presentation::present, privacy::decode_batch, shared::Shared},
         },
     },
 };
@@ -63,8 +63,8 @@ pub(crate) struct Page {
     has_more: bool,
     /// The earliest time of arrival of the entries that the reader wants.
     pub(crate) since: Steady,
-    /// Whether the page is a *detour*: its lines were appended late, but their author wrote them before the
-    /// line at the bookmark.
+    /// Whether the page is a *detour*: its messages were appended late, but their author wrote them before
+    /// the message at the bookmark.
     is_detour: bool,
 }
 
@@ -84,7 +84,7 @@ impl Page {
         Page { entries: found.entries.into(), has_more: found.continues_at.is_some(), ..self }
     }
 
-    /// Replaces a line of the page with its later version.
+    /// Replaces a message of the page with its later version.
     pub(super) fn update(&mut self, room: &Room, version: &Entry) {
         if self.room == *room {
             for entry in &mut self.entries {
@@ -152,7 +152,7 @@ impl Readers {
                 return;
             }
             let Some(state) = shared.log.logged(&feed.room) else { return feed.finish_catching_up(queue) };
-            // The page of a paused detour is outdated if late lines were appended during the pause.
+            // The page of a paused detour is outdated if late messages were appended during the pause.
             let is_outdated = |page: &Page| {
                 page.is_detour && was_paused && page.log_length <= state.order.ledger.late_offset
             };
@@ -194,7 +194,7 @@ impl Readers {
 /// Returns the page at a reader's bookmark, or the query for that page if it is not in memory.
 fn next_page(feed: &Feed, order: &Order, shared: &Shared) -> Next {
     let from = feed.bookmark.unwrap_or_default();
-    // The *ledger* records which lines of each run have arrived, and the length of the log.
+    // The *ledger* records which messages of each run have arrived, and the length of the log.
     let end = order.ledger.counts.length;
     let mut found = shared.log.history().answer(&feed.room, &Query::FromOffset(from), Steady::MIN);
     if shared.log.has_disk() && from < end {
@@ -209,8 +209,8 @@ fn next_page(feed: &Feed, order: &Order, shared: &Shared) -> Next {
             count += 1;
         }
         if count == 0 {
-            // The query can skip entries that arrived well before the reader's start: no line arrives before
-            // it is written, and the margin covers the longest time for which a line is held.
+            // The query can skip entries that arrived well before the reader's start: no message arrives
+            // before it is written, and the margin covers the longest time for which a message is held.
             let since = feed
                 .start_point()
                 .filter(|start_point| !start_point.is_resumed && from == 0)
@@ -231,7 +231,7 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
     let now = shared.clocks.time();
     let mut has_progressed = false;
     while let Some(entry) = page.entries.front() {
-        let line = entry.line_info();
+        let message = entry.message_info();
         let offsets = entry.offsets();
         let bookmark = feed.bookmark.unwrap_or_default();
         // The reader's queue has enough for now.
@@ -246,12 +246,12 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
             is_optional_for(feed, entry) && shared.log.is_expired(room, entry, &shared.clocks);
         // The offset up to which the reader has read the log after this entry. A detour does not advance it.
         let mark = if page.is_detour { bookmark } else { offsets.end };
-        let is_wanted = feed.wants(&line) && !is_skipped_as_expired;
+        let is_wanted = feed.wants(&message) && !is_skipped_as_expired;
         if is_wanted
             && offsets.end > bookmark
             && let Some((_, origin)) = entry.offset
-            && let Some(mut post) =
-                decode_post(&shared.membership.privacy().private_rooms, room, entry, origin)
+            && let Some(mut batch) =
+                decode_batch(&shared.membership.privacy().private_rooms, room, entry, origin)
         {
             if !page.is_detour
                 && let Some(query) = detour_query(feed, entry, &order.ledger)
@@ -261,18 +261,18 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
                     Page { is_detour: true, ..Page::new(feed, order.ledger.counts.length) },
                 );
             }
-            if awaits_earlier(feed, &post, shared) {
+            if awaits_earlier(feed, &batch, shared) {
                 feed.is_paused = true;
                 return Next::Page(page);
             }
-            present(room, &mut post, shared);
+            present(room, &mut batch, shared);
             let is_late = !page.is_detour && order.ledger.was_overtaken(entry.run(), offsets.start);
-            let age = shared.log.age_of(room, &post, &shared.clocks);
-            let is_first_of_run = feed.cursor().position(line.end.author, post.place.run).is_none();
+            let age = shared.log.age_of(room, &batch, &shared.clocks);
+            let is_first_of_run = feed.cursor().position(message.end.author, batch.place.run).is_none();
             if is_first_of_run {
                 report_unseen_starts(feed, queue, bookmark, order, shared);
             }
-            let appended = &Appended { offset: Some(offsets.start), is_late, ..post.into() };
+            let appended = &Appended { offset: Some(offsets.start), is_late, ..batch.into() };
             let may_precede = &|author, run, other| order.ledger.run_order.may_precede(author, run, other);
             let mut delivery =
                 Delivery { room, appended, mark, now, age, may_precede, cache: Cache::default() };
@@ -281,10 +281,10 @@ fn read_page(feed: &mut Feed, queue: &mut Queue, mut page: Page, order: &Order, 
                 return Next::Page(page);
             }
         } else if !is_wanted {
-            feed.leave_out(line.end, now);
+            feed.leave_out(message.end, now);
         }
-        // If the feed does not want the line now, it has received it or left it out, which is progress.
-        if !feed.wants(&line) {
+        // If the feed does not want the message now, it has received it or left it out, which is progress.
+        if !feed.wants(&message) {
             has_progressed = true;
         }
         feed.bookmark = Some(mark);
@@ -315,32 +315,32 @@ fn has_begun(feed: &Feed, run: &Run) -> bool {
     feed.cursor().position(author, run_id).is_some()
 }
 
-/// Whether a resumed reader has to wait before a post, because earlier lines may still be fetched. This
-/// happens if the node was stopped while it caught up: it has stored lines that follow missing ones, and may
-/// have appended them to the log before the reader was back.
-fn awaits_earlier(feed: &Feed, post: &Post, shared: &Shared) -> bool {
+/// Whether a resumed reader has to wait before a batch, because earlier messages may still be fetched. This
+/// happens if the node was stopped while it caught up: it has stored messages that follow missing ones, and
+/// may have appended them to the log before the reader was back.
+fn awaits_earlier(feed: &Feed, batch: &Batch, shared: &Shared) -> bool {
     let Some(state) = shared.log.logged(&feed.room).filter(|state| !state.has_caught_up) else {
         return false;
     };
     let is_resumed = feed.start_point().is_some_and(|start_point| start_point.is_resumed);
-    if !is_resumed || !post.is_earlier() || post.author == shared.membership.local() {
+    if !is_resumed || !batch.is_earlier() || batch.author == shared.membership.local() {
         return false;
     }
-    let author = author_of(&post.author);
+    let author = author_of(&batch.author);
     let schedule = &shared.exchanges.schedule;
-    // `leaves_run`: the post belongs to another run than the one that the reader last read from this author,
-    // and that run's end is unknown. No number shows whether its last lines are missing, so the reader waits
-    // only while this node is asking its neighbours. A node without neighbours thus does not wait long.
+    // `leaves_run`: the batch belongs to another run than the one that the reader last read from this author,
+    // and that run's end is unknown. No number shows whether its last messages are missing, so the reader
+    // waits only while this node is asking its neighbours. A node without neighbours thus does not wait long.
     let leaves_run = feed.cursor().latest(author).is_some_and(|read| {
-        read.next.run != post.place.run
+        read.next.run != batch.place.run
             && state.order.ledger.get((author, read.next.run)).is_none_or(|run| run.end == End::Open)
     });
     let awaits_first_exchange =
         shared.clocks.now() < state.joined_at + HISTORY_FIRST && !state.order.is_settled();
     let is_asking =
         awaits_first_exchange || schedule.is_running(&feed.room) || schedule.is_fetching(&feed.room);
-    let lacks_earlier_lines = feed.missed_lines_before(post) > 0;
-    lacks_earlier_lines || (leaves_run && is_asking)
+    let lacks_earlier_messages = feed.missed_messages_before(batch) > 0;
+    lacks_earlier_messages || (leaves_run && is_asking)
 }
 
 /// Moves a reader to the offset `end`, before which the history has nothing more. At the end of the log,
@@ -356,18 +356,18 @@ fn read_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
     report_unseen_starts(feed, queue, end, order, shared);
     for run in order.ledger.runs() {
         if let Some(head) = head_for(feed, run, order, shared) {
-            feed.is_paused = feed.missed_lines_before(&head) > 0 && awaits_earlier(feed, &head, shared);
+            feed.is_paused = feed.missed_messages_before(&head) > 0 && awaits_earlier(feed, &head, shared);
             if feed.is_paused {
                 return;
             }
-            // A run is *cut* if its author has crashed, and does not know how many lines the run had.
-            // `skip_to` reports a crash at the run's `end_offset`. A late line moves that offset, so the
+            // A run is *cut* if its author has crashed, and does not know how many messages the run had.
+            // `skip_to` reports a crash at the run's `end_offset`. A late message moves that offset, so the
             // crash is checked here too.
             let is_cut = run.end == End::Unknown
                 && has_begun(feed, run)
                 && feed.start_point().is_some_and(|start_point| run.end_offset > start_point.offset);
             let is_heard = false;
-            feed.report_gap(&Post { is_cut, ..head }, is_heard, end, shared.clocks.time(), queue);
+            feed.report_gap(&Batch { is_cut, ..head }, is_heard, end, shared.clocks.time(), queue);
         }
     }
     feed.finish_catching_up(queue);
@@ -378,11 +378,11 @@ fn skip_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
     let start = feed.bookmark.unwrap_or_default();
     feed.skip_to(end, order.ledger.forgotten_end);
     report_unseen_starts(feed, queue, start, order, shared);
-    // A run may have lines from before and after this node joined. If the later part begins in the skipped
-    // range, and the reader was there for it, its missing lines count as a loss for the reader.
+    // A run may have messages from before and after this node joined. If the later part begins in the skipped
+    // range, and the reader was there for it, its missing messages count as a loss for the reader.
     for run in order.ledger.runs() {
         // A floor is the exact number at which the reader began, unless its client has dropped positions.
-        let first = LineInfo::first_of(&run.head()).end;
+        let first = MessageInfo::first_of(&run.head()).end;
         let begins_at_floor = feed.cursor().floor(first) > 0 && !feed.cursor().is_partial;
         let continues_at_floor = begins_at_floor && run.end_offset > start && !has_begun(feed, run);
         if let Some(PartSinceJoin { offset, number, written_until }) = run.since_join
@@ -394,13 +394,13 @@ fn skip_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
     }
     for run in order.ledger.runs().filter(|run| run.end_offset > start && run.end_offset <= end) {
         if let Some(head) = head_for(feed, run, order, shared) {
-            // Lines are *heard* if they were written while the reader was there, so that their absence is a
-            // loss.
+            // Messages are *heard* if they were written while the reader was there, so that their absence is
+            // a loss.
             let is_heard = run
                 .since_join
                 .is_some_and(|part| feed.was_present_for(&head, run.end_offset - 1, part.written_until));
             feed.report_gap(
-                &Post { is_cut: run.end == End::Unknown, ..head },
+                &Batch { is_cut: run.end == End::Unknown, ..head },
                 is_heard,
                 start,
                 shared.clocks.time(),
@@ -426,16 +426,16 @@ fn report_unseen_starts(
             && feed.misses_start(&run.head(), unseen.until)
         {
             let mut first = presented_head(&feed.room, run, shared);
-            first.place.number = unseen.lines;
-            first.is_cut = run.end == End::Unknown && unseen.lines == run.next_number;
+            first.place.number = unseen.messages;
+            first.is_cut = run.end == End::Unknown && unseen.messages == run.next_number;
             feed.report_unseen_start(&first, cursor_offset, shared.clocks.time(), queue);
         }
     }
 }
 
-/// Returns the head of a run, if a follower may have missed some of the run's lines. The *head* is a post
-/// without lines that shows how far the author has counted.
-fn head_for(feed: &Feed, run: &Run, order: &Order, shared: &Shared) -> Option<Post> {
+/// Returns the head of a run, if a follower may have missed some of the run's messages. The *head* is a batch
+/// without messages that shows how far the author has counted.
+fn head_for(feed: &Feed, run: &Run, order: &Order, shared: &Shared) -> Option<Batch> {
     let start_point = feed.start_point()?;
     // A run that the follower has not begun to read concerns it if both of the following hold. A cursor is
     // *native* if its offsets are those of this node's log, so only then do they show whether the run has
@@ -447,7 +447,7 @@ fn head_for(feed: &Feed, run: &Run, order: &Order, shared: &Shared) -> Option<Po
 }
 
 /// Returns the head of a run, with its author's name as readers see it.
-fn presented_head(room: &Room, run: &Run, shared: &Shared) -> Post {
+fn presented_head(room: &Room, run: &Run, shared: &Shared) -> Batch {
     let mut head = run.head();
     if features::HISTORY.is_built && head.nick.is_none() {
         // The disk has no names of a private room's members.
@@ -457,17 +457,17 @@ fn presented_head(room: &Room, run: &Run, shared: &Shared) -> Post {
     head
 }
 
-/// Returns the query for the unread lines that an entry's author wrote before the entry, but that were
+/// Returns the query for the unread messages that an entry's author wrote before the entry, but that were
 /// appended after it.
 fn detour_query(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
     let offsets = entry.offsets();
     let (author, entry_run) = entry.run();
     let next_unread_in = |run_id| feed.cursor().position(author, run_id).map(|read| read.next.number);
-    let has_late_lines_after_entry = ledger.late_offset >= offsets.end;
-    if !feed.is_follower() || !has_late_lines_after_entry {
+    let has_late_messages_after_entry = ledger.late_offset >= offsets.end;
+    if !feed.is_follower() || !has_late_messages_after_entry {
         return None;
     }
-    // A search from this bookmark has found nothing, and no late line was appended since.
+    // A search from this bookmark has found nothing, and no late message was appended since.
     let is_known_fruitless = feed.fruitless_search.is_some_and(|(bookmark, log_length)| {
         feed.bookmark == Some(bookmark) && log_length > ledger.late_offset
     });
@@ -483,8 +483,8 @@ fn detour_query(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
         let seems_earlier = run_id < entry_run && run.last_written_at <= entry.said.at;
         run_id == entry_run || ledger.run_order.precedes(author, run_id, entry_run).unwrap_or(seems_earlier)
     };
-    // The author's runs that still have lines after the entry in the log, although they are the entry's own
-    // run or an earlier one.
+    // The author's runs that still have messages after the entry in the log, although they are the entry's
+    // own run or an earlier one.
     let late_runs = || {
         ledger.runs().filter(|run| run.end_offset > offsets.end && run.id().0 == author).filter(is_not_newer)
     };
@@ -500,7 +500,7 @@ fn detour_query(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
 
     let mut wants = Vec::new();
     for (_, run_id) in late_runs().map(Run::id) {
-        // Of the entry's own run, only the lines before the entry are wanted.
+        // Of the entry's own run, only the messages before the entry are wanted.
         let (fits, end_number) = if run_id == entry_run {
             (entry_run_fits, entry.place.number)
         } else {
@@ -511,12 +511,16 @@ fn detour_query(feed: &Feed, entry: &Entry, ledger: &Ledger) -> Option<Query> {
             wants.push(Want { run: (author, run_id), numbers, only_chat: false, since: Steady::MIN });
         }
     }
-    (!wants.is_empty()).then_some(Query::Lines { wants, after: Timestamp::default(), max_bytes: QUERY_BYTES })
+    (!wants.is_empty()).then_some(Query::Messages {
+        wants,
+        after: Timestamp::default(),
+        max_bytes: QUERY_BYTES,
+    })
 }
 
 /// Whether a client's cursor has the capacity to keep an author's new positions while the reader passes some
-/// offsets. Otherwise a reader that resumes on the way would get the lines of a detour again where the log
-/// has them, so those lines are delivered late instead.
+/// offsets. Otherwise a reader that resumes on the way would get the messages of a detour again where the log
+/// has them, so those messages are delivered late instead.
 fn keeps_positions(cursor: &Cursor, author: Author, offsets: Range<u64>, ledger: &Ledger) -> bool {
     let mut author_positions = 0;
     let mut other_positions = 0;

@@ -9,7 +9,7 @@ use super::Readers;
 use crate::{
     base::model::{
         Content, Room,
-        post::{Origin, Post},
+        batch::{Batch, Origin},
     },
     engine::{
         api::{
@@ -27,7 +27,7 @@ use crate::{
                 query::{Found, Query},
             },
             limits,
-            service::{Requester, presentation::present, privacy::decode_post, shared::Shared},
+            service::{Requester, presentation::present, privacy::decode_batch, shared::Shared},
         },
     },
 };
@@ -96,8 +96,8 @@ pub(super) fn give_retained(
     let max_bytes = queue.max_read_ahead_bytes().min(QUERY_BYTES);
     let state = shared.log.logged(room);
     let history = shared.log.history();
-    let mut give = |post: Post, entry: &Entry| {
-        let data = post.message.as_ref().and_then(|message| message.content.data());
+    let mut give = |batch: Batch, entry: &Entry| {
+        let data = batch.message.as_ref().and_then(|message| message.content.data());
         // Pass on a value always, but a deletion only if the reader may have got a value to delete. The
         // history numbers retained values as they arrive, and `first_serial` is the number of this subject's
         // first value. So the test is whether the subject existed during an earlier pass.
@@ -107,7 +107,7 @@ pub(super) fn give_retained(
                 && !shared.log.is_expired(room, entry, &shared.clocks)
                 && state.is_some_and(|state| state.order.ledger.has(entry.author(), entry.place));
             let is_stored = is_on_disk || history.is_message(room, entry.time, &entry.id);
-            feed.queue_retained(&post, &entry.line_info(), is_stored, queue);
+            feed.queue_retained(&batch, &entry.message_info(), is_stored, queue);
         }
         !queue.is_filled()
     };
@@ -175,10 +175,10 @@ fn list(
 ) -> Option<(Query, ValueRequest)> {
     shared.want_history(room);
     let mut messages = Vec::new();
-    let mut collect = |post: Post, _: &Entry| {
-        let age = shared.log.age_of(room, &post, &shared.clocks);
-        if let Some(message) = post.message {
-            messages.push((*message, post.standing.rank, age));
+    let mut collect = |batch: Batch, _: &Entry| {
+        let age = shared.log.age_of(room, &batch, &shared.clocks);
+        if let Some(message) = batch.message {
+            messages.push((*message, batch.standing.rank, age));
         }
         true
     };
@@ -209,8 +209,8 @@ fn payloads(
     }
     let payload = |subject: &u64| {
         let entry = value(subject)?.with_envelope(loaded)?;
-        let post = decode_post(&shared.membership.privacy().private_rooms, room, &entry, Origin::Earlier)?;
-        Some(post.message?.content.data()?.bytes.clone())
+        let batch = decode_batch(&shared.membership.privacy().private_rooms, room, &entry, Origin::Earlier)?;
+        Some(batch.message?.content.data()?.bytes.clone())
     };
     if loaded.iter().any(Entry::is_shed) {
         responder.send(Err(unreadable_values()));
@@ -226,7 +226,7 @@ fn continue_walk(
     room: &Room,
     mut walk: Walk,
     (loaded, max_bytes): (&[Entry], usize),
-    recipient: &mut dyn FnMut(Post, &Entry) -> bool,
+    recipient: &mut dyn FnMut(Batch, &Entry) -> bool,
     shared: &Shared,
 ) -> Step {
     let history = shared.log.history();
@@ -246,14 +246,15 @@ fn continue_walk(
             };
             unreadable_count += u32::from(entry.is_shed());
             let private_rooms = &shared.membership.privacy().private_rooms;
-            if let Some(mut post) = decode_post(private_rooms, room, &entry, Origin::Earlier) {
-                present(room, &mut post, shared);
-                if let Some(Content::Data(data)) = post.message.as_mut().map(|message| &mut message.content) {
+            if let Some(mut batch) = decode_batch(private_rooms, room, &entry, Origin::Earlier) {
+                present(room, &mut batch, shared);
+                if let Some(Content::Data(data)) = batch.message.as_mut().map(|message| &mut message.content)
+                {
                     data.is_retained = true;
                     let bytes_per_scan = FEED_BYTES / limits::FEED_SCANS_PER_TURN;
                     work += limits::FEED_DECODE_COST + data.bytes.len() / bytes_per_scan;
                 }
-                wants_more = recipient(post, &entry);
+                wants_more = recipient(batch, &entry);
             }
         }
         walk.bookmark = Some((entry.time, entry.id));

@@ -2,16 +2,17 @@
 //! runs in a task of its own and cannot borrow the log, so it sends an *errand* to the node's loop.
 //! `run_errand` starts the query that the errand needs, and `supply` sends the result back.
 //!
-//! A *neighbour* is a connected member, and a *line* is one message. A *run* is the lines that an author has
-//! numbered since one start. The *ledger* records which lines of each run have arrived, and a *checkpoint* is
-//! how far a neighbour's ledger has been read. Neighbours compare either *by numbers*, using their ledgers,
-//! or by time, one *window* (span of time) after the other. A *sweep* is a series of such windows.
+//! A *neighbour* is a connected member, and a *message* is one message. A *run* is the messages that an
+//! author has numbered since one start. The *ledger* records which messages of each run have arrived, and a
+//! *checkpoint* is how far a neighbour's ledger has been read. Neighbours compare either *by numbers*, using
+//! their ledgers, or by time, one *window* (span of time) after the other. A *sweep* is a series of such
+//! windows.
 //!
 //! An errand has one of four needs. The first three are the steps of a comparison by numbers:
 //!
 //! - `Runs`: list this node's runs that have changed since the neighbour's checkpoint.
-//! - `Wants`: choose the lines that this node wants of the runs that the neighbour has listed.
-//! - `Lines`: read the lines that the neighbour wants.
+//! - `Wants`: choose the messages that this node wants of the runs that the neighbour has listed.
+//! - `Lines`: read the messages that the neighbour wants.
 //! - `Window`: read this node's messages in a window, for a comparison by time.
 
 use std::time::Duration;
@@ -27,7 +28,7 @@ use crate::{
         dating::{Dating, Steady, millis},
     },
     engine::{
-        api::start_point::LineInfo,
+        api::start_point::MessageInfo,
         limits::HISTORY_YOUNG,
         rooms::{
             history::{
@@ -48,13 +49,13 @@ impl Recovery {
     /// Builds the link through which an exchange with a peer sends its errands. `max_bytes` bounds the
     /// messages in a window that this node proposes: see [`Link::max_window_bytes`].
     pub(super) fn link(&self, room: &Room, peer: &PeerId, max_bytes: usize, shared: &Shared) -> Link {
-        // A keeper stores a private room without its key. It cannot decrypt line numbers, so it sends no
+        // A keeper stores a private room without its key. It cannot decrypt message numbers, so it sends no
         // request by numbers.
         let is_keeper = shared.membership.privacy().is_keeper_of(room);
         let order = if is_keeper { None } else { shared.log.logged(room).map(|state| &state.order) };
         let checkpoint = order.and_then(|order| order.ledger.checkpoint(peer));
         let request = order.map(|order| {
-            // The peer's list of runs is also the receipt for this node's undelivered lines. The margin
+            // The peer's list of runs is also the receipt for this node's undelivered messages. The margin
             // allows for the time that the request travels.
             let receipts_since = order
                 .ledger
@@ -91,7 +92,7 @@ pub(crate) fn run_errand(errand: DataRequest, shared: &mut Shared) -> Option<()>
         Need::Wants(ref runs) if has_disk && ledger.forgotten_end > 0 => {
             Some(Query::Runs(numbers::decode_runs(runs, now).iter().map(|run| run.id).collect()))
         }
-        Need::Lines(ref wants, most) => Some(numbers::decode_wants(wants, most, now)?),
+        Need::Messages(ref wants, most) => Some(numbers::decode_wants(wants, most, now)?),
         // A comparison by numbers leaves out the messages without a number.
         Need::Window { mut window, max_window_bytes, only_unnumbered, .. } if has_disk || only_unnumbered => {
             let since = shared.log.compared_since(room, &shared.clocks);
@@ -118,12 +119,12 @@ pub(crate) fn run_errand(errand: DataRequest, shared: &mut Shared) -> Option<()>
     Some(())
 }
 
-/// Widens a peer's query to this node's undelivered lines, even if the peer wants none that are so old.
+/// Widens a peer's query to this node's undelivered messages, even if the peer wants none that are so old.
 fn include_undelivered(query: &mut Query, undelivered: &Undelivered) {
     let Some(kept_since) = undelivered.kept_since() else { return };
     match query {
         Query::Changed { since, .. } => *since = kept_since.min(*since),
-        Query::Lines { wants, .. } => {
+        Query::Messages { wants, .. } => {
             for want in wants.iter_mut().filter(|want| want.run.0 == undelivered.author) {
                 want.since = want.since.min(kept_since);
             }
@@ -152,7 +153,7 @@ pub(crate) fn supply(
         Need::Wants(runs) => {
             response.bytes = wants(&room, &peer, &runs, shared).unwrap_or_default();
         }
-        Need::Lines(_, bytes) => {
+        Need::Messages(_, bytes) => {
             response.found = found.unwrap_or_default();
             if let Some((first, until)) = response.found.entries.first().zip(response.found.continues_at) {
                 shared
@@ -173,7 +174,7 @@ pub(crate) fn supply(
                 // each exchange.
                 response.selection.leave_out_from(shared.clocks.hybrid().now().ahead(limits::CLOCK_AHEAD));
             }
-            // The unnumbered lines at the start of a sweep do not show whether the sweep continues.
+            // The unnumbered messages at the start of a sweep do not show whether the sweep continues.
             if has_retained || !only_unnumbered {
                 shared.exchanges.on_served(peer, &response.selection.window);
             }
@@ -211,24 +212,24 @@ impl PendingResponse {
     }
 }
 
-/// Encodes which lines this node wants of the `runs` that a neighbour has listed.
+/// Encodes which messages this node wants of the `runs` that a neighbour has listed.
 fn wants(room: &Room, peer: &PeerId, runs: &[u8], shared: &Shared) -> Option<Vec<u8>> {
     let order = &shared.log.logged(room)?.order;
     let now = shared.clocks.steady();
     let since = wanted_since(room, order, shared);
     let mut wants = numbers::wants(&numbers::decode_runs(runs, now), shared.log.budget(room), &|run| {
         // The ordering stage knows from which number on its readers need the run, which it judges by the
-        // run's first line.
+        // run's first message.
         let began = Dating { at: run.began, is_exact: true, is_shown_time_trusted: false };
         let (author, run_id) = run.id;
-        let needed_from_number = order.first_needed_number(&LineInfo::first(author, run_id, began));
+        let needed_from_number = order.first_needed_number(&MessageInfo::first(author, run_id, began));
         Interest {
-            received_lines: order.ledger.get(run.id).map(|run| &run.received_lines),
+            received_messages: order.ledger.get(run.id).map(|run| &run.received_messages),
             needed_from_number,
             since,
         }
     });
-    // Lines of runs that the ledger may have forgotten are not requested, since they could be delivered
+    // Messages of runs that the ledger may have forgotten are not requested, since they could be delivered
     // twice.
     for want in &mut wants {
         let floor = order.ledger.floor(want.run, want.numbers.start);
@@ -240,11 +241,11 @@ fn wants(room: &Room, peer: &PeerId, runs: &[u8], shared: &Shared) -> Option<Vec
     Some(numbers::encode_wants(&wants, order.ledger.checkpoint(peer).unwrap_or_default().after, now))
 }
 
-/// Returns the time from which on this node wants lines. Even a node that only visits the room, and wants no
-/// history, allows a margin for the time that its request travels.
+/// Returns the time from which on this node wants messages. Even a node that only visits the room, and wants
+/// no history, allows a margin for the time that its request travels.
 fn wanted_since(room: &Room, order: &Order, shared: &Shared) -> Steady {
     let wants_history = shared.log.logged(room).is_some_and(|state| state.wants_history);
-    // Lines from before `horizon` are fetched only as history, or if their absence would be a loss.
+    // Messages from before `horizon` are fetched only as history, or if their absence would be a loss.
     let is_chat = true;
     let age = if wants_history { shared.log.max_age(room, is_chat) } else { Duration::ZERO };
     order.listening.horizon - millis(age.max(limits::GOSSIP_SPREAD_TIME))

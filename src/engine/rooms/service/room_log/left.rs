@@ -10,13 +10,13 @@ use super::RoomLog;
 use crate::{
     base::{
         features,
-        model::{Room, Timestamp, limits::ROOMS, post::Origin},
+        model::{Room, Timestamp, batch::Origin, limits::ROOMS},
     },
     engine::rooms::{
         history::{Entry, ledger::Ledger},
         service::{
             clocks::Clocks,
-            privacy::{Privacy, decode_post_with_header},
+            privacy::{Privacy, decode_batch_with_header},
         },
     },
 };
@@ -105,13 +105,13 @@ impl RoomLog {
     /// Gives stored messages that have no offset yet to the ordering stage.
     pub(super) fn push_stored(&mut self, room: &Room, entries: &[Entry], privacy: &Privacy, clocks: &Clocks) {
         for entry in entries {
-            if let Some((post, header)) =
-                decode_post_with_header(&privacy.private_rooms, room, entry, Origin::Earlier)
+            if let Some((batch, header)) =
+                decode_batch_with_header(&privacy.private_rooms, room, entry, Origin::Earlier)
             {
-                // The first line of a run may have waited for the end of the previous run.
-                self.push_goodbyes(room, &post, &header.endings, clocks);
+                // The first message of a run may have waited for the end of the previous run.
+                self.push_goodbyes(room, &batch, &header.endings, clocks);
                 let is_new = true;
-                self.push(room, post, is_new, clocks);
+                self.push(room, batch, is_new, clocks);
             }
         }
     }

@@ -15,9 +15,9 @@ use crate::{
     base::{
         model::{
             Data, MessageId, Room,
+            batch::{Batch, Origin, Standing},
             cursor::author_of,
             dating::Steady,
-            post::{Origin, Post, Standing},
         },
         mutex::Mutex,
     },
@@ -56,12 +56,12 @@ impl RoomLog {
     pub(crate) fn track_lone_value(
         &mut self,
         room: &Room,
-        post: &Post,
+        batch: &Batch,
         is_alone: bool,
         version_to_exceed: Version,
         clocks: &Clocks,
     ) {
-        let Some((data, id)) = retained_value(post) else { return };
+        let Some((data, id)) = retained_value(batch) else { return };
         let Some(state) = self.rooms.get_mut(room) else { return };
         let lone_values = &mut state.lone_values;
         let subject = data.subject.hash();
@@ -76,7 +76,7 @@ impl RoomLog {
         let used_bytes: usize =
             lone_values.iter().map(|value| value.data.bytes.len() + limits::LONE_VALUE_BYTES).sum();
         if used_bytes < limits::LONE_BYTES
-            && let Origin::Client(client) = post.origin
+            && let Origin::Client(client) = batch.origin
             && let Some(entry) = self.history.retained_value(room, subject)
         {
             lone_values.push(LoneValue {
@@ -92,23 +92,24 @@ impl RoomLog {
         }
     }
 
-    /// Returns whether a post has won or lost against the other values of its subject, if it is a retained
+    /// Returns whether a batch has won or lost against the other values of its subject, if it is a retained
     /// value.
-    pub(crate) fn standing(&self, room: &Room, post: &Post, clocks: &Clocks) -> Standing {
-        let Some((data, id)) = retained_value(post) else { return Standing::default() };
+    pub(crate) fn standing(&self, room: &Room, batch: &Batch, clocks: &Clocks) -> Standing {
+        let Some((data, id)) = retained_value(batch) else { return Standing::default() };
         let history = &self.history;
         let subject = data.subject.hash();
         let mut lone_values = self.rooms.get(room).into_iter().flat_map(|state| &state.lone_values);
-        let competing = lone_values.find(|own| own.subject == subject && own.id != id && !post.is_own());
+        let competing = lone_values.find(|own| own.subject == subject && own.id != id && !batch.is_own());
         // Readers that have a lone value must not go back to an older value: neither to one that the lone
         // value overrules, nor to one from the history that is no longer current.
         let is_superseded = || {
-            post.is_earlier() && history.retained_value(room, subject).is_some_and(|current| current.id != id)
+            batch.is_earlier()
+                && history.retained_value(room, subject).is_some_and(|current| current.id != id)
         };
         if let Some(own) = competing
             && (self.overrules(room, own, clocks) || is_superseded())
         {
-            // Report the post as having lost: it has the lowest rank, and its winner is at the log's start.
+            // Report the batch as having lost: it has the lowest rank, and its winner is at the log's start.
             return Standing { rank: 0, winner_offset: Some(0) };
         }
         history.standing(room, subject, &id)
@@ -154,8 +155,8 @@ impl RoomLog {
     }
 }
 
-/// Returns the data and the ID of a post, if it is a retained value.
-fn retained_value(post: &Post) -> Option<(&Data, MessageId)> {
-    let message = post.message.as_ref()?;
+/// Returns the data and the ID of a batch, if it is a retained value.
+fn retained_value(batch: &Batch) -> Option<(&Data, MessageId)> {
+    let message = batch.message.as_ref()?;
     Some((message.content.data().filter(|data| data.is_retained)?, message.id))
 }

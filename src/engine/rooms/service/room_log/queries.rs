@@ -1,9 +1,9 @@
 //! The methods by which other parts read the log and its limits. The answer to a `Query` is queued for
 //! `Rooms` to pass on: within the same step if it comes from memory, and later if it comes from the disk.
 //!
-//! A *line* is one message, an *entry* is a stored envelope, and a *post* is a decoded one. A *run* is the
-//! lines that an author has numbered since one start, and the *ledger* records which of them have arrived. A
-//! line of this node is *queued* while no other member has it.
+//! A *message* is one message, an *entry* is a stored envelope, and a *batch* is a decoded one. A *run* is
+//! the messages that an author has numbered since one start, and the *ledger* records which of them have
+//! arrived. A message of this node is *queued* while no other member has it.
 
 use std::time::Duration;
 
@@ -15,10 +15,10 @@ use crate::{
         features,
         model::{
             HistoryExtent, Keep, MessageId, Room, Timestamp,
+            batch::{Batch, Origin},
             cursor::author_of,
             dating::{Steady, millis},
-            large::BodyId,
-            post::{Origin, Post},
+            large::PayloadId,
         },
     },
     engine::{
@@ -28,7 +28,7 @@ use crate::{
             envelope::Unverified,
             history::{
                 Entry, History,
-                ledger::{link_progress::LeafLinkStates, undelivered::StoredLine},
+                ledger::{link_progress::LeafLinkStates, undelivered::StoredMessage},
                 query::{Found, Query},
             },
             service::{Requester, clocks::Clocks},
@@ -51,13 +51,13 @@ impl RoomLog {
         self.history.keep()
     }
 
-    /// Answers whether the node still has all lines that a client has queued and that no member has fetched.
-    /// `has_body` tells whether the node still has the separate payload of a large message.
-    pub(crate) fn check_queued_lines_kept(
+    /// Answers whether the node still has all messages that a client has queued and that no member has
+    /// fetched. `has_body` tells whether the node still has the separate payload of a large message.
+    pub(crate) fn check_queued_messages_kept(
         &mut self,
         room: &Room,
         client: u32,
-        has_body: &dyn Fn(BodyId) -> bool,
+        has_body: &dyn Fn(PayloadId) -> bool,
         answer: Sender<Result<Answer, Refusal>>,
     ) {
         match self.logged(room).and_then(|state| state.inputs.for_client(client)) {
@@ -66,18 +66,23 @@ impl RoomLog {
             }
             // The payload of the client's first large message is gone.
             Some(_) => self.answer_input_check(false, &answer),
-            // No line of this client waits for a member.
+            // No message of this client waits for a member.
             None => self.answer_input_check(true, &answer),
         }
     }
 
-    /// Sends the result of [`Self::check_queued_lines_kept`]. `has_all_lines` is set if no line was dropped.
-    pub(crate) fn answer_input_check(&self, has_all_lines: bool, answer: &Sender<Result<Answer, Refusal>>) {
+    /// Sends the result of [`Self::check_queued_messages_kept`]. `has_all_messages` is set if no message was
+    /// dropped.
+    pub(crate) fn answer_input_check(
+        &self,
+        has_all_messages: bool,
+        answer: &Sender<Result<Answer, Refusal>>,
+    ) {
         let bound = if self.has_disk() { "--keep-disk" } else { "--keep-bytes" };
         let why = format!(
             "the node has dropped the first of these messages, which no member has; raise its {bound}"
         );
-        reply(answer, if has_all_lines { Ok(Answer::Done) } else { Err(Refusal::NotStored(why)) });
+        reply(answer, if has_all_messages { Ok(Answer::Done) } else { Err(Refusal::NotStored(why)) });
     }
 
     /// Returns the `--keep-disk` that is in force, or `None` for the default.
@@ -90,7 +95,7 @@ impl RoomLog {
         self.store().and_then(|store| store.max_bytes).unwrap_or_else(|| self.history.budget(room) as u64)
     }
 
-    /// Returns the extent of a room's history, and the number of its queued lines.
+    /// Returns the extent of a room's history, and the number of its queued messages.
     pub(crate) fn extent(&self, room: &Room) -> HistoryExtent {
         let stored = self.store().and_then(|store| store.archive.extent(room));
         let ledger =
@@ -155,30 +160,30 @@ impl RoomLog {
         let cutoff = clocks.steady() - millis(self.max_age(room, entry.is_chat()));
         let is_waiting = |state: &LoggedRoom| {
             let ledger = &state.order.ledger;
-            ledger.undelivered.is_waiting(&StoredLine::of(entry), ledger.queued > 0)
+            ledger.undelivered.is_waiting(&StoredMessage::of(entry), ledger.queued > 0)
         };
         entry.arrived < cutoff && !self.logged(room).is_some_and(is_waiting)
     }
 
-    /// Whether a message has arrived before. The ledger knows numbered lines, and the history knows the other
-    /// messages.
+    /// Whether a message has arrived before. The ledger knows numbered messages, and the history knows the
+    /// other messages.
     pub(crate) fn has_received_before(&self, room: &Room, message: &Unverified, id: &MessageId) -> bool {
-        match (message.first_line_number(), self.rooms.get(room)) {
+        match (message.first_message_number(), self.rooms.get(room)) {
             (Some(place), Some(state)) => state.order.ledger.has(author_of(&message.author()), place),
             _ => self.history.has(room, message.time(), id),
         }
     }
 
-    /// Whether a line may have arrived before, in a run that this node has forgotten. The *floor* is the time
-    /// up to which that is possible.
+    /// Whether a message may have arrived before, in a run that this node has forgotten. The *floor* is the
+    /// time up to which that is possible.
     ///
-    /// Neighbours send such lines if they compare by time, or have not counted the time for which they were
-    /// off. A line without a number may have arrived before if a full disk has dropped such lines of its
-    /// author up to its time.
+    /// Neighbours send such messages if they compare by time, or have not counted the time for which they
+    /// were off. A message without a number may have arrived before if a full disk has dropped such messages
+    /// of its author up to its time.
     pub(crate) fn is_below_floor(&self, room: &Room, entry: &Entry) -> bool {
         let floor =
             self.rooms.get(room).map(|state| state.order.ledger.floor(entry.run(), entry.place.number));
-        // The run is 0 if the line has no number.
+        // The run is 0 if the message has no number.
         let is_below = match entry.place.run {
             0 => self
                 .store()
@@ -194,35 +199,35 @@ impl RoomLog {
         is_below
     }
 
-    /// Returns a lower bound on how long ago a post was written. Only the MQTT server needs it.
-    pub(crate) fn age_of(&self, room: &Room, post: &Post, clocks: &Clocks) -> Duration {
+    /// Returns a lower bound on how long ago a batch was written. Only the MQTT server needs it.
+    pub(crate) fn age_of(&self, room: &Room, batch: &Batch, clocks: &Clocks) -> Duration {
         if !features::MQTT.is_built {
             return Duration::ZERO;
         }
-        // A post from gossip counts as written just now, but the author's clock may show that it has waited
+        // A batch from gossip counts as written just now, but the author's clock may show that it has waited
         // on the way.
         let author_now = match self.rooms.get(room) {
-            Some(state) if post.origin == Origin::Gossip => {
-                state.order.author_time(post, clocks.now()).unwrap_or_default()
+            Some(state) if batch.origin == Origin::Gossip => {
+                state.order.author_time(batch, clocks.now()).unwrap_or_default()
             }
             _ => Timestamp::default(),
         };
-        let claimed_age = Duration::from_millis(author_now.ms().saturating_sub(post.time.ms()));
+        let claimed_age = Duration::from_millis(author_now.ms().saturating_sub(batch.time.ms()));
         let age_by_author = if claimed_age < HISTORY_YOUNG { claimed_age } else { Duration::ZERO };
         let travel_ms = 0;
-        let dating = clocks.date_by_age(post.written, post.time.shown_ms(post.lead), travel_ms);
-        let age_of_retained = clocks.age_of_retained(post, post.author == self.local);
+        let dating = clocks.date_by_age(batch.written, batch.time.shown_ms(batch.lead), travel_ms);
+        let age_of_retained = clocks.age_of_retained(batch, batch.author == self.local);
         dating.age(clocks.steady()).max(age_by_author).max(age_of_retained)
     }
 
-    /// Loads the run of a post from the disk, if the ledger in memory may have dropped that run.
-    pub(super) fn look_up_run(&mut self, room: &Room, post: &Post) {
-        let run = (author_of(&post.author), post.place.run);
+    /// Loads the run of a batch from the disk, if the ledger in memory may have dropped that run.
+    pub(super) fn look_up_run(&mut self, room: &Room, batch: &Batch) {
+        let run = (author_of(&batch.author), batch.place.run);
         // `forgotten_end` is 0 until the ledger first drops a run from memory.
         let is_forgotten = |state: &LoggedRoom| {
             state.order.ledger.forgotten_end > 0 && state.order.ledger.get(run).is_none()
         };
-        if self.store().is_some() && post.place.number > 0 && self.logged(room).is_some_and(is_forgotten) {
+        if self.store().is_some() && batch.place.number > 0 && self.logged(room).is_some_and(is_forgotten) {
             self.query(room, Query::Runs(vec![run]), Requester::Ledger);
         }
     }

@@ -1,8 +1,8 @@
-//! Guards this node's *queued* lines, which no other member has yet. It tells whether the disk has space for
-//! another, and remembers where each client's input begins. `RoomLog::check_queued_lines_kept` uses that to find
-//! out whether the history has dropped any of the input.
+//! Guards this node's *queued* messages, which no other member has yet. It tells whether the disk has space
+//! for another, and remembers where each client's input begins. `RoomLog::check_queued_messages_kept` uses
+//! that to find out whether the history has dropped any of the input.
 //!
-//! A *line* is one message, and a client's *input* is all the lines that it has queued. A *body* is the
+//! A *message* is one message, and a client's *input* is all the messages that it has queued. A *body* is the
 //! payload of a large value, which is stored separately.
 
 use std::time::Instant;
@@ -16,7 +16,7 @@ use crate::{
             Room, Timestamp,
             cursor::{Author, SequenceNumber, author_of},
             dating::Steady,
-            large::BodyId,
+            large::PayloadId,
         },
     },
     engine::rooms::{
@@ -30,17 +30,17 @@ use crate::{
     },
 };
 
-/// The inputs of the latest clients that have queued lines in a room, the latest first.
+/// The inputs of the latest clients that have queued messages in a room, the latest first.
 #[derive(Default)]
 pub(super) struct Inputs(Vec<Input>);
 
-/// The first line of a client, and the body of its first large value. The oldest data is dropped first, so a
-/// node that has these two also has the rest.
+/// The first message of a client, and the body of its first large value. The oldest data is dropped first, so
+/// a node that has these two also has the rest.
 #[derive(Clone, Copy)]
 pub(super) struct Input {
     client: u32,
-    line: SequenceNumber,
-    pub(super) body: Option<BodyId>,
+    message: SequenceNumber,
+    pub(super) body: Option<PayloadId>,
 }
 
 impl RoomLog {
@@ -71,7 +71,7 @@ impl RoomLog {
         }
     }
 
-    /// Returns how many of the `queued` lines that a room's ledger counts are still in the history.
+    /// Returns how many of the `queued` messages that a room's ledger counts are still in the history.
     pub(super) fn remaining_queued(&self, room: &Room, queued: u64) -> u64 {
         if let Some(store) = self.store() {
             return store.archive.remaining_queued(room, queued);
@@ -81,17 +81,17 @@ impl RoomLog {
         }
         let local = author_of(&self.local);
         let own = self.history.entries(room, Timestamp::default()).filter(|entry| entry.author() == local);
-        queued.min(own.map(|entry| u64::from(entry.lines)).sum())
+        queued.min(own.map(|entry| u64::from(entry.messages)).sum())
     }
 }
 
 impl Inputs {
-    /// Records a queued line of a client. Only the client's first line and first body are kept. `message` is
-    /// the content of the line, which may refer to a body.
-    pub(super) fn note(&mut self, client: u32, line: SequenceNumber, message: &Body) {
+    /// Records a queued message of a client. Only the client's first message and first body are kept.
+    /// `message` is the content of the message, which may refer to a body.
+    pub(super) fn note(&mut self, client: u32, number: SequenceNumber, message: &Body) {
         let mut input = match self.0.iter().position(|input| input.client == client) {
             Some(index) => self.0.remove(index),
-            None => Input { client, line, body: None },
+            None => Input { client, message: number, body: None },
         };
         if features::HAS_LARGE
             && input.body.is_none()
@@ -102,7 +102,7 @@ impl Inputs {
                 content.data().filter(|data| !data.is_retained).and_then(|data| Some(data.large()?.id()));
         }
         self.0.insert(0, input);
-        // Remember as many clients as the node does for keeping each client's lines in order.
+        // Remember as many clients as the node does for keeping each client's messages in order.
         self.0.truncate(limits::CHAINED_CLIENTS);
     }
 
@@ -112,12 +112,12 @@ impl Inputs {
 }
 
 impl Input {
-    /// Returns the query for the client's first line. A query returns its first match even with a
+    /// Returns the query for the client's first message. A query returns its first match even with a
     /// `max_bytes` of 0.
     pub(super) fn query(self, author: Author) -> Query {
-        let run = (author, self.line.run);
-        let numbers = self.line.number..self.line.after(1).number;
+        let run = (author, self.message.run);
+        let numbers = self.message.number..self.message.after(1).number;
         let wants = vec![Want { run, numbers, only_chat: false, since: Steady::MIN }];
-        Query::Lines { wants, after: Timestamp::default(), max_bytes: 0 }
+        Query::Messages { wants, after: Timestamp::default(), max_bytes: 0 }
     }
 }

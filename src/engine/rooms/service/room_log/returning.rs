@@ -130,11 +130,11 @@ fn note_late_commands<'a>(stored: &mut Ledger, in_memory: &Ledger, entries: impl
     };
     // The number after the latest message of each author.
     let mut reached = FlatMap::<Author, SequenceNumber>::default();
-    let mut advance = |author: Author, first: SequenceNumber, lines: u32| {
+    let mut advance = |author: Author, first: SequenceNumber, messages: u32| {
         let next = reached.get_or_insert(author, first);
         let is_late = is_before(author, first, *next);
         if !is_late {
-            *next = first.after(lines);
+            *next = first.after(messages);
         }
         is_late
     };
@@ -147,7 +147,7 @@ fn note_late_commands<'a>(stored: &mut Ledger, in_memory: &Ledger, entries: impl
     let mut late = stored.leaf_links.late.clone().unwrap_or_default();
     late.on_timely();
     for entry in entries {
-        if advance(entry.author(), entry.place, entry.lines) {
+        if advance(entry.author(), entry.place, entry.messages) {
             // The hub has yet to find out which of these messages are commands.
             late.on_late(entry.offsets().start, entry.offsets().end, &|_| true);
         } else {

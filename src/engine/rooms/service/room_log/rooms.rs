@@ -1,8 +1,8 @@
 //! The log's state for each joined room, from joining to leaving: since when this node listens, which part of
 //! the past it wants, and how far it has caught up with its neighbours.
 //!
-//! A *line* is one message, and a *neighbour* is a connected member. A room's *ledger* records which lines
-//! have arrived.
+//! A *message* is one message, and a *neighbour* is a connected member. A room's *ledger* records which
+//! messages have arrived.
 
 use std::time::Instant;
 
@@ -38,7 +38,7 @@ use crate::{
 /// The log's state of one joined room. Other parts read it, and reach its ordering stage only through
 /// [`RoomLog::with_ordering_stage`].
 pub(crate) struct LoggedRoom {
-    /// The ordering stage, which holds messages until their authors' earlier lines have arrived.
+    /// The ordering stage, which holds messages until their authors' earlier messages have arrived.
     pub(crate) order: Order,
     pub(crate) joined_at: Instant,
     /// Whether messages from before the join are wanted. A node that only *visits* the room for a client
@@ -47,7 +47,7 @@ pub(crate) struct LoggedRoom {
     /// Whether this node has fetched all that its neighbours have since it joined, or has given up waiting
     /// for a neighbour.
     pub(crate) has_caught_up: bool,
-    /// Whether this node is leaving, and so stops waiting for missing lines that it could fetch when it is
+    /// Whether this node is leaving, and so stops waiting for missing messages that it could fetch when it is
     /// back.
     pub(crate) is_leaving: bool,
     /// Whether this node has stayed in the room, now or before it last left, as opposed to only visiting it.
@@ -57,11 +57,11 @@ pub(crate) struct LoggedRoom {
     /// When the *checkpoints* were last reset, because this node wanted more of the past. A checkpoint is how
     /// far this node has read a neighbour's ledger.
     rewound_at: Instant,
-    /// When this node last *queued* a line: accepted a line of its own that no neighbour got.
+    /// When this node last *queued* a message: accepted a message of its own that no neighbour got.
     last_queued_at: Instant,
-    /// The latest clients that have queued lines, until a member has fetched those.
+    /// The latest clients that have queued messages, until a member has fetched those.
     pub(super) inputs: Inputs,
-    /// The timestamp of the oldest signed line in the room's outbox.
+    /// The timestamp of the oldest signed message in the room's outbox.
     pub(super) outbox_from: Option<Timestamp>,
 }
 
@@ -72,11 +72,11 @@ impl LoggedRoom {
         if self.wants_history { Timestamp::default() } else { time.back(now - self.joined_at) }
     }
 
-    /// Returns a timestamp at or before the oldest line that waits in the queue or in the outbox.
+    /// Returns a timestamp at or before the oldest message that waits in the queue or in the outbox.
     pub(crate) fn waiting_from(&self) -> Option<Timestamp> {
         let ledger = &self.order.ledger;
         let first_queued_ms = ledger.undelivered.first_queued_ms;
-        // A line gets its timestamp a moment before it is queued.
+        // A message gets its timestamp a moment before it is queued.
         let queue_from = (ledger.queued > 0 && first_queued_ms > 0)
             .then(|| Timestamp::from_ms(first_queued_ms).back(GOSSIP_SPREAD_TIME));
         queue_from.into_iter().chain(self.outbox_from).min()
@@ -140,8 +140,8 @@ impl RoomLog {
     }
 
     /// With a disk, makes this node count as listening since it first *stayed* in a room, that is, joined it
-    /// for the user and not as a visitor. Lines that were written while the node was off are then fetched, or
-    /// reported as lost.
+    /// for the user and not as a visitor. Messages that were written while the node was off are then fetched,
+    /// or reported as lost.
     pub(crate) fn listen_since_first_stay(&mut self, room: &Room, is_private: bool, clocks: &Clocks) {
         let steady = clocks.steady();
         let now_ms = clocks.time().ms();
@@ -159,8 +159,8 @@ impl RoomLog {
         let start_by_wall_clock =
             now_ms.checked_sub(first_stay_ms).map(|elapsed_ms| steady - elapsed_ms.cast_signed());
         order.listening.start = first_stay.min(start_by_wall_clock.unwrap_or(first_stay));
-        // Lines from before the `horizon` are fetched only as history, or if their absence would be a loss.
-        // Without a usable wall clock, the horizon moves to the distant past.
+        // Messages from before the `horizon` are fetched only as history, or if their absence would be a
+        // loss. Without a usable wall clock, the horizon moves to the distant past.
         order.listening.horizon =
             order.listening.horizon.min(first_stay).min(start_by_wall_clock.unwrap_or(-LONGEST));
         // The ID of this start has to reach the disk, since *cursors*, the readers' positions, refer to it.
@@ -183,7 +183,7 @@ impl RoomLog {
     }
 
     /// Resets the checkpoints, so that the next *exchanges* (comparisons of the history with a neighbour's)
-    /// cover all runs again. A *run* is the lines that an author has numbered since one start.
+    /// cover all runs again. A *run* is the messages that an author has numbered since one start.
     pub(crate) fn reset_checkpoints(&mut self, room: &Room, clocks: &Clocks) {
         if let Some(state) = self.rooms.get_mut(room) {
             state.order.ledger.rewind_checkpoints();
@@ -198,8 +198,9 @@ impl RoomLog {
         }
     }
 
-    /// Registers a reader, so that the ordering stage waits for the lines that the reader would miss. Returns
-    /// the reader's start point, and whether neighbours have to be asked for older lines than before.
+    /// Registers a reader, so that the ordering stage waits for the messages that the reader would miss.
+    /// Returns the reader's start point, and whether neighbours have to be asked for older messages than
+    /// before.
     pub(crate) fn add_reader(
         &mut self,
         room: &Room,
@@ -213,8 +214,8 @@ impl RoomLog {
         let present = Present { mark: Mark { log: ledger.id, offset: ledger.counts.length }, time, steady };
         let mut start_point = StartPoint::new(start, present, &|id| Some(ledger.counts_of(id)?.length));
         if start_point.is_from_now {
-            // The reader wants no earlier lines, so its cursor starts behind the lines of each run that is
-            // under way.
+            // The reader wants no earlier messages, so its cursor starts behind the messages of each run that
+            // is under way.
             for run in ledger.runs() {
                 let is_under_way = run.end == End::Open && run.next_number > 0;
                 if is_under_way && run.last_written_at >= listening.start {
@@ -225,12 +226,12 @@ impl RoomLog {
             return Some((start_point, false));
         }
         listening.add_reader(start_point.clone());
-        // A cursor from before this node began gets the lines that other members have kept, however old they
-        // are.
+        // A cursor from before this node began gets the messages that other members have kept, however old
+        // they are.
         let last_read_at = start_point.last_read_at().unwrap_or(-LONGEST);
         // A cursor is native if it has the offsets of this node's own log. For any other stored cursor, the
-        // *horizon*, from which on this node fetches all lines, moves back to where the reader stopped. That
-        // is done only if it is earlier by more than half of the time for which the history is kept.
+        // *horizon*, from which on this node fetches all messages, moves back to where the reader stopped.
+        // That is done only if it is earlier by more than half of the time for which the history is kept.
         let is_foreign_cursor = start_point.is_resumed && !start_point.is_native;
         let wants_older = is_foreign_cursor && last_read_at < listening.horizon - keep_ms / 2;
         if wants_older {
@@ -239,13 +240,13 @@ impl RoomLog {
         Some((start_point, wants_older))
     }
 
-    /// Counts lines of this node that were accepted although no neighbour gets them now. `client` is the
+    /// Counts messages of this node that were accepted although no neighbour gets them now. `client` is the
     /// client that has asked for queueing.
     pub(crate) fn on_queued(
         &mut self,
         room: &Room,
         client: Option<u32>,
-        line: SequenceNumber,
+        message: SequenceNumber,
         body: &Body,
         clocks: &Clocks,
     ) {
@@ -254,21 +255,21 @@ impl RoomLog {
         if ledger.queued == 0 {
             ledger.undelivered.first_queued_ms = clocks.time().ms();
         }
-        ledger.queued += u64::from(body.lines());
+        ledger.queued += u64::from(body.messages());
         state.last_queued_at = clocks.now();
         let Some(client) = client else { return };
         // The client expects a receiver, even if this node has never met one.
         ledger.undelivered.add_own(clocks.steady());
         ledger.queued_since.get_or_insert(clocks.steady());
-        self.note_input(room, client, line, body);
+        self.note_input(room, client, message, body);
     }
 
-    /// Remembers a client's lines for [`Self::check_queued_lines_kept`].
-    pub(crate) fn note_input(&mut self, room: &Room, client: u32, line: SequenceNumber, body: &Body) {
+    /// Remembers a client's messages for [`Self::check_queued_messages_kept`].
+    pub(crate) fn note_input(&mut self, room: &Room, client: u32, message: SequenceNumber, body: &Body) {
         if features::CONTROL.is_built
             && let Some(state) = self.rooms.get_mut(room)
         {
-            state.inputs.note(client, line, body);
+            state.inputs.note(client, message, body);
         }
     }
 
@@ -278,13 +279,13 @@ impl RoomLog {
         joined.chain(self.parked_ledgers())
     }
 
-    /// Returns the rooms that this node is not in, but in which it has lines that no member has.
+    /// Returns the rooms that this node is not in, but in which it has messages that no member has.
     pub(crate) fn left_rooms_with_queue(&self) -> impl Iterator<Item = &Room> {
         self.parked_ledgers().filter(|(_, ledger)| ledger.queued > 0).map(|(room, _)| room)
     }
 
     /// Records how far an exchange has read a neighbour's ledger, and clears the queue if the neighbour now
-    /// has the queued lines. Returns whether the neighbour was sent all that it wants.
+    /// has the queued messages. Returns whether the neighbour was sent all that it wants.
     ///
     /// `latest_old` is the latest timestamp in an exchange that brought nothing new, and otherwise `None`.
     pub(crate) fn record_exchange(
@@ -297,7 +298,8 @@ impl RoomLog {
         let has_compared_queue = ended.by_numbers.is_some() || self.has_compared_queue(ended);
         let Some(state) = self.rooms.get_mut(&ended.room) else { return false };
         let ledger = &mut state.order.ledger;
-        // `None` if the two sides have compared their histories by time only, and not by the lines' numbers.
+        // `None` if the two sides have compared their histories by time only, and not by the messages'
+        // numbers.
         let outcome = ended.by_numbers.as_ref();
         let before = ledger.checkpoint(&ended.peer).unwrap_or_default();
         match outcome {
@@ -314,14 +316,14 @@ impl RoomLog {
             None if ended.window.until > Timestamp::default() => ledger.set_checkpoint(&ended.peer, None),
             None => {}
         }
-        // If this node has sent as much as one exchange allows, the peer may still lack lines.
+        // If this node has sent as much as one exchange allows, the peer may still lack messages.
         let is_cut_short =
             ended.has_reached_send_limit || ended.sweep.is_some_and(|sweep| sweep.only_fetches);
         let has_sent_all_wanted = match outcome {
             Some(outcome) => outcome.has_sent_all_wanted,
             None => ended.until == Timestamp::END && !is_cut_short,
         };
-        // Queued lines are safe once a peer that stays has them. A peer that wants retained values stays,
+        // Queued messages are safe once a peer that stays has them. A peer that wants retained values stays,
         // since visitors want none. So does a keeper, which stores the room without reading it.
         let is_peer_staying = ended.wants_retained || ended.window.terms.is_some_and(|terms| terms.is_keeper);
         let has_sent_history = ended.result.is_ok() && has_sent_all_wanted && is_readable;
@@ -340,8 +342,9 @@ impl RoomLog {
         has_sent_all_wanted
     }
 
-    /// Requests a search for *stray edits*: edits that were missed when this node deleted one of its lines.
-    /// `time_ms` is the time shown for that line. The ledger records the request, so it outlasts a crash.
+    /// Requests a search for *stray edits*: edits that were missed when this node deleted one of its
+    /// messages. `time_ms` is the time shown for that message. The ledger records the request, so it outlasts
+    /// a crash.
     pub(crate) fn suspect_stray_edits(&mut self, room: &Room, time_ms: u64) {
         self.events.push_back(LogEvent::MayHaveStrayEdits { room: room.clone(), time_ms });
         if let Some(state) = self.rooms.get_mut(room) {
@@ -358,8 +361,8 @@ impl RoomLog {
     }
 
     /// Empties the ordering stage of a room that this node is leaving. Readers without a cursor get the held
-    /// posts, and a gap for the missing lines. Readers with a cursor get neither, so their cursors stay
-    /// before the missing lines.
+    /// batches, and a gap for the missing messages. Readers with a cursor get neither, so their cursors stay
+    /// before the missing messages.
     pub(crate) fn flush_ordering_stage(&mut self, room: &Room, clocks: &Clocks) {
         if let Some(state) = self.rooms.get_mut(room) {
             state.is_leaving = true;

@@ -1,12 +1,12 @@
 //! The part of `RoomLog` that works with the history on disk: it loads what a start finds there, commits
 //! changes, and delays answers and acknowledgements until their messages are stored.
 //!
-//! The `Archive` passes writes and queries to the database's thread. A room's *ledger* records which lines
+//! The `Archive` passes writes and queries to the database's thread. A room's *ledger* records which messages
 //! have arrived, and is *parked* while this node is not in the room.
 //!
-//! A *line* is one message, an *entry* is a stored envelope, and an *offset* is a position in a room's log. A
-//! *replacement* is the new version of an edited or deleted line, and a *correction* is the message that
-//! carries it. A *retained* value is the current one of its subject.
+//! A *message* is one message, an *entry* is a stored envelope, and an *offset* is a position in a room's
+//! log. A *replacement* is the new version of an edited or deleted message, and a *correction* is the message
+//! that carries it. A *retained* value is the current one of its subject.
 
 use std::{io, path::Path, time::Instant};
 
@@ -22,9 +22,9 @@ use crate::{
         logs,
         model::{
             Room, Timestamp,
+            batch::{Appended, Origin},
             cursor::author_of,
             dating::Steady,
-            post::{Appended, Origin},
             spans::Spans,
         },
     },
@@ -47,7 +47,7 @@ use crate::{
             service::{
                 Context, Requester,
                 clocks::Clocks,
-                privacy::{Privacy, decode_post},
+                privacy::{Privacy, decode_batch},
             },
         },
     },
@@ -80,7 +80,7 @@ pub(super) struct Store {
     pub(super) rooms_lacking_values: Vec<Room>,
     /// When messages first expire after this start of the node, or `None` once that has happened.
     first_expiry_at: Option<Instant>,
-    /// New versions of lines that are not committed yet. The lines themselves may not be in memory.
+    /// New versions of messages that are not committed yet. The messages themselves may not be in memory.
     uncommitted_replacements: Vec<(Room, Entry)>,
     /// The replacements within corrections that were imported from the history files of warren 0.2 or 0.3,
     /// which has not applied them.
@@ -109,7 +109,7 @@ pub(super) enum Waiter {
     /// The answer for a client.
     Answer(Sender<Result<Answer, Refusal>>, Box<Result<Answer, Refusal>>),
     /// An acknowledgement for an author that only sends: the author, the room's topic, and the numbers of the
-    /// lines that have arrived.
+    /// messages that have arrived.
     Acknowledgement(PeerId, TopicId, Spans),
 }
 
@@ -121,7 +121,7 @@ pub(crate) struct Restored {
     pub(crate) replay_from: Option<u64>,
     /// The messages with large values.
     pub(crate) large: Vec<Entry>,
-    /// Versions of lines that an older warren has not applied, the latest last.
+    /// Versions of messages that an older warren has not applied, the latest last.
     pub(crate) replacements: Vec<Vec<u8>>,
 }
 
@@ -264,7 +264,7 @@ impl Store {
         }
     }
 
-    /// Writes another version of a line.
+    /// Writes another version of a message.
     pub(super) fn replace(&mut self, room: &Room, version: &Entry, now: Instant) {
         self.archive.write(room, Write::Replace(version.clone()), now);
         self.uncommitted_replacements.retain(|(other, entry)| other != room || !version.replaces(entry));
@@ -380,8 +380,8 @@ impl RoomLog {
         }
     }
 
-    /// Acknowledges the lines that this node has of an author that only sends. The acknowledgement waits
-    /// until the lines are stored, if this node promises that.
+    /// Acknowledges the messages that this node has of an author that only sends. The acknowledgement waits
+    /// until the messages are stored, if this node promises that.
     pub(crate) fn acknowledge_when_stored(
         &mut self,
         room: &Room,
@@ -536,8 +536,8 @@ impl RoomLog {
                 _ => false,
             };
             for entry in Vec::from_iter(self.history.retained(room).filter(is_stored).cloned()) {
-                if let Some(post) = decode_post(&privacy.private_rooms, room, &entry, Origin::Earlier) {
-                    self.append(room, Appended { is_late: true, ..post.into() }, clocks);
+                if let Some(batch) = decode_batch(&privacy.private_rooms, room, &entry, Origin::Earlier) {
+                    self.append(room, Appended { is_late: true, ..batch.into() }, clocks);
                 }
             }
         }
@@ -570,8 +570,10 @@ impl RoomLog {
                     let mut answer = *answer;
                     match (&mut answer, failure.map(Refusal::NotStored)) {
                         (_, None) => {}
-                        // The client still has to learn how many of its lines were sent.
-                        (Ok(Answer::SentLines { refusal, .. }), Some(why)) => *refusal = Some(Box::new(why)),
+                        // The client still has to learn how many of its messages were sent.
+                        (Ok(Answer::SentMessages { refusal, .. }), Some(why)) => {
+                            *refusal = Some(Box::new(why))
+                        }
                         (_, Some(why)) => answer = Err(why),
                     }
                     reply(&to, answer);
@@ -648,9 +650,9 @@ impl RoomLog {
         self.store_mut().filter(|store| !store.archive.keep.is_lazy)
     }
 
-    /// Reports as a fault that lines below a [floor](Ledger::floor) are left out. Such lines are so old that
-    /// the ledger no longer knows whether they have arrived, so this node may never have had some of them.
-    /// That is no fault at a node without a disk, which remembers only recent lines.
+    /// Reports as a fault that messages below a [floor](Ledger::floor) are left out. Such messages are so old
+    /// that the ledger no longer knows whether they have arrived, so this node may never have had some of
+    /// them. That is no fault at a node without a disk, which remembers only recent messages.
     pub(crate) fn report_floor(&self, room: &Room) {
         if !self.has_disk() {
             return;

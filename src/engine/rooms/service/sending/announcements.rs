@@ -1,7 +1,7 @@
 //! The methods of `Sending` for the messages that the node writes by itself: *announcements* that it is
 //! online, *marks* (messages that are never stored) that it is typing or misses some members, *goodbyes* when
 //! it leaves, and the texts of `--publish`. These methods also begin and end this node's *run* in a room,
-//! which is its sequence of numbered lines there. An *ending* is the record of how a run has ended.
+//! which is its sequence of numbered messages there. An *ending* is the record of how a run has ended.
 
 use std::time::Instant;
 
@@ -11,9 +11,9 @@ use super::Sending;
 use crate::{
     base::model::{
         MessageId, Room,
+        batch::{Batch, Origin},
         cursor::{SequenceNumber, author_of},
         dating::Dating,
-        post::{Origin, Post},
     },
     engine::{
         api::{Answer, Event, Refusal},
@@ -36,13 +36,13 @@ impl Sending {
         identify_room(&mut self.endings, room, &shared.membership, shared.clocks.steady());
         let state = shared.log.logged(room);
         let own = author_of(&shared.membership.local());
-        // The ledger is the record of which lines of each run have arrived at this node.
+        // The ledger is the record of which messages of each run have arrived at this node.
         self.endings.on_joined(room, &|run| state?.order.ledger.get((own, run)));
         // If this node was recently restored from a backup, it reports that to the members by the ending of
-        // a run without lines.
+        // a run without messages.
         self.endings.add_restore_run(room, shared.clocks.hybrid().now(), shared.clocks.steady());
-        // Record the runs that a crash or a restore has cut short. Their lines may be lost, which has to be
-        // reported to leaves (devices that reach a room through one member) and to hubs (those members).
+        // Record the runs that a crash or a restore has cut short. Their messages may be lost, which has to
+        // be reported to leaves (devices that reach a room through one member) and to hubs (those members).
         self.note_cuts(room, shared);
         self.runs.insert(room.clone(), OwnRun::default());
         self.version_lookups.on_joined(room);
@@ -85,8 +85,8 @@ impl Sending {
                         // Ask who is still in the room.
                         self.publish_mark(room, marks::MISSING, &[], shared, cx);
                     }
-                    // The backlog is the number of this node's lines that no other member is known to have.
-                    // While there are any, the announcement is repeated.
+                    // The backlog is the number of this node's messages that no other member is known to
+                    // have. While there are any, the announcement is repeated.
                     if sealed.header.backlog > 0 {
                         shared.membership.announcer(room)?.answer(now, limits::BACKLOG_REPEAT);
                     }
@@ -112,8 +112,8 @@ impl Sending {
         cx: &mut Context<'_>,
     ) {
         let has_neighbour = shared.membership.receiving_neighbours(room) > 0;
-        // The texts wait while lines from a hub or a leaf are being stored (*staging*), and until the key of
-        // a private room is confirmed. A clock that is not sure of the time yet delays them only until the
+        // The texts wait while messages from a hub or a leaf are being stored (*staging*), and until the key
+        // of a private room is confirmed. A clock that is not sure of the time yet delays them only until the
         // first announcement, which calls this function again. An *exclusion* is a reason why this node may
         // not write in the room.
         let is_ready = has_neighbour
@@ -177,8 +177,8 @@ impl Sending {
         }
     }
 
-    /// Posts the endings of this node's earlier runs to its own log, so that local readers learn which of its
-    /// lines are lost.
+    /// Batches the endings of this node's earlier runs to its own log, so that local readers learn which of
+    /// its messages are lost.
     pub(crate) fn push_own_goodbyes(&self, room: &Room, shared: &mut Shared) {
         let time = shared.clocks.time();
         let said = Dating {
@@ -186,8 +186,8 @@ impl Sending {
             is_exact: true,
             is_shown_time_trusted: shared.clocks.hybrid().is_confirmed(),
         };
-        // The endings travel with a *head*, which is a message without lines.
-        let head = Post::head(
+        // The endings travel with a *head*, which is a message without messages.
+        let head = Batch::head(
             shared.membership.local(),
             Some(shared.membership.nick().clone()),
             time,
@@ -195,7 +195,7 @@ impl Sending {
         );
         shared.log.push_goodbyes(
             room,
-            &Post { written: said, ..head },
+            &Batch { written: said, ..head },
             &self.endings.encode(room, said.at),
             &shared.clocks,
         );
@@ -203,8 +203,8 @@ impl Sending {
 
     /// Says goodbye in a room, and records where the run has ended.
     pub(crate) fn end_run(&mut self, room: &Room, shared: &mut Shared, cx: &mut Context<'_>) {
-        // *Staged* lines come from a hub or a leaf, and wait until they are stored. Those that still wait are
-        // published at the next join.
+        // *Staged* messages come from a hub or a leaf, and wait until they are stored. Those that still wait
+        // are published at the next join.
         self.poll_staged(shared, cx);
         self.abandon_staged(room);
         // While its clock is unsure, this node has not announced itself.

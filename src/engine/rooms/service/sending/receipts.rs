@@ -1,24 +1,24 @@
-//! Finds out which sent chat messages (*lines*) another member has got, so that the outbox, which keeps them
-//! until then, can drop them. An *exchange*, in which two neighbours compare their histories, serves as the
-//! receipt, and also brings the neighbour the lines that it lacks.
+//! Finds out which sent chat messages (*messages*) another member has got, so that the outbox, which keeps
+//! them until then, can drop them. An *exchange*, in which two neighbours compare their histories, serves as
+//! the receipt, and also brings the neighbour the messages that it lacks.
 //!
-//! Each line has a number in a *run*, the sequence of lines since one start of its author. A member that
-//! compares by these numbers lists the lines that it has accepted. Keepers (nodes that store a private room
-//! without reading it), members in a browser and older nodes compare by time instead. They count as having a
-//! line when an exchange that covers the line's time is complete.
+//! Each message has a number in a *run*, the sequence of messages since one start of its author. A member
+//! that compares by these numbers lists the messages that it has accepted. Keepers (nodes that store a
+//! private room without reading it), members in a browser and older nodes compare by time instead. They count
+//! as having a message when an exchange that covers the message's time is complete.
 //!
-//! A line that has left this node is never signed again, since a member that is offline may have it. It waits
-//! for a neighbour that can accept it.
+//! A message that has left this node is never signed again, since a member that is offline may have it. It
+//! waits for a neighbour that can accept it.
 
 use std::io::ErrorKind;
 
 use libp2p::PeerId;
 
-use super::{Sending, dispatch::finish_line};
+use super::{Sending, dispatch::finish_message};
 use crate::{
     base::model::{Room, Timestamp, cursor::author_of, spans::Span},
     engine::{
-        api::{EventBus, LineState},
+        api::{EventBus, OutboxState},
         rooms::{
             history::{exchange::Ended, numbers, sweep::Sweep},
             outbox::{Outbox, Sent, limits},
@@ -28,29 +28,29 @@ use crate::{
     net::gossip::{Router, message_id},
 };
 
-/// The conclusion from an exchange about one sent line.
+/// The conclusion from an exchange about one sent message.
 enum Finding {
-    /// The exchange proves nothing about the line.
+    /// The exchange proves nothing about the message.
     Nothing,
-    /// The neighbour has the line.
+    /// The neighbour has the message.
     Received,
-    /// The history in memory has evicted the line, so no exchange can deliver it.
+    /// The history in memory has evicted the message, so no exchange can deliver it.
     Evicted,
-    /// Several exchanges have left the line out.
+    /// Several exchanges have left the message out.
     NotCovered,
 }
 
 impl Sending {
     /// Schedules an exchange with a random receiver for the tray at index `at`, if one is due. A tray has one
-    /// room's outbox lines.
+    /// room's outbox messages.
     pub(super) fn ask_for_receipts(&mut self, at: usize, mesh: &Router, shared: &mut Shared) -> Option<()> {
         let Outbox { trays, questions: question_bucket, .. } = self.outbox.get_mut()?;
         let now = shared.clocks.now();
         let tray = trays.get_mut(at)?;
         tray.next_question_at.take_if(|due| *due <= now)?;
-        // The rate limit does not apply while further lines wait for these receipts (`paused_until`), or the
-        // tray is more than half full, as after a long paste.
-        let is_urgent = tray.paused_until.is_some() || tray.lines.len() > limits::LINES / 2;
+        // The rate limit does not apply while further messages wait for these receipts (`paused_until`), or
+        // the tray is more than half full, as after a long paste.
+        let is_urgent = tray.paused_until.is_some() || tray.messages.len() > limits::MESSAGES / 2;
         if !limits::QUESTIONS.admit(question_bucket, now) && !is_urgent {
             tray.next_question_at = Some(now + limits::RETRY);
             return None;
@@ -72,9 +72,9 @@ impl Sending {
         Some(())
     }
 
-    /// Marks as delivered the outbox lines that a neighbour lists in its encoded `runs`. A neighbour that
+    /// Marks as delivered the outbox messages that a neighbour lists in its encoded `runs`. A neighbour that
     /// only sends does not count.
-    pub(crate) fn confirm_listed_lines(
+    pub(crate) fn confirm_listed_messages(
         &mut self,
         room: &Room,
         peer: &PeerId,
@@ -89,15 +89,15 @@ impl Sending {
         }
         let runs = numbers::decode_receipts(runs, own, steady);
         apply_findings(outbox, room, shared.membership.event_bus(), &|sent, _| {
-            let span = Span { first: sent.place, lines: 1 };
+            let span = Span { first: sent.place, messages: 1 };
             let is_listed =
-                runs.iter().any(|run| run.id.1 == sent.place.run && run.received_lines.missing(span) == 0);
+                runs.iter().any(|run| run.id.1 == sent.place.run && run.received_messages.missing(span) == 0);
             if is_listed { Finding::Received } else { Finding::Nothing }
         });
         Some(())
     }
 
-    /// Works out from a finished exchange which outbox lines are delivered. `has_sent_all_wanted` is
+    /// Works out from a finished exchange which outbox messages are delivered. `has_sent_all_wanted` is
     /// set if this node has sent the neighbour all that it wants.
     pub(crate) fn apply_exchange_as_receipt(
         &mut self,
@@ -112,10 +112,10 @@ impl Sending {
         let tray =
             outbox.trays.iter_mut().find(|tray| tray.to.room == *room && tray.reachable_since.is_some())?;
         let reachable_since = tray.reachable_since?;
-        let oldest = tray.lines.iter().find_map(|line| line.sent)?;
-        // `misses` counts the exchanges since a line was sent that have not confirmed it.
+        let oldest = tray.messages.iter().find_map(|message| message.sent)?;
+        // `misses` counts the exchanges since a message was sent that have not confirmed it.
         if ended.result.is_ok() && oldest.misses == 0 {
-            // A neighbour answers at last, and may have just got the lines.
+            // A neighbour answers at last, and may have just got the messages.
             tray.ask_soon(shared.clocks.now());
         }
         let state = shared.membership.joined().get(room)?;
@@ -124,7 +124,7 @@ impl Sending {
             return None;
         }
         // A neighbour without a history refuses the exchange. But it has then read the request, which was
-        // sent after the line, and so it has got the line too.
+        // sent after the message, and so it has got the message too.
         let has_no_history = ended.result.as_ref().is_err_and(|e| e.kind() == ErrorKind::Unsupported)
             && state.members().is_neighbour(&ended.peer);
         // A neighbour that only visits the room is no receipt. Such a node wants no retained values.
@@ -139,14 +139,14 @@ impl Sending {
                 return Finding::Nothing;
             }
             sent.misses += 1;
-            // Without a history, the neighbour has the line only if it was sent while a member was reachable.
-            // Otherwise the line has to be in the compared history.
+            // Without a history, the neighbour has the message only if it was sent while a member was
+            // reachable. Otherwise the message has to be in the compared history.
             let is_covered = if has_no_history {
                 sent.at >= reachable_since
             } else if !shared.log.has_disk() && !history.has(room, sent.time, &message_id(envelope)) {
                 return Finding::Evicted;
             } else if ended.by_numbers.is_some() {
-                // Such a neighbour confirms lines in `confirm_listed_lines` instead.
+                // Such a neighbour confirms messages in `confirm_listed_messages` instead.
                 return Finding::Nothing;
             } else {
                 ended.compared_since.is_some_and(|since| sent.time >= since)
@@ -163,7 +163,7 @@ impl Sending {
     }
 }
 
-/// Calls `examine` for each sent line of a room and its envelope, and updates the outbox by the finding.
+/// Calls `examine` for each sent message of a room and its envelope, and updates the outbox by the finding.
 fn apply_findings(
     outbox: &mut Outbox,
     room: &Room,
@@ -173,22 +173,23 @@ fn apply_findings(
     let mut has_changed = false;
     for tray in outbox.trays.iter_mut().filter(|tray| tray.to.room == *room) {
         let mut at = 0;
-        while let Some(line) = tray.lines.get_mut(at) {
-            let mut sent = line.sent;
-            let finding = sent.as_mut().zip(line.envelope()).map(|(sent, envelope)| examine(sent, envelope));
+        while let Some(message) = tray.messages.get_mut(at) {
+            let mut sent = message.sent;
+            let finding =
+                sent.as_mut().zip(message.envelope()).map(|(sent, envelope)| examine(sent, envelope));
             match finding.unwrap_or(Finding::Nothing) {
-                Finding::Received => drop(finish_line(tray, at, LineState::Delivered, event_bus)),
-                Finding::NotCovered if line.is_deleted() => {
-                    finish_line(tray, at, LineState::Dropped, event_bus);
+                Finding::Received => drop(finish_message(tray, at, OutboxState::Delivered, event_bus)),
+                Finding::NotCovered if message.is_deleted() => {
+                    finish_message(tray, at, OutboxState::Dropped, event_bus);
                 }
                 Finding::Nothing | Finding::NotCovered => {
-                    line.sent = sent;
+                    message.sent = sent;
                     at += 1;
                     continue;
                 }
-                // `restore_lines` puts the envelope into the history again.
+                // `restore_messages` puts the envelope into the history again.
                 Finding::Evicted => {
-                    line.sent = None;
+                    message.sent = None;
                     at += 1;
                     continue;
                 }
@@ -196,7 +197,7 @@ fn apply_findings(
             has_changed = true;
             tray.questions_asked = 0;
         }
-        if tray.lines.iter().all(|line| line.envelope().is_none()) {
+        if tray.messages.iter().all(|message| message.envelope().is_none()) {
             tray.next_question_at = None;
             tray.paused_until = None;
         }

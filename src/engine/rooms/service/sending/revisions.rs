@@ -1,21 +1,21 @@
-//! Sends the user's replies, edits and deletions. A *line* is a chat message, and the *outbox* keeps the
-//! lines that no other member has yet, in one *tray* for each room. A line that is still unsent is changed in
-//! the outbox. For any other line, this node publishes a *correction*, which carries the *replacement*, the
-//! new version of the line.
+//! Sends the user's replies, edits and deletions. A *message* is a chat message, and the *outbox* keeps the
+//! messages that no other member has yet, in one *tray* for each room. A message that is still unsent is
+//! changed in the outbox. For any other message, this node publishes a *correction*, which carries the
+//! *replacement*, the new version of the message.
 
 use async_channel::Sender;
 
-use super::{Sending, dispatch::finish_line};
+use super::{Sending, dispatch::finish_message};
 use crate::{
     base::model::{
         Content, Room,
-        links::{DELETION_TEXT, EDIT_TEXT, LineRef},
-        post::Post,
+        batch::Batch,
+        links::{DELETION_TEXT, EDIT_TEXT, MessageRef},
     },
     engine::{
         api::{
-            Answer, Event, LineState, Refusal, SendMode, reply,
-            revising::{FoundLine, ReviseAction, ReviseRequest},
+            Answer, Event, OutboxState, Refusal, SendMode, reply,
+            revising::{FoundMessage, ReviseAction, ReviseRequest},
         },
         rooms::{
             envelope::{
@@ -23,7 +23,7 @@ use crate::{
                 links::{Change, Draft},
             },
             limits,
-            outbox::Line,
+            outbox::Unsent,
             private::Source,
             service::{Context, lookup::look_up, shared::Shared},
         },
@@ -33,8 +33,8 @@ use crate::{
 type Reply = Sender<Result<Answer, Refusal>>;
 
 impl Sending {
-    /// Handles a request to reply to, edit or delete a line. A first call finds the line. The client then
-    /// repeats the request with `found` set, and that call sends the message.
+    /// Handles a request to reply to, edit or delete a message. A first call finds the message. The client
+    /// then repeats the request with `found` set, and that call sends the message.
     pub(crate) fn revise(
         &mut self,
         mut request: ReviseRequest,
@@ -53,8 +53,8 @@ impl Sending {
         let room = Some(found.room.clone());
         let (correction_text, text) = match request.action {
             ReviseAction::Reply(text) => {
-                let mode = SendMode { reply: Some(found.line()), ..mode };
-                return self.send_lines(
+                let mode = SendMode { reply: Some(found.message()), ..mode };
+                return self.send_messages(
                     room,
                     vec![(Content::Text(text), Some(answer))],
                     mode,
@@ -70,20 +70,20 @@ impl Sending {
             Ok(change) => Some(Draft::Correction(Box::new(change))),
             Err(refusal) => return reply(&answer, Err(refusal)),
         };
-        self.drop_correction(found.line(), shared);
+        self.drop_correction(found.message(), shared);
         // The correction waits in the outbox until another member has it.
         if mode.uses_outbox && self.outbox.get().is_some() && shared.check_queue(&found.room).is_ok() {
-            let mut line =
-                Line::new(Some(client), shared.clocks.time().ms(), Content::Action(correction_text));
-            line.corrects = Some(found.line());
-            line.corrected_envelope = found.data.to_vec();
-            return self.add_to_outbox(&found.room, line, answer, shared, cx);
+            let mut message =
+                Unsent::new(Some(client), shared.clocks.time().ms(), Content::Action(correction_text));
+            message.corrects = Some(found.message());
+            message.corrected_envelope = found.data.to_vec();
+            return self.add_to_outbox(&found.room, message, answer, shared, cx);
         }
         // Without the outbox, the correction is sent as *queued* if the room allows that: this node accepts
         // it without a receiver, and so removes the old text even if no member is online.
         let mode = SendMode { is_queued: shared.check_queue(&found.room).is_ok(), ..SendMode::default() };
-        let lines = vec![(Content::Action(correction_text), Some(answer))];
-        self.send_with_draft(room, (lines, draft), mode, (client, None), shared, cx);
+        let messages = vec![(Content::Action(correction_text), Some(answer))];
+        self.send_with_draft(room, (messages, draft), mode, (client, None), shared, cx);
     }
 
     /// Follows up on a correction that this node has just sent. `change.envelope` is the version that the
@@ -94,25 +94,25 @@ impl Sending {
             shared.membership.event_bus().emit(Event::Withdrawn(text.clone()));
         }
         if change.is_first_deletion() {
-            // Search the history for earlier edits of the line that the deletion has missed.
-            shared.log.suspect_stray_edits(room, change.line.time_ms);
+            // Search the history for earlier edits of the message that the deletion has missed.
+            shared.log.suspect_stray_edits(room, change.message.time_ms);
         }
         // A keeper, which stores a private room without being able to read it, cannot unpack a correction.
         // Comparing histories gives the keeper the replacement, so that members who come later get the
-        // replacement together with the line.
+        // replacement together with the message.
         if shared.membership.has_keeper(room) {
             shared.compare_room(room, shared.clocks.now() + limits::HISTORY_PACE);
         }
     }
 
-    /// Checks that a line may be edited to `text`, or deleted if that is `None`, and describes the change.
+    /// Checks that a message may be edited to `text`, or deleted if that is `None`, and describes the change.
     fn check_change(
         &self,
-        found: &FoundLine,
+        found: &FoundMessage,
         text: Option<String>,
         shared: &Shared,
     ) -> Result<Change, Refusal> {
-        let FoundLine { room, message, data, corrections } = found;
+        let FoundMessage { room, message, data, corrections } = found;
         let (read, _) = shared
             .membership
             .privacy()
@@ -138,7 +138,7 @@ impl Sending {
             }
             _ => {
                 return Ok(Change {
-                    line: found.line(),
+                    message: found.message(),
                     header: read.header(),
                     envelope: read.trust(),
                     text,
@@ -148,8 +148,8 @@ impl Sending {
         Err(Refusal::NotChangeable(format!("message {} cannot be changed: {why}", message.handle())))
     }
 
-    /// Edits or deletes a line that is still unsent in the outbox, so that no member learns of its first
-    /// text. Returns `None` if the request is a reply, or names another line.
+    /// Edits or deletes a message that is still unsent in the outbox, so that no member learns of its first
+    /// text. Returns `None` if the request is a reply, or names another message.
     fn amend_unsent(
         &mut self,
         request: &ReviseRequest,
@@ -158,12 +158,14 @@ impl Sending {
     ) -> Option<()> {
         let room = shared.membership.resolve_room(request.room.clone()).ok()?;
         let outbox = self.outbox.get()?;
-        let fits = |line: &Line| request.selector.fits_text(line.content.text().0);
-        let mut lines = outbox.trays.iter().filter(|tray| tray.to.room == room).flat_map(|tray| &tray.lines);
-        let line = lines.rfind(|line| line.envelope().is_none() && line.corrects.is_none() && fits(line))?;
-        let id = line.id;
-        let original_text = line.content.text().0.to_owned();
-        let content = match (&request.action, &line.content) {
+        let fits = |message: &Unsent| request.selector.fits_text(message.content.text().0);
+        let mut messages =
+            outbox.trays.iter().filter(|tray| tray.to.room == room).flat_map(|tray| &tray.messages);
+        let message = messages
+            .rfind(|message| message.envelope().is_none() && message.corrects.is_none() && fits(message))?;
+        let id = message.id;
+        let original_text = message.content.text().0.to_owned();
+        let content = match (&request.action, &message.content) {
             (ReviseAction::Reply(_), _) => return None,
             (ReviseAction::Delete, _) => {
                 self.unsend(None, Some(id), answer.clone(), shared);
@@ -172,55 +174,57 @@ impl Sending {
             (ReviseAction::Edit(text), Content::Action(_)) => Content::Action(text.clone()),
             (ReviseAction::Edit(text), _) => Content::Text(text.clone()),
         };
-        if let Err(refusal) = self.check_line(&room, &content, shared) {
+        if let Err(refusal) = self.check_message(&room, &content, shared) {
             reply(answer, Err(refusal));
             return Some(());
         }
         let outbox = self.outbox.get_mut()?;
         let (tray, at) = outbox.find(id)?;
-        // The empty slice is the line's envelope: an unsent line has none yet.
-        tray.lines[at].replace(content, &[]);
+        // The empty slice is the message's envelope: an unsent message has none yet.
+        tray.messages[at].replace(content, &[]);
         let view = Box::new(tray.view(at));
-        shared.membership.event_bus().emit(Event::Line(view.clone()));
+        shared.membership.event_bus().emit(Event::Outbox(view.clone()));
         shared.membership.event_bus().emit(Event::Withdrawn(original_text.clone()));
         outbox.rewrite();
         let reports_failed_write = true;
         outbox.answer_when_written(
-            Answer::Revised { answer: Answer::Line(view).into(), original: original_text },
+            Answer::Revised { answer: Answer::OutboxMessage(view).into(), original: original_text },
             reports_failed_write,
             answer.clone(),
         );
         Some(())
     }
 
-    /// Drops a line's unsigned correction from the outbox before a new one is added, since both would be the
-    /// same revision.
-    fn drop_correction(&mut self, line_ref: LineRef, shared: &Shared) -> Option<()> {
+    /// Drops a message's unsigned correction from the outbox before a new one is added, since both would be
+    /// the same revision.
+    fn drop_correction(&mut self, message_ref: MessageRef, shared: &Shared) -> Option<()> {
         let outbox = self.outbox.get_mut()?;
-        let mut lines = outbox.trays.iter().flat_map(|tray| &tray.lines);
-        let id = lines
-            .find(|line| {
-                line.envelope().is_none() && line.corrects.is_some_and(|other| other.id == line_ref.id)
+        let mut messages = outbox.trays.iter().flat_map(|tray| &tray.messages);
+        let id = messages
+            .find(|message| {
+                message.envelope().is_none()
+                    && message.corrects.is_some_and(|other| other.id == message_ref.id)
             })?
             .id;
         let (tray, at) = outbox.find(id)?;
-        finish_line(tray, at, LineState::Dropped, shared.membership.event_bus());
+        finish_message(tray, at, OutboxState::Dropped, shared.membership.event_bus());
         outbox.rewrite();
         Some(())
     }
 
-    /// Replaces a sent line in the outbox with its later version, `data`. The outbox must neither keep nor
+    /// Replaces a sent message in the outbox with its later version, `data`. The outbox must neither keep nor
     /// send the earlier version.
-    pub(crate) fn replace_sent(&mut self, post: &Post, data: &[u8], shared: &Shared) -> Option<()> {
+    pub(crate) fn replace_sent(&mut self, batch: &Batch, data: &[u8], shared: &Shared) -> Option<()> {
         let outbox = self.outbox.get_mut()?;
-        if post.author != shared.membership.local() {
+        if batch.author != shared.membership.local() {
             return None;
         }
-        // A delivered line may remain in the outbox's file as an outdated record. This erases such records.
+        // A delivered message may remain in the outbox's file as an outdated record. This erases such
+        // records.
         outbox.compact();
-        let mut lines = outbox.trays.iter_mut().flat_map(|tray| &mut tray.lines);
-        let line = lines.find(|line| line.sent.is_some_and(|sent| sent.time == post.time))?;
-        line.replace(post.message.as_ref()?.content.clone(), data);
+        let mut messages = outbox.trays.iter_mut().flat_map(|tray| &mut tray.messages);
+        let message = messages.find(|message| message.sent.is_some_and(|sent| sent.time == batch.time))?;
+        message.replace(batch.message.as_ref()?.content.clone(), data);
         outbox.rewrite();
         Some(())
     }

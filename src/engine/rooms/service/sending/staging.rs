@@ -1,15 +1,15 @@
-//! Publishes the messages (*lines*) that have crossed between a hub and a leaf, each exactly once. A *leaf*
-//! is a node that is no member of the room, and exchanges its lines with one member, its *hub*. The *sender*
-//! is the other end of such a link. A sender's *mark* is the position in the sender's log up to which this
-//! node has its lines.
+//! Publishes the messages (*messages*) that have crossed between a hub and a leaf, each exactly once. A
+//! *leaf* is a node that is no member of the room, and exchanges its messages with one member, its *hub*. The
+//! *sender* is the other end of such a link. A sender's *mark* is the position in the sender's log up to
+//! which this node has its messages.
 //!
-//! The lines are first *staged*: they are numbered and signed (*sealed*) in envelopes, which are committed to
-//! the disk together with the senders' marks, before the log or gossip gets them. After a crash before that
-//! commit nobody has seen the envelopes, and the senders repeat the lines. After a later crash the same
-//! envelopes are published again, and members recognise them by their numbers.
+//! The messages are first *staged*: they are numbered and signed (*sealed*) in envelopes, which are committed
+//! to the disk together with the senders' marks, before the log or gossip gets them. After a crash before
+//! that commit nobody has seen the envelopes, and the senders repeat the messages. After a later crash the
+//! same envelopes are published again, and members recognise them by their numbers.
 //!
-//! The *ledger* is a room's stored record of the lines that have arrived. Its `leaf_links` hold the marks and
-//! the staged envelopes.
+//! The *ledger* is a room's stored record of the messages that have arrived. Its `leaf_links` hold the marks
+//! and the staged envelopes.
 
 use async_channel::{Receiver, TryRecvError};
 
@@ -17,10 +17,10 @@ use super::{NO_CLIENT, Sending};
 use crate::{
     base::model::{
         Content, Data, Room, Timestamp,
+        batch::Origin,
         cursor::{Author, Mark, SequenceNumber},
         large::Large,
         limits::TEXT_BYTES,
-        post::Origin,
     },
     engine::{
         api::{Answer, Refusal},
@@ -29,30 +29,30 @@ use crate::{
             history::version::Version,
             limits,
             series::BATCH,
-            service::{Context, bridged_line::BridgedLine, publisher::SealedMessage, shared::Shared},
+            service::{Context, bridged_message::BridgedMessage, publisher::SealedMessage, shared::Shared},
         },
     },
     net::gossip::message_id,
 };
 
-/// A received line under its subject in the room, and when it was written, in milliseconds since 1970.
-pub(crate) type Arrival = (BridgedLine, u64);
+/// A received message under its subject in the room, and when it was written, in milliseconds since 1970.
+pub(crate) type Arrival = (BridgedMessage, u64);
 
-/// How far this node has received a sender's lines. It is stored together with those lines.
+/// How far this node has received a sender's messages. It is stored together with those messages.
 pub(crate) struct Progress {
     pub(crate) peer: Author,
     pub(crate) mark: Mark,
     /// The positions in the hub's log just after the large values that the leaf lacks.
     pub(crate) missed: Vec<u64>,
-    /// The number of gaps (reports of lost lines) that this node has stored from the sender.
+    /// The number of gaps (reports of lost messages) that this node has stored from the sender.
     pub(crate) gaps: u32,
 }
 
-/// The result of staging some lines.
+/// The result of staging some messages.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Published,
-    /// The lines were not published, and their senders have to repeat them.
+    /// The messages were not published, and their senders have to repeat them.
     Dropped,
 }
 
@@ -64,7 +64,7 @@ pub(super) struct Staging {
 }
 
 /// Envelopes that wait for their commit. They have the next numbers of this node's *run*, the sequence of
-/// lines that it has numbered from 0, so no other line is sealed meanwhile.
+/// messages that it has numbered from 0, so no other message is sealed meanwhile.
 struct Staged {
     room: Room,
     envelopes: Vec<(Body, SealedMessage)>,
@@ -87,17 +87,17 @@ impl Staging {
 }
 
 impl Sending {
-    /// Seals received lines, and begins to commit them with their senders' new marks. [`Self::poll_staged`]
-    /// publishes them.
+    /// Seals received messages, and begins to commit them with their senders' new marks.
+    /// [`Self::poll_staged`] publishes them.
     pub(crate) fn stage(
         &mut self,
         room: &Room,
-        lines: &[Arrival],
+        messages: &[Arrival],
         mut marks: Vec<Progress>,
         shared: &mut Shared,
     ) {
         let (Some(envelopes), Some(ledger)) =
-            (self.seal_ahead(room, lines, shared), shared.log.ledger_mut(room))
+            (self.seal_ahead(room, messages, shared), shared.log.ledger_mut(room))
         else {
             return self.staging.with(|staging| staging.outcome = Some(Outcome::Dropped));
         };
@@ -112,8 +112,8 @@ impl Sending {
     }
 
     /// Records in the ledger of a room that was just joined which run of this node a crash has last cut
-    /// short, and which run marks the latest restore of a backup. Lines may have been lost there, so hubs and
-    /// leaves have to be sent a gap (a report of lost lines).
+    /// short, and which run marks the latest restore of a backup. Messages may have been lost there, so hubs
+    /// and leaves have to be sent a gap (a report of lost messages).
     pub(super) fn note_cuts(&self, room: &Room, shared: &mut Shared) {
         // `staging` is absent in a build without leaves.
         if self.staging.get().is_some()
@@ -133,11 +133,11 @@ impl Sending {
     fn seal_ahead(
         &mut self,
         room: &Room,
-        mut lines: &[Arrival],
+        mut messages: &[Arrival],
         shared: &mut Shared,
     ) -> Option<Vec<(Body, SealedMessage)>> {
         let mut envelopes: Vec<(Body, SealedMessage)> = Vec::new();
-        while let Some((data, count)) = pack(equally_muted_prefix(room, lines, shared)) {
+        while let Some((data, count)) = pack(equally_muted_prefix(room, messages, shared)) {
             let body = Body::Said(Content::Data(data));
             // A retained value has to exceed the version of its subject, which an envelope of this same call
             // may have raised.
@@ -148,17 +148,17 @@ impl Sending {
             };
             let (publisher, mut target) = self.target(room, shared)?;
             target.version_to_exceed = version_to_exceed;
-            target.taken_ms = lines[..count].iter().map(|(_, taken_ms)| *taken_ms).collect();
+            target.taken_ms = messages[..count].iter().map(|(_, taken_ms)| *taken_ms).collect();
             let Ok(Some(sealed)) = publisher.seal(&mut target, &body, None) else { break };
             target.run.place = sealed.header.place.after(count as u32);
             envelopes.push((body, sealed));
-            lines = &lines[count..];
+            messages = &messages[count..];
         }
         // Set the run back to the first envelope's number, since nothing is published yet.
         let (_, first) = envelopes.first()?;
         self.runs.get_mut(room)?.place = first.header.place;
-        // Lines are left over only if packing or sealing has failed.
-        lines.is_empty().then_some(envelopes)
+        // Messages are left over only if packing or sealing has failed.
+        messages.is_empty().then_some(envelopes)
     }
 
     /// Publishes the staged envelopes if their commit has succeeded, or drops them if it has failed.
@@ -174,8 +174,8 @@ impl Sending {
         shared.log.ledger_mut(room)?.leaf_links.staged.clear();
         if outcome == Outcome::Dropped {
             swap_marks(room, &mut marks, shared);
-            // A disk that hangs may still store the envelopes, so no other line may get their numbers.
-            // Therefore this run ends, and the next line begins a new one.
+            // A disk that hangs may still store the envelopes, so no other message may get their numbers.
+            // Therefore this run ends, and the next message begins a new one.
             let run = self.runs.get_mut(room)?;
             self.endings.end(run.place, shared.clocks.steady());
             run.place = SequenceNumber::default();
@@ -237,18 +237,18 @@ fn swap_marks(room: &Room, marks: &mut [Progress], shared: &mut Shared) {
     }
 }
 
-/// Packs the first of `lines` into the data of one envelope. Also returns how many lines that holds.
-fn pack(lines: &[Arrival]) -> Option<(Data, usize)> {
-    let (first, _) = lines.first()?;
+/// Packs the first of `lines` into the data of one envelope. Also returns how many messages that holds.
+fn pack(messages: &[Arrival]) -> Option<(Data, usize)> {
+    let (first, _) = messages.first()?;
     let mut records = Vec::new();
     let mut count = 0;
-    for (line, _) in lines.iter().take_while(|(line, _)| !line.is_single()) {
+    for (message, _) in messages.iter().take_while(|(message, _)| !message.is_single()) {
         // The first record only has to fit into an envelope. Further ones have to stay within a batch's size.
         let max_bytes = if count == 0 { limits::BRIDGED_RECORD_BYTES } else { limits::BRIDGED_BATCH_BYTES };
-        if records.len() + line.value().size() + count * limits::PUBLISH_TIME_BYTES > max_bytes {
+        if records.len() + message.value().size() + count * limits::PUBLISH_TIME_BYTES > max_bytes {
             break;
         }
-        line.value().write(&mut records);
+        message.value().write(&mut records);
         count += 1;
     }
     let has_mqtt_metadata = first.qos.is_some() || !first.properties.is_empty();
@@ -267,11 +267,12 @@ fn pack(lines: &[Arrival]) -> Option<(Data, usize)> {
     Some((data, 1))
 }
 
-/// Returns the longest prefix of `lines` in which all lines or none are of muted leaves. Frontends hide only
-/// whole envelopes.
-fn equally_muted_prefix<'a>(room: &Room, lines: &'a [Arrival], shared: &Shared) -> &'a [Arrival] {
-    let is_muted = |(line, _): &Arrival| shared.membership.moderation().is_of_muted_leaf(room, &line.subject);
-    lines.chunk_by(|one, next| is_muted(one) == is_muted(next)).next().unwrap_or_default()
+/// Returns the longest prefix of `lines` in which all messages or none are of muted leaves. Frontends hide
+/// only whole envelopes.
+fn equally_muted_prefix<'a>(room: &Room, messages: &'a [Arrival], shared: &Shared) -> &'a [Arrival] {
+    let is_muted =
+        |(message, _): &Arrival| shared.membership.moderation().is_of_muted_leaf(room, &message.subject);
+    messages.chunk_by(|one, next| is_muted(one) == is_muted(next)).next().unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -280,16 +281,16 @@ mod tests {
 
     #[test]
     fn a_retained_value_keeps_what_mqtt_has_given_it() {
-        let line = BridgedLine {
+        let message = BridgedMessage {
             subject: "attic/t".into(),
             bytes: b"7".into(),
             is_retained: true,
             qos: Some(2),
             properties: vec![1, 1],
-            ..BridgedLine::default()
+            ..BridgedMessage::default()
         };
-        let (data, _) = pack(&[(line.clone(), 0)]).expect("an envelope");
-        assert_eq!(BridgedLine::from_value(data.values().next().expect("a value"), &data), line);
+        let (data, _) = pack(&[(message.clone(), 0)]).expect("an envelope");
+        assert_eq!(BridgedMessage::from_value(data.values().next().expect("a value"), &data), message);
         assert!(data.position().is_none());
     }
 }

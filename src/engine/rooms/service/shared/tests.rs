@@ -16,8 +16,8 @@ use crate::{
         metrics::Metrics,
         model::{
             Content, MessageId, Room, Timestamp,
+            batch::{Appended, Batch, Origin},
             cursor::SequenceNumber,
-            post::{Appended, Origin, Post},
         },
     },
     engine::{
@@ -64,8 +64,8 @@ fn with_rooms(test: impl FnOnce(&mut Rooms, &mut Context<'_>)) {
     test(&mut rooms, cx);
 }
 
-/// Creates a post of a run that has just begun. Its text is its number.
-fn post(author: PeerId, number: u32, shared: &Shared) -> Post {
+/// Creates a batch of a run that has just begun. Its text is its number.
+fn batch(author: PeerId, number: u32, shared: &Shared) -> Batch {
     let place = SequenceNumber { run: shared.clocks.time().bits(), number };
     let envelope = Envelope {
         author,
@@ -74,14 +74,14 @@ fn post(author: PeerId, number: u32, shared: &Shared) -> Post {
         time: Timestamp::from_bits(place.run + u64::from(number)),
         body: Body::text(number.to_string()),
     };
-    shared.clocks.live_post(envelope, &place.into(), MessageId::default(), Origin::Gossip)
+    shared.clocks.live_batch(envelope, &place.into(), MessageId::default(), Origin::Gossip)
 }
 
-/// Takes the number and the offset of each post that the log has appended.
+/// Takes the number and the offset of each batch that the log has appended.
 fn take_appended(shared: &mut Shared) -> Vec<(u32, u64)> {
     let describe = |event| match event {
         LogEvent::Appended { appended, .. } => {
-            (appended.post.place.number, appended.offset.expect("an offset"))
+            (appended.batch.place.number, appended.offset.expect("an offset"))
         }
         _ => panic!("no message was replaced"),
     };
@@ -93,8 +93,8 @@ fn the_log_holds_a_message_until_the_one_before_it_has_come() {
     with_rooms(|Rooms { shared, .. }, _| {
         let author = PeerId::random();
         for (number, wanted) in [(0, vec![(0, 0)]), (2, vec![]), (1, vec![(1, 1), (2, 2)])] {
-            let post = post(author, number, shared);
-            shared.log.push(&room(), post, true, &shared.clocks);
+            let batch = batch(author, number, shared);
+            shared.log.push(&room(), batch, true, &shared.clocks);
             assert_eq!(take_appended(shared), wanted, "after message {number}");
         }
     });
@@ -106,7 +106,7 @@ fn the_readers_get_a_gap_before_the_message_behind_it() {
         let author = PeerId::random();
         let reader = rooms.membership().event_bus().subscribe(CONTROL_EVENT_BYTES, CLIENT);
         rooms.follow(None, Start::Now, false, None, CLIENT).expect("the node is in a room");
-        let appended = Appended { gap: 3, offset: Some(3), ..post(author, 3, &rooms.shared).into() };
+        let appended = Appended { gap: 3, offset: Some(3), ..batch(author, 3, &rooms.shared).into() };
         rooms.readers.deliver(&room(), appended, 4, &rooms.shared, cx);
         let mut read = Vec::new();
         while let Some(Item::Event(event)) = reader.try_recv() {
@@ -148,11 +148,11 @@ fn send(
     is_chained: bool,
     cx: &mut Context<'_>,
 ) -> (usize, Option<Refusal>) {
-    let lines = texts.iter().map(|text| (Content::Text((*text).into()), None)).collect();
+    let messages = texts.iter().map(|text| (Content::Text((*text).into()), None)).collect();
     let (requester, answer) = async_channel::bounded(1);
     let mode = SendMode { is_chained, is_queued: true, ..SendMode::default() };
-    rooms.sending.send_lines(None, lines, mode, (CLIENT, Some(requester)), &mut rooms.shared, cx);
-    let Ok(Ok(Answer::SentLines { ids, refusal, .. })) = answer.try_recv() else { panic!("no answer") };
+    rooms.sending.send_messages(None, messages, mode, (CLIENT, Some(requester)), &mut rooms.shared, cx);
+    let Ok(Ok(Answer::SentMessages { ids, refusal, .. })) = answer.try_recv() else { panic!("no answer") };
     (ids.len(), refusal.map(|refusal| *refusal))
 }
 

@@ -31,7 +31,7 @@ pub(super) fn parse(text: &str, users: &[MqttUser]) -> Result<Vec<AclLine>, Stri
         }
     }
     for (rule, (number, line)) in rules.iter().zip(sources) {
-        if rule.rights == 0 {
+        if rule.permissions == 0 {
             check_denial(rule, &rules, users).map_err(|why| refusal(number, line, &why))?;
         }
     }
@@ -73,9 +73,9 @@ fn parse_rule(word: &str, rest: &str, user: &str) -> Result<AclLine, &'static st
         _ => return Err(SYNTAX),
     };
     let (first, after_first) = first_word(rest);
-    let (rights, filter) = match rights_of(first) {
+    let (permissions, filter) = match permissions_of(first) {
         Some(_) if after_first.is_empty() => return Err("the topic filter is missing"),
-        Some(rights) => (rights, after_first),
+        Some(permissions) => (permissions, after_first),
         // A single word is the filter. Without a permission, it may be read and written.
         None if after_first.is_empty() => (AclLine::READ | AclLine::WRITE, first),
         // A topic followed by a comment. The slash distinguishes it from a mistyped permission before the
@@ -93,13 +93,13 @@ fn parse_rule(word: &str, rest: &str, user: &str) -> Result<AclLine, &'static st
     if user.is_none() && ["%U", "%C", "${"].iter().any(|wrong| filter.contains(wrong)) {
         return Err("a pattern has %u for the user and %c for the client, and nothing else is replaced");
     }
-    if rights == 0 && filter.ends_with('/') {
+    if permissions == 0 && filter.ends_with('/') {
         return Err("it would deny only a topic that ends with a slash; end it with '/#' to deny all below");
     }
-    Ok(AclLine { user, rights, filter: filter.parse().map_err(|_| SYNTAX)? })
+    Ok(AclLine { user, permissions, filter: filter.parse().map_err(|_| SYNTAX)? })
 }
 
-fn rights_of(word: &str) -> Option<u8> {
+fn permissions_of(word: &str) -> Option<u8> {
     match word.to_ascii_lowercase().as_str() {
         "readwrite" => Some(AclLine::READ | AclLine::WRITE),
         "read" => Some(AclLine::READ),
@@ -113,7 +113,7 @@ fn rights_of(word: &str) -> Option<u8> {
 fn check_spelling(filter: &str) -> Result<(), &'static str> {
     let words: Vec<&str> = filter.split_whitespace().collect();
     let is_beside_others =
-        |word: Option<&&str>| words.len() > 1 && word.is_some_and(|word| rights_of(word).is_some());
+        |word: Option<&&str>| words.len() > 1 && word.is_some_and(|word| permissions_of(word).is_some());
     // A topic may have spaces, as in `zigbee2mqtt/living room/set`, but its first level does not recur.
     let first_level = filter.split_inclusive('/').next().unwrap_or_default();
     let is_list = first_level.ends_with('/')
@@ -140,7 +140,7 @@ fn check_spelling(filter: &str) -> Result<(), &'static str> {
 /// Refuses a `deny` line that applies to nobody, or that never decides.
 fn check_denial(denial: &AclLine, rules: &[AclLine], users: &[MqttUser]) -> Result<(), String> {
     let mut grants =
-        rules.iter().filter(|rule| rule.rights != 0 && may_overlap(&rule.filter, &denial.filter));
+        rules.iter().filter(|rule| rule.permissions != 0 && may_overlap(&rule.filter, &denial.filter));
     let is_known = |name: &str| users.iter().any(|user| user.name == name);
     match denial.user.as_deref() {
         // The lines of a user come before the patterns.

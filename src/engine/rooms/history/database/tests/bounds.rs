@@ -15,14 +15,14 @@ fn a_flooder_evicts_only_its_own_oldest_messages_and_the_files_stay_within_the_b
     for (size, batch, rounds) in [(16_000, 2, 100), (100, 16, 300)] {
         let dir = TestDir::new();
         let mut database = open_with(&dir, bounded(MB)).0;
-        database.put(&room("attic"), [Write::Add(line(1, 0, 100))]);
-        database.put(&den(), (0..30).map(|number| Write::Add(line(number, number, 100))));
-        database.put(&den(), [Write::Retain(value(1, line(1, 0, 100)))]);
+        database.put(&room("attic"), [Write::Add(message(1, 0, 100))]);
+        database.put(&den(), (0..30).map(|number| Write::Add(message(number, number, 100))));
+        database.put(&den(), [Write::Retain(value(1, message(1, 0, 100)))]);
         assert_eq!(fault_kinds(&database), []);
         for first in (0..rounds).map(|round| 30 + round * batch) {
             database.put(
                 &den(),
-                (first..first + batch).map(|number| Write::Add(value(0, line(1, number, size)))),
+                (first..first + batch).map(|number| Write::Add(value(0, message(1, number, size)))),
             );
             assert!(database.file.bytes() <= MB, "{} at {first}", database.file.bytes());
         }
@@ -42,10 +42,10 @@ fn a_flooder_evicts_only_its_own_oldest_messages_and_the_files_stay_within_the_b
     }
 }
 
-/// Adds lines of an author whose clock is so far ahead. Returns the numbers of all lines that are kept.
+/// Adds messages of an author whose clock is so far ahead. Returns the numbers of all messages that are kept.
 fn write_ahead(database: &mut Database, numbers: std::ops::Range<u32>, ahead_ms: Steady) -> Vec<u32> {
     for number in numbers {
-        let mut entry = line(1, number, 4000);
+        let mut entry = message(1, number, 4000);
         entry.time = Timestamp::from_ms(entry.time.ms() + ahead_ms as u64);
         (entry.said.at, entry.arrived) = (number.into(), number.into());
         database.put(&den(), [Write::Add(entry)]);
@@ -58,7 +58,7 @@ fn whole_since_ms(database: &Database) -> Option<u64> {
 }
 
 #[test]
-fn lines_of_a_clock_that_was_ahead_go_before_their_authors_later_lines() {
+fn messages_of_a_clock_that_was_ahead_go_before_their_authors_later_messages() {
     let dir = TestDir::new();
     let mut database = open_with(&dir, bounded(MB)).0;
     write_ahead(&mut database, 200..300, 400 * DAY);
@@ -71,7 +71,7 @@ fn lines_of_a_clock_that_was_ahead_go_before_their_authors_later_lines() {
 }
 
 #[test]
-fn a_disk_that_a_wrong_clock_has_filled_keeps_later_lines_and_is_whole_from_the_confirmed_time() {
+fn a_disk_that_a_wrong_clock_has_filled_keeps_later_messages_and_is_whole_from_the_confirmed_time() {
     let dir = TestDir::new();
     let mut database = open_with(&dir, bounded(MB)).0;
     write_ahead(&mut database, 0..300, 400 * DAY);
@@ -89,9 +89,9 @@ fn a_disk_that_a_wrong_clock_has_filled_keeps_later_lines_and_is_whole_from_the_
 }
 
 #[test]
-fn evicted_unnumbered_lines_leave_a_floor_for_their_author_above_that_of_0_4() {
+fn evicted_unnumbered_messages_leave_a_floor_for_their_author_above_that_of_0_4() {
     let unnumbered =
-        |author, number| Entry { place: SequenceNumber::default(), ..line(author, number, 4000) };
+        |author, number| Entry { place: SequenceNumber::default(), ..message(author, number, 4000) };
     let dir = TestDir::new();
     let mut database = open_with(&dir, bounded(MB)).0;
     let room = database.metadata.find_or_add(&den());
@@ -102,9 +102,9 @@ fn evicted_unnumbered_lines_leave_a_floor_for_their_author_above_that_of_0_4() {
     let first = (database.extents()[0].1.reach.oldest_ms.expect("a line") - NOW_MS) as u32;
     drop(database);
     let extent = &open(&dir).1.rooms[0].extent;
-    let lines = [(1, first - 1), (1, first), (2, 5), (2, 6)];
+    let messages = [(1, first - 1), (1, first), (2, 5), (2, 6)];
     assert_eq!(
-        lines.map(|(author, number)| extent.covers(&unnumbered(author, number))),
+        messages.map(|(author, number)| extent.covers(&unnumbered(author, number))),
         [true, false, true, false]
     );
 }
@@ -113,12 +113,12 @@ fn evicted_unnumbered_lines_leave_a_floor_for_their_author_above_that_of_0_4() {
 fn of_a_crowd_of_authors_the_oldest_go_and_their_runs_do_not_fill_the_file() {
     let dir = TestDir::new();
     let mut database = open_with(&dir, bounded(MB)).0;
-    let entry = |nth: u32| Entry { arrived: nth.into(), ..line(nth, nth, 300 + nth as usize % 50) };
+    let entry = |nth: u32| Entry { arrived: nth.into(), ..message(nth, nth, 300 + nth as usize % 50) };
     database.put(&den(), (0..2500).flat_map(|nth| with_run(nth, entry(nth))));
     let numbers = database.numbers();
     assert!(numbers.len() > 400 && numbers.iter().copied().eq(numbers[0]..2500), "{numbers:?}");
     let runs =
-        [0, numbers[0] - 1].map(|nth| database.ask(&Query::Runs(vec![line(nth, 0, 0).run()])).runs.len());
+        [0, numbers[0] - 1].map(|nth| database.ask(&Query::Runs(vec![message(nth, 0, 0).run()])).runs.len());
     assert_eq!(runs, [0, 1]);
 }
 
@@ -126,15 +126,15 @@ fn of_a_crowd_of_authors_the_oldest_go_and_their_runs_do_not_fill_the_file() {
 fn a_history_full_of_retained_values_refuses_the_whole_transaction_and_goes_on() {
     let dir = TestDir::new();
     let mut database = open_with(&dir, bounded(MB)).0;
-    let retain = |nth: u32| Write::Retain(value(nth.into(), line(0, nth, 16_000)));
-    database.put(&den(), [Write::Add(line(0, 0, 0))]);
-    database.write(&room("attic"), vec![Write::Add(line(0, 1, 0))]).expect("it writes");
+    let retain = |nth: u32| Write::Retain(value(nth.into(), message(0, nth, 16_000)));
+    database.put(&den(), [Write::Add(message(0, 0, 0))]);
+    database.write(&room("attic"), vec![Write::Add(message(0, 1, 0))]).expect("it writes");
     let error = database.write(&den(), (1..100).map(retain).collect()).expect_err("it is full");
     assert!(
         error.kind() == io::ErrorKind::StorageFull && error.to_string().contains("--keep-disk"),
         "{error}"
     );
-    database.put(&den(), [Write::Add(line(0, 2, 0))]);
+    database.put(&den(), [Write::Add(message(0, 2, 0))]);
     assert_eq!(
         (database.numbers(), database.extents().len(), database.extents()[0].1.reach.messages),
         (vec![0, 2], 1, 2)
@@ -148,7 +148,7 @@ fn options_hold_until_others_are_given_and_a_smaller_bound_shrinks_the_file() {
     drop(open_with(&dir, DiskKeep { age: Some(Duration::MAX), ..bounded(9 * MB) }));
     let (mut database, opened) = open(&dir);
     assert_eq!((opened.age, opened.bytes), (Duration::MAX, 9 * MB));
-    database.put(&den(), (0..200).map(|number| Write::Add(line(0, number, 10_000))));
+    database.put(&den(), (0..200).map(|number| Write::Add(message(0, number, 10_000))));
     database.tidy_all(10_000 * DAY, Some(2 * NOW_MS));
     drop(database);
     let mut database = open_with(&dir, bounded(MB)).0;
@@ -170,8 +170,9 @@ fn age_counts_from_arrival_and_never_by_the_wall_clock() {
     let dir = TestDir::new();
     let mut database = open(&dir).0;
     let dated =
-        Entry { said: Dating { at: -DAY, is_exact: true, is_shown_time_trusted: true }, ..line(0, 1, 0) };
-    database.put(&den(), [line(0, 0, 0), dated, Entry { arrived: DAY, ..line(0, 2, 0) }].map(Write::Add));
+        Entry { said: Dating { at: -DAY, is_exact: true, is_shown_time_trusted: true }, ..message(0, 1, 0) };
+    database
+        .put(&den(), [message(0, 0, 0), dated, Entry { arrived: DAY, ..message(0, 2, 0) }].map(Write::Add));
     let wall = |days: u64| Some(NOW_MS + days * DAY as u64);
     for (days, confirmed, left) in [(2, None, &[0, 1, 2][..]), (2, wall(30), &[0, 1, 2]), (4, None, &[2])] {
         database.tidy_all(days * DAY, confirmed);
@@ -180,10 +181,10 @@ fn age_counts_from_arrival_and_never_by_the_wall_clock() {
     assert_eq!((database.extents()[0].1.reach.oldest_ms, fault_kinds(&database)), (Some(NOW_MS + 2), vec![]));
 }
 
-/// Returns the writes of a ledger by which the lines of author 0 are queued.
+/// Returns the writes of a ledger by which the messages of author 0 are queued.
 fn queue_of_first_author() -> Vec<Write> {
     let mut ledger = Ledger::new();
-    ledger.undelivered.author = line(0, 0, 0).author();
+    ledger.undelivered.author = message(0, 0, 0).author();
     ledger.undelivered.add_own(0);
     ledger.writes(Counts::default()).chain([Write::HasQueue(true)]).collect()
 }
@@ -194,7 +195,7 @@ fn expiry_passes_undelivered_messages_once_and_takes_them_after_their_delivery()
     let mut database = open(&dir).0;
     database.put(&den(), queue_of_first_author());
     database
-        .put(&den(), (0..5000).map(|number| Write::Add(line(u32::from(number % 1000 == 999), number, 0))));
+        .put(&den(), (0..5000).map(|number| Write::Add(message(u32::from(number % 1000 == 999), number, 0))));
     database.tidy_all(4 * DAY, None);
     assert_eq!(database.numbers(), Vec::from_iter((0..5000).filter(|number| number % 1000 != 999)));
     STEPS.take();
@@ -210,10 +211,10 @@ fn a_full_history_drops_a_queued_message_only_after_all_others_and_reports_it() 
     let dir = TestDir::new();
     let mut database = open_with(&dir, bounded(MB)).0;
     database.put(&den(), queue_of_first_author());
-    database.put(&den(), (0..20).map(|number| Write::Add(line(1, number, 4000))));
-    database.put(&room("attic"), (0..20).map(|number| Write::Add(line(0, number, 4000))));
+    database.put(&den(), (0..20).map(|number| Write::Add(message(1, number, 4000))));
+    database.put(&room("attic"), (0..20).map(|number| Write::Add(message(0, number, 4000))));
     for number in 20..400 {
-        database.put(&den(), [Write::Add(line(0, number, 4000))]);
+        database.put(&den(), [Write::Add(message(0, number, 4000))]);
         let numbers = database.numbers();
         let faults = database.file.faults.active(std::time::Instant::now());
         let is_reported = faults.iter().any(|fault| fault.message.contains("queued messages of 'den'"));
@@ -229,10 +230,10 @@ fn a_full_history_drops_a_queued_message_only_after_all_others_and_reports_it() 
 #[test]
 fn a_conversation_stays_and_a_room_that_is_not_joined_goes_at_last() {
     let dir = TestDir::new();
-    let retained = value(1, line(0, 1, 0));
+    let retained = value(1, message(0, 1, 0));
     for room in [den(), room("attic")] {
         let writes = [Write::Add(retained.clone()), Write::Retain(retained.clone())];
-        open(&dir).0.put(&room, with_run(0, line(0, 0, 0)).into_iter().chain(writes));
+        open(&dir).0.put(&room, with_run(0, message(0, 0, 0)).into_iter().chain(writes));
     }
     open(&dir).0.put(&den(), [Write::KeepConversation]);
     let left = |days, age| {
@@ -255,13 +256,13 @@ fn a_conversation_stays_and_a_room_that_is_not_joined_goes_at_last() {
 fn what_is_denied_or_forgotten_is_gone_at_once_and_leaves_the_files_in_steps() {
     let dir = TestDir::new();
     let mut database = open_with(&dir, bounded(4 * MB)).0;
-    database.put(&den(), (0..200).flat_map(|number| with_run(number % 2, line(number % 2, number, 5000))));
-    let denied = line(1, 0, 0).author();
-    database.put(&den(), [Write::Retain(value(1, line(1, 0, 0))), Write::Deny(denied)]);
+    database.put(&den(), (0..200).flat_map(|number| with_run(number % 2, message(number % 2, number, 5000))));
+    let denied = message(1, 0, 0).author();
+    database.put(&den(), [Write::Retain(value(1, message(1, 0, 0))), Write::Deny(denied)]);
     assert!(database.all(&den()).iter().all(|entry| entry.data.is_none() == (entry.author() == denied)));
     database.tidy_all(0, None);
     assert!(has_text(&dir, "secret 0") && !has_text(&dir, "secret 1"));
-    database.put(&den(), [Write::Forget, Write::Add(line(2, 7, 0))]);
+    database.put(&den(), [Write::Forget, Write::Add(message(2, 7, 0))]);
     drop(database);
     let (mut database, opened) = open(&dir);
     assert_eq!((database.numbers(), opened.rooms.len(), opened.rooms[0].runs.len()), (vec![7], 1, 0));
@@ -292,7 +293,7 @@ fn a_check_warns_of_a_keep_that_deletes_most_and_changes_no_file() {
     };
     assert!(!check());
     let mut database = open_with(&dir, keep(Duration::MAX)).0;
-    database.put(&den(), (0..10).map(|number| Write::Add(line(0, number, 0))));
+    database.put(&den(), (0..10).map(|number| Write::Add(message(0, number, 0))));
     assert!(check(), "beside a running node");
     drop(database);
     assert!(check());

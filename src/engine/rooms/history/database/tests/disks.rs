@@ -47,7 +47,7 @@ fn a_flood_leaves_a_tenth_of_a_small_disk_free() {
         let disk = TestDisk::tmpfs(bytes);
         let mut database = open(&disk.0).0;
         for number in 0..1200 {
-            database.put(&den(), with_run(0, line(0, number, [100, 16_000][number as usize % 2])));
+            database.put(&den(), with_run(0, message(0, number, [100, 16_000][number as usize % 2])));
             assert!(Disk::of(&disk.0.0).expect("its size").free >= bytes / 10, "at {number} of {bytes}");
         }
         assert!(
@@ -62,13 +62,13 @@ fn a_flood_leaves_a_tenth_of_a_small_disk_free() {
 fn a_disk_that_others_have_filled_costs_no_message_and_is_used_again_when_it_has_room() {
     let disk = TestDisk::tmpfs(4 * MB);
     let filler = disk.0.0.join("filler");
-    open(&disk.0).0.put(&den(), (0..100).map(|number| Write::Add(line(0, number, 5000))));
+    open(&disk.0).0.put(&den(), (0..100).map(|number| Write::Add(message(0, number, 5000))));
     fs::write(&filler, vec![0; 4 << 20]).expect_err("it does not fit");
     let mut database = open_with(&disk.0, bounded(9 * MB)).0;
-    let result = database.write(&den(), with_run(0, line(0, 100, 5000))).and_then(|()| database.commit(0));
+    let result = database.write(&den(), with_run(0, message(0, 100, 5000))).and_then(|()| database.commit(0));
     assert_eq!(result.map_err(|e| e.kind()), Err(io::ErrorKind::StorageFull));
     fs::remove_file(filler).expect("it is removed");
-    database.put(&den(), with_run(0, line(0, 101, 5000)));
+    database.put(&den(), with_run(0, message(0, 101, 5000)));
     assert!(database.numbers().into_iter().eq((0..100).chain([101])));
     drop(database);
     assert_eq!(open(&disk.0).1.bytes, 9 * MB);
@@ -83,13 +83,14 @@ fn only_a_queue_uses_the_last_tenth_of_a_large_disk() {
     let disk = TestDisk::tmpfs(limits::SMALL_DISK_BYTES);
     let filler = fs::File::create(disk.0.0.join("filler")).expect("a file");
     let mut database = open_with(&disk.0, bounded(50 * MB)).0;
-    let lines = |numbers: std::ops::Range<u32>| numbers.map(|number| Write::Add(line(0, number, 16_000)));
-    database.put(&den(), lines(0..50));
+    let messages =
+        |numbers: std::ops::Range<u32>| numbers.map(|number| Write::Add(message(0, number, 16_000)));
+    database.put(&den(), messages(0..50));
     rustix::fs::fallocate(filler, rustix::fs::FallocateFlags::empty(), 0, 236 * MB).expect("it fits");
-    database.put(&den(), lines(50..100));
+    database.put(&den(), messages(50..100));
     let first = database.numbers()[0];
-    database.put(&den(), [Write::HasQueue(true)].into_iter().chain(lines(100..300)));
+    database.put(&den(), [Write::HasQueue(true)].into_iter().chain(messages(100..300)));
     assert!(first > 0 && database.numbers().into_iter().eq(first..300));
-    database.put(&den(), lines(300..1200));
+    database.put(&den(), messages(300..1200));
     assert!(Disk::of(&disk.0.0).expect("its size").free > space::HEADROOM_BYTES);
 }

@@ -8,7 +8,7 @@ fn stored() -> (TestDir, PathBuf, Vec<u8>) {
     let dir = TestDir::new();
     open(&dir)
         .0
-        .put(&den(), (0..60).flat_map(|number| with_run(number % 20, line(number % 20, number, 100))));
+        .put(&den(), (0..60).flat_map(|number| with_run(number % 20, message(number % 20, number, 100))));
     let [(path, bytes)] = contents(&dir).try_into().expect("one file");
     (dir, path, bytes)
 }
@@ -144,7 +144,7 @@ fn a_log_that_is_cut_anywhere_gives_the_commits_before_the_cut() {
     let (dir, mut ends) = (TestDir::new(), Vec::new());
     let mut database = open(&dir).0;
     for number in 0..5 {
-        database.put(&den(), with_run(0, line(0, number, 100)));
+        database.put(&den(), with_run(0, message(0, number, 100)));
         ends.push(database.file.wal_bytes() as usize);
     }
     let [(_, main), (_, wal)] = contents(&dir).try_into().expect("two files");
@@ -162,7 +162,7 @@ fn a_log_that_is_cut_anywhere_gives_the_commits_before_the_cut() {
 fn damage_before_the_last_commit_of_the_log_is_reported_once() {
     let dir = TestDir::new();
     let mut database = open(&dir).0;
-    (0..9).for_each(|number| database.put(&den(), with_run(0, line(0, number, 100))));
+    (0..9).for_each(|number| database.put(&den(), with_run(0, message(0, number, 100))));
     let crashed = |dir: &TestDir, flipped: std::ops::Range<usize>| {
         let (copy, [(_, main), (_, mut wal)]) =
             (TestDir::new(), contents(dir).try_into().expect("two files"));
@@ -177,14 +177,14 @@ fn damage_before_the_last_commit_of_the_log_is_reported_once() {
     for flipped in words.chain([0..512, frame..frame + 8192]) {
         let (mut database, copy) = crashed(&dir, flipped.clone());
         assert!(database.numbers().len() < 9 && fault_kinds(&database) == [Kind::Damaged], "{flipped:?}");
-        database.put(&den(), with_run(1, line(1, 0, 100)));
+        database.put(&den(), with_run(1, message(1, 0, 100)));
         assert_eq!(fault_kinds(&crashed(&copy, 0..0).0), [], "{flipped:?}");
     }
     // A power cut can tear the last commit, and a log that has begun anew ends with outdated frames.
     let (mut reopened, _copy) = crashed(&dir, end - 5000..end - 4999);
     assert_eq!((reopened.numbers().len(), fault_kinds(&reopened)), (8, vec![]));
     database.file.checkpoint();
-    database.put(&den(), with_run(0, line(0, 9, 100)));
+    database.put(&den(), with_run(0, message(0, 9, 100)));
     let (mut reopened, _copy) = crashed(&dir, 0..0);
     assert_eq!((reopened.numbers().len(), fault_kinds(&reopened)), (10, vec![]));
 }

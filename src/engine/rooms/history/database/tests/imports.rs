@@ -8,13 +8,13 @@ use crate::engine::rooms::history::disk;
 const SIZE: usize = 16_000;
 
 fn write_file(dir: &TestDir, file: u32, numbers: &[u32]) -> PathBuf {
-    let messages = numbers.iter().map(|number| (den(), line(0, *number, SIZE).data.expect("data")));
+    let messages = numbers.iter().map(|number| (den(), message(0, *number, SIZE).data.expect("data")));
     let path = disk::path(&dir.0, file);
     fs::write(&path, disk::tests::encode(&messages.collect::<Vec<_>>())).expect("it writes");
     path
 }
 
-/// Odd lines are values of one subject. The clock shows 1970.
+/// Odd messages are values of one subject. The clock shows 1970.
 fn import(dir: &TestDir, is_readable: impl FnMut(u32) -> bool) -> (Database, Opened) {
     import_with(dir, bounded(MB), is_readable)
 }
@@ -26,7 +26,7 @@ fn import_with(
 ) -> (Database, Opened) {
     let mut describe = |_: &Room, data: &[u8]| {
         let number = String::from_utf8_lossy(&data[9..20]).trim().parse().expect("a number");
-        let entry = Entry { subject: u64::from(number % 2), offset: None, ..line(0, number, SIZE) };
+        let entry = Entry { subject: u64::from(number % 2), offset: None, ..message(0, number, SIZE) };
         if is_readable(number) { Import::Message(entry, peer(0), None) } else { Import::Later }
     };
     Database::open(&dir.0, keep, Timestamp::default(), &mut describe, &FaultList::default())
@@ -35,8 +35,8 @@ fn import_with(
 
 #[test]
 fn an_import_that_is_cut_at_any_step_ends_as_a_whole_one() {
-    for (cut, lines_ahead) in (0..24).flat_map(|cut| [(cut, 0), (cut, 3), (cut, 30)]) {
-        let keep = DiskKeep { memory_bytes: lines_ahead * SIZE as u64, ..bounded(MB) };
+    for (cut, messages_ahead) in (0..24).flat_map(|cut| [(cut, 0), (cut, 3), (cut, 30)]) {
+        let keep = DiskKeep { memory_bytes: messages_ahead * SIZE as u64, ..bounded(MB) };
         let dir = TestDir::new();
         let write_all = || {
             [
@@ -83,13 +83,13 @@ fn a_spared_file_brings_only_what_was_unreadable_and_replaces_no_new_value() {
     let path = write_file(&dir, 0, &[0, 1, 2, 3]);
     let mut database = import(&dir, |number| number < 3).0;
     assert_eq!(database.numbers(), [0, 1, 2]);
-    database.put(&den(), [Write::Retain(value(1, line(5, 0, 0)))]);
+    database.put(&den(), [Write::Retain(value(1, message(5, 0, 0)))]);
     database.tidy_all(9 * DAY, None);
     drop(database);
     let (mut database, opened) = import(&dir, |_| true);
     assert_eq!(
         (database.numbers(), opened.rooms[0].retained[0].id, path.exists()),
-        (vec![3], line(5, 0, 0).id, false)
+        (vec![3], message(5, 0, 0).id, false)
     );
 }
 
@@ -111,7 +111,7 @@ fn foreign_files_stay_and_damaged_ones_are_set_aside() {
 
 #[test]
 fn only_a_new_database_without_a_bound_takes_that_of_the_imported_files() {
-    for (is_new, bytes, lines, bound) in [
+    for (is_new, bytes, messages, bound) in [
         (true, None, 2, MB),
         (true, None, 80, 2 * MB),
         (true, Some(3 * MB), 2, 3 * MB),
@@ -119,15 +119,15 @@ fn only_a_new_database_without_a_bound_takes_that_of_the_imported_files() {
     ] {
         let dir = TestDir::new();
         if !is_new {
-            open(&dir).0.put(&room("attic"), [Write::Add(line(1, 0, 0))]);
+            open(&dir).0.put(&room("attic"), [Write::Add(message(1, 0, 0))]);
         }
-        Vec::from_iter(0..lines)
+        Vec::from_iter(0..messages)
             .chunks(40)
             .zip(0..)
             .for_each(|(numbers, file)| drop(write_file(&dir, file, numbers)));
         drop(import_with(&dir, DiskKeep { bytes, memory_bytes: MB / 8, ..DiskKeep::default() }, |_| true));
         let (mut database, opened) = open(&dir);
         database.tidy_all(0, None);
-        assert_eq!((opened.bytes, database.numbers().len()), (bound, lines as usize));
+        assert_eq!((opened.bytes, database.numbers().len()), (bound, messages as usize));
     }
 }

@@ -24,9 +24,9 @@ fn filled(dir: &TestDir, rng: &mut Rng, count: u32) -> (Database, Vec<Entry>, Hi
     let mut history = History::new(Keep { age: Duration::from_secs(3600), bytes: 1 << 30 });
     let (mut entries, mut numbers, mut offset) = (Vec::new(), [0; 5], 0);
     for nth in 0..count {
-        let (author, lines) = (rng.u32(..5).min(rng.u32(..5)), rng.u32(1..4));
+        let (author, messages) = (rng.u32(..5).min(rng.u32(..5)), rng.u32(1..4));
         let (plain, class) = (
-            line(author, nth, rng.usize(..300)),
+            message(author, nth, rng.usize(..300)),
             [Class::Chat, Class::Data, Class::Deletion][rng.usize(..3)],
         );
         let key = Key { author: &peer(author), time: stamp(nth), id: plain.id, subject: 0, class };
@@ -42,7 +42,7 @@ fn filled(dir: &TestDir, rng: &mut Rng, count: u32) -> (Database, Vec<Entry>, Hi
             } else {
                 SequenceNumber { run: u64::MAX, number: *number }
             },
-            lines,
+            messages,
             lead: rng.u32(..6).saturating_sub(3),
             is_large: rng.u8(..20) == 0,
             said: Dating {
@@ -54,7 +54,7 @@ fn filled(dir: &TestDir, rng: &mut Rng, count: u32) -> (Database, Vec<Entry>, Hi
             offset: (rng.u8(..20) > 0).then_some((offset, Origin::Client(nth))),
             ..Entry::new(key, data)
         });
-        (*number, offset) = (*number + lines, offset + u64::from(lines));
+        (*number, offset) = (*number + messages, offset + u64::from(messages));
     }
     let (mut database, mut shuffled) = (open(dir).0, entries.clone());
     rng.shuffle(&mut shuffled);
@@ -67,7 +67,7 @@ fn filled(dir: &TestDir, rng: &mut Rng, count: u32) -> (Database, Vec<Entry>, Hi
         None => Write::Add(entry),
     });
     database.write(&den(), again.collect()).expect("it writes");
-    database.write(&room("other"), vec![Write::Add(line(0, 5, 0))]).expect("it writes");
+    database.write(&room("other"), vec![Write::Add(message(0, 5, 0))]).expect("it writes");
     (database, entries, history)
 }
 
@@ -82,13 +82,13 @@ fn check(database: &mut Database, query: &Query, expected: &[Entry], count: usiz
 }
 
 #[test]
-fn pages_and_lines_are_those_of_a_plain_list() {
+fn pages_and_messages_are_those_of_a_plain_list() {
     let (dir, mut rng) = (TestDir::new(), Rng::with_seed(1));
     let (mut database, entries, _) = filled(&dir, &mut rng, 600);
     for _ in 0..100 {
         let from = rng.u64(..1300);
         let expected = those(&entries, |entry| {
-            entry.offset.is_some_and(|(offset, _)| offset + u64::from(entry.lines) > from)
+            entry.offset.is_some_and(|(offset, _)| offset + u64::from(entry.messages) > from)
         });
         check(&mut database, &Query::FromOffset(from), &expected, QUERY_ENTRIES);
 
@@ -106,7 +106,7 @@ fn pages_and_lines_are_those_of_a_plain_list() {
             for _ in 0..rng.u8(..8) {
                 let start = end + rng.u32(..4);
                 end = start + rng.u32(1..100);
-                let run = (line(author, 0, 0).author(), u64::MAX);
+                let run = (message(author, 0, 0).author(), u64::MAX);
                 wants.push(Want {
                     run,
                     numbers: start..end,
@@ -127,7 +127,7 @@ fn pages_and_lines_are_those_of_a_plain_list() {
         });
         let fits = |count: &usize| expected[..*count].iter().map(Entry::size).sum::<usize>() <= most;
         let count = (1..=expected.len()).rfind(fits).unwrap_or(1);
-        check(&mut database, &Query::Lines { wants, after, max_bytes: most }, &expected, count);
+        check(&mut database, &Query::Messages { wants, after, max_bytes: most }, &expected, count);
     }
     let rest =
         Query::Window { window: window(Some((0, false))), max_bytes: usize::MAX, only_unnumbered: true };
@@ -168,7 +168,7 @@ fn windows_are_those_of_the_log_in_memory() {
 fn the_one_window_of_0_2_has_data_for_its_latest_messages_only() {
     let dir = TestDir::new();
     let mut database = open(&dir).0;
-    database.put(&den(), (0..300).map(|number| Write::Add(line(0, number, 16 * 1024))));
+    database.put(&den(), (0..300).map(|number| Write::Add(message(0, number, 16 * 1024))));
     let found = database.ask(&Query::Window { window: window(None), max_bytes: 0, only_unnumbered: false });
     assert!(found.entries.iter().map(|entry| entry.data.is_some()).eq((0..300).map(|nth| nth >= 44)));
 }
@@ -208,7 +208,7 @@ fn runs_are_merged_and_found_by_their_changes() {
     let (mut model, mut writes) = (std::collections::BTreeMap::<_, Run>::new(), Vec::new());
     for changed in 1..3000 {
         let mut run = Run::new(peer(rng.u32(..2000)), 1, rng.i64(-DAY..DAY));
-        run.received_lines.cover(line(0, rng.u32(..9), 0).span(), run.next_number);
+        run.received_messages.cover(message(0, rng.u32(..9), 0).span(), run.next_number);
         (run.last_change, run.next_number, run.end_offset, run.bytes) =
             (changed, rng.u32(..), rng.u64(..), [rng.u64(..), 3]);
         (run.nick, run.end) = (

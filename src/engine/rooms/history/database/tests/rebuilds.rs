@@ -3,14 +3,14 @@
 use super::*;
 
 const PAGE: usize = limits::PAGE_BYTES as usize;
-const LINES: usize = 40;
+const MESSAGES: usize = 40;
 
-/// Every tenth line takes several pages.
+/// Every tenth message takes several pages.
 fn filled(dir: &TestDir) -> Database {
     let mut database = open_with(dir, DiskKeep { age: Some(Duration::MAX), ..DiskKeep::default() }).0;
-    let line = |number| line(0, number, if number % 10 == 0 { 9000 } else { 700 });
-    database.put(&den(), (0..LINES as u32).flat_map(|number| with_run(0, line(number))));
-    database.put(&den(), [Write::Retain(value(1, line(1)))]);
+    let message = |number| message(0, number, if number % 10 == 0 { 9000 } else { 700 });
+    database.put(&den(), (0..MESSAGES as u32).flat_map(|number| with_run(0, message(number))));
+    database.put(&den(), [Write::Retain(value(1, message(1)))]);
     database
 }
 
@@ -35,17 +35,17 @@ fn any_page_costs_only_its_own_rows_and_the_file_is_kept() {
         let (mut database, opened) = open(&dir);
         let (kept, room) = (database.all(&den()), &opened.rooms[0]);
         assert!(
-            kept.len() >= LINES - rows && room.extent.reach.messages == kept.len(),
+            kept.len() >= MESSAGES - rows && room.extent.reach.messages == kept.len(),
             "page {page}: {}",
             kept.len()
         );
         assert!(
-            kept.iter().all(|entry| room.runs[0].received_lines.missing(entry.span()) == 0),
+            kept.iter().all(|entry| room.runs[0].received_messages.missing(entry.span()) == 0),
             "page {page}"
         );
         assert_eq!((opened.age, fault_kinds(&database)), (Duration::MAX, vec![Kind::Damaged]));
         lost_values += 1 - room.retained.len();
-        database.put(&den(), with_run(0, line(0, 99, 100)).into_iter().chain([Write::Forget]));
+        database.put(&den(), with_run(0, message(0, 99, 100)).into_iter().chain([Write::Forget]));
         database.tidy_all(0, None);
     }
     assert_eq!(lost_values, 1);
@@ -57,14 +57,14 @@ fn a_rebuild_takes_the_log_brings_back_nothing_deleted_and_may_be_cut() {
     let mut database = filled(&dir);
     database.file.empty_wal();
     database.change(|writer| writer.evict(10)).expect("it evicts");
-    database.put(&den(), with_run(0, line(0, 99, 100)));
+    database.put(&den(), with_run(0, message(0, 99, 100)));
     let (before, trace) = (database.all(&den()), database.close());
     rebuild(&dir).expect("it is rebuilt");
     for (from, to) in [("history.db", "history.db.part"), ("history.db-wal.damaged", "history.db-wal")] {
         fs::rename(dir.0.join(from), dir.0.join(to)).expect("it moves");
     }
     let mut database = open(&dir).0;
-    assert!(database.resume(trace) && before.len() == LINES - 9 && database.all(&den()) == before);
+    assert!(database.resume(trace) && before.len() == MESSAGES - 9 && database.all(&den()) == before);
 }
 
 #[test]

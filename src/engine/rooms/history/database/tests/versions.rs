@@ -1,12 +1,12 @@
-//! Later versions of a stored line.
+//! Later versions of a stored message.
 
 use super::{disks::TestDisk, *};
 use crate::base::model::links::DELETED;
 
 #[test]
-fn only_the_author_replaces_a_line() {
-    let original = line(0, 0, 100);
-    let deleted_by = |author| Entry { revision: DELETED, offset: None, ..line(author, 0, 50) };
+fn only_the_author_replaces_a_message() {
+    let original = message(0, 0, 100);
+    let deleted_by = |author| Entry { revision: DELETED, offset: None, ..message(author, 0, 50) };
     for is_forgery_first in [false, true] {
         let mut writes = vec![Write::Replace(deleted_by(1)), Write::Add(deleted_by(1))];
         writes.insert(if is_forgery_first { 2 } else { 0 }, Write::Add(original.clone()));
@@ -21,7 +21,7 @@ fn only_the_author_replaces_a_line() {
     }
 }
 
-/// Returns the numbers of the lines of author 0 whose text is in the files, once for each copy.
+/// Returns the numbers of the messages of author 0 whose text is in the files, once for each copy.
 fn copies(dir: &TestDir) -> Vec<u32> {
     let bytes: Vec<u8> = contents(dir).into_iter().flat_map(|(_, bytes)| bytes).collect();
     let text = String::from_utf8_lossy(&bytes);
@@ -36,30 +36,34 @@ fn deletion(number: u32) -> Write {
         offset: None,
         id,
         data: Some(data.into()),
-        ..line(0, number, 30)
+        ..message(0, number, 30)
     })
 }
 
 #[test]
-fn a_deleted_line_leaves_no_copy_in_the_pages_or_the_log() {
-    const LINES: u32 = 300;
+fn a_deleted_message_leaves_no_copy_in_the_pages_or_the_log() {
+    const MESSAGES: u32 = 300;
     for is_on_fat in [false, true] {
         let dir = TestDir::new();
         let mut database = open(&dir).0;
         database.file.is_on_fat = is_on_fat;
         // Chat that is inserted before other messages makes SQLite move rows between pages.
         let mut random = fastrand::Rng::with_seed(1);
-        for number in 0..LINES {
-            let data = random.bool().then(|| value(0, line(1, number, random.usize(30..900))));
-            let chat = line(0, number, random.usize(30..900));
+        for number in 0..MESSAGES {
+            let data = random.bool().then(|| value(0, message(1, number, random.usize(30..900))));
+            let chat = message(0, number, random.usize(30..900));
             database.put(&den(), [chat].into_iter().chain(data).map(Write::Add));
         }
 
-        let deleted = Vec::from_iter((1..LINES).step_by(2));
+        let deleted = Vec::from_iter((1..MESSAGES).step_by(2));
         database.put(&den(), deleted.iter().copied().map(deletion));
         let all = copies(&dir);
-        for line in 0..LINES {
-            assert_eq!(all.contains(&line), !deleted.contains(&line), "line {line}, FAT: {is_on_fat}");
+        for message in 0..MESSAGES {
+            assert_eq!(
+                all.contains(&message),
+                !deleted.contains(&message),
+                "line {message}, FAT: {is_on_fat}"
+            );
         }
         drop(database);
         assert!(is_sound(&dir.0.join(file::NAME)));
@@ -83,7 +87,7 @@ fn assert_start_repeats_scrub(dir: &TestDir) {
     // A disk that FUSE has mounted does not show its type.
     database.file.is_on_fat = true;
     for number in 0..3 {
-        database.put(&den(), [Write::Add(line(0, number, 100))]);
+        database.put(&den(), [Write::Add(message(0, number, 100))]);
     }
     database.write(&den(), vec![deletion(1)]).expect("it is written");
     database.commit_transaction(0).expect("it is committed");

@@ -1,9 +1,10 @@
-//! The *body* of a large payload: the bytes that do not fit a message, which carries only a reference to them.
+//! The *large payload* of a large payload: the bytes that do not fit a message, which carries only a
+//! reference to them.
 //!
-//! A body is cut into pieces of [`limits::BODY_PIECE_BYTES`]. Its hash is the SHA-256 of the pieces' SHA-256
-//! hashes, so each piece can be verified by itself. In a private room, each piece is encrypted before it is
-//! hashed: with ChaCha20 as in the AEAD of RFC 8439, and with the piece's number as the nonce. No authentication
-//! tag is needed, since the author has signed the hash.
+//! A large payload is cut into pieces of [`limits::PAYLOAD_PIECE_BYTES`]. Its hash is the SHA-256 of the
+//! pieces' SHA-256 hashes, so each piece can be verified by itself. In a private room, each piece is
+//! encrypted before it is hashed: with ChaCha20 as in the AEAD of RFC 8439, and with the piece's number as
+//! the nonce. No authentication tag is needed, since the author has signed the hash.
 
 use std::{fmt, io, sync::Arc};
 
@@ -14,26 +15,26 @@ use crate::{
         hash::sha256,
         model::{
             Data, Room,
-            large::{BodyId, Large},
+            large::{Large, PayloadId},
         },
         store::DriveFile,
     },
     engine::limits,
 };
 
-/// A complete, verified large payload. It is cheap to clone. While a clone exists, the node counts the body's
-/// memory and cannot evict it.
+/// A complete, verified large payload. It is cheap to clone. While a clone exists, the node counts the large
+/// payload's memory and cannot evict it.
 #[derive(Clone)]
-pub(crate) struct Body {
+pub(crate) struct LargePayload {
     pub(crate) pieces: Arc<Pieces>,
     /// The key that decrypts the pieces. It is `None` in a public room, where they are not encrypted.
     pub(super) key: Option<[u8; 32]>,
 }
 
-/// A body as peers exchange it, which in a private room means encrypted.
+/// A large payload as peers exchange it, which in a private room means encrypted.
 pub(crate) struct Pieces {
-    /// The size and the hash of the body.
-    pub(crate) id: BodyId,
+    /// The size and the hash of the large payload.
+    pub(crate) id: PayloadId,
     /// The SHA-256 hashes of the pieces, concatenated.
     pub(crate) hashes: Vec<u8>,
     /// The pieces, concatenated. Empty if they are stored in `file`.
@@ -41,27 +42,29 @@ pub(crate) struct Pieces {
     pub(crate) file: Option<DriveFile>,
 }
 
-/// A request from a `Handle` to the node's store of bodies. Users cannot give these commands.
+/// A request from a `Handle` to the node's store of large payloads. Users cannot give these commands.
 #[derive(Clone, Debug)]
-pub(crate) enum BodyCommand {
-    /// Answer with `Answer::Body` when the node has the body. The flag says whether to fetch it from peers.
+pub(crate) enum PayloadCommand {
+    /// Answer with `Answer::LargePayload` when the node has the large payload. The flag says whether to fetch
+    /// it from peers.
     Get(Room, Large, bool),
-    /// Free space for a body, and keep the body in the store so that it can be published. If the message is
-    /// retained (kept as the current value of its subject), the number is the hash of that subject. Otherwise
-    /// it is 0.
-    Hold(Room, Body, u64),
-    /// Answer when a held body is on disk, if the node syncs its writes and the disk works.
-    Store(Room, Body),
+    /// Free space for a large payload, and keep the large payload in the store so that it can be published.
+    /// If the message is retained (kept as the current value of its subject), the number is the hash of that
+    /// subject. Otherwise it is 0.
+    Hold(Room, LargePayload, u64),
+    /// Answer when a held large payload is on disk, if the node syncs its writes and the disk works.
+    Store(Room, LargePayload),
     /// Count a payload that was rejected as too large. This command has no answer.
     Refused,
-    /// Publish the reference to a body that the node holds.
-    Send(Room, Body, Data),
+    /// Publish the reference to a large payload that the node holds.
+    Send(Room, LargePayload, Data),
 }
 
-impl Body {
-    /// Creates a body without its decryption key, which only the message that refers to the body has.
+impl LargePayload {
+    /// Creates a large payload without its decryption key, which only the message that refers to the large
+    /// payload has.
     pub(crate) fn new(pieces: Arc<Pieces>) -> Self {
-        Body { pieces, key: None }
+        LargePayload { pieces, key: None }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -72,20 +75,20 @@ impl Body {
         self.key.is_some()
     }
 
-    /// Reads `max_bytes` bytes of plaintext from `offset` on, or fewer at the end of the body.
-    /// Reading is fastest in multiples of [`limits::BODY_PIECE_BYTES`].
+    /// Reads `max_bytes` bytes of plaintext from `offset` on, or fewer at the end of the large payload.
+    /// Reading is fastest in multiples of [`limits::PAYLOAD_PIECE_BYTES`].
     ///
     /// # Errors
-    /// Fails if the body's file cannot be read, or was damaged since it was verified.
+    /// Fails if the large payload's file cannot be read, or was damaged since it was verified.
     pub(crate) fn read(&self, offset: usize, max_bytes: usize) -> BoxFuture<'static, io::Result<Vec<u8>>> {
-        let Body { pieces, key } = self.clone();
+        let LargePayload { pieces, key } = self.clone();
         let wanted = max_bytes.min(self.len().saturating_sub(offset));
         Box::pin(async move {
             let mut bytes = Vec::with_capacity(wanted);
             while bytes.len() < wanted {
                 let at = offset + bytes.len();
-                let number = at / limits::BODY_PIECE_BYTES;
-                let skipped = at % limits::BODY_PIECE_BYTES;
+                let number = at / limits::PAYLOAD_PIECE_BYTES;
+                let skipped = at % limits::PAYLOAD_PIECE_BYTES;
                 let mut piece = pieces.piece(number).await?;
                 cipher::apply(key.as_ref(), number, &mut piece);
                 piece.truncate(skipped + wanted - bytes.len());
@@ -97,35 +100,35 @@ impl Body {
 }
 
 /// Shows only the size, and neither the bytes nor the key.
-impl fmt::Debug for Body {
+impl fmt::Debug for LargePayload {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} bytes", self.len())
     }
 }
 
 impl Pieces {
-    /// Creates a body that has no pieces yet. Returns `None` if `hashes` does not match `id`.
-    pub(crate) fn new(id: BodyId, hashes: Vec<u8>) -> Option<Self> {
+    /// Creates a large payload that has no pieces yet. Returns `None` if `hashes` does not match `id`.
+    pub(crate) fn new(id: PayloadId, hashes: Vec<u8>) -> Option<Self> {
         let hashes_match = hashes.len() == Self::hash_bytes(id) && sha256(&hashes) == id.hash;
         hashes_match.then_some(Pieces { id, hashes, bytes: Vec::new(), file: None })
     }
 
-    /// Returns the total size of the hashes of a body's pieces.
-    pub(crate) fn hash_bytes(id: BodyId) -> usize {
-        id.size.div_ceil(limits::BODY_PIECE_BYTES) * size_of_val(&id.hash)
+    /// Returns the total size of the hashes of a large payload's pieces.
+    pub(crate) fn hash_bytes(id: PayloadId) -> usize {
+        id.size.div_ceil(limits::PAYLOAD_PIECE_BYTES) * size_of_val(&id.hash)
     }
 
     pub(crate) fn count(&self) -> usize {
-        self.id.size.div_ceil(limits::BODY_PIECE_BYTES)
+        self.id.size.div_ceil(limits::PAYLOAD_PIECE_BYTES)
     }
 
     /// Returns a piece. `number` must be less than [`Self::count`].
     ///
     /// # Errors
-    /// [`io::ErrorKind::TimedOut`] if the disk does not respond, and [`io::ErrorKind::InvalidData`] if the file
-    /// is damaged.
+    /// [`io::ErrorKind::TimedOut`] if the disk does not respond, and [`io::ErrorKind::InvalidData`] if the
+    /// file is damaged.
     pub(crate) async fn piece(&self, number: usize) -> io::Result<Vec<u8>> {
-        let start = number * limits::BODY_PIECE_BYTES;
+        let start = number * limits::PAYLOAD_PIECE_BYTES;
         let length = self.length(number);
         let Some(file) = &self.file else { return Ok(self.bytes[start..][..length].to_vec()) };
         let piece = file.read(start, length).await.map_err(|e| match e.kind() {
@@ -141,7 +144,7 @@ impl Pieces {
     }
 
     pub(crate) fn length(&self, number: usize) -> usize {
-        (self.id.size - number * limits::BODY_PIECE_BYTES).min(limits::BODY_PIECE_BYTES)
+        (self.id.size - number * limits::PAYLOAD_PIECE_BYTES).min(limits::PAYLOAD_PIECE_BYTES)
     }
 }
 
@@ -151,7 +154,7 @@ pub(super) mod cipher {
 
     use crate::{base::features, engine::api::Refusal};
 
-    /// Generates a random key for one body.
+    /// Generates a random key for one large payload.
     pub(crate) fn key() -> Result<[u8; 32], Refusal> {
         if !features::PRIVATE.is_built {
             return Err(Refusal::NotBuilt(features::PRIVATE.noun));

@@ -1,8 +1,8 @@
-//! Posts: validated messages on their way from the network or the history to a room's readers.
+//! Batches: validated messages on their way from the network or the history to a room's readers.
 //!
-//! One post comes from one signed envelope, which can carry a batch of messages, called *lines* here. An
-//! author numbers its lines from 0 within a *run*, which begins when the author starts. Posts are put in
-//! order, and then appended as [`Appended`] to the room's *log*: its lines in the order in which this node
+//! One batch comes from one signed envelope, which can carry a batch of messages, called *messages* here. An
+//! author numbers its messages from 0 within a *run*, which begins when the author starts. Batches are put in
+//! order, and then appended as [`Appended`] to the room's *log*: its messages in the order in which this node
 //! delivers them. An *offset* is a position in the log.
 
 use libp2p::PeerId;
@@ -13,33 +13,33 @@ use super::{
     dating::{Dating, Steady},
 };
 
-/// A batch of lines from one author, or only an announcement of the author's next sequence number.
+/// A batch of messages from one author, or only an announcement of the author's next sequence number.
 #[derive(Clone, Debug)]
-pub(crate) struct Post {
+pub(crate) struct Batch {
     pub(crate) author: PeerId,
     pub(crate) nick: Option<Nick>,
     /// The envelope's timestamp, by the author's clock.
     pub(crate) time: Timestamp,
-    /// Run and number of the post's first line, or of the author's next line if the post has none.
+    /// Run and number of the batch's first message, or of the author's next message if the batch has none.
     pub(crate) place: SequenceNumber,
-    /// Number of lines in the post.
-    pub(crate) lines: u32,
-    /// `None`: the post has no lines, or its lines are not shown.
+    /// Number of messages in the batch.
+    pub(crate) messages: u32,
+    /// `None`: the batch has no messages, or its messages are not shown.
     pub(crate) message: Option<Box<Message>>,
     pub(crate) origin: Origin,
-    /// Whether the post is the last of its run.
+    /// Whether the batch is the last of its run.
     pub(crate) is_goodbye: bool,
     /// Whether the author crashed during this run, and after its restart does not know if the run had more
-    /// lines.
+    /// messages.
     pub(crate) is_cut: bool,
-    /// When the post was written, by this node's monotonic clock.
+    /// When the batch was written, by this node's monotonic clock.
     pub(crate) written: Dating,
     /// Seconds to subtract from `time` to get the time to display.
     pub(crate) lead: u32,
-    /// Milliseconds from the beginning of the run to this post.
+    /// Milliseconds from the beginning of the run to this batch.
     pub(crate) run_age: Steady,
-    /// Milliseconds from the run's previous line to this post, if the author has reported them. They are
-    /// negative for a goodbye that is dated like the first line of its run.
+    /// Milliseconds from the run's previous message to this batch, if the author has reported them. They are
+    /// negative for a goodbye that is dated like the first message of its run.
     pub(crate) pause: Option<Steady>,
     pub(crate) standing: Standing,
 }
@@ -62,7 +62,7 @@ impl Default for Standing {
     }
 }
 
-/// How a post reached this node. A *history* is the earlier messages that a node keeps and passes to its
+/// How a batch reached this node. A *history* is the earlier messages that a node keeps and passes to its
 /// *neighbours*, the members to which it is connected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
@@ -77,37 +77,38 @@ pub(crate) enum Origin {
     Configuration,
 }
 
-/// A post that has been ordered and appended to the room's log, with what readers need to know about its
+/// A batch that has been ordered and appended to the room's log, with what readers need to know about its
 /// position.
 #[derive(Debug)]
 pub(crate) struct Appended {
-    pub(crate) post: Post,
-    /// Number of lines just before the post for which the node has stopped waiting.
+    pub(crate) batch: Batch,
+    /// Number of messages just before the batch for which the node has stopped waiting.
     pub(crate) gap: u32,
-    /// The lines of the run up to this post were written no later than this time.
+    /// The messages of the run up to this batch were written no later than this time.
     pub(crate) written_by: Steady,
-    /// Whether an earlier post of the run has been appended, so that nothing but `gap` is missing.
+    /// Whether an earlier batch of the run has been appended, so that nothing but `gap` is missing.
     pub(crate) is_continued: bool,
-    /// Whether the missing lines of the run were written while this node was in the room.
+    /// Whether the missing messages of the run were written while this node was in the room.
     pub(crate) was_listening: bool,
-    /// Set if this is the node's first post of a run that began before the node listened. The lines before
-    /// the post are the run's **unseen start**, and may have been written until this time.
+    /// Set if this is the node's first batch of a run that began before the node listened. The messages
+    /// before the batch are the run's **unseen start**, and may have been written until this time.
     pub(crate) unseen_until: Option<Steady>,
-    /// Offset of the post's first line in the log, or `None` if the post is not in the history.
+    /// Offset of the batch's first message in the log, or `None` if the batch is not in the history.
     pub(crate) offset: Option<u64>,
-    /// Later lines of the same author were appended before this post.
+    /// Later messages of the same author were appended before this batch.
     pub(crate) is_late: bool,
 }
 
-impl Post {
-    /// Creates a **head**: a post without lines, which announces that the author has counted up to `place`.
+impl Batch {
+    /// Creates a **head**: a batch without messages, which announces that the author has counted up to
+    /// `place`.
     pub(crate) fn head(author: PeerId, nick: Option<Nick>, time: Timestamp, place: SequenceNumber) -> Self {
-        Post {
+        Batch {
             author,
             nick,
             time,
             place,
-            lines: 0,
+            messages: 0,
             message: None,
             origin: Origin::Earlier,
             is_goodbye: false,
@@ -121,12 +122,12 @@ impl Post {
         }
     }
 
-    /// Returns when the first line of the post's run was written.
+    /// Returns when the first message of the batch's run was written.
     pub(crate) fn began(&self) -> Steady {
         self.written.at - self.run_age
     }
 
-    /// Whether the post has not come from a history.
+    /// Whether the batch has not come from a history.
     pub(crate) fn is_live(&self) -> bool {
         !matches!(self.origin, Origin::Recovered | Origin::Earlier)
     }
@@ -135,13 +136,13 @@ impl Post {
         self.origin == Origin::Earlier
     }
 
-    /// Whether the post is a retained message that was superseded at or before `offset`. A reader of current
+    /// Whether the batch is a retained message that was superseded at or before `offset`. A reader of current
     /// values must not get it there.
     pub(crate) fn is_outdated(&self, offset: u64) -> bool {
         self.standing.winner_offset.is_some_and(|winner| winner <= offset)
     }
 
-    /// Whether the post is one of the numbered messages that an MQTT server sends, which form a *series*.
+    /// Whether the batch is one of the numbered messages that an MQTT server sends, which form a *series*.
     pub(crate) fn is_of_series(&self) -> bool {
         self.message.as_ref().is_some_and(|message| message.content.is_of_series())
     }
@@ -152,18 +153,18 @@ impl Post {
 }
 
 impl Appended {
-    /// Returns the number of offsets before the post that represent losses: one for each line of the gap, and
-    /// one more if the post `is_cut`, for a loss of unknown size.
+    /// Returns the number of offsets before the batch that represent losses: one for each message of the gap,
+    /// and one more if the batch `is_cut`, for a loss of unknown size.
     pub(crate) fn lost_offsets(&self) -> u32 {
-        self.gap.saturating_add(self.post.is_cut.into())
+        self.gap.saturating_add(self.batch.is_cut.into())
     }
 }
 
-impl From<Post> for Appended {
-    fn from(post: Post) -> Self {
-        let written_by = post.written.at;
+impl From<Batch> for Appended {
+    fn from(batch: Batch) -> Self {
+        let written_by = batch.written.at;
         Appended {
-            post,
+            batch,
             gap: 0,
             written_by,
             is_continued: false,

@@ -1,35 +1,35 @@
 //! The wire format of one message between a hub and a leaf. A *leaf* is a device that reaches a room only
-//! through one member, its *hub*. `bridge.rs` reads such lines from the log, and `sending/staging.rs`
-//! publishes them at the other end. A line has no signature, since the connection proves its sender.
+//! through one member, its *hub*. `bridge.rs` reads such messages from the log, and `sending/staging.rs`
+//! publishes them at the other end. A message has no signature, since the connection proves its sender.
 //!
-//! A *command* is a line from the hub to a leaf. A *gap* stands for lost lines. A *large value* is a message
-//! whose payload is fetched separately.
+//! A *command* is a message from the hub to a leaf. A *gap* stands for lost messages. A *large value* is a
+//! message whose payload is fetched separately.
 
 use crate::{
     base::model::{Data, large::reference_in, leaf},
     engine::rooms::series::Value,
 };
 
-/// Bytes that a line costs besides its subject and payload: about what it takes in memory.
-const LINE_OVERHEAD_BYTES: usize = 32;
+/// Bytes that a message costs besides its subject and payload: about what it takes in memory.
+const MESSAGE_OVERHEAD_BYTES: usize = 32;
 
-/// Bytes that a line costs instead if it is published in a signed envelope of its own: the size of the
+/// Bytes that a message costs instead if it is published in a signed envelope of its own: the size of the
 /// smallest encrypted message of a private room.
 const ENVELOPE_OVERHEAD_BYTES: usize = 512;
 
 /// A message, or a gap, on the link between a hub and a leaf.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(crate) struct BridgedLine {
+pub(crate) struct BridgedMessage {
     /// The subject. On the way to the hub it lacks the leaf's name, so a leaf cannot even spell another
     /// leaf's subject.
     #[prost(string, tag = "1")]
     pub(crate) subject: String,
     #[prost(bytes = "vec", tag = "2")]
     pub(crate) bytes: Vec<u8>,
-    /// The position in the sender's log at which to continue after this line.
+    /// The position in the sender's log at which to continue after this message.
     #[prost(uint64, tag = "3")]
     pub(crate) end: u64,
-    /// How long ago the line was written.
+    /// How long ago the message was written.
     #[prost(uint64, tag = "4")]
     pub(crate) age_ms: u64,
     #[prost(bool, tag = "5")]
@@ -40,31 +40,32 @@ pub(crate) struct BridgedLine {
     /// MQTT's properties.
     #[prost(bytes = "vec", tag = "7")]
     pub(crate) properties: Vec<u8>,
-    /// If set, the line is a gap that stands for this many lost lines, or for an unknown number if this is 0.
+    /// If set, the message is a gap that stands for this many lost messages, or for an unknown number if this
+    /// is 0.
     #[prost(uint32, optional, tag = "8")]
     pub(crate) lost: Option<u32>,
     /// The reference to a large value, in place of the bytes.
     #[prost(bytes = "vec", tag = "9")]
     pub(crate) large: Vec<u8>,
-    /// Set if the hub sends a large value again, for which the leaf got a gap earlier: the line's original
+    /// Set if the hub sends a large value again, for which the leaf got a gap earlier: the message's original
     /// `end`, by which the leaf recognises the value. `end` itself is then the hub's current position.
     #[prost(uint64, optional, tag = "10")]
     pub(crate) first_end: Option<u64>,
 }
 
-impl BridgedLine {
-    /// Creates the line that stands for `lost` lost lines before the offset `end`.
+impl BridgedMessage {
+    /// Creates the message that stands for `lost` lost messages before the offset `end`.
     pub(crate) fn gap(lost: u32, end: u64) -> Self {
-        BridgedLine { lost: Some(lost), end, ..Self::default() }
+        BridgedMessage { lost: Some(lost), end, ..Self::default() }
     }
 
-    /// Creates the line for one of the values of `data`.
+    /// Creates the message for one of the values of `data`.
     pub(super) fn from_value(value: Value<'_>, data: &Data) -> Self {
         let (bytes, large) = match reference_in(value.bytes) {
             Some(large) => (Vec::new(), large.into()),
             None => (value.bytes.into(), Vec::new()),
         };
-        BridgedLine {
+        BridgedMessage {
             subject: value.subject.into(),
             bytes,
             large,
@@ -84,31 +85,32 @@ impl BridgedLine {
         }
     }
 
-    /// Whether the line has QoS 0 and is not retained. Such a command must not be carried out late.
+    /// Whether the message has QoS 0 and is not retained. Such a command must not be carried out late.
     pub(crate) fn is_perishable(&self) -> bool {
         self.qos == Some(0) && !self.is_retained && self.lost.is_none()
     }
 
-    /// Whether the line is an unretained message with QoS 1 or 2, which waits until its leaf is connected. A
-    /// device that replaces the leaf would not get it, unlike a retained message.
+    /// Whether the message is an unretained message with QoS 1 or 2, which waits until its leaf is connected.
+    /// A device that replaces the leaf would not get it, unlike a retained message.
     pub(crate) fn is_queued_command(&self) -> bool {
         self.qos != Some(0) && !self.is_retained && self.lost.is_none()
     }
 
-    /// Whether the line is too old to be sent to a leaf.
+    /// Whether the message is too old to be sent to a leaf.
     pub(crate) fn is_stale(&self) -> bool {
         self.is_perishable() && u128::from(self.age_ms) >= leaf::COMMAND_LIFETIME.as_millis()
     }
 
-    /// Whether the line is published in an envelope of its own, rather than in a batch with other lines.
+    /// Whether the message is published in an envelope of its own, rather than in a batch with other
+    /// messages.
     pub(crate) fn is_single(&self) -> bool {
         self.is_retained || self.lost.is_some() || !self.large.is_empty()
     }
 
-    /// Returns the bytes that the line counts against windows and rate limits.
+    /// Returns the bytes that the message counts against windows and rate limits.
     pub(crate) fn cost(&self) -> usize {
         self.value().size()
             + self.large.len()
-            + if self.is_single() { ENVELOPE_OVERHEAD_BYTES } else { LINE_OVERHEAD_BYTES }
+            + if self.is_single() { ENVELOPE_OVERHEAD_BYTES } else { MESSAGE_OVERHEAD_BYTES }
     }
 }

@@ -6,7 +6,7 @@
 //! beside the token:
 //!
 //! ```text
-//! warren token rights 1
+//! warren token permissions 1
 //! limited                  or: all, editing
 //! ```
 
@@ -22,7 +22,7 @@ use crate::{
 
 /// The permissions of a token. Each level includes the ones before it.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum TokenRights {
+pub(crate) enum TokenPermissions {
     /// The permissions of version 0.2.
     Limited,
     /// The permissions of version 0.3: the token can also pair, grant permissions and download files.
@@ -31,7 +31,7 @@ pub(crate) enum TokenRights {
     Editing,
 }
 
-impl TokenRights {
+impl TokenPermissions {
     fn text(self) -> &'static [u8] {
         match self {
             Self::Limited => b"warren token rights 1\nlimited\n",
@@ -51,42 +51,45 @@ const FILES_SINCE_0_3: [&str; 5] =
 /// token.
 pub(super) fn store_if_missing(kept: &Kept, has_page: bool, faults: &FaultList) {
     let needs_write =
-        if store::exists(&kept.web_token) { !store::exists(&rights_file(kept)) } else { has_page };
-    if needs_write && let Err(e) = files::write_atomically(&rights_file(kept), load(kept).text()) {
-        logs::info!("'{}' cannot be written: {e}; the next start tries again", rights_file(kept).display());
+        if store::exists(&kept.web_token) { !store::exists(&permissions_file(kept)) } else { has_page };
+    if needs_write && let Err(e) = files::write_atomically(&permissions_file(kept), load(kept).text()) {
+        logs::info!(
+            "'{}' cannot be written: {e}; the next start tries again",
+            permissions_file(kept).display()
+        );
     }
     // A file in the format of a later version does not count as damaged.
     let is_damaged = |bytes: Vec<u8>| bytes != load(kept).text() && !store::is_later_version(&bytes);
     if has_page
         && !needs_write
-        && store::read(&rights_file(kept), limits::WEB_TOKEN_FILE_BYTES).is_ok_and(is_damaged)
+        && store::read(&permissions_file(kept), limits::WEB_TOKEN_FILE_BYTES).is_ok_and(is_damaged)
     {
         let message = format!(
             "'{}' is damaged, so the node's page has the fewest permissions; delete '{}', and restart the node",
-            rights_file(kept).display(),
+            permissions_file(kept).display(),
             kept.web_token.display()
         );
-        faults!(faults, Kind::Damaged).begin(&rights_file(kept).display(), message);
+        faults!(faults, Kind::Damaged).begin(&permissions_file(kept).display(), message);
     }
 }
 
 /// Returns the permissions of the existing token, or of the one that the node will create. `kept` has the
 /// paths of the node's state files.
-pub(crate) fn load(kept: &Kept) -> TokenRights {
+pub(crate) fn load(kept: &Kept) -> TokenPermissions {
     if !store::exists(&kept.web_token) {
-        return TokenRights::Editing;
+        return TokenPermissions::Editing;
     }
-    if !store::exists(&rights_file(kept)) {
+    if !store::exists(&permissions_file(kept)) {
         let has_run_since_0_3 = FILES_SINCE_0_3.iter().any(|name| store::exists(&kept.named(name)));
-        return if has_run_since_0_3 { TokenRights::Granting } else { TokenRights::Limited };
+        return if has_run_since_0_3 { TokenPermissions::Granting } else { TokenPermissions::Limited };
     }
     // A file that cannot be read gives the fewest permissions.
-    let bytes = store::read(&rights_file(kept), limits::WEB_TOKEN_FILE_BYTES).unwrap_or_default();
-    let mut wider = [TokenRights::Granting, TokenRights::Editing].into_iter();
-    wider.find(|rights| bytes == rights.text()).unwrap_or(TokenRights::Limited)
+    let bytes = store::read(&permissions_file(kept), limits::WEB_TOKEN_FILE_BYTES).unwrap_or_default();
+    let mut wider = [TokenPermissions::Granting, TokenPermissions::Editing].into_iter();
+    wider.find(|permissions| bytes == permissions.text()).unwrap_or(TokenPermissions::Limited)
 }
 
 /// Returns the path of the file that stores the token's permissions.
-fn rights_file(kept: &Kept) -> PathBuf {
+fn permissions_file(kept: &Kept) -> PathBuf {
     store::with_suffix(&kept.web_token, ".rights")
 }

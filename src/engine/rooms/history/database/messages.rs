@@ -1,8 +1,8 @@
 //! Answers `Query::Lines`: finds the messages that a member has asked for by run and number.
 //!
-//! A *run* is the series of messages (*lines*) that an author numbers from 0 after a start. One stored
-//! message can carry several lines. A *want* is a range of numbers in one run. It corresponds to *stretches*,
-//! or ranges, of the index `by_number`, and `walk.rs` merges the stretches by timestamp.
+//! A *run* is the series of messages (*messages*) that an author numbers from 0 after a start. One stored
+//! message can carry several messages. A *want* is a range of numbers in one run. It corresponds to
+//! *stretches*, or ranges, of the index `by_number`, and `walk.rs` merges the stretches by timestamp.
 
 use super::{
     View,
@@ -23,7 +23,7 @@ use crate::{
 impl View<'_, '_> {
     /// Returns the wanted messages with a timestamp above `after`, sorted by timestamp, up to `max_bytes`
     /// bytes.
-    pub(super) fn lines(
+    pub(super) fn messages(
         &self,
         room: RoomId,
         wants: &[Want],
@@ -72,7 +72,7 @@ impl View<'_, '_> {
         let mut found = Found::default();
         let mut bytes_left = max_bytes.min(limits::ANSWER_BYTES) as i64;
         walk(starts, Direction::Forward, &step, &mut |key| {
-            // Two wants may name lines of one message.
+            // Two wants may name messages of one message.
             if found.entries.last().is_some_and(|last| last.id == key.id) {
                 return Ok(true);
             }
@@ -110,14 +110,14 @@ impl View<'_, '_> {
         let run = want.run.1 as i64;
         let mut low = i64::from(want.numbers.start);
         let mut high = i64::from(want.numbers.end);
-        // A message that begins before the wanted range may have lines in it.
-        if let Some([number @ 0..=i64::MAX, lines]) =
+        // A message that begins before the wanted range may have messages in it.
+        if let Some([number @ 0..=i64::MAX, messages]) =
             self.sql.first(AT_OR_BEFORE, &[&room, &share, &run, &low], numbers_of)?
-            && number.saturating_add(lines) > low
+            && number.saturating_add(messages) > low
         {
             low = number;
         }
-        // The search begins at the first line, which is the most common result.
+        // The search begins at the first message, which is the most common result.
         let mut probe = low;
         let mut is_found = false;
         while low < high {

@@ -1,16 +1,16 @@
-//! Counters of lost bodies, which are the payloads that are too large for one message. The counters are
-//! global to the process, and wrap around.
+//! Counters of lost large payloads, which are the payloads that are too large for one message. The counters
+//! are global to the process, and wrap around.
 
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
-/// Why a body was lost. The variants are in the order of [`BodyLoss::WORDS`].
+/// Why a large payload was lost. The variants are in the order of [`PayloadLoss::WORDS`].
 #[derive(Clone, Copy)]
-pub(crate) enum BodyLoss {
+pub(crate) enum PayloadLoss {
     /// A client could not publish it.
     Refused,
-    /// The budget for bodies had no space for it, so it was not fetched.
+    /// The budget for large payloads had no space for it, so it was not fetched.
     Skipped,
-    /// The body of a retained message was evicted to free space.
+    /// The large payload of a retained message was evicted to free space.
     Evicted,
     /// No member had it.
     Missing,
@@ -20,9 +20,9 @@ pub(crate) enum BodyLoss {
     Unwritten,
 }
 
-static TOTALS: [AtomicU32; BodyLoss::WORDS.len()] = [const { AtomicU32::new(0) }; _];
+static TOTALS: [AtomicU32; PayloadLoss::WORDS.len()] = [const { AtomicU32::new(0) }; _];
 
-impl BodyLoss {
+impl PayloadLoss {
     /// The labels of the variants in the metrics.
     pub(crate) const WORDS: [&str; 6] = ["refused", "skipped", "evicted", "missing", "damaged", "unwritten"];
 

@@ -21,7 +21,7 @@ impl Permissions {
         'rounds: for (owner, denies) in [(Some(user), true), (Some(user), false), (None, true), (None, false)]
         {
             for line in
-                acl.iter().filter(|line| line.user.as_deref() == owner && (line.rights == 0) == denies)
+                acl.iter().filter(|line| line.user.as_deref() == owner && (line.permissions == 0) == denies)
             {
                 let text = line.filter.as_str();
                 let filter = match owner {
@@ -33,7 +33,7 @@ impl Permissions {
                     None => text.replace("%c", client).replace("%u", user).parse().ok(),
                 };
                 match filter {
-                    Some(filter) => rules.push((filter, line.rights)),
+                    Some(filter) => rules.push((filter, line.permissions)),
                     // Grant nothing after a denial that cannot be checked.
                     None if denies => break 'rounds,
                     None => {}
@@ -60,8 +60,11 @@ impl Permissions {
     /// Returns whether the first applicable rule grants the access, or `None` if no rule grants or denies it.
     fn decide(&self, topic: &str, wanted: u8) -> Option<bool> {
         let Some(rules) = &self.0 else { return Some(true) };
-        let mut deciding = rules.iter().filter(|(_, rights)| *rights == 0 || rights & wanted != 0);
-        deciding.find(|(filter, _)| subscriptions::matches(filter, topic)).map(|(_, rights)| *rights != 0)
+        let mut deciding =
+            rules.iter().filter(|(_, permissions)| *permissions == 0 || permissions & wanted != 0);
+        deciding
+            .find(|(filter, _)| subscriptions::matches(filter, topic))
+            .map(|(_, permissions)| *permissions != 0)
     }
 }
 
@@ -82,9 +85,9 @@ mod tests {
             (None, AclLine::WRITE, "state/%c"),
             (None, 0, "+/+/key"),
         ]
-        .map(|(user, rights, filter): (Option<&str>, _, _)| AclLine {
+        .map(|(user, permissions, filter): (Option<&str>, _, _)| AclLine {
             user: user.map(Into::into),
-            rights,
+            permissions,
             filter: filter.parse().expect("a filter"),
         });
         for (user, client, topic, expected) in [
@@ -104,9 +107,9 @@ mod tests {
             ("ada", "#", "state/c", (false, false)),
             ("ada", "#", "home/door", (true, true)),
         ] {
-            let rights = Permissions::new(Some(&acl), user, client);
+            let permissions = Permissions::new(Some(&acl), user, client);
             assert_eq!(
-                (rights.may_read(topic), rights.may_write(topic)),
+                (permissions.may_read(topic), permissions.may_write(topic)),
                 expected,
                 "{user} {client} {topic}"
             );
