@@ -3,9 +3,6 @@
 //! This file has `run`, `relay`, `id`, `nat` and `completions`. Most of it starts a node: it opens the
 //! control socket and the servers, connects standard input and output to a frontend, and handles signals. The
 //! subcommands that are clients of a node are in `clients`.
-//!
-//! A *frontend* is the interface on standard input and output: the terminal chat, or JSON lines. The *control
-//! socket* is the Unix socket through which other commands talk to the node.
 
 mod attaching;
 pub(crate) mod backup;

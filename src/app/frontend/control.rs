@@ -5,9 +5,8 @@
 //! is notified of their number; it does not block the others. `clients` serves the connections, and `slots`
 //! limits their number.
 //!
-//! A client can *upgrade* its connection, which then stops carrying commands. It serves a *tunnel* instead,
-//! which is a byte stream to a service of a peer (see `upgraded`), or the chat of a terminal that attaches to
-//! this node. A `Handle` is the means by which a client's commands reach the node.
+//! A client can upgrade its connection, which then stops carrying commands. It serves a tunnel instead (see
+//! `upgraded`), or the chat of a terminal that attaches to this node.
 
 mod clients;
 mod proxy;
@@ -207,8 +206,7 @@ async fn renew(path: PathBuf, file_id: FileId, faults: &FaultList) -> Control {
     }
 }
 
-/// Raises the *fault* (a problem that the node reports for as long as it lasts) that the node has no control
-/// socket, or clears the fault if `why` is `None`.
+/// Raises the fault that the node has no control socket, or clears the fault if `why` is `None`.
 pub(crate) fn report_missing_socket(path: &Path, why: Option<&ControlError>, faults: &FaultList) {
     let message = why.map(|why| format!("{why}; this node runs without a control socket"));
     faults!(faults, Kind::Unavailable).set(&path.display(), message);

@@ -246,11 +246,6 @@ pub(crate) fn unless_closed(result: Result<(), CtlError>) -> Result<(), CtlError
 }
 
 /// Implements `warren invite`: prints an invitation to a room, with a QR code at a terminal.
-///
-/// An *invitation* lets its holder join a room, and its *terms* say how often and for how long it admits. In
-/// a private room, the holder can become a member, an *owner* (who may invite and remove others), a *keeper*
-/// (which stores the history without being able to read it), a *leaf* (which takes part only through this
-/// node), or an *ephemeral* member (which has a new key at each start).
 pub(crate) fn print_invitation(args: Invite) -> Result<(), CtlError> {
     let room: Option<Room> = args.room.as_deref().map(Room::read).transpose()?;
     if let Some(name) = &args.r#as {

@@ -4,9 +4,6 @@
 //! of commands (`commands/table.rs`) gives each command a template and a function that builds its lines, and
 //! [`View::fill`] combines the two. Most functions here that take a `View` are such functions, and are named
 //! after the command whose answer they format.
-//!
-//! A *leaf* is a small device that takes part in a room through one member, its *hub*. A *data message* has a
-//! *subject*, a label such as `kitchen/temp`, whereas a chat message has none.
 
 mod status;
 

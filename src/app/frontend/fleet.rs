@@ -1,9 +1,7 @@
-//! Lets operators control and monitor this node remotely. An operator is a peer with the operator permission,
-//! such as one named by `--operator`, and the nodes that it manages are its fleet.
+//! Lets operators control and monitor this node remotely.
 //!
-//! An operator connects through a *tunnel*, a byte stream from a peer to a service of this node. The node
-//! hands each such connection over as a `Call`. This module passes it to the code that serves the control
-//! socket's JSON commands, or to the code that writes the metrics.
+//! An operator connects through a tunnel, which the node hands over as a `Call`. This module passes it to the
+//! code that serves the control socket's JSON commands, or to the code that writes the metrics.
 
 use std::{os::fd::OwnedFd, sync::Arc};
 

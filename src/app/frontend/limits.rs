@@ -1,10 +1,4 @@
-//! Limits and timeouts of the frontends that are shared between files or are part of the public API. A
-//! private limit with a single user is usually defined next to that user.
-//!
-//! A *frontend* is an interface through which people or programs use a node, such as the terminal, the
-//! control socket, the web page or the MQTT server. An *operator* is a peer that controls nodes remotely, and
-//! those nodes are its *fleet*. An *envelope* is a signed message of a room, which can carry several MQTT
-//! messages.
+//! Limits and timeouts that several files of the frontends share.
 
 use std::time::Duration;
 
@@ -21,8 +15,8 @@ use crate::{
     },
 };
 
-/// Maximum size of the HTML file of the *member page*, which makes a browser a member of a room. Each
-/// response holds a copy of the file in memory. The limit is several times the file's actual size.
+/// Maximum size of the member page's HTML file. Each response holds a copy of the file in memory. The limit
+/// is several times the file's actual size.
 pub(crate) const PAGE_BYTES: u64 = 512 * 1024;
 
 // A part of a large payload fits into an input line as base64, with 256 bytes to spare for the other fields.
@@ -176,10 +170,9 @@ pub(crate) const MQTT_SESSIONS: usize = MQTT_CONNECTIONS + 112;
 /// Maximum time for which a session outlives its connection: a week. MQTT 3.1.1 defines no expiry.
 pub(crate) const MQTT_SESSION_SECONDS: u32 = 7 * 24 * 60 * 60;
 
-/// First series number for a server that could not load its stored sessions. (A broker numbers the envelopes
-/// that it sends to the room within a *series*, which lasts from its start to its stop.) Messages of such a
-/// series are not in the stored queues, so the sessions get them from the room once the sessions are loaded,
-/// even after a restart.
+/// First series number for a server that could not load its stored sessions. Messages of such a series are
+/// not in the stored queues, so the sessions get them from the room once the sessions are loaded, even after
+/// a restart.
 pub(crate) const MQTT_UNQUEUED_SERIES: u32 = 0xffff_0000;
 
 /// Lower and upper bound of the budget for the messages of stored sessions, which is a share of
@@ -298,7 +291,7 @@ pub(crate) const MQTT_SUSPECTS: usize = 16;
 /// after padding, for the frame.
 pub(crate) const MQTT_RETAINED_EXTRA_BYTES: [usize; 2] = [ENVELOPE_OVERHEAD_BYTES, FRAME_OVERHEAD_BYTES];
 
-/// The end of the budget for retained messages is a reserve, of which a *modest* connection may use more than
+/// The end of the budget for retained messages is a reserve, of which a modest connection may use more than
 /// others. A connection is modest if the retained bytes that it has added are at most
 /// `max(MQTT_RETAINED_MODEST_BYTES, budget / 32)`.
 pub(crate) const MQTT_RETAINED_MODEST_BYTES: usize = 8 * 1024;

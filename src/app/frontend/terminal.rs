@@ -5,7 +5,7 @@
 //! At a terminal, that side is `interactive`, which keeps the line being typed below the messages. With a
 //! pipe, and in builds without the line editor, it is a plain writer.
 //!
-//! A terminal in another process can also *attach* to a running node, and then uses the same input side.
+//! A terminal in another process can also attach to a running node, and then uses the same input side.
 
 mod input;
 #[cfg_attr(not(feature = "terminal"), path = "terminal/inert.rs")]
@@ -206,8 +206,8 @@ async fn read(
     let mut current = attached().and_then(|attached| attached.room.clone());
     let mut updates = Vec::new();
     let mut sends = Sends::default();
-    // The reason, if any, to raise the *question*: whether the node may use BitTorrent's DHT to find peers.
-    // It is set at the start, and after a successful command that may need the DHT.
+    // The reason, if any, to ask whether the node may use the mainline DHT to find peers. It is set at the
+    // start, and after a successful command that may need the DHT.
     let mut occasion_to_ask = Some(Occasion::Join);
     loop {
         sends.settle_if_due(&input, handle, &mut updates).await;

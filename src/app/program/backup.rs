@@ -2,8 +2,6 @@
 //!
 //! This module finds the node's files from the options, opens the backup file or stream, and prints a
 //! summary. `engine::backup` reads and writes the backup itself.
-//!
-//! `Kept` has the paths of a node's state files. The *history* is the node's database of earlier messages.
 
 use std::{
     fs::{self, File},
@@ -169,7 +167,7 @@ pub(crate) fn restore(mut args: cli::Restore) -> Result<(), Fault> {
     };
     let (contents, replaced) = backup::restore(&mut input, &to).map_err(failure)?;
     // Permanent files are the state files with data that a node never deletes. The file `leaves` shows that
-    // the node is a *hub*, through which small devices, its *leaves*, take part in a room.
+    // the node is a hub.
     if contents.permanent_files.contains(&"leaves") {
         print_error(
             "this hub may repeat lines of its leaves, and has forgotten the removals since the backup; repeat those",

@@ -3,9 +3,8 @@
 //! It tests whether this user can use the files and directories that the node needs in order to start.
 //! Nothing is created or changed.
 //!
-//! `Kept` has the paths of the node's state files. The *history* is the node's database of earlier messages,
-//! in the directory of `--history`. Confusingly, `Kept::history` is something else: the former path of the
-//! file of lines that were typed at the terminal.
+//! The history is the database in the directory of `--history`. Confusingly, `Kept::history` is something
+//! else: the former path of the file of lines that were typed at the terminal.
 
 use std::{
     fs, io,

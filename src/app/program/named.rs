@@ -1,9 +1,8 @@
 //! Listening sockets that are retried in the background until they can be opened.
 //!
 //! A configured address may only become usable after the start: DHCP may not have assigned it yet, or another
-//! program may still use the port. The node then runs without that server in the meantime.
-//!
-//! Meanwhile it reports a *fault*: a problem that the node shows to the user until its cause is gone.
+//! program may still use the port. The node then runs without that server in the meantime, and reports a
+//! fault.
 
 use std::{fmt::Display, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! Serves the connections of the control socket: first as JSON lines, and after an *upgrade* as whatever the
+//! Serves the connections of the control socket: first as JSON lines, and after an upgrade as whatever the
 //! client has asked for.
 //!
 //! A client that gets no [slot](super::slots) is a *visitor*. It is served for a few seconds, so that commands

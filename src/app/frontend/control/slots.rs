@@ -1,6 +1,6 @@
 //! Limits how many clients the control socket serves, and how much memory each of them may hold.
 //!
-//! A client needs a *slot* to stay connected. Every node has [`CONTROL_CLIENTS`] slots with large queues. A
+//! A client needs a slot to stay connected. Every node has [`CONTROL_CLIENTS`] slots with large queues. A
 //! node with more memory than a small router has further slots, which share the rest of its budget.
 
 use std::{

@@ -170,8 +170,7 @@ impl UpgradedClient {
         }
     }
 
-    /// Offers a service to the peers in `from`, and passes each *call* (a channel that one of them opens to
-    /// the service) to the client as a socket.
+    /// Offers a service to the peers in `from`, and passes each call to the client as a socket.
     async fn pass_calls(
         &self,
         service: Service,

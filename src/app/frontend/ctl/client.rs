@@ -1,8 +1,7 @@
 //! A blocking client for a node's control socket, used by all subcommands in `ctl`.
 //!
 //! The protocol has one JSON object per line. Each command carries an ID, which its answer repeats, and
-//! events may arrive between the answers. An *upgrade* is a request that turns the connection into something
-//! else, such as a *channel*: a byte stream to a service of a peer. Its answers have the ID 0.
+//! events may arrive between the answers. The answers to an [`Upgrade`] have the ID 0.
 
 use std::{
     io::{self, BufRead, BufReader, Write},

@@ -33,7 +33,7 @@ pub(super) fn peer_id_or_word(control: Option<String>, word: &str) -> String {
 }
 
 /// Asks the running node about the contact or the device that a word names. Fails if no node runs, or if it
-/// refuses the word. The result is that peer's entry in the list of the *holders* of permissions.
+/// refuses the word. The result is that peer's entry in the list of those who hold permissions.
 pub(super) fn holder(control: Option<String>, word: &str) -> Result<Option<JsonValue>, CtlError> {
     if !features::PAIRING.is_built || matches!(word.parse(), Ok(Grantee::Room(_))) {
         return Ok(None);

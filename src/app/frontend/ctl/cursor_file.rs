@@ -1,8 +1,7 @@
 //! The file of `warren sub --cursor`, which records how far a room has been read, so that the next
 //! `warren sub` continues there.
 //!
-//! The *cursor* is the node's encoding of how far the reader has come. Each event also carries a *position*,
-//! which advances the cursor past that event. The file has this format:
+//! Each event carries a position, which advances the cursor past that event. The file has this format:
 //!
 //! ```text
 //! warren cursor 1 ROOM

@@ -4,8 +4,7 @@
 //! next one. An export collects the pages in an unlinked file and then copies them in reverse order, so its
 //! memory does not grow with the room.
 //!
-//! An *attachment* is a file that was sent to the room. Its message has only a `reference`, by which the
-//! command `read` fetches the bytes.
+//! The message of an attachment has only a `reference`, by which the command `read` fetches the bytes.
 
 use std::{
     fs::{self, File},
@@ -56,8 +55,8 @@ const ID_DIGITS: usize = 12;
 struct Export {
     client: ControlClient,
     folder: PathBuf,
-    /// Whether no member is connected, nor any *keeper* (a node that stores the room's history). It is then
-    /// useless to wait for an attachment that the node lacks.
+    /// Whether no member or keeper is connected. It is then useless to wait for an attachment that the node
+    /// lacks.
     is_alone: bool,
     messages: usize,
     /// The numbers of attachments that were saved, and that could not be fetched.

@@ -1,8 +1,8 @@
-//! Directs a command of `warren ctl` to the local node, to one remote node (`--peer`), or to the *fleet*
-//! (`--all`), which is the set of nodes that this node may control.
+//! Directs a command of `warren ctl` to the local node, to one remote node (`--peer`), or to the fleet
+//! (`--all`).
 //!
-//! A remote node is reached through a *tunnel*, a byte stream that the local node opens to the remote node's
-//! control service. The local node also supplies the list of the fleet's nodes, with itself first.
+//! The local node opens a tunnel to a remote node's control service. It also supplies the list of the fleet's
+//! nodes, with itself first.
 
 use std::{
     collections::VecDeque,
@@ -68,8 +68,7 @@ pub(super) enum Need<'a> {
     Running,
     /// Only the node's stored state.
     Files,
-    /// A connection to this peer. A temporary node can find the peer if it is a *contact*, one that this node
-    /// has paired with.
+    /// A connection to this peer. A temporary node can find the peer if it is a contact.
     Contact(&'a str),
 }
 

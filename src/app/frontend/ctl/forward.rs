@@ -1,10 +1,8 @@
 //! Implements `warren forward` and `warren ssh`, which reach a port of a peer through the local node.
 //!
 //! `forward` passes the node either a listening socket or, with `--stdio`, a socket for one connection. With
-//! `--socks`, the node serves that socket as a proxy. `ssh` runs OpenSSH with `warren forward --stdio` as its `ProxyCommand`.
-//!
-//! A *channel* is a byte stream to a service of a peer, and an `Upgrade` is the request that makes the node
-//! open one or listen for a forwarded port. If no node is running, `Start` starts a temporary one.
+//! `--socks`, the node serves that socket as a proxy. `ssh` runs OpenSSH with `warren forward --stdio` as its
+//! `ProxyCommand`. If no node is running, [`Start`] starts a temporary one.
 
 use std::{
     io::{self, BufRead, BufReader, Write},
@@ -214,7 +212,6 @@ pub(crate) fn ssh_arguments(args: Ssh) -> Result<Vec<String>, CtlError> {
     let (scheme_and_user, rest) = destination.split_at(name_start);
     let port_start = if scheme_length > 0 { rest.find(':') } else { None };
     let (name, port) = rest.split_at(port_start.unwrap_or(rest.len()));
-    // A *contact* is a peer that this node has paired with, and knows by a name.
     let (peer, is_contact) = match name.parse()? {
         PeerName::Id(peer) => (peer.to_base58(), false),
         word => match connect(args.control.clone()) {

@@ -1,8 +1,6 @@
 //! Limits of the commands that are clients of a node.
 //!
-//! The *fleet* is the set of nodes that `warren ctl --all` addresses. A *channel* is a byte stream to a
-//! service of a peer. The assertions check that a client waits longer for an answer than the node may take to
-//! give it.
+//! The assertions check that a client waits longer for an answer than the node may take to give it.
 
 use std::time::Duration;
 

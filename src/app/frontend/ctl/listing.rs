@@ -1,6 +1,6 @@
 //! Collects as many messages as `--count` asks for, for `warren history` and `warren search`.
 //!
-//! The node answers with one *page* of at most [`HISTORY_SHOWN_MOST`] messages, starting with the latest. This
+//! The node answers with one page of at most [`HISTORY_SHOWN_MOST`] messages, starting with the latest. This
 //! module asks for the earlier pages, and joins all of them into one answer.
 
 use tinyjson::JsonValue;

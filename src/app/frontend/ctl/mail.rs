@@ -1,8 +1,7 @@
 //! Implements `warren msg`, which sends a direct message to one peer or person.
 //!
-//! A *person* is a name in a private room that may have several devices. The message waits in the node's
-//! *outbox* until it is *delivered* to the peer, or *held* by the peer's mailbox, a node that stores messages
-//! while the peer is offline.
+//! A person may have several devices. The message waits in the node's outbox until it is delivered to the
+//! peer, or held by the peer's mailbox.
 
 use std::{
     fs::File,

@@ -2,9 +2,6 @@
 //!
 //! Most commands are described by the table in `commands`, and need one request and one answer. This module
 //! handles those, and implements or dispatches the few that need more.
-//!
-//! A `Job` is the parsed command line, with the command's *row* (its entry in that table) and the node to
-//! ask. `Job::build_command` validates the arguments, and returns the command together with its JSON.
 
 use std::{
     io::{self, IsTerminal},
@@ -44,13 +41,12 @@ use crate::{
     engine::api::{Command, ContactCommand},
 };
 
-/// Maximum length of the answer to `warren devices --peer`. It is enough for 4,096 *leaves* (devices that
-/// take part in a room through that node) with the longest names, and the problems that they report.
+/// Maximum length of the answer to `warren devices --peer`. It is enough for 4,096 leaves with the longest
+/// names, and the problems that they report.
 const DEVICES_LINE_BYTES: usize = 2 * limits::FLEET_LINE_BYTES;
 
-/// How long `warren join` waits for an invitation to open a *closed* room, which is a private room that the
-/// node cannot read at present. The node reports such a room as a fault in its status. Opening it takes one
-/// request to a member.
+/// How long `warren join` waits for an invitation to open a private room that the node cannot read at
+/// present. The node reports such a room as a fault in its status. Opening it takes one request to a member.
 const ADMISSION_WAIT: Duration = Duration::from_secs(5);
 
 /// Runs the command `name` with the arguments `values`. `start` provides a temporary node if one is needed.
@@ -129,7 +125,7 @@ pub(crate) fn run(options: &Ctl, name: &str, values: &Values, start: StartUserNo
         None if is_message => outcome::after_sending(error),
         _ => error,
     })?;
-    // An invitation has a *mark* if its inviter can be found in BitTorrent's mainline DHT.
+    // An invitation has a mark if its inviter can be found in the mainline DHT.
     if matches!(&command, Command::Accept(invitation) if invitation.has_mainline_inviter())
         && job.node.is_local()
     {

@@ -3,9 +3,8 @@
 //! In a pairing, one machine shows a short code and the user types it on the other. The node is either
 //! running already, or was started by `program::pairing` in this process.
 //!
-//! Afterwards each machine is a *contact* of the other, known by a name. With `--room`, the pairing also
-//! admits the other machine to a private room. If that room is new, the user is shown its *recovery code*,
-//! the secret with which it can be regained.
+//! With `--room`, the pairing also admits the other machine to a private room. If that room is new, the user
+//! is shown its recovery code.
 
 use std::{
     io,

@@ -5,9 +5,7 @@
 //! has to wait for a receiver, is sent alone. At the end, `pub` waits for the delivery to be confirmed. After
 //! a failure it reports which lines were not sent, and `outcome` decides the exit code.
 //!
-//! A *subject* is a label such as `kitchen/temp`, which makes a message data for programs instead of chat. A
-//! *retained* message is kept as the current value of its subject. The client *visits* the room, which means
-//! that the node is in it for as long as the client is connected.
+//! The client visits the room, so the node is in it for as long as the client is connected.
 
 use std::{
     collections::VecDeque,
@@ -215,8 +213,8 @@ struct Publisher {
     /// Whether commands can be *chained*: several are in flight, and the node preserves their order. A node
     /// of 0.3 does not. It is recognised by its answer to `visit`, which has neither `queue` nor `noQueue`.
     can_chain: bool,
-    /// Whether to explain once why a message has to wait. This is set if the node has *leaves* (devices that
-    /// take part in the room only through it), but none of them receives the subject.
+    /// Whether to explain once why a message has to wait. This is set if the node has leaves, but none of
+    /// them receives the subject.
     should_explain_wait: bool,
     /// The number of lines in each command that has no answer yet.
     batch_sizes_in_flight: VecDeque<usize>,
@@ -368,8 +366,8 @@ impl Publisher {
     /// Sends one `send_messages` command with as many of the unsent lines as fit. Returns whether it sent
     /// one.
     ///
-    /// The node packs the lines into *envelopes*, each of which is one signed message on the network. This
-    /// function predicts that packing, so that a batch ends with a full envelope if it can.
+    /// This function predicts how the node packs the lines into envelopes, so that a batch ends with a full
+    /// envelope if it can.
     fn send_batch(&mut self, ready: &ReadyLines) -> Result<bool, CtlError> {
         let subject = self.subject.as_ref().map_or("", Subject::as_str);
         let mut texts = Vec::new();
@@ -534,8 +532,8 @@ impl Publisher {
         if self.is_json { print_json(answer).map_err(output_failure) } else { answer.map(drop) }
     }
 
-    /// Waits until the node's *neighbours*, the members to which it is connected, have all sent messages.
-    /// With `--queue`, checks instead that the node still has them.
+    /// Waits until the node's neighbours have all sent messages. With `--queue`, checks instead that the node
+    /// still has them.
     fn confirm(&mut self) -> Result<(), CtlError> {
         // Nothing needs a check if no message was sent, or only one was queued: only later messages could
         // have pushed it out of the queue.
@@ -684,8 +682,7 @@ pub(super) fn target(room_option: Option<String>, words: Vec<String>) -> Result<
     Ok(Target { room: Room::read(room)?, path, words: words.collect(), addrs: Vec::new() })
 }
 
-/// Returns the command that enters a room. An invitation's addresses may include a *mark*, an address that is
-/// only the inviter's peer ID. The mark is moved from `addrs` into the command.
+/// Returns the command that enters a room. An invitation's mark is moved from `addrs` into the command.
 pub(super) fn visit(room: &Room, room_kind: room_guard::RoomKind, addrs: &mut Vec<Multiaddr>) -> Object {
     Object::command("visit")
         .show("room", room)

@@ -1,7 +1,4 @@
 //! Implements `warren recover` and `warren recovery-code`, and shows the code of a newly created room.
-//!
-//! A *recovery code* is a secret that the user writes down. With it, a node can become an *owner* of a
-//! private room, which is a member that may change the *roster*, the list of the room's members.
 
 use std::{
     io::{self, IsTerminal, Read, Write},

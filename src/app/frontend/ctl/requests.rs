@@ -136,8 +136,7 @@ fn ask_any(query: &Query, request: &[u8], time: Duration, is_json: bool) -> Resu
     write(response.map_err(|e| any::print_details(e, print_error))?).map_err(CtlError::Stdio)
 }
 
-/// Sends a request to each other node of the *fleet*, the set of nodes that `--all` addresses, and prints
-/// each response below the node's name.
+/// Sends a request to each other node of the fleet, and prints each response below the node's name.
 fn ask_all(
     control: Option<String>,
     service: Service,
@@ -196,8 +195,7 @@ fn exchange(
 /// permission.
 #[derive(Default)]
 struct Callers {
-    /// The *grantees*: each is a peer, or the members of a private room, with the permission to call. The
-    /// string is the grantee's name if it is a *leaf*, a device that is in a room only through this node.
+    /// The peers, or members of private rooms, that may call. The string is the name of a leaf.
     grantees: Vec<(Grantee, Option<String>)>,
     /// The names that the callers have in private rooms, each encoded as JSON. Their permissions depend on
     /// these names.

@@ -1,11 +1,7 @@
 //! Implements `warren sub`, which prints the messages of one room, one per line.
 //!
 //! The client enters the room with `visit`, and subscribes with `follow`, which can also replay earlier
-//! messages. A node of 0.2 lacks `follow`, so the client then filters the node's general events. The argument
-//! parsing is shared with `pubsub`.
-//!
-//! A *subject* is a label such as `kitchen/temp` on data for programs, and a *retained* message is the one
-//! that is kept as the current value of its subject.
+//! messages. The argument parsing is shared with `pubsub`.
 
 use std::{
     io,
@@ -138,8 +134,7 @@ struct Subscriber {
     pattern: Option<Pattern>,
     /// Whether the client has no pattern, and has not yet said how to get the data that it leaves out.
     may_suggest_pattern: bool,
-    /// The file of `--cursor`. A *cursor* records how far the room has been read, and each event has a
-    /// *position* that advances it.
+    /// The file of `--cursor`.
     file: Option<CursorFile>,
     /// The retained messages that were printed, if the reader wants those. Only a cursor file needs them.
     read_values: Option<ReadValues>,
@@ -307,8 +302,7 @@ impl Subscriber {
                 print_error(&one_line(&filter_hints::for_missing_pattern(&self.room, value.text("subject"))));
                 true
             }
-            // A *gap* reports messages that are missing and could not be fetched. With `--late`, they are
-            // still printed if they arrive later.
+            // With `--late`, the messages of a gap are still printed if they arrive later.
             "gap" if is_ours && self.is_json => self.write(format!("{line}\n").as_bytes())?,
             "gap" if is_ours => {
                 print_error(&display::gap(value));

@@ -4,8 +4,7 @@
 //! path, a copy that is uploaded over the control socket. It then polls the node's list of transfers to show
 //! the progress.
 //!
-//! A *bundle* is many small files that are packed into one transfer. The module
-//! `obstacle` has the texts by which the node explains why a transfer fails.
+//! The module `obstacle` has the texts by which the node explains why a transfer fails.
 
 use std::{
     fs::{self, File},

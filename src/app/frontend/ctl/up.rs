@@ -4,11 +4,7 @@
 //! and then talks to the running node. The nickname, rooms and contacts are given to that node, which stores
 //! them itself, so that no secret ends up in a file that others may read.
 //!
-//! The user may also pass an *invitation*, which lets the node join a private room, or a *pairing code*,
-//! which makes it a contact of another node. A private room has a *roster*, the list of its members, which
-//! its *owners* maintain.
-//!
-//! `Kind` tells the service managers apart: OpenWrt's procd, the system's or the user's systemd, or none.
+//! The user may also pass an invitation or a pairing code.
 
 mod changes;
 mod hub;
@@ -521,8 +517,8 @@ impl Setup {
             client.ask(&Object::command("nick").text("nick", nick))?;
         } else if is_nameless && let Some(host) = &host {
             match client.ask(&Object::command("nick").text("nick", host)) {
-                // A *leaf*, which takes part in a room only through one member, keeps the name that this
-                // member has given it. It refuses another nickname with the code `contact`.
+                // A leaf keeps the name that its hub has given it. It refuses another nickname with the code
+                // `contact`.
                 Err(CtlError::Refused(refusal)) if refusal.is("contact") => {}
                 result => _ = result?,
             }
@@ -589,7 +585,7 @@ impl Setup {
             |_| Err(String::new()),
         )?;
         if invitation.secret.as_ref().is_some_and(|secret| secret.is_leaf) {
-            // This node has become a *leaf*, which takes part in the room only through one member, its *hub*.
+            // This node has become a leaf.
             return hub::await_link(client, &invitation.room);
         }
         let _waiting = waiting(&"a member of the room");
@@ -600,7 +596,7 @@ impl Setup {
             })
         };
         if invitation.secret.as_ref().is_none_or(|secret| secret.role == Role::Keeper) {
-            // A *keeper* stores the room's messages but cannot read them. It does not wait for a member.
+            // A keeper does not wait for a member.
             return Ok(());
         }
         if !poll_until(limits::UP_MEETING, has_reached_member) {

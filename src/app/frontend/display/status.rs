@@ -1,8 +1,5 @@
 //! Renders the answer to `status` as rows of a name and a value. A script gets all rows. A terminal gets a
 //! one-line verdict on the node's health, followed by as many of the most important rows as fit on a screen.
-//!
-//! A *fault* is a current problem that the node reports until its cause is gone. The *advice* is the node's
-//! sentence on what the user should do next.
 
 use std::fmt::Write as _;
 
@@ -146,7 +143,6 @@ fn rows(status: &JsonValue) -> Vec<(&str, String)> {
     }
     row("dials", format!("{} succeeded, {} failed", count("dials"), count("dialFailures")));
     row("as a relay", format!("{} reservations, {} circuits", count("reservations"), count("circuits")));
-    // *Leaves* are small devices that take part in a room through this node.
     for (name, field) in [("waiting", "waitingLeaves"), ("overdue", "overdueLeaves")] {
         if let Some(leaves) = json::value::field(status, field) {
             row(name, label::list(&leaves.texts("names"), super::count(leaves, "count") as usize));

@@ -1,9 +1,8 @@
 //! Passes the calls of a service to the local program that serves them, such as `warren serve`.
 //!
-//! A *call* is a byte stream that a peer has opened. The program asks for each call by sending one byte, when it
-//! has an idle worker, and then receives the call's socket together with the caller's peer ID. Until then the
-//! call waits in the node. The callers of `warren exec` and `warren ask --any` wait at several nodes at once,
-//! and `pooled` offers them idle workers.
+//! The program asks for each call by sending one byte, when it has an idle worker, and then receives the
+//! call's socket together with the caller's peer ID. Until then the call waits in the node. The callers of
+//! `warren exec` and `warren ask --any` wait at several nodes at once, and `pooled` offers them idle workers.
 
 mod board;
 pub(super) mod exchange;

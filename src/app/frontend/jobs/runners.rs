@@ -1,4 +1,4 @@
-//! Gives the jobs of `warren exec` to a *runner*, the process that runs them (see `jobs::runner`).
+//! Gives the jobs of `warren exec` to a runner (see `jobs::runner`).
 //!
 //! A node starts its own runner when the first permitted caller appears. This is the only process that a node
 //! ever starts. With `--no-runner`, the user starts `warren runner` instead, which attaches through the control

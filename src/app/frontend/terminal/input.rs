@@ -1,8 +1,7 @@
 //! Reads the chat's input from the line editor or from standard input, and returns parsed lines.
 //!
-//! Lines that are pasted together are examined as a whole first, so that an invitation among them is
-//! recognised before any of them is sent to a room. An *invitation* is a text that begins with `warren:` and
-//! lets its holder join a room, so it may be a secret.
+//! Lines that are pasted together are examined as a whole first, so that an invitation among them, which may
+//! be a secret, is recognised before any of them is sent to a room.
 
 use std::{
     io,

@@ -2,8 +2,8 @@
 //! room that the line goes to.
 //!
 //! A `Screen` edits lines, and a `View` formats the node's events. This module runs both in one process. A
-//! terminal in another process can also *attach* to a running node. Then the module `attached` runs the
-//! screen in that process, and the module `host` runs the view inside the node.
+//! terminal in another process can also attach to a running node. Then the module `attached` runs the screen
+//! in that process, and the module `host` runs the view inside the node.
 
 mod attached;
 mod clusters;

@@ -1,9 +1,6 @@
 //! Parses a line of the chat into a command: a slash command, an invitation to accept, or a message to the
 //! current room. It also keeps secrets, such as invitations and recovery codes, from being sent to a room by
 //! accident.
-//!
-//! An *invitation* is a text that begins with `warren:`, and lets its holder join a room. A *recovery code*
-//! makes any node an owner of a private room, and a *pairing code* makes two nodes contacts.
 
 use std::time::Instant;
 

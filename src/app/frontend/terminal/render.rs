@@ -1,8 +1,5 @@
 //! Formats the node's events as lines of the terminal chat. Notices begin with `*`, problems with `!`, and
 //! messages with their room in brackets.
-//!
-//! A *batch* is several texts that were sent as one message. A *correction* is a message that edits or
-//! deletes an earlier one. A *gap* reports messages that are missing and could not be fetched.
 
 use std::sync::atomic::Ordering;
 

@@ -26,7 +26,7 @@ const SHARED_UNIT_DIRS: [&str; 3] =
 
 /// The environment of a user's systemd, and the directory from which it reads that user's units.
 pub(super) struct UserUnit {
-    /// The environment variables of the *manager*, the systemd instance that runs this user's services.
+    /// The environment variables of the manager, the systemd instance that runs this user's services.
     manager: Variables,
     dir: PathBuf,
 }

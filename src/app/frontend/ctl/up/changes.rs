@@ -1,7 +1,4 @@
 //! Helps `warren up` to apply a changed configuration to a running node, and to decide if it needs a restart.
-//!
-//! A *fault* is a current problem that the node lists in its status. It has a kind, and a *subject* that says
-//! what is affected.
 
 use tinyjson::JsonValue;
 

@@ -1,8 +1,7 @@
 //! Describes, for the output of `warren up`, by which names other machines reach this node.
 //!
-//! A node chooses its own nickname. It may have another name in the *roster* (the member list) of a private
-//! room, which the room's *owners* maintain. It may also have another name if it is a *leaf*: a device that
-//! takes part in a room only through one member, its *hub*.
+//! A node chooses its own nickname. It may have another name in the roster of a private room, or as a leaf at
+//! its hub.
 
 use tinyjson::JsonValue;
 

@@ -1,8 +1,8 @@
 //! Decides whether a job gets a terminal, and prepares this process's terminal for it.
 //!
-//! Only the streams that are terminals here become one on the board. By default this terminal still turns Ctrl-C
-//! into a signal and ends the lines, so that it also serves cargo or make. With `-t` or `--shell` it is *raw*, as
-//! with ssh: all bytes pass unchanged in both directions.
+//! Only the streams that are terminals here become one on the board. By default this terminal still turns
+//! Ctrl-C into a signal and ends the lines, so that it also serves cargo or make. With `-t` or `--shell` it
+//! is raw, as with ssh: all bytes pass unchanged in both directions.
 
 use std::{
     io::{self, IsTerminal},

@@ -1,8 +1,8 @@
 //! Kills the processes of a job.
 //!
-//! A job's init and the runner are *subreapers*: a process whose parent exits becomes the child of the nearest one.
-//! So also without a PID namespace, a process cannot leave the job by forking twice or by starting a session. All
-//! children of the runner belong to the current job.
+//! A job's init and the runner are subreapers (see prctl(2)). So also without a PID namespace, a process
+//! cannot leave the job by forking twice or by starting a session. All children of the runner belong to the
+//! current job.
 
 use std::{
     fs,

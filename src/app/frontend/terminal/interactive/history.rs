@@ -1,5 +1,5 @@
 //! The file that keeps the line editor's history across restarts. The secrets of invitations are not written
-//! to it, and the texts of edited or deleted messages, which are called *withdrawn*, are removed from it.
+//! to it, and the texts of edited or deleted messages are removed from it.
 
 use std::{
     fs,

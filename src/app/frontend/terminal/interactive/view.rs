@@ -1,9 +1,5 @@
 //! Decides what the interactive chat shows: the text for each event and update, and the prompt. It keeps the
 //! state that these depend on, and leaves the drawing to `screen`.
-//!
-//! An *update* is the result of a line that the user has typed. The *outbox* holds the user's messages until
-//! another member has them, and `Event::Line` reports a change there. A *transfer* takes a file to or from
-//! one peer.
 
 use std::time::SystemTime;
 
