@@ -1,8 +1,5 @@
 //! Builds the `notes` of a JSON answer: sentences about the side effects and limits of a command that changes
 //! a private room's roster (its list of devices and invitations). All frontends show them unchanged.
-//!
-//! A *leaf* is a small device that takes part in a room through one member, its *hub*. A message to a leaf is
-//! also called a *command*. An *owner* is a member that may invite and remove others.
 
 use super::text;
 use crate::{
@@ -14,7 +11,7 @@ use crate::{
     },
 };
 
-/// The note for an *ephemeral* invitation, which makes its holders members only while it is valid.
+/// The note for an ephemeral invitation.
 const EPHEMERAL: &str = "all holders of an ephemeral invitation are shut out when it expires or is closed";
 
 /// Returns the notes for a new invitation, mainly on older versions that cannot honour its terms.
@@ -208,7 +205,7 @@ fn services_note(services: &[String]) -> Option<String> {
     })
 }
 
-/// Returns the note for a *contact*, a peer that the user has paired with.
+/// Returns the note for a contact.
 fn contact_note(name: &Nick) -> String {
     format!("{name} stays a contact until 'warren contacts remove {name}'")
 }

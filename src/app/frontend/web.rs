@@ -3,7 +3,7 @@
 //! The page consists of a few files in this program. Its data comes over a WebSocket at `/ws`, which carries
 //! the JSON lines of the other frontends, one object per text frame. `Command::is_allowed_remotely` in
 //! `engine/api/command.rs` lists what a client may do. That is most of what the node's user can, so the
-//! handshake requires a secret *token*, which is part of the page's URL. A browser must also send the page's
+//! handshake requires a secret token, which is part of the page's URL. A browser must also send the page's
 //! own `Origin`, and no foreign `Host`, which guards against DNS rebinding. A client that sends the token as
 //! `Authorization`, which a page of another site cannot do, counts as a *program* and skips these two checks.
 //!

@@ -4,15 +4,8 @@
 //! - In memory, `log` holds the messages, and `ledger` records which messages of each author have arrived.
 //! - On disk, `database` is the SQLite file, and `archive` runs it on a thread of its own. `disk` reads the
 //!   files that warren 0.2 and 0.3 wrote.
-//! - On the network, `service` and `schedule` start an *exchange*, in which two neighbours compare their
+//! - On the network, `service` and `schedule` start an exchange, in which two neighbours compare their
 //!   histories. `exchange` runs the protocols of `numbers` and `sync` on its stream.
-//!
-//! A *message* is one published message. One signed *envelope* can carry several messages, and the history
-//! stores it as one [`Entry`]. An author numbers its messages from 0 after each start, and such a series is a
-//! *run*. The *steady time* is this node's count of the milliseconds for which it has been running.
-//!
-//! A *neighbour* is a member of a room to which this node is connected. Numbers such as 0.2 are releases of
-//! warren.
 
 pub(crate) mod archive;
 #[cfg_attr(not(feature = "history"), path = "history/database/inert.rs")]

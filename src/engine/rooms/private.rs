@@ -1,16 +1,15 @@
 //! Private rooms: a peer that forwards or stores their messages cannot read them.
 //!
-//! - An *epoch* is the period in which one random secret is in use. The encryption keys and a signing key are
+//! - An epoch is the period in which one random secret is in use. The encryption keys and a signing key are
 //!   derived from that secret, and the public half of the signing key is the gossip topic.
-//! - A *frame* is an encrypted message, signed with the epoch's key, so anybody can check that it comes from a
+//! - A frame is an encrypted message, signed with the epoch's key, so anybody can check that it comes from a
 //!   member. It contains the author's ordinary signed envelope for the topic of that epoch. So no member can
 //!   impersonate another, or replay a message in another epoch.
-//! - A *notice* is the room's state, signed by an owner. It has the epoch's secret, *sealed* (encrypted) to
+//! - A notice is the room's state, signed by an owner. It has the epoch's secret, *sealed* (encrypted) to
 //!   each member and each open invitation, and the list of both, which only members can read.
 //! - An invitation has keys of its own. With them a newcomer opens the notice, and proves that it was
 //!   invited.
-//! - The *lineage* determines the owners' shared key, which changes when an owner is removed.
-//! - A *keeper* stores a room's frames, but cannot read them.
+//! - The lineage determines the owners' shared key, which changes when an owner is removed.
 //!
 //! [`Access`] is one node's state of one room, and [`PrivateRooms`] manages all private rooms of a node.
 

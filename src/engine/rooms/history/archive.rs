@@ -5,13 +5,9 @@
 //!
 //! A write is queued per room (`write`), sent to the thread (`flush`), and then committed (`commit`).
 //!
-//! After a failure the node continues in memory. From time to time it makes an *attempt*: the thread checks
-//! the disk (`retry`), and the loop then writes again all that the disk lacks (`resume`). The failure is over
+//! After a failure the node continues in memory. From time to time it makes an attempt: the thread checks the
+//! disk (`retry`), and the loop then writes again all that the disk lacks (`resume`). The failure is over
 //! once a commit has succeeded.
-//!
-//! A room's *log* is its messages in the order of their delivery, each at an *offset*. Its *ledger* records
-//! which of each author's numbered messages have arrived. The ledger's *counts* are the number of those
-//! arrivals, and the length of the log.
 
 mod opener;
 mod queue_space;
@@ -56,8 +52,7 @@ const COMMIT_DELAY: Duration = Duration::from_secs(1);
 /// author without a disk is lost.
 const COMMIT_DEFERRED: Duration = Duration::from_secs(30);
 
-/// With `--sync lazy`, how long a retained value waits for further ones before it is committed. A *retained
-/// value* is the message that members keep as the current one of its subject, a label such as `kitchen/temp`.
+/// With `--sync lazy`, how long a retained value waits for further ones before it is committed.
 const RETAINED_COMMIT_DELAY: Duration = Duration::from_secs(2);
 
 /// With `--sync lazy`, the minimum time from the previous commit to one for retained values. That makes at
@@ -100,8 +95,7 @@ pub(crate) struct Archive<A, W> {
     running_commit: Option<RunningCommit<W>>,
     /// When the latest commit was requested, or the latest failure occurred.
     last_commit_or_failure: Instant,
-    /// Messages that arrived before this time are on the disk. A *steady time* is this node's count of the
-    /// milliseconds for which it has been running.
+    /// Messages that arrived before this time are on the disk.
     pub(crate) committed_until: Steady,
     /// Set from a failure until the next successful commit.
     failure: Option<DiskFailure>,

@@ -3,8 +3,6 @@
 //!
 //! A query borrows a [`View`], and a change borrows a [`Writer`]. The submodules add their methods to those
 //! two types. Nothing in memory grows with the number of messages, and no statement has to sort.
-//!
-//! The *archive* (`archive.rs`) is the interface of the node's event loop to the history on disk.
 
 mod books;
 mod checking;

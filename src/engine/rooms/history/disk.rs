@@ -9,8 +9,6 @@
 //!                    length (4 bytes, of what follows), SHA-256 of the rest (its first 8 bytes),
 //!                    length of the room's name (1 byte), the name, the envelope
 //! ```
-//!
-//! 0.2 and 0.3 are earlier releases of warren. An *envelope* is a signed message as it travels.
 
 use std::{
     fs, io,

@@ -1,10 +1,7 @@
 //! [`Entry`], the form in which the history stores a message, both in memory and on disk.
 //!
 //! An entry has the signed envelope, and the fields by which the history sorts, compares and expires it. One
-//! envelope can carry several consecutive *messages* of a *run*, the series that an author numbers from 0
-//! after a start.
-//!
-//! The *envelope* is the message as it travels.
+//! envelope can carry several consecutive messages of a run.
 
 use std::sync::Arc;
 
@@ -25,7 +22,7 @@ use crate::{
 /// Identifies a run: its author, and the run's ID as in [`SequenceNumber::run`].
 pub(crate) type RunId = (Author, u64);
 
-/// A stored message of a room.
+/// One stored envelope of a room.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
     /// The timestamp, by the author's clock.
@@ -34,15 +31,14 @@ pub(crate) struct Entry {
     pub id: MessageId,
     /// The author. The lowest two bits hold the message's [`Class`], which [`Self::author`] masks out.
     pub(super) author: Author,
-    /// The hash of the subject if the message is retained, or else 0. A *retained value* is the message that
-    /// members keep as the current one of its *subject*, a label such as `kitchen/temp`.
+    /// The hash of the subject if the message is retained, or else 0.
     pub(crate) subject: u64,
     /// Decides which retained value of the subject wins.
     pub(crate) version: Version,
     /// The envelope. `None` if only the ID is kept, as for a denied author or an outdated version of a
     /// message.
     pub data: Option<Arc<[u8]>>,
-    /// The length of the envelope of a *shed* retained value, and otherwise 0. Only the disk has such an
+    /// The length of the envelope of a shed retained value, and otherwise 0. Only the disk has such an
     /// envelope, so `data` is `None`.
     pub(crate) shed_bytes: u32,
     /// The run and number of the first message. The run is 0 if the author does not number its messages, or
@@ -56,13 +52,12 @@ pub(crate) struct Entry {
     pub(crate) is_large: bool,
     /// How often the message has been edited, or [`DELETED`](crate::base::model::links::DELETED).
     pub(crate) revision: u8,
-    /// When the author wrote the message, in this node's *steady time*: its count of the milliseconds for
-    /// which it has been running.
+    /// When the author wrote the message, in this node's steady time.
     pub(crate) said: Dating,
     /// When the message arrived at this node. Expiry counts from this time.
     pub(crate) arrived: Steady,
-    /// The *offset* of the message, and how the message arrived. An offset is a position in the room's *log*,
-    /// which has the messages in the order of their delivery. `None` while it waits for earlier messages.
+    /// The offset of the message in the room's log, and how the message arrived. `None` while it waits for
+    /// earlier messages.
     pub(crate) offset: Option<(u64, Origin)>,
     /// For a retained value: [`History::serial`](super::History::serial) when the value was stored.
     pub(crate) serial: u32,
@@ -180,8 +175,7 @@ impl Entry {
         self.time.shown_ms(self.lead)
     }
 
-    /// Returns the key by which entries are sorted in a *page*, a part of the history as a reader is shown
-    /// it.
+    /// Returns the key by which entries are sorted in a page of the history.
     pub(crate) fn page_key(&self) -> (u64, Timestamp, MessageId) {
         (self.shown_ms(), self.time, self.id)
     }

@@ -1,12 +1,11 @@
 //! Runs one *exchange*: a stream on which two neighbours compare the history of a room, and send each other
-//! missing messages. The *initiator* opens the stream and runs [`ask`], and the *responder* runs [`respond`].
+//! missing messages. The initiator opens the stream and runs [`ask`], and the responder runs [`respond`].
 //! `service.rs` starts both as tasks.
 //!
 //! If both sides can, they first compare by [`numbers`](super::numbers). Then they compare one window by
 //! time, as [`sync`](super::sync) describes. The outcome is an [`Ended`].
 //!
-//! A *window* is a span of timestamps, and a *sweep* is the series of exchanges that covers a whole history.
-//! Each side begins with a *greeting* (`Hello`), which has its *terms*: how much history it can keep.
+//! Each side begins with a greeting (`Hello`), which has its window and its terms.
 
 mod by_numbers;
 
@@ -53,8 +52,7 @@ pub(crate) struct Ended {
     /// The sweep to which the exchange belongs. `None` if the peer began the exchange.
     pub(crate) sweep: Option<Sweep>,
     pub(crate) began: Instant,
-    /// The *envelopes* that the peer sent, not yet validated. An envelope is a signed message, with one or
-    /// more *messages* that its author numbers.
+    /// The envelopes that the peer sent, not yet validated.
     pub envelopes: Vec<Vec<u8>>,
     /// Whether the exchange was completed. `envelopes` may have messages even after an error.
     pub(crate) result: io::Result<()>,
@@ -67,8 +65,7 @@ pub(crate) struct Ended {
     /// Whether this node has reached the limit of what it sends in one exchange, so that the peer may still
     /// lack messages.
     pub(crate) has_reached_send_limit: bool,
-    /// Whether the peer wants *retained values*: for each subject, such as `kitchen/temp`, the message that
-    /// members keep as the current one. A node that only visits the room does not want them.
+    /// Whether the peer wants retained values. A node that only visits the room does not want them.
     pub(crate) wants_retained: bool,
     /// The outcome of the comparison by numbers. `None` if the sides have compared by time only.
     pub(crate) by_numbers: Option<by_numbers::ByNumbers>,
@@ -140,8 +137,8 @@ impl Ended {
 /// one, the offer only names the window, and its messages are read when they are needed.
 ///
 /// Each round of the loop is one pair of greetings. The sides greet once if they compare only by time. If a
-/// comparison by numbers follows the first greeting, they greet a second time, and then compare only the
-/// *rest* by time: unnumbered messages and retained values.
+/// comparison by numbers follows the first greeting, they greet a second time, and then compare only the rest
+/// by time: unnumbered messages and retained values.
 pub(super) async fn ask(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     Offer { topic, since, mut own, pass }: Offer,

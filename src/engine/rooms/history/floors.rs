@@ -1,12 +1,10 @@
-//! A summary of the runs that a history has forgotten. A *run* is the series of *messages* (messages) that an
-//! author numbers from 0 after a start. The room's ledger, its record of arrived messages, consults the
-//! summary so that the messages of those runs are not delivered a second time.
+//! A summary of the runs that a history has forgotten. The room's ledger consults the summary so that the
+//! messages of those runs are not delivered a second time.
 //!
 //! A message is below its author's **floor** if its run's ID is at most the greatest forgotten ID, and the
 //! message was written no later than the last forgotten message. Neither test is enough alone: a clock that
-//! is set back gives new runs lower IDs, and the *steady time*, the count of milliseconds by which this node
-//! dates messages, stands still while the node is off. A floor may cover too much: it also covers older
-//! messages that never arrived.
+//! is set back gives new runs lower IDs, and the steady time stands still while the node is off. A floor may
+//! cover too much: it also covers older messages that never arrived.
 
 use std::cmp::Ordering;
 
@@ -17,8 +15,8 @@ use crate::base::model::{cursor::Author, dating::Steady};
 /// and so many take up to 2 KiB.
 const MAX_AUTHOR_FLOORS: usize = 64;
 
-/// The floors of one room. The caller chooses the clock of their times: steady time for runs, and the *shown
-/// time* for messages without a number. That is the time that readers see; a timestamp may be ahead of it.
+/// The floors of one room. The caller chooses the clock of their times: steady time for runs, and the shown
+/// time for messages without a number.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Floors {
     /// The floors of up to [`MAX_AUTHOR_FLOORS`] authors, the greatest run first.

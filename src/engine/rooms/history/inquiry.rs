@@ -12,9 +12,7 @@
 //! ```
 //! `subject` is the subject's hash. `room` and `proof` are those of a [`Hello`](super::sync::Hello).
 //!
-//! A *retained value* is the message that members keep as the current one of its *subject*, a label such as
-//! `kitchen/temp`. Of two values, the one with the greater *version* wins. A *neighbour* is a member of a
-//! room to which this node is connected. `proof` shows that the writer may read the room.
+//! `proof` shows that the writer may read the room.
 
 use std::io;
 

@@ -1,14 +1,13 @@
 //! The ledger of a room records which messages of each [run](Run) have arrived, and how far this node has
-//! read its neighbours' ledgers. A *message* is one message, and a *run* is the series of messages that an
-//! author numbers from 0 after a start. The room's *log* has its messages in the order of their delivery.
+//! read its neighbours' ledgers.
 //!
 //! A ledger counts the messages that arrive (its *changes*), and the messages that are appended to the room's
-//! log (its *offsets*). Neighbours and readers remember those counts, and later continue from there. A crash
-//! or a restored backup sets the counts back. So each start of the node has an ID, and a ledger knows the
-//! final counts of earlier starts.
+//! log (its offsets). Neighbours and readers remember those counts, and later continue from there. A crash or
+//! a restored backup sets the counts back. So each start of the node has an ID, and a ledger knows the final
+//! counts of earlier starts.
 //!
-//! The ledger does no I/O. Its owner is the room's `Order`, the *ordering stage*, which holds each *batch* (a
-//! validated message) until its author's earlier messages have arrived or are given up.
+//! The ledger does no I/O. Its owner is the room's `Order`, which holds each batch until its author's earlier
+//! messages have arrived or are given up.
 
 mod late_commands;
 pub(crate) mod link_progress;
@@ -42,11 +41,11 @@ use crate::{
     engine::rooms::limits::GOSSIP_SPREAD_TIME,
 };
 
-/// Maximum number of neighbours in a room whose *checkpoints* are kept: how far this node has read their
-/// ledgers. With any other neighbour, all runs are compared.
+/// Maximum number of neighbours in a room whose checkpoints are kept. With any other neighbour, all runs are
+/// compared.
 const MAX_CHECKPOINTS: usize = 32;
 
-/// The ledger of one room.
+/// The record of which messages of each run have arrived in one room.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
     runs: FlatMap<RunId, Box<Run>>,
@@ -78,8 +77,8 @@ pub(crate) struct Ledger {
     pub(crate) late_offset: u64,
     /// The greatest [`Run::end_offset`] of the runs that are no longer in memory.
     pub(crate) forgotten_end: u64,
-    /// The *floors* of the runs that the disk has forgotten: a summary that keeps their messages from being
-    /// accepted twice. It is a copy, which each answer from the disk replaces.
+    /// The floors of the runs that the disk has forgotten. It is a copy, which each answer from the disk
+    /// replaces.
     pub(crate) disk_floors: Floors,
     /// The floors of the runs that were dropped from memory while the node had no working disk.
     floors: Floors,

@@ -1,10 +1,4 @@
-//! The limits of the history, and of the *exchanges* in which neighbours compare their histories. They are
-//! here because they are part of the library's published API, or because several modules share them. An
-//! exchange covers one *window* of timestamps, and consists of *steps*.
-//!
-//! A *neighbour* is a member of a room to which this node is connected. A *retained value* is the message
-//! that members keep as the current one of its *subject*, a label such as `kitchen/temp`. Numbers such as 0.2
-//! are releases of warren.
+//! The limits of the history and of its exchanges that several modules share.
 
 use std::time::Duration;
 
@@ -22,8 +16,8 @@ pub(crate) const HISTORY_ENTRIES: usize = 5000;
 /// Maximum number of messages and retained values in one window.
 pub(crate) const HISTORY_WINDOW: usize = HISTORY_ENTRIES - RETAINED_SUBJECTS;
 
-/// Bytes that a message in memory costs beside its *envelope*, the signed form in which it travels: its
-/// entry, spare capacity, and the allocator's overhead.
+/// Bytes that a message in memory costs beside its envelope: its entry, spare capacity, and the allocator's
+/// overhead.
 pub(crate) const HISTORY_ENTRY_BYTES: usize = 128;
 
 /// Bytes of memory that a retained value takes beside its envelope, with its place in the index of subjects.
@@ -50,9 +44,8 @@ pub(crate) const HISTORY_FORMER_AUTHORS: usize = 2048;
 /// Later versions limit only their bytes.
 pub(crate) const RETAINED_SUBJECTS: usize = 1000;
 
-/// Maximum number of neighbours that a node asks for a subject's *version* before it writes a retained value.
-/// Of two values, the one with the greater version wins. Several neighbours are asked, since some may run an
-/// older release, or have just started themselves.
+/// Maximum number of neighbours that a node asks for a subject's version before it writes a retained value.
+/// Several neighbours are asked, since some may have just started themselves.
 pub(crate) const INQUIRY_PEERS: usize = 8;
 
 /// How long a retained value waits for the first answer about its version: two round trips on a bad mobile
@@ -119,10 +112,9 @@ pub(crate) const HISTORY_SAVE_BYTES: usize = 256 * 1024;
 /// limit is instead four times the number of files that the history would fill.
 pub const HISTORY_FILES: usize = 32;
 
-/// Maximum number of *messages* (messages) by which a *page*, one part of the answer to a query, may exceed
-/// its limit in order to include all messages of its last millisecond. An author chooses its timestamps, and
-/// could otherwise have a whole history unpacked at once. This many messages take some 8 MB, beside their
-/// texts.
+/// Maximum number of messages by which a page may exceed its limit in order to include all messages of its
+/// last millisecond. An author chooses its timestamps, and could otherwise have a whole history unpacked at
+/// once. This many messages take some 8 MB, beside their texts.
 pub(crate) const HISTORY_PAGE_SURPLUS: usize = 16 * 1024;
 
 /// Raises [`HISTORY_PAGE_SURPLUS`] for a large history: the surplus is `max(HISTORY_PAGE_SURPLUS, keep_bytes
@@ -233,8 +225,7 @@ pub(crate) const QUERY_ENTRIES: usize = 256;
 /// Maximum bytes of envelopes in a page: enough to fill a reader's queue.
 pub(crate) const QUERY_BYTES: usize = 128 * 1024;
 
-/// Maximum number of runs in a page, and so in one exchange, at some 50 bytes each. A *run* is the series of
-/// messages that an author numbers from 0 after a start.
+/// Maximum number of runs in a page, and so in one exchange, at some 50 bytes each.
 pub(crate) const QUERY_RUNS: usize = 256;
 
 /// The number of runs of a room that stay in memory even if none of their messages does, at [`RUN_BYTES`]

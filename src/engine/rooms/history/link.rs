@@ -1,11 +1,8 @@
-//! The channel through which an exchange reads the history. An *exchange* is one stream on which two
-//! neighbours compare their histories. It runs in a task of its own, but the node's loop owns the history. So
-//! the task sends a [`DataRequest`], and `Recovery` answers it with a [`DataResponse`].
+//! The channel through which an exchange reads the history. An exchange runs in a task of its own, but the
+//! node's loop owns the history. So the task sends a [`DataRequest`], and `Recovery` answers it with a
+//! [`DataResponse`].
 //!
-//! An exchange compares *by numbers* or *by time*. For the first, each side sends a *request* for the other's
-//! *runs*, the series of messages (*messages*) that an author numbers from 0 after a start, and answers those
-//! with its *wants*, the ranges of messages that it lacks. `numbers.rs` describes the encodings. For the
-//! second, the sides compare the messages in a *window*, a span of timestamps.
+//! An exchange compares by numbers, which `numbers.rs` describes, or by time, one window after another.
 
 use std::io;
 

@@ -4,9 +4,7 @@
 //! The only limits are an age and a budget in bytes. When the budget is used up, the largest room evicts the
 //! oldest messages of its largest authors, so that a flooder evicts nobody else's messages.
 //!
-//! An *entry* is a stored message, and its *envelope* is its signed data. A *subject* is a label such as
-//! `kitchen/temp`, and members keep its *retained value* (or *last value*) as its current one. That message
-//! is kept in a separate log until another value replaces it.
+//! The retained value of a subject is kept in a separate log until another value replaces it.
 
 mod answering;
 mod capacity;
@@ -58,7 +56,7 @@ pub(crate) struct History {
     /// The limits: the age, and the budget in bytes.
     keep: Keep,
     /// Bytes of the budget that messages may not use, because the ledgers need them or because the messages
-    /// are on a disk. A room's *ledger* records which of each author's numbered messages have arrived.
+    /// are on a disk.
     pub(crate) reserved: usize,
     /// The bound on [`Self::message_cost`] that the node's memory budget sets.
     max_message_cost: usize,
@@ -95,9 +93,8 @@ pub(crate) struct History {
 #[derive(Debug, Default)]
 pub(crate) struct Log {
     entries: VecDeque<Entry>,
-    /// An index from offsets to timestamps, in ascending order. An *offset* is a message's position in the
-    /// order in which this node delivers a room's messages. The index covers each entry that has an offset,
-    /// and some entries that were removed.
+    /// An index from offsets to timestamps, in ascending order. The index covers each entry that has an
+    /// offset, and some entries that were removed.
     offsets: VecDeque<(u64, Timestamp)>,
     /// An upper bound of [`Entry::lead`] in this log: of how far a timestamp is ahead of the time that
     /// readers are shown.

@@ -1,19 +1,17 @@
 //! Compares two members' histories by the numbers of their messages, as members do since release 0.4. This
 //! module has the encodings and chooses what to ask for, and `exchange/by_numbers.rs` does the I/O.
 //!
-//! An author numbers its messages (*messages*) from 0 after each start, and each such series is a *run*. Each
-//! side lists the numbers that it has of each run, and the other side answers with the ranges that it
-//! *wants*. This needs no clock, and its cost depends on what has changed since the two last compared, not on
-//! the length of their histories. For that, a node's *ledger* records which messages have arrived, and counts
-//! those arrivals as its *changes*. A *checkpoint* is the ID of a start of that node, and a count of changes.
+//! Each side lists the numbers that it has of each run, and the other side answers with the ranges that it
+//! wants. This needs no clock, and its cost depends on what has changed since the two last compared, not on
+//! the length of their histories. For that, a node's ledger counts the arrivals of messages. A checkpoint is
+//! the ID of a start of that node, and such a count.
 //!
-//! The comparison is a part of an *exchange*: a stream that the initiator opens to the responder, and on
-//! which each side first sends a greeting. If both greetings have a `request`, each side sends its runs,
-//! reads the other's, and sends its wants. Then the responder sends the wanted messages, followed by the
-//! initiator. After that they greet again, and compare the rest by time: retained values, and messages
-//! without numbers. If the messages take several exchanges, only the first and the last of those have that
-//! second greeting. Each part is a [`Step`](super::sync::Step), which has the fields `ranges`, `envelopes`
-//! and `handled`. All numbers below are varints:
+//! The comparison is a part of an exchange, in which each side first sends a greeting. If both greetings have
+//! a `request`, each side sends its runs, reads the other's, and sends its wants. Then the responder sends
+//! the wanted messages, followed by the initiator. After that they greet again, and compare the rest by time:
+//! retained values, and messages without numbers. If the messages take several exchanges, only the first and
+//! the last of those have that second greeting. Each part is a [`Step`](super::sync::Step), which has the
+//! fields `ranges`, `envelopes` and `handled`. All numbers below are varints:
 //!
 //! ```text
 //! request = id, changes, age           the checkpoint in the other's ledger; runs whose last message is older are not wanted
@@ -83,7 +81,7 @@ pub(crate) fn decode_request(mut bytes: &[u8], ledger: &Ledger, now: Steady) -> 
     Some(Query::Changed { after, since: time_of(age, now) })
 }
 
-/// Encodes the list of runs for `peer`. It treats the ranges of the runs that it has written as *receipts*:
+/// Encodes the list of runs for `peer`. It treats the ranges of the runs that it has written as receipts:
 /// evidence that this node has those messages. `end` is the checkpoint of this node's ledger at the time of
 /// the query.
 pub(crate) fn encode_runs(found: &Found, end: Checkpoint, peer: Author, now: Steady) -> Vec<u8> {

@@ -1,9 +1,6 @@
 //! The proofs of access that two peers show each other before they compare the history of a private room. The
 //! room's keys create a [`Pass`] for each peer, and the exchange sends and checks the proofs in its
 //! greetings.
-//!
-//! The *exchange* is the stream on which the peers compare, and a *greeting* is each side's first message on
-//! it.
 
 /// Returns whether a peer's proof is valid.
 type ProofCheck = Box<dyn Fn(&[u8]) -> bool + Send + Sync>;

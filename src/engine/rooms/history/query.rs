@@ -1,9 +1,5 @@
 //! Queries for a room's history, and their results. Readers and exchanges send them. The history in memory
 //! and the database answer the same queries.
-//!
-//! An *exchange* is one stream on which two neighbours compare their histories of a room. An *entry* is a
-//! stored message, and its *envelope* is its signed data, which can carry several *messages* (texts or
-//! payloads). A *run* is the series of messages that an author numbers from 0 after a start.
 
 use std::ops::Range;
 
@@ -23,12 +19,10 @@ use crate::base::model::{MessageId, Timestamp, dating::Steady};
 #[derive(Clone, Debug)]
 pub(crate) enum Query {
     /// A page of the entries that have a message with this offset or a later one, in the order of their
-    /// offsets. An *offset* is a position in the room's log, which has the messages in the order of their
-    /// delivery.
+    /// offsets.
     FromOffset(u64),
     /// A page of the entries before this shown time, timestamp and ID, the latest first. `only_chat`
-    /// restricts it to [`Class::Chat`](super::Class::Chat). The *shown time* is the time that readers see.
-    /// The timestamp may be ahead of it.
+    /// restricts it to [`Class::Chat`](super::Class::Chat).
     Page { before: (u64, Timestamp, MessageId), only_chat: bool },
     /// A page of the runs with `last_change > after` and `last_written_at >= since`. A run's `last_change` is
     /// how many numbered messages had arrived in the room with the run's latest one. If more runs match than
@@ -40,9 +34,8 @@ pub(crate) enum Query {
     /// timestamp. The result ends before it exceeds `max_bytes` bytes or
     /// [`HISTORY_WINDOW`](super::limits::HISTORY_WINDOW) entries.
     Messages { wants: Vec<Want>, after: Timestamp, max_bytes: usize },
-    /// The entries of a *window*, the range of timestamps that an exchange covers, sorted by timestamp and
-    /// ID. `log/comparing.rs` selects those that fit its *terms*, which say how much history the peer can
-    /// keep. The result ends early if they are too many, or have more than `max_bytes` bytes.
+    /// The entries of a window, sorted by timestamp and ID. `log/comparing.rs` selects those that fit its
+    /// terms. The result ends early if they are too many, or have more than `max_bytes` bytes.
     ///
     /// `only_unnumbered` selects only the entries that belong to no run, regardless of the budget in the
     /// terms. They are what remains to be compared after the runs were compared by their message numbers.

@@ -1,9 +1,6 @@
 //! The data that passes between the node's loop and the history on disk: the changes to store, and what the
 //! database returns when it is opened. The archive passes these types between the loop's thread and the
 //! database's thread.
-//!
-//! An *entry* is a stored message (also called a *message*), and its *envelope* is its signed data. An
-//! *offset* is a position in a room's *log*, which has the room's messages in the order of their delivery.
 
 use std::time::Duration;
 
@@ -24,17 +21,14 @@ pub(crate) enum Write {
     /// Sets the offset of a stored message that has waited for earlier ones, and has been appended to the
     /// log.
     Offset(Timestamp, MessageId, (u64, Origin)),
-    /// Stores a *retained value*: the message that members keep as the current one of its *subject*, a label
-    /// such as `kitchen/temp`. It stays until it is replaced or released.
+    /// Stores a retained value. It stays until it is replaced or released.
     Retain(Entry),
     /// Removes the retained value of the subject with this hash, because the history in memory has dropped
     /// it.
     Release(u64),
-    /// Stores the record of a run, [merged](Run::merge) with the one that the room has already. A *run* is
-    /// the series of messages that an author numbers from 0 after a start.
+    /// Stores the record of a run, [merged](Run::merge) with the one that the room has already.
     Run(Box<Run>),
-    /// Stores the counts and the encoded state of the room's *ledger*, which records which of each author's
-    /// numbered messages have arrived. See [`StoredRoom`] for the fields.
+    /// Stores the counts and the encoded state of the room's ledger. See [`StoredRoom`] for the fields.
     Counts { length: u64, changes: u64, state: Vec<u8> },
     /// Records whether the room has messages of this node that no other member has yet.
     HasQueue(bool),
@@ -66,8 +60,7 @@ pub(crate) type Identify<'a> = &'a dyn Fn(&[u8]) -> Option<(Room, PeerId)>;
 /// The contents of a database that has just been opened, as earlier starts have left them.
 #[derive(Debug, Default)]
 pub(crate) struct Opened {
-    /// The *steady time* just after the latest commit. That is this node's count of the milliseconds for
-    /// which it has been running, and it continues from here.
+    /// The steady time just after the latest commit. The node's clock continues from here.
     pub(crate) steady: Steady,
     /// The age limit in force: that of `--keep`, or else that of an earlier start.
     pub(crate) age: Duration,
@@ -93,8 +86,7 @@ pub(crate) struct StoredRoom {
     pub(crate) extent: Extent,
     /// The most recently changed runs, [`RUNS`](super::limits::RUNS) at most.
     pub(crate) runs: Vec<Run>,
-    /// The *floors*, which summarise the runs that the history has forgotten, so that their messages are not
-    /// accepted twice.
+    /// The floors of the runs that the history has forgotten.
     pub(crate) floors: Floors,
     pub(crate) retained: Vec<Entry>,
     /// The messages that have no offset yet, sorted by timestamp.

@@ -3,11 +3,6 @@
 //!
 //! Normally the greater version wins. The rest of the code handles void versions, and the values of 0.2 and
 //! 0.3, whose envelopes state no version.
-//!
-//! A *retained value* is the message that members keep as the current one of its *subject*, a label such as
-//! `kitchen/temp`. A value's *version* is normally the time at which it was written. A *void* version is out
-//! of range, and loses against any other. A value's *envelope* is its signed data. Numbers such as 0.2 are
-//! releases of warren.
 
 use super::{Entry, version::Version};
 use crate::{

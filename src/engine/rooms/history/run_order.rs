@@ -1,12 +1,11 @@
 //! Works out the order in which each author has begun its runs, so that the messages of an earlier run are
-//! delivered first. A *run* is the series of messages (*messages*) that an author numbers from 0 after a
-//! start, and a *batch* is a validated message. Each room has one `RunOrder`.
+//! delivered first. Each room has one `RunOrder`.
 //!
 //! A run's ID is the timestamp of its beginning, so IDs can be in any order once an author's clock or state
-//! was set back. The author's *endings*, in which its batches name the runs that came before, therefore
-//! decide first. Then the ages of the runs decide, and last the IDs. A message travels with its age, to which
-//! each node adds the time for which it has held the message. The age is *exact* if none of them has
-//! restarted meanwhile.
+//! was set back. The author's endings, in which its batches name the runs that came before, therefore decide
+//! first. Then the ages of the runs decide, and last the IDs. A message travels with its age, to which each
+//! node adds the time for which it has held the message. The age is *exact* if none of them has restarted
+//! meanwhile.
 //!
 //! For example, an author begins a run with the ID 900, restarts with its clock set back, and begins one with
 //! the ID 400. By their IDs, 400 would come first. But the batches of 400 name 900 as ended, so 900 comes

@@ -1,9 +1,6 @@
 //! The record of a **run**: the messages that an author numbers from 0 after a start. It notes which messages
 //! have arrived and which were appended to the room's log. The ledger holds these records, and the database
 //! stores them. A record outlasts its messages, so that an expired message is not accepted again.
-//!
-//! A *message* is one message. A room's *log* has its messages in the order of their delivery, and an
-//! *offset* is a position in the log. The *ledger* is the room's record of which messages have arrived.
 
 use std::time::Duration;
 
@@ -19,7 +16,7 @@ use crate::base::model::{
     spans::Spans,
 };
 
-/// This node's record of one run.
+/// This node's record of one run: the series of messages that an author numbers from 0 after a start.
 #[derive(Clone, Debug)]
 pub(crate) struct Run {
     pub(crate) author: PeerId,
@@ -36,11 +33,11 @@ pub(crate) struct Run {
     /// When the run's latest message was written.
     pub(crate) last_written_at: Steady,
     /// How many numbered messages had arrived in the room once the run's latest message had arrived. The
-    /// ledger calls this its count of *changes*.
+    /// ledger calls this its count of changes.
     pub(crate) last_change: u64,
     /// The messages before this number have been appended to the log, or given up as lost.
     pub(crate) next_number: u32,
-    /// The timestamp of the run's latest appended *batch*, a validated message on its way to the readers.
+    /// The timestamp of the run's latest appended batch.
     pub(crate) time: Timestamp,
     /// The offset in the log just after that batch.
     pub(crate) end_offset: u64,
@@ -120,7 +117,7 @@ impl Run {
         SequenceNumber { run: self.received_messages.run(), number: self.next_number }
     }
 
-    /// Returns a *head*: a batch without messages, which reports that the run has reached [`Self::place`].
+    /// Returns a head: a batch without messages, which reports that the run has reached [`Self::place`].
     pub(crate) fn head(&self) -> Batch {
         // A batch implies that its run began `run_age` before its timestamp. `run_age` includes messages that
         // have arrived but are not appended yet, and `self.time` does not. The timestamp is therefore raised,

@@ -5,10 +5,8 @@
 //! history. After each exchange, the schedule plans the next window or a retry. This node runs at most one
 //! exchange of its own in each room.
 //!
-//! An *exchange* is one stream on which two neighbours compare their histories of a room. A *neighbour* is a
-//! member of a room to which this node is connected. A window is *halved* after a slow exchange, so that it
-//! has fewer bytes. A neighbour's *terms* say how much history it can keep, and are known once it has
-//! answered.
+//! A window is halved after a slow exchange, so that it has fewer bytes. A neighbour's terms are known once
+//! it has answered.
 
 use std::{
     io,

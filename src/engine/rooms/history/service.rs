@@ -1,13 +1,8 @@
-//! Starts and serves *exchanges*, in which this node compares a room's history with a neighbour's. Each
-//! exchange has a stream and a task of its own.
+//! Starts and serves exchanges. Each exchange has a stream and a task of its own.
 //!
 //! `Recovery` requests an exchange with each new neighbour, with all neighbours after one has brought new
 //! messages, and with a random neighbour at intervals. [`Exchanges`] runs them by its schedule, and limits
 //! the rate of those that peers begin.
-//!
-//! A *neighbour* is a member of a room to which this node is connected. `Recovery` is the part of
-//! `rooms/service` that fetches missed messages. An exchange covers one *window* of timestamps, and a *sweep*
-//! is the series of exchanges that covers a history. A *greeting* is the first message of each side.
 
 mod rates;
 
@@ -114,8 +109,8 @@ impl Exchanges {
         self.schedule.next_due(now)
     }
 
-    /// Like [`Self::begin`], but with the present time as an argument, and optionally a *link*: a channel on
-    /// which the task asks the node's loop for parts of the history.
+    /// Like [`Self::begin`], but with the present time as an argument, and optionally a channel on which the
+    /// task asks the node's loop for parts of the history.
     pub(crate) fn begin_at(
         &mut self,
         room: Room,

@@ -1,9 +1,6 @@
-//! The state of a *sweep*: the series of exchanges in which this node compares a room's history with one
+//! The state of a sweep: the series of exchanges in which this node compares a room's history with one
 //! neighbour. Each exchange covers a window of timestamps, the oldest first. The schedule keeps this state
 //! between the exchanges.
-//!
-//! An *exchange* is one stream on which the two compare their histories. A *neighbour* is a member of a room
-//! to which this node is connected.
 
 use std::time::Instant;
 

@@ -22,19 +22,16 @@
 //! either. `since` is in milliseconds since 1970. If both want retained values, they also compare those in
 //! the window, unless one side has evicted them.
 //!
-//! In outline, the initiator splits its sorted messages into *ranges*, and sends a fingerprint of each. A
-//! range whose fingerprint differs at the other side is split again, until it is small enough to list its
-//! IDs. The initiator then knows which messages each side lacks. It asks for its own, and *pushes* the
-//! responder's: it sends them unasked.
+//! In outline, the initiator splits its sorted messages into ranges, and sends a fingerprint of each. A range
+//! whose fingerprint differs at the other side is split again, until it is small enough to list its IDs. The
+//! initiator then knows which messages each side lacks. It asks for its own, and pushes the responder's: it
+//! sends them unasked.
 //!
 //! Each message ID is hashed with both nonces before it is compared. The fingerprint of a range is a sum, so
 //! a peer that could choose IDs could cancel a part of it. An envelope proves its author, whichever peer
 //! sends it.
 //!
-//! The stream is called an *exchange*. An *envelope* is a signed message as it travels. A *window* is a span
-//! of timestamps. A *retained value* is the message that members keep as the current one of its *subject*, a
-//! label such as `kitchen/temp`. The wire format and some public names call it a *last* value. Numbers such
-//! as 0.2 are releases of warren.
+//! The wire format calls a retained value a last value.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -52,7 +49,7 @@ use crate::{
     engine::rooms::limits::HISTORY_SYNC_BYTES,
 };
 
-/// The greeting, which is the first message of each side.
+/// The greeting, which is the first step of each side.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Hello {
     #[prost(string, tag = "1")]
@@ -208,7 +205,7 @@ pub(crate) struct Responder {
 }
 
 impl Side {
-    /// Hashes each ID with the nonces of both greetings, which gives its *salted* ID. `entries` are the
+    /// Hashes each ID with the nonces of both greetings, which gives its salted ID. `entries` are the
     /// messages since [`Hello::common`], sorted by timestamp and ID.
     fn new(initiator: &Hello, responder: &Hello, entries: Vec<Entry>) -> Result<Self, Violation> {
         let mut set = NegentropyStorageVector::with_capacity(entries.len());

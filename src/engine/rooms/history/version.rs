@@ -1,6 +1,5 @@
-//! The versions of retained values, which decide between two values of a subject. A *retained value* is the
-//! message that members keep as the current one of its *subject*, a label such as `kitchen/temp`. `rivals.rs`
-//! applies these rules.
+//! The versions of retained values, which decide between two values of a subject. `rivals.rs` applies these
+//! rules.
 //!
 //! A value's **version** is the time at which it was written, or just above the version of the value that its
 //! writer had seen, if that is greater. So each subject has a hybrid logical clock. The greater version wins,
@@ -24,8 +23,7 @@ pub(super) const LATEST: u64 = 1 << 62;
 pub(super) const CEILING: u64 = 1 << 63;
 
 /// The version of a retained value. It counts two steps for each step of a [`Timestamp`]. It is even if the
-/// value's *envelope* (its signed data) states it, and odd if it was derived from the timestamp or inherited.
-/// 0 means no version.
+/// value's envelope states it, and odd if it was derived from the timestamp or inherited. 0 means no version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Version(pub(crate) u64);
 

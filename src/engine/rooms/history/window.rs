@@ -1,10 +1,9 @@
-//! A *window* is the span of timestamps that one exchange compares. An *exchange* is one stream, from an
-//! initiator to a responder, on which two neighbours compare their histories of a room. A long history is
-//! compared in a **sweep** of windows, the oldest first. So an exchange costs the same however long the
-//! history is, and messages arrive nearly in order.
+//! The span of timestamps that one exchange compares. A long history is compared in a sweep of windows, the
+//! oldest first. So an exchange costs the same however long the history is, and messages arrive nearly in
+//! order.
 //!
-//! Each side sends a window in its first message, the *greeting*, together with its state and its *budget*
-//! (the bytes of messages that it can keep):
+//! Each side sends a window in its greeting, together with its state and its *budget* (the bytes of messages
+//! that it can keep):
 //!
 //! ```text
 //! Hello::window = from, until, needed_after, budget, bytes, flags, run, next << 32 | gap_end,
@@ -136,12 +135,11 @@ impl Window {
     }
 }
 
-/// How far a node has got in an author's current *run*: the series of messages (*messages*) that the author
-/// has numbered from 0 since its start.
+/// How far a node has got in an author's current run.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Progress {
     /// The run and number of the next message to deliver.
     pub(crate) next: SequenceNumber,
-    /// The number of the first message after the latest *gap* (messages that were given up as lost), or 0.
+    /// The number of the first message after the latest gap, or 0.
     pub(crate) gap_end: u32,
 }

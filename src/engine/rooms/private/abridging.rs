@@ -2,9 +2,9 @@
 //! omit what the other end already knows. This is done only for a peer that has proved to have the room's
 //! key.
 //!
-//! The parts are those of the *envelope*, the signed message that the frame contains. They are decrypted, so
-//! only the connection's own encryption protects them. The receiver encrypts the envelope again with the
-//! frame's salt. That restores the same bytes, or else the frame's signature is invalid.
+//! The parts are those of the envelope that the frame contains. They are decrypted, so only the connection's
+//! own encryption protects them. The receiver encrypts the envelope again with the frame's salt. That
+//! restores the same bytes, or else the frame's signature is invalid.
 //!
 //! ```text
 //! rest = keep u8, number of zeros u8, salt, signature of the frame, zeros, rest of the envelope

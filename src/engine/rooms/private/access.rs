@@ -1,10 +1,7 @@
 //! [`Access`]: one node's keys and state for one private room. A member reads and writes messages with it, an
-//! owner also changes the room, and a *keeper* verifies messages that it stores but cannot read.
+//! owner also changes the room, and a keeper verifies messages.
 //!
-//! The state comes from a *notice*, which an owner has signed. A notice lists the members and invitations,
-//! and has the secret of the current *epoch* (the period until the room's key changes), encrypted to each of
-//! them. The *owners' key* is the signing key that all owners share. A *newcomer* has opened the room with an
-//! invitation, and no notice lists it yet.
+//! The state comes from a notice. The *owners' key* is the signing key that all owners share.
 //!
 //! This module does no I/O, except for drawing random keys.
 
@@ -65,13 +62,12 @@ pub struct Access {
     revision: Revision,
     /// The encoded notice as an owner signed it, to pass on to peers.
     notice: Arc<[u8]>,
-    /// The *ticket* (the part of an invitation that opens notices) with which this node joined. It is kept
-    /// until the room lists this node, and by a keeper for ever.
+    /// The ticket with which this node joined. It is kept until the room lists this node, and by a keeper for
+    /// ever.
     ticket: Option<Ticket>,
     /// A further invitation, which may open a later notice.
     pub(super) spare_ticket: Option<Ticket>,
-    /// Which invitations have expired. The holder of an *ephemeral* one is never listed, and is a member only
-    /// until it expires.
+    /// Which invitations have expired.
     pub(super) expiries: Expiries,
     view: View,
 }
@@ -124,8 +120,7 @@ struct MemberView {
     verified_code_key: Vec<u8>,
 }
 
-/// The plaintext of a *frame*, which is an encrypted message. The *envelope* inside is the message as its
-/// author has signed it.
+/// The plaintext of a frame.
 #[derive(Clone, PartialEq, prost::Message)]
 struct FramePlaintext {
     #[prost(bytes = "vec", tag = "1")]
@@ -230,8 +225,7 @@ impl Access {
     ) -> Result<Self, Denied> {
         let id = notice.room().ok_or(Denied::Forged)?;
         let invitation_keys = ticket.as_ref().map(|ticket| PartyKeys::new(&ticket.seed)).transpose()?;
-        // The notice has one *box*, an encrypted secret, for each recipient. A keeper's box has only the
-        // topic.
+        // The notice has one box for each recipient. A keeper's box has only the topic.
         if let Some(keeper) = &invitation_keys
             && ticket.is_some_and(|ticket| ticket.is_keeper())
         {
@@ -490,7 +484,7 @@ impl Access {
         }
     }
 
-    /// Returns the *abridger*, with which a gossip connection leaves out the parts of a frame that the other
+    /// Returns the abridger, with which a gossip connection leaves out the parts of a frame that the other
     /// end already knows. It applies to the current topic. A keeper has none.
     pub(crate) fn abridger(&self) -> Option<Arc<dyn Abridger>> {
         Some(Arc::new(Epoch::new(self.member_view()?.ring.current().secret()).ok()?))
@@ -567,7 +561,7 @@ impl Access {
         self.member_view().is_some_and(|view| view.state.open_invitations().count() < PRIVATE_INVITATIONS)
     }
 
-    /// Returns a *pass*: the proofs with which this node and a peer show each other that they may have the
+    /// Returns a pass: the proofs with which this node and a peer show each other that they may have the
     /// room's messages.
     pub fn pass(&self, own: &PeerId, peer: &PeerId) -> Pass {
         self.pass_accepting(public_key(self.topic()), own, peer)

@@ -59,8 +59,8 @@ impl Admission {
         Member { peer, seal_key, invitation_number, is_owner, changed_at, ..Member::default() }
     }
 
-    /// Verifies the proof, and returns the invitation that it was made with. The invitation of a *keeper*,
-    /// which only stores the room's messages, admits nobody.
+    /// Verifies the proof, and returns the invitation that it was made with. The invitation of a keeper
+    /// admits nobody.
     pub(super) fn verify<'a>(
         &self,
         room: &RoomId,

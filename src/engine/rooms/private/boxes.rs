@@ -1,6 +1,6 @@
-//! Encrypts one key to many recipients with X25519, as in a sealed box. A private room's *notice*, its state
-//! as an owner has signed it, distributes its secrets in this way. Each recipient finds its own *box* by a
-//! tag, and cannot see whom the others are for.
+//! Encrypts one key to many recipients with X25519, as in a sealed box. A private room's notice distributes
+//! its secrets in this way. Each recipient finds its own *box* by a tag, and cannot see whom the others are
+//! for.
 
 use ring::aead::{Aad, LessSafeKey};
 use zeroize::Zeroizing;
@@ -25,7 +25,7 @@ pub(super) fn is_recipient(key: &Recipient) -> bool {
 /// The kind of a box's content. Each kind uses other keys, even for the same recipient.
 #[derive(Clone, Copy)]
 pub(super) enum BoxContent {
-    /// The secret of an *epoch*, the period in which one room key is in use.
+    /// The secret of an epoch.
     Epoch,
     /// The topic, for a keeper, which stores the room's messages without reading them.
     Topic,

@@ -1,6 +1,5 @@
-//! The keys of one *epoch* of a private room: the period until the removal of a member changes the room's
-//! secret. That secret yields the gossip topic, and the keys that encrypt and sign *frames*, the room's
-//! messages.
+//! The keys of one epoch of a private room: the period until the removal of a member changes the room's
+//! secret. That secret yields the gossip topic, and the keys that encrypt and sign frames.
 
 use std::fmt;
 
@@ -69,7 +68,7 @@ impl Epoch {
     }
 
     /// Encrypts and signs a message. `time` is the timestamp of the envelope in it, and `keep` says whether
-    /// *keepers*, which store a room's messages without reading them, should store this one.
+    /// keepers should store this one.
     ///
     /// # Errors
     /// The message has more than [`limits::FRAME_MESSAGE_BYTES`], or the system has no random numbers.
@@ -125,8 +124,8 @@ impl Epoch {
         Ok(message.to_vec())
     }
 
-    /// Encrypts the room's list of members and invitations for a *notice*, the state that an owner signs.
-    /// `sender` is the notice's one-time public key, and must be unique to that notice.
+    /// Encrypts the room's list of members and invitations for a notice. `sender` is the notice's one-time
+    /// public key, and must be unique to that notice.
     pub(super) fn seal_state(&self, sender: &[u8], state: Vec<u8>) -> Result<Vec<u8>, FrameError> {
         encrypt(&self.keys.cipher(b"state", sender)?, state)
     }

@@ -1,6 +1,6 @@
 //! Decides when a private room's invitations have expired at this node, so that no owner has to be online for
-//! it. The holders of an *ephemeral* invitation are members only until it expires. This module does no I/O
-//! and takes the time as an argument.
+//! it. The holders of an ephemeral invitation are members only until it expires. This module does no I/O and
+//! takes the time as an argument.
 //!
 //! The system clock may be unset or wrong, and may step in either direction. An invitation therefore ends for
 //! good only when elapsed time or a confirmed clock shows that it is over. A clock that starts or jumps

@@ -1,4 +1,4 @@
-//! The *frame*: the wire format of a private room's message. It wraps an encrypted envelope. Any peer can
+//! The frame: the wire format of a private room's message. It wraps an encrypted envelope. Any peer can
 //! verify that a member has signed a frame, but only members can decrypt it.
 //!
 //! ```proto
@@ -13,9 +13,7 @@
 //! ```
 //! Like an envelope, a frame has exactly one valid encoding.
 //!
-//! The *envelope* is the author's signed message. An *epoch* is the period in which one room key is in use,
-//! and the room's gossip topic is the public half of the epoch's signing key. A *keeper* stores frames, but
-//! cannot read them.
+//! The room's gossip topic is the public half of the epoch's signing key.
 
 use libp2p::identity::{PublicKey, SigningError, ed25519};
 use prost::Message as _;

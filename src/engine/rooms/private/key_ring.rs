@@ -1,7 +1,7 @@
-//! The keys with which a member reads a private room. An *epoch* is the period in which one key is in use.
+//! The keys with which a member reads a private room.
 //!
-//! The room's *notice*, the signed record that distributes its keys, lists only the latest epochs. The key
-//! ring also keeps older ones, so that the history stays readable, and those that neighbours have lent.
+//! The room's notice lists only the latest epochs. The key ring also keeps older ones, so that the history
+//! stays readable, and those that neighbours have lent.
 
 use super::{Frame, epoch::Epoch, limits};
 

@@ -1,8 +1,6 @@
 //! Cryptographic building blocks of private rooms: key derivation with HKDF-SHA256, ChaCha20-Poly1305 with
 //! single-use keys, and the key pairs of members, invitations and recovery codes. Each of these has an
-//! Ed25519 key with which it signs, and an X25519 key to which others *seal* (encrypt).
-//!
-//! A *notice* is the room's signed state, whose secrets are sealed to each reader.
+//! Ed25519 key with which it signs, and an X25519 key to which others seal.
 
 use hkdf::Hkdf;
 use libp2p::{PeerId, identity::Keypair};
@@ -115,8 +113,7 @@ pub(super) fn shared(secret: &KeyBytes, public: &[u8; 32]) -> Option<Zeroizing<K
     shared.was_contributory().then(|| shared.to_bytes().into())
 }
 
-/// The keys of an invitation, a member, or a *keeper* (which stores a room's messages but cannot read them):
-/// one to sign, and one to which others encrypt.
+/// The keys of an invitation, a member or a keeper: one to sign, and one to which others encrypt.
 pub(super) struct PartyKeys {
     pub(super) signer: Keypair,
     /// The X25519 secret key.
@@ -141,7 +138,7 @@ impl PartyKeys {
     }
 }
 
-/// The keys of a *recovery code*, a secret that makes any node an owner of a room.
+/// The keys of a recovery code.
 pub(super) struct CodeKeys {
     pub(super) signer: Keypair,
     /// The public half of `signer`.
@@ -168,8 +165,8 @@ impl CodeKeys {
         })
     }
 
-    /// Makes `reader_seed` and `seal_key` depend on `root`, the room's *first key*: the first key that its
-    /// owners had. The signing key stays the same.
+    /// Makes `reader_seed` and `seal_key` depend on `root`, the first key that the room's owners had. The
+    /// signing key stays the same.
     pub(super) fn bind(self, root: &[u8]) -> Result<Self, FrameError> {
         let reader_seed = bound_reader_seed(&self.reader_seed, root)?;
         Ok(CodeKeys { reader_seed, seal_key: PartyKeys::new(&reader_seed)?.seal_key(), ..self })

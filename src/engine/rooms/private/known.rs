@@ -1,9 +1,7 @@
 //! The record that a node keeps for each private room that it knows, in memory and in its file.
 //!
-//! A room is *open* if the node has a notice (the room's signed state) that admits it. It is *closed* while
-//! the node has only an invitation or a recovery code, and after the node was removed.
-//!
-//! A *revision* is the version of a notice. A *keeper* stores the room's messages but cannot read them.
+//! A room is open if the node has a notice that admits it. It is closed while the node has only an invitation
+//! or a recovery code, and after the node was removed.
 
 use std::{sync::Arc, time::Instant};
 
@@ -232,9 +230,8 @@ impl KnownRoom {
     }
 
     /// Records an invitation as the user's choice, if the recovery code is disputed and the invitation is
-    /// from one side: its key is not in the part of the *lineage* (the chain of the owners' keys) that the
-    /// sides share. An invitation from before the dispute may still be in the configuration, and must not
-    /// decide anything at the next start.
+    /// from one side: its key is not in the part of the lineage that the sides share. An invitation from
+    /// before the dispute may still be in the configuration, and must not decide anything at the next start.
     pub(super) fn choose_dispute_side(&mut self, secret: &Secret) {
         if let Some(Access { lineage, .. }) = self.last_access()
             && lineage.is_code_disputed()
@@ -308,8 +305,8 @@ impl KnownRoom {
         self.lists(peer) || self.sightings.has(peer)
     }
 
-    /// Returns the last roster that this node could read. No notice lists an *ephemeral* node, which is a
-    /// member only until its invitation expires, so such a node adds itself.
+    /// Returns the last roster that this node could read. No notice lists an ephemeral node, so such a node
+    /// adds itself.
     pub(super) fn roster(&self, name: &Room, own: PeerId) -> Option<Roster> {
         let access = self.last_access()?;
         let mut roster = access.roster(name, &self.sightings)?;
@@ -351,8 +348,7 @@ pub(super) struct StoredRoom {
     pub(super) name: String,
     #[prost(bytes = "vec", tag = "2")]
     pub(super) notice: Vec<u8>,
-    /// This field and the next are the *ticket* of this node's invitation, if it has one: the part that opens
-    /// notices.
+    /// This field and the next are the ticket of this node's invitation, if it has one.
     #[prost(uint32, tag = "3")]
     pub(super) role: u32,
     #[prost(bytes = "vec", tag = "4")]
@@ -374,8 +370,7 @@ pub(super) struct StoredRoom {
     pub(super) old_secrets: Vec<u8>,
     #[prost(bytes = "vec", tag = "11")]
     pub(super) lineage: Vec<u8>,
-    /// For each *fork* (a notice that has lost against a concurrent one), the secret of its epoch followed by
-    /// the notice.
+    /// For each fork, the secret of its epoch followed by the notice.
     #[prost(bytes = "vec", repeated, tag = "12")]
     pub(super) forks: Vec<Vec<u8>>,
     #[prost(message, repeated, tag = "13")]

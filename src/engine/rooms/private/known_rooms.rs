@@ -99,8 +99,8 @@ impl KnownRooms {
         hasher.finish()
     }
 
-    /// Returns the *relations*, which are the secrets by which this node finds the members of its joined
-    /// rooms in the DHT. A *shared slot* is the DHT slot that all members of a room write (`With::Members`).
+    /// Returns the relations by which this node finds the members of its joined rooms in the DHT. The shared
+    /// slot is that of `With::Members`.
     ///
     /// The list is cut at twice [`limits::RELATIONS`], plus one for each of up to that many shared slots. It
     /// has the first relation of each room, then the second of each, and so on, so that a large room cannot

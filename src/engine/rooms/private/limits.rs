@@ -1,7 +1,4 @@
 //! Limits of private rooms. [The parent module](super) explains how they work.
-//!
-//! A *notice* is a room's state, signed by an owner: its members and its key. An *epoch* is the period in
-//! which one room key is in use. Numbers such as 0.2 are versions of warren.
 
 use std::time::Duration;
 
@@ -75,9 +72,6 @@ pub(crate) const FORK_EPOCHS: usize = PRIVATE_EPOCHS / 2;
 
 /// Maximum number of successions (changes of the owners' key) in a lineage. A newcomer checks a signature for
 /// each.
-///
-/// The *lineage* is the chain of signed links between the owners' keys and the *recovery codes*, which are
-/// secrets that make any node an owner.
 pub(crate) const SUCCESSIONS: usize = 64;
 
 /// Maximum number of recoveries in a lineage, and likewise of recovery codes: one of each per year for 32

@@ -1,10 +1,9 @@
-//! Decides which key may sign the *notices* of a private room, which state its members and its key.
-//! `docs/design/succession.md` has the rules.
+//! Decides which key may sign the notices of a private room. `docs/design/succession.md` has the rules.
 //!
-//! A *lineage* is a chain of signed links that begins at the *root*, the first key of the owners. A
-//! *succession* hands the room to a new owners' key. A *code* link names a recovery code. A *recovery* is
-//! signed by that code, and names an owners' key that overrules all earlier ones. A *head* is an owners' key
-//! that was neither succeeded nor overruled.
+//! A lineage is a chain of signed links that begins at the root, the first key of the owners. A *succession*
+//! hands the room to a new owners' key. A code link names a recovery code. A *recovery* is signed by that
+//! code, and names an owners' key that overrules all earlier ones. A head is an owners' key that was neither
+//! succeeded nor overruled.
 //!
 //! For example, with the owners' keys K0 to K3 and the code C:
 //!
@@ -14,9 +13,8 @@
 //! then C ──recovery──▶ K3                 the head is K3
 //! ```
 //!
-//! A *recovery code* is a secret that makes any node an owner. Its *seal key* is the public X25519 key to
-//! which notices are encrypted, so that the code can open them. A *thief* is whoever has stolen that code or
-//! an owners' key. Numbers such as 0.4 are versions of warren.
+//! The seal key of a recovery code is the public X25519 key to which notices are encrypted, so that the code
+//! can open them. A *thief* is whoever has stolen that code or an owners' key.
 //!
 //! ```proto
 //! message Lineage {

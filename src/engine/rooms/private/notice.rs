@@ -1,7 +1,5 @@
-//! The *notice*: the state of a private room. An owner signs it, any peer can pass it on, and only members
-//! can read it. It has the secret of the current *epoch* (the period until the room's key changes) in one
-//! encrypted *box* for each reader. A *keeper*, which stores messages without reading them, gets only the
-//! topic.
+//! The notice: the state of a private room. An owner signs it, any peer can pass it on, and only members can
+//! read it. It has the secret of the current epoch in one box for each reader. A keeper gets only the topic.
 //!
 //! ```proto
 //! message Notice {
@@ -104,8 +102,7 @@ pub(super) struct State {
     /// The latest `changed_at` among the removed members and closed invitations that are no longer listed.
     #[prost(fixed64, tag = "7")]
     pub(super) forgotten_until: u64,
-    /// The X25519 public key of the *recovery code*, a secret that makes any node an owner, or empty. The
-    /// code may read the notice.
+    /// The X25519 public key of the recovery code, or empty. The code may read the notice.
     #[prost(bytes = "vec", tag = "8")]
     pub(super) code_key: Vec<u8>,
     /// The encoded chain of the owners' keys, up to the one that has signed the notice. Owners with a version
@@ -552,7 +549,7 @@ pub(super) fn number(key: &[u8]) -> u32 {
     key.first_chunk().map_or(0, |first| u32::from_be_bytes(*first))
 }
 
-/// Derives the *placeholder* that stands for the box of an invitation that needs an owner. It contains no
+/// Derives the placeholder that stands for the box of an invitation that needs an owner. It contains no
 /// secret, and only shows the holder that the invitation is still open.
 fn placeholder(signing_key: &[u8], sender: &[u8]) -> Result<[u8; BOX_BYTES], FrameError> {
     Ok(*Derivation::new(b"warren-placeholder", signing_key).bytes(&[sender])?)

@@ -1,9 +1,8 @@
 //! A snapshot of who owns a private room. `KnownRoom::update` compares the snapshots before and after it
 //! applies a notice (the room's signed state), so that the user can be notified of the changes.
 //!
-//! A *recovery* makes a node an owner with the room's secret recovery code. A code can name its own
-//! successor. If it names two, one of them is a thief's, and the code is *disputed* until this node knows
-//! which. The `Lineage` is the chain of signed links that records all this.
+//! A recovery code can name its own successor. If it names two, one of them is a thief's, and the code is
+//! *disputed* until this node knows which. The `Lineage` records all this.
 
 use libp2p::PeerId;
 
@@ -13,7 +12,7 @@ use super::{lineage::Lineage, notice::State};
 pub(super) struct Ownership {
     owners: Vec<PeerId>,
     /// The public owners' key that the latest recovery before the notice has introduced, or `None` if there
-    /// was no recovery. The *owners' key* is the key that all owners share, and that signs the notices.
+    /// was no recovery.
     recovery: Option<Vec<u8>>,
     /// Whether this node knows the link of the room's recovery code, or the room has no code. Otherwise the
     /// node may learn of old recoveries later, and must not report them as new.

@@ -1,12 +1,11 @@
-//! Keeps the private rooms of a node up to date. A *notice* is a room's state, signed by an owner: its
-//! members and its key. The node asks peers for newer notices, and passes them on.
+//! Keeps the private rooms of a node up to date. The node asks peers for newer notices, and passes them on.
 //!
 //! [`PrivateRooms`] decides when to ask, and passes events between four parts: `KnownRooms` has the rooms,
 //! `KeyFile` stores them, `Questions` queues the questions to each peer, and `Exchanges` runs them on
 //! streams.
 //!
-//! A *question* asks one peer for its notice of one room. A room's key is *confirmed* once a peer has proved
-//! that it has the same key, and the other peers have had time to report a later one.
+//! A room's key is confirmed once a peer has proved that it has the same key, and the other peers have had
+//! time to report a later one.
 
 mod admitting;
 mod exchange;
@@ -77,7 +76,7 @@ pub(crate) struct PrivateRooms {
     /// The latest interval between two retries.
     retry_interval: Duration,
     /// Whether this node, as the owner of a room, has found changes to issue in a new notice, such as
-    /// newcomers to list. Such a room is called *untidy*. [`Self::poll`] then sets `amend_at`.
+    /// newcomers to list. Such a room is called untidy. [`Self::poll`] then sets `amend_at`.
     needs_amendment: bool,
     /// When this node issues the new notices of its untidy rooms.
     amend_at: Option<Instant>,
@@ -196,7 +195,7 @@ impl PrivateRooms {
     }
 
     /// Verifies that a member made a message, without decrypting it. Returns its time, and whether to store
-    /// it. This serves a *keeper*, a node that stores a room's messages but cannot read them.
+    /// it. This serves a keeper.
     pub(crate) fn check_kept(
         &self,
         room: &Room,
@@ -224,8 +223,7 @@ impl PrivateRooms {
         Some((Frame::read(data).ok()?.time(), self.own.peer))
     }
 
-    /// Whether this node may send in a room. A private room needs a confirmed key, and no *hold*: a reason
-    /// not to write, such as a dispute between owners.
+    /// Whether this node may send in a room. A private room needs a confirmed key, and no hold.
     pub(crate) fn is_confirmed(&self, room: &Room) -> bool {
         self.known(room).is_none_or(|known| known.is_confirmed) && self.hold(room).is_none()
     }

@@ -1,6 +1,5 @@
-//! Records this node's *sightings* of each device of a private room: its nickname, its version, and when it
-//! was last seen. The *roster*, the list of the room's devices, shows these facts beside those that the
-//! owners have signed.
+//! Records this node's sightings of each device of a private room: its nickname, its version, and when it was
+//! last seen. The roster shows these facts beside those that the owners have signed.
 
 use libp2p::PeerId;
 
@@ -30,11 +29,10 @@ pub(super) struct Sighting {
     /// Whether the device runs warren 0.2 or 0.3. See [`Device::is_old`].
     #[prost(bool, tag = "4")]
     is_old: bool,
-    /// The number of the device's invitation if the device is a *keeper*, which stores the room's messages
-    /// without reading them, or else 0.
+    /// The number of the device's invitation if the device is a keeper, or else 0.
     #[prost(fixed32, tag = "5")]
     keeper_invitation: u32,
-    /// Whether the device ran 0.5 or later when it was last connected, and so honours the *terms* of
+    /// Whether the device ran 0.5 or later when it was last connected, and so honours the terms of
     /// invitations, which are the conditions that an owner has put on their use.
     #[prost(bool, tag = "6")]
     knows_terms: bool,
@@ -50,7 +48,7 @@ pub(super) struct Sighting {
     is_namesake: bool,
 }
 
-/// The version of a peer, as far as an exchange of *notices* (the room's signed states) reveals it.
+/// The version of a peer, as far as an exchange of notices (the room's signed states) reveals it.
 #[derive(Clone, Copy)]
 pub(super) struct Release {
     /// Whether the peer runs 0.2 or 0.3.
@@ -102,7 +100,7 @@ impl Sightings {
         former_nick.is_empty() || self.entry_mut(peer).is_namesake
     }
 
-    /// Whether a device is a *namesake*: it took its nickname after another member had a similar one.
+    /// Whether a device is a namesake: it took its nickname after another member had a similar one.
     /// `is_member` tells which devices are members.
     ///
     /// `is_namesake_by_presence` is the answer according to the order in which members came online, which

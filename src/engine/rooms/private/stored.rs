@@ -1,9 +1,7 @@
 //! Encodes and decodes the file with the private rooms of a node: the line `warren private rooms 1`, followed
 //! by a protobuf message. `service/key_file.rs` reads and writes it.
 //!
-//! Each room's record has its *notice*, the state that an owner has signed, and the *forks*, which are
-//! notices that have lost against a concurrent one. A room is *open* if its notice admits this node, and
-//! otherwise *closed*.
+//! Each room's record has its notice and its forks.
 
 use prost::Message as _;
 

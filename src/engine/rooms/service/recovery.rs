@@ -1,10 +1,7 @@
-//! Recovers missed messages. `Recovery` decides when this node compares its history with that of a neighbour
-//! (a connected member), and queues the fetched envelopes for their validation. It reports how each
-//! comparison has ended to the *ordering stage*, which holds received messages (*messages*) until their
-//! authors' earlier messages have arrived. `Rooms` polls it.
-//!
-//! An *exchange* is one stream on which two neighbours compare a *window*, which is a span of time. A *sweep*
-//! is the series of windows that covers a history.
+//! Recovers missed messages. `Recovery` decides when this node compares its history with that of a neighbour,
+//! and queues the fetched envelopes for their validation. It reports how each comparison has ended to
+//! `Order`, which holds received messages until their authors' earlier messages have arrived. `Rooms` polls
+//! it.
 
 mod supply;
 
@@ -73,7 +70,7 @@ pub(super) struct Recovery {
     withheld: Vec<WithheldExchange>,
     /// The exchanges whose envelopes are yet to be validated, the oldest first.
     unvalidated: VecDeque<Fetched>,
-    /// The channel on which the tasks of exchanges send *errands*, which are requests for data from the log.
+    /// The channel on which the tasks of exchanges send errands, which are requests for data from the log.
     /// Each task has at most one errand open.
     errand_sender: Sender<DataRequest>,
     errand_receiver: Receiver<DataRequest>,
@@ -157,7 +154,7 @@ impl Recovery {
         shared.exchanges.on_left(room);
     }
 
-    /// Waits until the task of an exchange sends an *errand*, which is a request for data of the log.
+    /// Waits until the task of an exchange sends an errand.
     pub(super) async fn errand_arrived(&mut self) {
         self.waking_errand = self.errand_receiver.recv().await.ok();
     }
@@ -269,8 +266,8 @@ impl Recovery {
         shared: &mut Shared,
         cx: &mut Context<'_>,
     ) -> Option<Ended> {
-        // A peer that begins an exchange sends a greeting, which this node answers with an *offer*: its own
-        // side of the exchange. Without an offer, the peer is refused.
+        // This node answers the greeting of a peer that begins an exchange with an offer. Without an offer,
+        // the peer is refused.
         let mut offer = None;
         if let StreamEvent::Done(ExchangeResult::Greeted(caller, hello, _)) = &event
             && is_connected(&caller.peer)
@@ -479,7 +476,6 @@ pub(super) fn reach_back_for(room: &Room, window: &Window, shared: &mut Shared) 
 fn next_window(room: &Room, sweep: &Sweep, shared: &Shared) -> Window {
     // Each halving halves how much one exchange compares.
     let min_halvings = if shared.log.is_low_on_memory() { LOW_MEMORY_HALVINGS } else { 0 };
-    // The *terms* say how much history a side can keep.
     let own = own_terms(room, shared);
     let terms = match sweep.terms {
         // The neighbour has not answered yet.
@@ -559,7 +555,7 @@ pub(super) fn has_just_caught_up(room: &Room, mesh: &Router, shared: &Shared) ->
     let schedule = &shared.exchanges.schedule;
     let has_receiver =
         || shared.membership.topic_of(room).is_some_and(|topic| mesh.receivers(topic).next().is_some());
-    // The ordering stage is *settled* once this node has compared its history with a neighbour's.
+    // The ordering stage is settled once this node has compared its history with a neighbour's.
     let has_fetched_all = state.order.is_settled() && !schedule.has_work(room) && has_receiver();
     let has_waited_enough = shared.clocks.now() >= state.joined_at + limits::ORDER_MAX_WAIT;
     has_fetched_all || (has_waited_enough && !schedule.is_fetching(room))

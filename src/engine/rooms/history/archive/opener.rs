@@ -3,9 +3,8 @@
 //!
 //! The node's loop makes the first call. After that the database's thread owns the [`Opener`].
 //!
-//! An *import* reads the history files of warren 0.2 and 0.3. Its callback `describe` decodes a message of
-//! those files. During a rebuild, the callback `identify` returns the room and the author of a stored
-//! message. Both may need the keys of private rooms.
+//! The callback `describe` decodes a message of the files that are imported. During a rebuild, the callback
+//! `identify` returns the room and the author of a stored message. Both may need the keys of private rooms.
 
 use std::{
     fs, io,

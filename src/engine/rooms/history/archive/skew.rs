@@ -1,5 +1,5 @@
-//! Converts steady times between the node's clock and the database's. The *steady time* counts the
-//! milliseconds for which a node has run, and the database carries it over restarts.
+//! Converts steady times between the node's clock and the database's, which carries the steady time over
+//! restarts.
 //!
 //! A node that starts without its database begins that count at 0. If the database appears later, the node's
 //! clock cannot jump, since all parts of the node hold times of it. Instead, the database's thread converts

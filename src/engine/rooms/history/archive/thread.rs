@@ -1,7 +1,5 @@
 //! The handle through which the archive sends jobs to the database's thread, and receives the answers. A disk
 //! that hangs blocks that thread, so every wait here has a time limit.
-//!
-//! The *archive* (`archive.rs`) is the interface of the node's event loop to the history on disk.
 
 use std::{
     io,

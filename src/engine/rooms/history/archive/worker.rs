@@ -1,10 +1,6 @@
 //! The code that runs on the database's thread. [`Worker`] owns the database, performs the archive's jobs,
 //! and opens the database again after a failure. Jobs run in order, so a query sees every write that was sent
 //! before it.
-//!
-//! The *archive* (`archive.rs`) is the interface of the node's event loop to the history on disk. The *steady
-//! time* is this node's count of the milliseconds for which it has been running. An *offset* is a position in
-//! a room's *log*, which has the room's messages in the order of their delivery.
 
 use std::{io, mem, time::Instant};
 
@@ -215,7 +211,7 @@ impl Worker {
         }
     }
 
-    /// Whether the database has to be opened again: its connection is unusable (*detached*), or it is damaged
+    /// Whether the database has to be opened again: its connection is unusable (detached), or it is damaged
     /// and may be rebuilt now.
     fn must_reopen(&self) -> bool {
         let Some(database) = &self.database else { return false };

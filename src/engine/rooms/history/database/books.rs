@@ -3,9 +3,6 @@
 //!
 //! The [`Globals`] apply to all rooms, and each room has a [`Tally`]. A [`Share`] counts the messages of one
 //! class (chat, data or deletions) of one author in a room.
-//!
-//! A *start* is one start of the node, and a *message* is a message. A *run* is the series of messages that
-//! an author numbers from 0 after a start.
 
 use std::{cell::RefCell, path::Path, time::Duration};
 
@@ -87,8 +84,7 @@ pub(super) struct Globals {
     /// The number of this start. It counts the starts that have written anything.
     #[prost(int64, tag = "1")]
     pub(super) start_number: i64,
-    /// The latest *steady time* that the database has seen. That is this node's count of the milliseconds for
-    /// which it has been running.
+    /// The latest steady time that the database has seen.
     #[prost(int64, tag = "2")]
     pub(super) steady: Steady,
     /// The latest `--keep`. `u64::MAX` is `forever`.
@@ -108,12 +104,11 @@ pub(super) struct Globals {
 /// The counters and the state of one room.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Tally {
-    /// The room's name. Empty if the room is *forgotten*, for example because the user has left it, and its
+    /// The room's name. Empty if the room is forgotten, for example because the user has left it, and its
     /// rows are still being removed.
     #[prost(string, tag = "1")]
     pub(super) name: String,
-    /// The length of the room's log. This field and the next two belong to the room's *ledger*, which records
-    /// which of each author's numbered messages have arrived.
+    /// The length of the room's log. This field and the next two belong to the room's ledger.
     #[prost(uint64, tag = "2")]
     pub(super) log_length: u64,
     /// The ledger's count of changes to runs. It rises with each numbered message that arrives, with each
@@ -138,8 +133,8 @@ pub(super) struct Tally {
     /// The most recently changed shares. Their rows in the table `shares` are out of date.
     #[prost(message, repeated, tag = "9")]
     recent_shares: Vec<Share>,
-    /// The earliest *shown time* of a message, in milliseconds since 1970. That is the time that readers see.
-    /// A message's timestamp may be ahead of it.
+    /// The earliest shown time of a message, in milliseconds since 1970. A message's timestamp may be ahead
+    /// of it.
     #[prost(uint64, optional, tag = "10")]
     pub(super) oldest_ms: Option<u64>,
     /// The latest shown time of an evicted message.
@@ -157,8 +152,7 @@ pub(super) struct Tally {
     /// and queries skip the others.
     #[prost(uint32, tag = "15")]
     pub(super) kinds: u32,
-    /// The *floors*, which summarise the runs that were pruned, so that their messages are not accepted
-    /// twice.
+    /// The floors of the runs that were pruned.
     #[prost(message, required, tag = "16")]
     pub(super) floors: Floors,
     /// Whether the room has messages of this node that no other member has yet.
@@ -188,8 +182,8 @@ pub(super) struct Share {
     pub(super) cost: i64,
 }
 
-/// A share of a *denied* author, whose messages are no longer accepted. The *envelopes* (signed data) of the
-/// stored ones are being removed step by step, and queries return none of them.
+/// A share of a denied author, whose messages are no longer accepted. The envelopes of the stored ones are
+/// being removed step by step, and queries return none of them.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(super) struct Denial {
     #[prost(sfixed64, tag = "1")]

@@ -1,6 +1,5 @@
 //! Determines which stored messages do not fit into the budget of another member, so that an exchange can
-//! leave them out. They are the oldest messages of the largest *shares*. A share is the messages of one class
-//! of one author.
+//! leave them out. They are the oldest messages of the largest shares.
 //!
 //! All shares are capped at one size, the largest at which they fit together. With shares of 10, 50 and 90 kB
 //! and a budget of 90 kB, the cap is 40 kB: the first share stays whole, and the other two keep their latest
@@ -10,9 +9,7 @@
 //! iterates over those that do, the latest first, so that its cost depends on the budget and not on the
 //! length of the history.
 //!
-//! An *exchange* is one stream on which two neighbours compare their histories of a room. A *budget* is the
-//! number of bytes of messages that a member can keep. A *cutoff* is the timestamp up to which messages are
-//! left out.
+//! A *cutoff* is the timestamp up to which messages are left out.
 
 use super::{
     View,
@@ -87,9 +84,8 @@ impl Cutoffs {
         self.latest = None;
     }
 
-    /// Returns the cut for a member with these *terms*, in which it states its budget. A member with warren
-    /// 0.2 sends no terms. A *keeper*, which stores a private room's history but cannot read it, gets one
-    /// cutoff for all shares.
+    /// Returns the cut for a member with these terms. The member page sends none. A keeper gets one cutoff
+    /// for all shares.
     pub(super) fn cut(&mut self, view: &View<'_, '_>, room: RoomId, terms: Option<Terms>) -> Result<Cut> {
         let tally = view.metadata.tally(room);
         let messages_added = tally.messages_added;

@@ -1,11 +1,9 @@
 //! Evicts messages when the database has reached its size limit. The largest room drops the oldest messages
-//! of its largest *share* (the messages of one class of one author), so that a flooder evicts nobody else's
-//! messages. A message that waits for its receiver goes only at `--keep-disk`, and only if no other can. If the
-//! disk is what runs short, the node refuses new messages instead: see [`Database::queue_space`].
+//! of its largest share, so that a flooder evicts nobody else's messages. A message that waits for its
+//! receiver goes only at `--keep-disk`, and only if no other can. If the disk is what runs short, the node
+//! refuses new messages instead: see [`Database::queue_space`].
 //!
-//! The database's metadata has a *tally* for each room. `seq` is the primary key of a message's row. A *run*
-//! is the series of messages (*messages*) that an author numbers from 0 after a start. The *shown time* of a
-//! message is the time that readers see. Its timestamp may be ahead of that.
+//! `seq` is the primary key of a message's row.
 
 use std::cmp::Reverse;
 

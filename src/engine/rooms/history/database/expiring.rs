@@ -1,9 +1,7 @@
 //! Removes expired messages, forgotten rooms, and the envelopes of denied authors. The work is done in small
 //! steps, since everything that a transaction removes passes through the write-ahead log.
 //!
-//! A room is *forgotten* once all of it is to be removed, as when the user has left it. A *denied* author is
-//! one whose messages this node refuses, and an *envelope* is the signed data of a message. The database's
-//! metadata has a *tally* for each room.
+//! A room is *forgotten* once all of it is to be removed, as when the user has left it.
 
 use std::time::Duration;
 
@@ -19,8 +17,8 @@ use crate::{
     engine::rooms::history::{ledger::undelivered::StoredMessage, record::ExpiryContext},
 };
 
-/// How long the record of a run outlives its messages: three times as long as warren 0.3 can keep them. A
-/// *run* is the series of messages that an author numbers from 0 after a start.
+/// How long the record of a run outlives its messages: three times as long as the history files that
+/// `disk.rs` reads could keep them.
 const EMPTY_RUN_AGE: Duration = Duration::from_secs(90 * 24 * 60 * 60);
 
 /// Maximum number of undelivered messages that one step skips, so that other jobs get their turn.
@@ -35,7 +33,7 @@ const SKIPPED_REVIEW: Duration = Duration::from_secs(24 * 60 * 60);
 pub(super) enum Removal {
     /// The messages have expired, or their room is forgotten.
     NoLongerWanted,
-    /// The messages are *evicted* for lack of space, and the history then counts as complete only after them.
+    /// The messages are evicted for lack of space, and the history then counts as complete only after them.
     /// `shown_ms_limit` is the latest time at which they can have been written, as readers see it.
     Eviction { shown_ms_limit: i64 },
 }
@@ -128,8 +126,7 @@ impl Writer<'_> {
         Ok(!expired.is_empty() || skipped_count >= MAX_SKIPPED_ROWS)
     }
 
-    /// Removes some expired retained values of a room. Returns whether there were any. A *retained value* is
-    /// the message that members keep as the current one of its *subject*, a label such as `kitchen/temp`.
+    /// Removes some expired retained values of a room. Returns whether there were any.
     fn expire_retained(&mut self, room: RoomId, horizon: Steady) -> Result<bool> {
         let text = "SELECT subject, ifnull(size, 0) FROM retained WHERE room = ? AND arrived < ?";
         let expired = self.sql.numbers(text, &[&room, &horizon], self.space.step_rows())?;
@@ -195,8 +192,7 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Removes some envelopes of the share that was denied last. A *share* is the messages of one class
-    /// (chat, data or deletions) of one author.
+    /// Removes some envelopes of the share that was denied last.
     pub(super) fn remove_denied_data(&mut self, room: RoomId) -> Result<()> {
         let Some(Denial { share, removed_before }) = self.metadata.tally_mut(room).denials.pop() else {
             return Ok(());
@@ -241,7 +237,7 @@ impl Writer<'_> {
             if let Removal::Eviction { shown_ms_limit } = removal {
                 let shown = shown.min(shown_ms_limit);
                 let tally = self.metadata.tally_mut(room);
-                // An author's *floor* is the time of its latest evicted message that has no run (`run == 0`).
+                // An author's floor is the time of its latest evicted message that has no run (`run == 0`).
                 let floors = tally.unnumbered_floors.get_or_insert(tally.shared_floor());
                 if run == 0 {
                     floors.raise((author as u64, 0), shown);

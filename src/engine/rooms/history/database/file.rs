@@ -75,7 +75,7 @@ pub(super) struct File {
     pub(super) is_sound: bool,
     /// The size limit of the log in bytes.
     wal_limit: Cell<u64>,
-    /// The number of pages in the log at which a commit runs a *checkpoint*, which copies them into the main
+    /// The number of pages in the log at which a commit runs a checkpoint, which copies them into the main
     /// file.
     checkpoint_pages: Cell<u64>,
     /// Whether those automatic checkpoints are suspended because of a backup.

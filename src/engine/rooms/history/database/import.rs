@@ -39,7 +39,7 @@ const IMPORTED_LIMIT_FACTOR: u64 = 8;
 /// again after each file.
 const IMPORT_AHEAD_BYTES: u64 = 4 << 20;
 
-/// Decides what to do with an *envelope* (a signed message, as it travels) from a file.
+/// Decides what to do with an envelope from a file.
 type Describe<'a> = &'a mut dyn FnMut(&Room, &[u8]) -> Import;
 
 /// A message that was read from a file.
@@ -293,8 +293,8 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Appends a message to its room's *log*, which has the messages in the order of their delivery. Skips a
-    /// duplicate, and merges another version of a stored message with that message.
+    /// Appends a message to its room's log. Skips a duplicate, and merges another version of a stored message
+    /// with that message.
     fn import(&mut self, OldMessage { room, mut entry, author, nick, .. }: OldMessage) -> Result<()> {
         let room = self.metadata.find_or_add(&room);
 
@@ -308,8 +308,7 @@ impl Writer<'_> {
         tally.log_length = length;
         tally.changes = changes;
         self.add(room, &entry)?;
-        // A *retained value* is the message that members keep as the current one of its subject, a label such
-        // as `kitchen/temp`. This message becomes that value, unless the stored one is newer or was not
+        // This message becomes the retained value of its subject, unless the stored one is newer or was not
         // imported. Subject 0 means that the message is not retained.
         let text = "SELECT 1 FROM retained WHERE room = ? AND subject = ? AND (NOT imported OR (time, id) >= (?, ?))";
         let subject = entry.subject as i64;
@@ -318,8 +317,7 @@ impl Writer<'_> {
             let is_imported = true;
             self.retain(room, &entry, is_imported)?;
         }
-        // A *run* is the series of messages that an author numbers from 0 after a start. Run 0 means that the
-        // message belongs to none.
+        // Run 0 means that the message belongs to no run.
         if entry.place.run == 0 {
             return Ok(());
         }

@@ -1,8 +1,7 @@
 //! Answers `Query::Lines`: finds the messages that a member has asked for by run and number.
 //!
-//! A *run* is the series of messages (*messages*) that an author numbers from 0 after a start. One stored
-//! message can carry several messages. A *want* is a range of numbers in one run. It corresponds to
-//! *stretches*, or ranges, of the index `by_number`, and `walk.rs` merges the stretches by timestamp.
+//! One entry can carry several messages of a run. A [`Want`] corresponds to stretches of the index
+//! `by_number`, and `walk.rs` merges the stretches by timestamp.
 
 use super::{
     View,
@@ -34,8 +33,7 @@ impl View<'_, '_> {
         let mut stretches = Vec::new();
         let mut starts = Vec::new();
         for want in wants.iter().filter(|want| !want.numbers.is_empty()) {
-            // A *share* is the messages of one class (chat, data or deletions) of one author, and has a
-            // stretch of its own. An author's first share is that of chat.
+            // Each share has a stretch of its own. An author's first share is that of chat.
             let (author, _) = want.run;
             let max_shares = if want.only_chat { 1 } else { usize::MAX };
             for share in shares_of(author).into_iter().take(max_shares) {

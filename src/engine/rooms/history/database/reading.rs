@@ -2,8 +2,7 @@
 //! for pages of messages are answered here, and the others in `runs.rs`, `lines.rs`, `values.rs` and
 //! `windows.rs`.
 //!
-//! An *entry* is a message as the history stores it. An *offset* is a position in a room's *log*, which has
-//! the room's messages in the order of their delivery. The column `turn` is the offset.
+//! The column `turn` is the offset in the room's log.
 
 use super::{
     View,
@@ -24,10 +23,9 @@ use crate::{
 };
 
 /// Maximum number of waiting messages, and of large values, that a start reads of a room. A node keeps track
-/// of at most as many bodies.
+/// of at most as many large payloads.
 ///
-/// A *waiting* message has no offset yet, because earlier ones are missing. A *large value* is a message
-/// whose payload, the *body*, is too large to travel with it and is fetched separately.
+/// A waiting message has no offset yet, because earlier ones are missing.
 const MAX_ENTRIES_AT_START: usize = 4096;
 
 /// The result of a query while it is being filled.
@@ -114,9 +112,9 @@ impl View<'_, '_> {
 
     /// Answers [`Query::Page`]: returns the messages before a position, the latest first.
     ///
-    /// Messages are ordered by shown time, timestamp and ID. The *shown time* is the time that readers see.
-    /// The column `kind` has flags (see `rows.rs`), of which `AHEAD` marks a message whose timestamp is ahead
-    /// of its shown time. Each kind is read from an index as one *stretch*, and `walk` merges the stretches.
+    /// Messages are ordered by shown time, timestamp and ID. The column `kind` has flags (see `rows.rs`), of
+    /// which `AHEAD` marks a message whose timestamp is ahead of its shown time. Each kind is read from an
+    /// index as one stretch, and `walk` merges the stretches.
     fn page(
         &self,
         room: RoomId,

@@ -3,9 +3,6 @@
 //!
 //! The new file is named `history.db.part` until it is complete. Only then is the old one set aside, so an
 //! interruption at any point loses nothing.
-//!
-//! A *run* is the series of messages (*messages*) that an author numbers from 0 after a start. The database's
-//! metadata has a *tally* for each room, and *globals* (row 0) that apply to all rooms.
 
 use std::{
     fs, io,

@@ -4,8 +4,7 @@
 //! envelope of the latest version, and only the IDs of the others. `log/replacing.rs` does the same in
 //! memory.
 //!
-//! A *message* is one chat message, and its *envelope* is its signed data. `seq` is the primary key of a
-//! message's row.
+//! `seq` is the primary key of a message's row.
 
 use super::{
     Writer,

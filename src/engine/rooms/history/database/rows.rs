@@ -1,6 +1,5 @@
-//! Converts between an [`Entry`], a message as the history stores it, and its row in the table `messages` or
-//! `retained`. Most columns are fields of the entry. The table explains the others. In it, a *start* is the
-//! number of one start of the node.
+//! Converts between an [`Entry`] and its row in the table `messages` or `retained`. Most columns are fields
+//! of the entry. The table explains the others. In it, a start is the number of one start of the node.
 //!
 //! | column | |
 //! |---|---|
@@ -13,10 +12,7 @@
 //! | `turn` | The offset of the message in the room's log, or null. |
 //! | `start` | The start in which the message was appended, and for which `origin` holds. |
 //!
-//! The column `data` has the message's *envelope*, its signed data, and `said` is when the author wrote it.
-//! An *offset* is a position in a room's *log*, which has the room's messages in the order of their delivery.
-//! A *retained value* is the message that members keep as the current one of its *subject*, a label such as
-//! `kitchen/temp`.
+//! The column `data` has the envelope, and `said` is when the author wrote it.
 
 use std::{ops::Range, sync::Arc};
 
@@ -40,7 +36,7 @@ use crate::{
 /// The number of a room in the database, from 1.
 pub(super) type RoomId = i64;
 
-/// Identifies a *share*, the messages of one class of one author. It is the author, with a [`Class`] in the
+/// Identifies a share, the messages of one class of one author. It is the author, with a [`Class`] in the
 /// lowest two bits, as in an entry.
 pub(super) type ShareId = i64;
 
@@ -57,7 +53,7 @@ pub(super) const KINDS: Range<i64> = 0..8;
 /// The mask of kind bits that every kind matches, so that `walk_kinds` visits all messages.
 pub(super) const ANY_KIND: i64 = 0;
 
-/// All lanes. The messages of one *lane* expire by the same rules, and so in the order of their arrival. New
+/// All lanes. The messages of one lane expire by the same rules, and so in the order of their arrival. New
 /// messages go to the lanes 0 and `NOT_CHAT`. Stored ones can be in the other two, which have the same rules.
 pub(super) const LANES: Range<i64> = 0..4;
 

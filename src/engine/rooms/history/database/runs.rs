@@ -1,14 +1,10 @@
-//! Reads and writes the table `runs`. A *run* is the series of messages that an author numbers from 0 after a
-//! start.
+//! Reads and writes the table `runs`.
 //!
 //! The record of a run outlives its messages, so that they are not fetched again. Records of runs that have
 //! long been empty, or are too many, are pruned and leave only a floor (see `floors.rs`).
 //!
 //! Three columns repeat fields of the record for the indexes: `changed` is [`Run::last_change`], `said` is
 //! [`Run::last_written_at`], and `period` is a coarse `said`.
-//!
-//! A *floor* summarises the pruned runs of an author, so that their messages are not accepted twice. A
-//! *message* is one message.
 
 use std::collections::BinaryHeap;
 
@@ -189,7 +185,6 @@ impl Writer<'_> {
         let text = "SELECT 1 FROM messages INDEXED BY by_number \
                     WHERE room = ? AND share = ? AND run = ? AND run != 0 AND size IS NOT NULL";
         let mut is_empty = true;
-        // An author's messages are stored in three *shares*: chat, data and deletions.
         for share in shares_of(author as u64) {
             if self.sql.number(text, &[&room, &share, &run])?.is_some() {
                 is_empty = false;

@@ -1,7 +1,7 @@
 //! Wipes the text of deleted messages from the write-ahead log on FAT.
 //!
-//! With `secure_delete`, SQLite wipes its pages. On other file systems, truncating the log removes the rest. On
-//! FAT the log keeps its size, so a *scrub* writes zeros over its old frames.
+//! With `secure_delete`, SQLite wipes its pages. On other file systems, truncating the log removes the rest.
+//! On FAT the log keeps its size, so a *scrub* writes zeros over its old frames.
 
 use std::{fs, io};
 

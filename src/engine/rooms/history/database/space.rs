@@ -9,9 +9,7 @@
 //! When other programs fill the disk, the database stops growing but does not shrink. Otherwise one large
 //! download would erase the history. The files of the node's own jobs count as free space, since they give way.
 //!
-//! A *retained value* is the message that members keep as the current one of its *subject*, a label such as
-//! `kitchen/temp`. Retained values are never evicted. The *queue* is this node's own messages (*messages*)
-//! that no other member has yet.
+//! Retained values are never evicted.
 
 use std::{
     fs,

@@ -5,8 +5,7 @@
 //! For example, stretches with the timestamps 1, 4 and 2, 3 are visited as 1, 2, 3, 4: a heap has the next
 //! message of each stretch, and a visited message is replaced by its successor in its stretch.
 //!
-//! A *kind* is a value of the column `kind`, whose flags `rows.rs` describes. A *share* is the messages of
-//! one class (chat, data or deletions) of one author.
+//! A kind is a value of the column `kind`, whose flags `rows.rs` describes.
 
 use std::{cmp::Reverse, collections::BinaryHeap};
 

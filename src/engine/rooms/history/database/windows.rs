@@ -1,10 +1,6 @@
 //! Answers `Query::Window`: selects the messages in a span of timestamps, for an exchange that compares by
 //! time. It follows the rules of `log/comparing.rs`, and `cutoffs.rs` determines which messages exceed the
 //! peer's budget.
-//!
-//! An *exchange* is one stream on which two neighbours compare their histories of a room. The span is its
-//! *window*. A *budget* is the number of bytes of messages that a member can keep. The peer states it in its
-//! *terms*, which warren 0.2 does not send. A message's *envelope* is its signed data.
 
 use super::{
     View,
@@ -26,8 +22,7 @@ impl View<'_, '_> {
     /// without a number, regardless of the budget, since the numbered ones have been compared by their
     /// numbers.
     ///
-    /// The budget is applied by a *cut*, which gives the times up to which messages exceed it: one time for
-    /// the whole room, or one for each *share*, which is the messages of one class of one author.
+    /// The budget is applied by a [`Cut`].
     pub(super) fn window(
         &self,
         room: RoomId,

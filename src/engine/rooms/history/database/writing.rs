@@ -1,9 +1,7 @@
 //! Applies each [`Write`] from the node to the tables, within the open transaction. The counters of
 //! `books.rs` are updated with the rows, and `evicting.rs` frees space first where that is needed.
 //!
-//! An *entry* is a stored message, and its *envelope* is its signed data. An *offset* is a position in a
-//! room's *log*, which has the room's messages in the order of their delivery. `record.rs` documents each
-//! kind of write, and `rows.rs` the columns.
+//! `record.rs` documents each kind of write, and `rows.rs` the columns.
 
 use std::collections::HashMap;
 
@@ -125,13 +123,12 @@ impl<'sql> Writer<'sql> {
     /// Adds a message that the room does not have.
     pub(super) fn add(&mut self, room: RoomId, entry: &Entry) -> Result<()> {
         let tally = self.metadata.tally_mut(room);
-        // A *share* is the messages of one class (chat, data or deletions) of one author.
         let id = entry.author as ShareId;
         tally.messages_added += 1;
         tally.kinds |= 1 << kind_of(entry);
         tally.oldest_ms = Some(tally.oldest_ms.unwrap_or(u64::MAX).min(entry.shown_ms()));
-        // A *denial* is the ongoing removal of an author's envelopes, begun by `deny`. A new message with an
-        // envelope shows that its author is no longer denied.
+        // `deny` has begun to remove the author's envelopes. A new message with an envelope shows that its
+        // author is no longer denied.
         tally.denials.retain(|denial| denial.share != id || entry.data.is_none());
         let seq = lane_start(room, lane_of(entry)) + tally.messages_added;
         self.insert(
@@ -140,7 +137,7 @@ impl<'sql> Writer<'sql> {
             room,
             entry,
         )?;
-        // The cached *cutoffs* say for each share what fits into a peer's history. They do not list a new
+        // The cached cutoffs say for each share what fits into a peer's history. They do not list a new
         // share, and so would hide its messages.
         if self.cutoffs.is_cached() && self.metadata.share(&self.sql, room, id)?.count == 0 {
             self.cutoffs.clear();
@@ -152,8 +149,7 @@ impl<'sql> Writer<'sql> {
         )
     }
 
-    /// Stores a *retained value*: the message that members keep as the current one of its *subject*, a label
-    /// such as `kitchen/temp`.
+    /// Stores a retained value.
     pub(super) fn retain(&mut self, room: RoomId, entry: &Entry, is_imported: bool) -> Result<()> {
         let text = "REPLACE INTO retained VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)";
         self.insert(text, is_imported.into(), room, entry)

@@ -1,11 +1,7 @@
 //! The I/O of the first part of an exchange, in which members with 0.4 or later compare the numbers of their
 //! messages. Both sides run [`compare`]. [`numbers`] describes the protocol.
 //!
-//! An *exchange* is one stream on which two neighbours compare their histories of a room. Its *initiator* has
-//! opened it, and the other side is the *responder*. A *run* is the series of messages (*messages*) that an
-//! author numbers from 0 after a start. Each side lists the numbers that it has of each run, and the other
-//! answers with its *wants*, the ranges that it lacks. A *step* is one message on the stream, and an
-//! *envelope* is a signed message with one or more messages.
+//! Each side lists the numbers that it has of each run, and the other answers with the ranges that it lacks.
 
 use std::io;
 

@@ -1,10 +1,6 @@
 //! The ranges of a hub's log that contain *late* commands: messages for leaves that arrived after later
 //! messages of their authors. A leaf cannot tell a late command from a new one, so the hub must not pass it
 //! on. The ledger stores the ranges.
-//!
-//! A *leaf* is a device that reaches a room only through one member, its *hub*. An *offset* is a position in
-//! a room's *log*, which has the room's messages in the order of their delivery. The *ledger* is the room's
-//! record of which messages have arrived.
 
 use std::ops::Range;
 

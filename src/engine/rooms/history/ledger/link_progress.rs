@@ -1,13 +1,11 @@
-//! The progress of the links between a hub and its leaves. A *leaf* is a device that reaches a room only
-//! through its *hub*. Each of the two copies *messages* (single messages) from the other's *log*, which has
-//! the room's messages in the order of their delivery. An *offset* is a position in a log.
+//! The progress of the links between a hub and its leaves. Each end copies messages from the other's log.
 //!
 //! Each end remembers how far it has stored the other's log, and how far the other has acknowledged its own,
 //! so that a new link continues where the previous one has stopped. If messages may have been lost in
-//! between, as after a crash, the new link begins with a *gap*, which reports that loss.
+//! between, as after a crash, the new link begins with a gap.
 //!
-//! `engine/leaves` updates this state. It is a part of the room's *ledger*, the record of which messages have
-//! arrived, so that one commit stores it together with the messages.
+//! `engine/leaves` updates this state. It is a part of the room's ledger, so that one commit stores it
+//! together with the messages.
 
 use super::{late_commands::LateCommands, prefixes::UsedPrefixes};
 use crate::base::{
@@ -31,10 +29,9 @@ pub(crate) struct LeafLinkStates {
     /// At a hub: the subject prefixes that members use. `None`: the hub has not begun to track them.
     #[prost(message, optional, tag = "3")]
     pub(crate) prefixes: Option<UsedPrefixes>,
-    /// This node's latest run whose last messages may be lost, or 0. A *run* is the series of messages that
-    /// an author numbers from 0 after a start. The other end of a link has to get a *gap*, a report that
-    /// messages may be lost, however long it is away. The file `runs` cannot ensure that, since it forgets a
-    /// run after a few more starts.
+    /// This node's latest run whose last messages may be lost, or 0. The other end of a link has to get a
+    /// gap, however long it is away. The file `runs` cannot ensure that, since it forgets a run after a few
+    /// more starts.
     #[prost(uint64, tag = "4")]
     pub(crate) cut_run: u64,
     /// The run that stands for this node's latest restore from a backup, or 0. It is kept here for the same
@@ -42,7 +39,7 @@ pub(crate) struct LeafLinkStates {
     #[prost(uint64, tag = "5")]
     pub(crate) restore_run: u64,
     /// At a hub: the offsets of the commands that arrived after later messages of their authors, if there
-    /// were any. A *command* is a message that goes down to a leaf.
+    /// were any.
     #[prost(message, optional, tag = "6")]
     pub(crate) late: Option<LateCommands>,
 }
@@ -52,8 +49,8 @@ pub(crate) struct LeafLinkStates {
 pub(crate) struct LinkProgress {
     #[prost(fixed64, tag = "1")]
     pub(crate) peer: Author,
-    /// This node's *mark*, its position in the other end's log: the ID of that log, and the offset up to
-    /// which this node has stored its messages.
+    /// This node's mark, its position in the other end's log: the ID of that log, and the offset up to which
+    /// this node has stored its messages.
     #[prost(fixed64, tag = "2")]
     log: u64,
     #[prost(uint64, tag = "3")]
@@ -64,8 +61,7 @@ pub(crate) struct LinkProgress {
     /// At a hub: the offset from which on the log has commands that the leaf has not acknowledged.
     #[prost(uint64, optional, tag = "5")]
     pub(crate) first_unacknowledged_command: Option<u64>,
-    /// At a hub: the hash of the leaf's *scope* `to/NAME`, the prefix of the subjects that are meant for this
-    /// leaf.
+    /// At a hub: the hash of `to/NAME`, the prefix of the subjects that are meant for this leaf.
     #[prost(fixed32, tag = "6")]
     pub(crate) scope: u32,
     /// The time of the latest contact, in seconds since 1970.
@@ -89,8 +85,8 @@ pub(crate) struct LinkProgress {
     pub(crate) cut_run: u64,
     /// The two starts of this node to which the other end's mark can refer. This node's log gets a new ID at
     /// each start, and each field is the lower half of such an ID. `greeted_start` is from the mark in the
-    /// other end's latest *greeting*, the first message of a link. `linked_start` is the start that received
-    /// this greeting. The ledger remembers where both ended.
+    /// other end's latest greeting. `linked_start` is the start that received this greeting. The ledger
+    /// remembers where both ended.
     #[prost(fixed32, tag = "13")]
     greeted_start: u32,
     #[prost(fixed32, tag = "14")]

@@ -1,11 +1,10 @@
-//! The subject prefixes under which the members of a room have published. A *subject* is a label such as
-//! `kitchen/temp`, whose prefix is `kitchen`.
+//! The subject prefixes under which the members of a room have published. The prefix of `kitchen/temp` is
+//! `kitchen`.
 //!
-//! A *leaf* is a device that reaches a room only through one member, its *hub*. A leaf publishes under its
-//! name, so a hub does not automatically admit a leaf whose name is in use as a prefix.
+//! A leaf publishes under its name, so a hub does not automatically admit a leaf whose name is in use as a
+//! prefix.
 //!
-//! The prefixes are stored with the *ledger*, the room's record of which messages have arrived, so that a
-//! large history is searched only once.
+//! The prefixes are stored with the ledger, so that a large history is searched only once.
 
 use std::ops::Range;
 
@@ -20,8 +19,7 @@ pub(crate) struct UsedPrefixes {
     /// used one last. A collision only makes a leaf wait for approval.
     #[prost(fixed32, repeated, tag = "1")]
     keys: Vec<u32>,
-    /// `search_from..search_end` are the offsets that have yet to be searched. An *offset* is a position in
-    /// the room's *log*, which has its messages in the order of their delivery.
+    /// `search_from..search_end` are the offsets that have yet to be searched.
     #[prost(uint64, tag = "2")]
     search_from: u64,
     #[prost(uint64, tag = "3")]

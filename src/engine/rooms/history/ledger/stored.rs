@@ -1,9 +1,5 @@
 //! Converts a ledger to and from its form in the database. Each run is a row, and the other fields are
 //! encoded in the room's `state`.
-//!
-//! A *run* is the series of messages (*messages*) that an author numbers from 0 after a start. A room's
-//! *ledger* records which messages of each run have arrived. It counts those arrivals (its *changes*), and
-//! the *offsets* of the room's *log*, which has the messages in the order of their delivery.
 
 use prost::Message as _;
 
@@ -18,9 +14,8 @@ use crate::{
     },
 };
 
-/// The number of this node's earlier starts that are remembered, at 20 bytes each in every commit. A *cursor*
-/// (a reader's position in the log) and a *checkpoint* (a neighbour's position in the ledger) name a start by
-/// its ID, and stay valid for as long as that start is remembered.
+/// The number of this node's earlier starts that are remembered, at 20 bytes each in every commit. Cursors
+/// and checkpoints name a start by its ID, and stay valid for as long as that start is remembered.
 const REMEMBERED_STARTS: usize = 64;
 
 /// The stored form of a ledger, without its runs. Most fields are those of [`Ledger`].
@@ -143,8 +138,7 @@ impl Ledger {
         State::decode(state).is_ok_and(|state| state.is_public)
     }
 
-    /// Converts a stored state to a steady clock that is `by` milliseconds ahead. A *steady* clock counts the
-    /// milliseconds for which a node has been running.
+    /// Converts a stored state to a steady clock that is `by` milliseconds ahead.
     pub(crate) fn shift_state(bytes: &mut Vec<u8>, by: Steady) {
         if by != 0
             && let Ok(mut state) = State::decode(&bytes[..])

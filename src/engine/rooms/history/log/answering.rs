@@ -1,8 +1,5 @@
 //! Answers a [`Query`] from the history in memory. `database/reading.rs` answers the same queries from the
 //! disk.
-//!
-//! An *entry* is a stored message, with one or more *messages*. A *run* is the series of messages that an
-//! author numbers from 0 after a start. An *offset* is a message's position in the order of delivery.
 
 use super::Log;
 use crate::{
@@ -81,8 +78,8 @@ impl Log {
         before: (u64, Timestamp, MessageId),
         only_chat: bool,
     ) -> impl Iterator<Item = &Entry> {
-        // Entries are sorted by timestamp, but a page by *shown time*, the time that readers see. A timestamp
-        // is ahead of its shown time by at most `self.lead`.
+        // Entries are sorted by timestamp, but a page by shown time. A timestamp is ahead of its shown time
+        // by at most `self.lead`.
         let (before_shown_ms, _, _) = before;
         let may_be_before = |entry: &Entry| entry.time.shown_ms(self.lead) <= before_shown_ms;
         let mut latest: Vec<&Entry> = Vec::new();

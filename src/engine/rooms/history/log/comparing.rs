@@ -2,9 +2,6 @@
 //!
 //! An exchange covers a [`Window`] of timestamps. Both sides have to select by the same rules, since every
 //! message that only one side lists is sent to the other.
-//!
-//! An *exchange* is one stream on which the two compare their histories. A *budget* is the number of bytes of
-//! messages that a member can keep. Each side states it in its *terms*, which warren 0.2 does not send.
 
 use super::{
     Entry, History, Log,
@@ -30,13 +27,12 @@ const EVICTED_RECORD_BYTES: usize = 16;
 pub(crate) struct Remembered {
     /// The messages in the window, the oldest first.
     messages: Vec<Entry>,
-    /// The retained values in the window. Some of them are in `messages` too. A *retained value* is the
-    /// message that members keep as the current one of its *subject*, a label such as `kitchen/temp`.
+    /// The retained values in the window. Some of them are in `messages` too.
     retained: Vec<Entry>,
     /// The authors whose retained values this node has evicted, in ascending order. Each is followed by the
     /// timestamp of its latest evicted value. Both are big-endian numbers of 8 bytes.
     pub(crate) evicted: Vec<u8>,
-    /// Whether retained values are compared. Some public names call them *last* values.
+    /// Whether retained values are compared.
     pub has_last: bool,
     pub(crate) window: Window,
     /// Bytes of the budget that the whole room takes. A peer with a smaller budget would not compare the same
@@ -136,8 +132,7 @@ impl History {
     /// Selects the messages of a window from `log`, and with `with_retained` also the room's retained values.
     /// It merges the messages and the retained values by timestamp, until the window is full.
     ///
-    /// An author's *cutoff* is the timestamp up to which its messages do not fit into the budget. Messages
-    /// after `window.needed` are compared even if they do not fit into the budget.
+    /// Messages after `window.needed` are compared even if they do not fit into the budget.
     fn select_window(
         &self,
         room: &Room,

@@ -1,11 +1,9 @@
-//! The retained values in memory. Each subject has at most one, its *last value*. `capacity.rs` limits them.
+//! The retained values in memory. Each subject has at most one. `capacity.rs` limits them.
 //!
 //! When two neighbours compare their histories, each reports up to which timestamp it has evicted each
 //! author's values, so that the other does not send them again.
 //!
-//! A *retained value* is the message that members keep as the current one of its *subject*, a label such as
-//! `kitchen/temp`. Subjects are identified by their hashes. A *deletion* is an empty retained value. Of two
-//! values, the one with the greater *version* wins.
+//! Subjects are identified by their hashes. A deletion is an empty retained value.
 
 use std::collections::vec_deque::Iter;
 

@@ -1,5 +1,5 @@
-//! Protects the *queue* of a node without a disk: its own messages that no other member has. When the memory
-//! is full, all other messages are evicted first.
+//! Protects the queue of a node without a disk: its own messages that no other member has. When the memory is
+//! full, all other messages are evicted first.
 
 use super::{Entry, History, Log, shares::Measure};
 use crate::{

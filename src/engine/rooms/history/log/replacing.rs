@@ -3,9 +3,6 @@
 //! An edited message has several versions with the same author, timestamp and number. The log keeps the
 //! envelope of the latest version, and only the IDs of the others. `database/replacing.rs` does the same on
 //! disk.
-//!
-//! A *message* is one chat message, and its *envelope* is its signed data. The *log* has the stored messages
-//! of one room.
 
 use super::{Entry, History};
 use crate::{base::model::Room, engine::rooms::history::limits};

@@ -3,9 +3,6 @@
 //!
 //! The history uses this to evict messages. Exchanges use it too: two members with different budgets both
 //! leave out what exceeds the smaller one, and so compare the same messages.
-//!
-//! The *log* has the stored messages of one room. An *exchange* is one stream on which two neighbours compare
-//! their histories of a room.
 
 use super::{Class, Log, Share};
 use crate::{

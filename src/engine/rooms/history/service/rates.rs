@@ -1,11 +1,10 @@
 //! Rate limits for the exchanges that peers begin. Each exchange costs this node some milliseconds, and a
 //! slot for a while.
 //!
-//! There are token buckets for each peer, for each network (the *owner* of a range of addresses), and for all
+//! There are token buckets for each peer, for each network (the owner of a range of addresses), and for all
 //! peers together.
 //!
-//! An *exchange* is one stream on which a peer compares its history of a room with this node's. It covers one
-//! *window* of timestamps, and takes one of the few *slots* for concurrent exchanges.
+//! Each exchange takes one of the few slots for concurrent exchanges.
 
 use std::time::{Duration, Instant};
 
@@ -24,7 +23,7 @@ use crate::{
     net::{protocols::Caller, relay::limits::CONNECTIONS, scope::Prefix},
 };
 
-/// The burst of exchanges that a network may begin out of the *reserve*: a second pool of tokens, as large as
+/// The burst of exchanges that a network may begin out of the reserve: a second pool of tokens, as large as
 /// the usual one, for networks that get no token there.
 const RESERVE_BURST: u32 = 12;
 
@@ -67,9 +66,9 @@ struct Pool {
     all: Option<Bucket>,
 }
 
-/// A peer that was served a full window, and is expected to ask for the next one. Such a series of windows, a
-/// *sweep*, counts only once against the limits of networks. Otherwise a newcomer would get only one window
-/// per [`limits::HISTORY_PACE_PER_OWNER`] while the node is flooded with requests.
+/// A peer that was served a full window, and is expected to ask for the next one. Such a sweep counts only
+/// once against the limits of networks. Otherwise a newcomer would get only one window per
+/// [`limits::HISTORY_PACE_PER_OWNER`] while the node is flooded with requests.
 struct OngoingSweep {
     peer: PeerId,
     /// The end of the window.
@@ -101,7 +100,7 @@ impl SyncRates {
     pub(super) fn on_served(&mut self, peer: PeerId, window: &Window) {
         let previous =
             self.sweeps.iter().position(|sweep| sweep.peer == peer).map(|at| self.sweeps.remove(at));
-        // A window is *full* if it ends before the history does, and has at least `HISTORY_PUSH_BYTES`.
+        // A window is full if it ends before the history does, and has at least `HISTORY_PUSH_BYTES`.
         let is_full = window.until < Timestamp::END && window.bytes >= limits::HISTORY_PUSH_BYTES;
         let moves_forwards = previous.is_none_or(|previous| previous.until <= window.from);
         if is_full && moves_forwards {

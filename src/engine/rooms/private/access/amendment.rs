@@ -1,11 +1,10 @@
-//! Builds the next *notice* of a private room: its signed list of members and invitations, with its key. An
-//! owner or the holder of the recovery code starts an [`Amendment`], applies changes, and issues it.
+//! Builds the next notice of a private room. An owner or the holder of the recovery code starts an
+//! [`Amendment`], applies changes, and issues it.
 //!
-//! Removing an owner needs a *succession*, which replaces the owners' shared key. A *head* is an owners' key
-//! that has not been replaced. `docs/design/succession.md` has the rules.
+//! Removing an owner needs a succession, which replaces the owners' shared key. `docs/design/succession.md`
+//! has the rules.
 //!
-//! A *newcomer* has joined with an invitation, and waits for a notice to list it. A member's *name* has the
-//! form `person/device`, and an invitation can prescribe it.
+//! A member's name has the form `person/device`, and an invitation can prescribe it.
 
 use libp2p::PeerId;
 use prost::Message as _;
@@ -36,8 +35,8 @@ use crate::{
     },
 };
 
-/// Timestamps from this one on are about 4,000 years ahead. Only a *thief*, who has stolen an owner's key or
-/// the recovery code, writes them: a later change would need an even greater timestamp.
+/// Timestamps from this one on are about 4,000 years ahead. Only a thief writes them: a later change would
+/// need an even greater timestamp.
 const FAR_FUTURE: u64 = 1 << 63;
 
 /// The next notice of a room, while it is being prepared.
@@ -81,9 +80,7 @@ impl Access {
         Ok(amendment.sign()?.map(|issued| issued.notice))
     }
 
-    /// Starts an amendment, which already lists the newcomers and merges the *forks*: the notices that have
-    /// lost against a concurrent one. Fails on a *keeper*, which stores the room's messages but cannot read
-    /// them.
+    /// Starts an amendment, which already lists the newcomers and merges the forks. Fails on a keeper.
     pub(in crate::engine::rooms::private) fn amend<'a>(
         &'a self,
         own: &'a Identity,
@@ -361,8 +358,8 @@ impl Amendment<'_> {
         Roster { recovery_key, ..self.access.roster_of(room, &self.state, &Default::default(), sightings) }
     }
 
-    /// Signs the notice, with a succession if an owner is removed or if there are several heads (a
-    /// *dispute*), which the new key then replaces. Returns `None` if there is nothing to change.
+    /// Signs the notice, with a succession if an owner is removed or if there are several heads (a dispute),
+    /// which the new key then replaces. Returns `None` if there is nothing to change.
     pub(in crate::engine::rooms::private) fn issue(mut self) -> Result<Option<Issued>, Denied> {
         if self.new_owners_secret.is_none() {
             let head_secrets = self.access.head_secrets().ok_or(Denied::NotInvited)?;
@@ -455,8 +452,7 @@ impl Amendment<'_> {
             state.past_secrets.insert(0, view.ring.current().secret().to_vec());
         }
         state.past_secrets.truncate(limits::PRIVATE_EPOCHS);
-        // An *epoch* numbers the room's keys. Each owners' key counts epochs from 0, so that nobody can use
-        // up the numbers of its successor.
+        // Each owners' key counts epochs from 0, so that nobody can use up the numbers of its successor.
         let previous_epoch = if is_succession { 0 } else { access.revision.epoch };
         let epoch = previous_epoch.checked_add(u32::from(needs_new_key)).ok_or(FrameError::Key)?;
 

@@ -1,13 +1,12 @@
 //! Handles concurrent changes of a private room. Owners that cannot reach each other may sign conflicting
-//! *notices*, the signed states of the room. One notice wins, and the others are kept as *forks* until an
-//! owner merges them. Meanwhile a member may have to *hold* the room, which means that it does not write.
+//! notices. One notice wins, and the others are kept as forks until an owner merges them. Meanwhile a member
+//! may have to hold the room, which means that it does not write.
 //!
 //! For example, owner A removes a laptop while owner B, offline, invites a phone and revokes another
 //! invitation. If B's notice wins, a member that has seen both keeps A's notice as a fork. The laptop can
 //! still read B's notice, so the member holds the room until an owner signs a notice with all these changes.
 //!
-//! The *lineage* is the chain of the owners' keys, and a *head* is a key that has not been replaced. A
-//! *rival* is a notice by another head. `docs/design/succession.md` has the rules.
+//! A *rival* is a notice by another head of the lineage. `docs/design/succession.md` has the rules.
 
 use std::sync::Arc;
 
@@ -35,7 +34,7 @@ pub(super) struct Fork {
     pub(super) signer: Vec<u8>,
     /// The secret of that key, if this node is an owner in the fork.
     pub(super) owners_secret: Option<Zeroizing<KeyBytes>>,
-    /// The secret of its *epoch*, the period in which one room key is in use.
+    /// The secret of the fork's epoch.
     pub(super) secret: Zeroizing<KeyBytes>,
     /// Its decrypted members and invitations.
     pub(super) state: State,
@@ -64,7 +63,7 @@ pub(crate) enum Hold {
     Succession,
     /// The owners' key has competing successors, or the lineage has no room for another succession.
     Dispute,
-    /// A *recovery code*, the secret that makes any node an owner, was replaced by two different codes.
+    /// A recovery code was replaced by two different codes.
     CodeDispute,
 }
 
@@ -143,8 +142,7 @@ impl Access {
     /// whether the lineage then reaches back to the first key.
     ///
     /// A notice contains the lineage, where no peer can change or drop a link. The code comes from the
-    /// lineage that a peer has `offered` only if an older version has written the notice, or this node is a
-    /// *keeper*, which stores the room's messages but cannot read them.
+    /// lineage that a peer has `offered` only if the notice was stored without one, or this node is a keeper.
     pub(in crate::engine::rooms::private) fn adopt_root_and_code(&mut self, offered: &Lineage) -> bool {
         let (notice_lineage, notice_code_key) = match self.member_view() {
             Some(view) => (Lineage::read(&view.state.lineage), &view.state.code_key[..]),

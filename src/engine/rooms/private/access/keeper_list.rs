@@ -1,4 +1,4 @@
-//! The *keeper list*: the part of a notice that a keeper needs in order to shut out the holders of an expired
+//! The keeper list: the part of a notice that a keeper needs in order to shut out the holders of an expired
 //! invitation. It has the members' peer IDs and the open invitations, without names or secrets.
 //!
 //! Those holders have the room's key, so a keeper cannot take a member's word for the list. The owner signs

@@ -1,8 +1,9 @@
 //! Lends the keys of earlier epochs along with the messages that need them. A notice lists only the latest
 //! epochs, but a queue, a retained value or a chat that is kept for ever can be older.
 //!
-//! No owner has signed a *borrowed* key. A member of two rooms could lend the key of the other room, and replay
-//! that room's messages here. So a message under a borrowed key counts only if its author or an owner sends it.
+//! No owner has signed a *borrowed* key. A member of two rooms could lend the key of the other room, and
+//! replay that room's messages here. So a message under a borrowed key counts only if its author or an owner
+//! sends it.
 //!
 //! A keeper gets the epochs' topics instead, with which it verifies the messages.
 

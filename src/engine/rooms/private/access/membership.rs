@@ -1,12 +1,10 @@
 //! Decides who belongs to a private room: the members that an owner has *listed* in the room's signed notice,
 //! and *newcomers*, which have proved an invitation but are not listed yet.
 //!
-//! The holders of an *ephemeral* invitation are never listed. They stay newcomers until the invitation
-//! expires.
+//! The holders of an ephemeral invitation are never listed. They stay newcomers until the invitation expires.
 //!
-//! An *admission* is a newcomer's proof of its invitation. In the code, `state` is the notice's list of
-//! members and invitations. The *roster* is that list merged with the *forks*, which are notices that have
-//! lost against a concurrent one.
+//! In the code, `state` is the notice's list of members and invitations. The roster is that list merged with
+//! the forks.
 
 use libp2p::PeerId;
 
@@ -152,7 +150,7 @@ impl Access {
     }
 
     /// Whether an invitation for `role` would give this node more access than it has. The lowest role is the
-    /// *keeper*, which stores the room's messages but cannot read them.
+    /// keeper.
     pub(in crate::engine::rooms::private) fn would_gain(&self, role: Role, now: Timestamp) -> bool {
         match role {
             Role::Owner => !self.is_owner(),

@@ -1,13 +1,12 @@
-//! Derives *relations*: the shared secrets by which members and invited peers find each other in the mainline
+//! Derives relations: the shared secrets by which members and invited peers find each other in the mainline
 //! DHT.
 //!
 //! A relation is with one member, with the holders of one invitation, or with all members. The last kind
-//! names the *shared slot*, a DHT slot that all members write as a shortcut. Only its secret depends on the
+//! names the shared slot, a DHT slot that all members write as a shortcut. Only its secret depends on the
 //! room's key. The others must not: a newcomer has no key yet, a member that was offline has an old one, and
 //! a removed member knows the last one.
 //!
-//! The *seed* is the secret from which an invitation's keys are derived. This node's *guests* are the holders
-//! of its invitations, and its *host* is the node that has invited it.
+//! This node's guests are the holders of its invitations, and its host is the node that has invited it.
 
 use libp2p::PeerId;
 
@@ -67,7 +66,7 @@ impl Access {
         let own_id = own.peer.to_bytes();
         let mut others: Vec<_> =
             view.roster().current_members().filter(|other| other.peer != own_id).collect();
-        // On a *hold* this member must not write, since the wrong peers may have the room's key.
+        // During a hold this member must not write, since the wrong peers may have the room's key.
         let uses_shared_slot = others.len() >= limits::SHARED_SLOT_MIN_MEMBERS && view.hold.is_none();
         if uses_shared_slot
             && let Ok(secret) =

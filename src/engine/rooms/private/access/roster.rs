@@ -1,9 +1,6 @@
-//! Builds the *roster*, the list of a private room's devices and invitations that `warren members` prints. It
-//! comes from the room's *notice*, which is its state as an owner has signed it. This module also looks up
-//! the names, owners and keepers in that notice.
+//! Builds the roster from the room's notice, and looks up the names, owners and keepers in that notice.
 //!
-//! A *keeper* stores the room's messages but cannot read them. It has no member's view of the room, and so no
-//! roster. A *newcomer* has proved an invitation, but is not listed yet.
+//! A keeper has no member's view of the room, and so no roster.
 
 use libp2p::PeerId;
 

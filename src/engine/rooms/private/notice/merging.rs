@@ -1,8 +1,6 @@
 //! Merges the states of a private room that owners have signed while they could not reach each other. The
-//! winning state absorbs each losing one, which is called a *fork*. `docs/design/succession.md` has the
-//! rules.
+//! winning state absorbs each losing one, which is a fork. `docs/design/succession.md` has the rules.
 //!
-//! A *thief* is whoever has stolen an owner's key. A *recovery* takes the room back with its recovery code.
 //! A removed member and a closed invitation keep their entries, so that a merge cannot bring them back. An
 //! invitation is identified by its signing key.
 
@@ -40,7 +38,7 @@ impl State {
     }
 
     /// Merges only the removals of a fork, since a thief may have made the fork. `recovery` is the number of
-    /// the last recovery before the fork. A recovery may *pardon* a member, which undoes its removal, so
+    /// the last recovery before the fork. A recovery may pardon a member, which undoes its removal, so
     /// `pardoned_in_recovery > recovery` means that the member was pardoned after the fork.
     pub(in crate::engine::rooms::private) fn merge_removals(&mut self, fork: &State, recovery: u32) {
         let removed = || fork.members.iter().filter(|member| member.is_removed);
@@ -76,9 +74,8 @@ impl State {
     }
 
     /// Removes the members that `rival` does not list with the same encryption key (`seal_key`), and the
-    /// owners that are no owners there. A *rival* is a state that a competing owners' key has signed. This
-    /// state may be a thief's, so a removal in `rival` holds even if this state says that the member rejoined
-    /// later.
+    /// owners that are no owners there. This state may be a thief's, so a removal in `rival` holds even if
+    /// this state says that the member rejoined later.
     pub(in crate::engine::rooms::private) fn intersect(&mut self, rival: &State) {
         for member in &mut self.members {
             let is_confirmed = rival.entry(&member.peer).is_some_and(|other| {

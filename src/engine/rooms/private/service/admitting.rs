@@ -1,9 +1,9 @@
 //! The methods of [`PrivateRooms`] that decide who gets a room's messages although no notice lists it.
 //!
-//! An *applicant* holds an invitation for one device, and has no key until an owner lists it. It shows its
-//! *admission*, the proof of its invitation, in the exchange of notices. A member passes that on to the owners.
+//! An applicant has no key until an owner lists it. It shows its admission in the exchange of notices. A
+//! member passes that on to the owners.
 //!
-//! The *audience* of a room is the peers that this node knows as members or keepers. While an expired
+//! The audience of a room is the peers that this node knows as members or keepers. While an expired
 //! invitation still opens the room's notice, nobody else gets messages.
 
 use libp2p::PeerId;

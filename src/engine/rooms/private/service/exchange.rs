@@ -1,11 +1,6 @@
 //! The protocol by which two peers compare their notices of one private room, so that both end up with the
 //! newer one.
 //!
-//! - A *notice* is the room's signed state: its members, and its key sealed to each of them. *Revisions*
-//!   order notices.
-//! - The *lineage* is the chain of keys with which the owners have signed notices.
-//! - A *fork* is a notice that has lost against a concurrent one, and that an owner has yet to merge.
-//!
 //! An exchange takes one stream, and has up to three messages of the same protobuf type:
 //!
 //! ```text
@@ -16,8 +11,8 @@
 //!
 //! The digest covers lineage and forks. If the digests differ, each side sends its notice, lineage and forks.
 //!
-//! The answer and the push also carry the *admissions* (proofs of an invitation) of peers that no notice lists.
-//! The request only says that there are some, since it may go to a stranger.
+//! The answer and the push also carry the admissions of peers that no notice lists. The request only says
+//! that there are some, since it may go to a stranger.
 //!
 //! A responder that does not know the room learns nothing, and closes the stream. Any peer that knows the
 //! room's ID gets the notice, which only its recipients can open.
@@ -133,8 +128,8 @@ pub(crate) struct Message {
     /// The sender's notice, if the receiver needs it.
     #[prost(bytes = "vec", tag = "6")]
     notice: Vec<u8>,
-    /// A signature that shows that the sender has the room's present key, or is a *keeper*, which stores the
-    /// room's messages without reading them. See [`Access::pass`].
+    /// A signature that shows that the sender has the room's present key, or is a keeper. See
+    /// [`Access::pass`].
     #[prost(bytes = "vec", tag = "7")]
     pub(super) proof: Vec<u8>,
     /// Whether the caller has a fork. An owner that runs warren 0.2 or 0.3 then sends a request of its own,
@@ -153,8 +148,8 @@ pub(crate) struct Message {
     /// Some of the sender's forks, if the digests differ and the receiver is a member.
     #[prost(bytes = "vec", repeated, tag = "12")]
     forks: Vec<Vec<u8>>,
-    /// Whether the sender, as an owner, honours the *terms* of invitations, such as a chosen lifetime or
-    /// single use. Nodes before warren 0.5 do not.
+    /// Whether the sender, as an owner, honours the terms of invitations, such as a chosen lifetime or single
+    /// use. Nodes before warren 0.5 do not.
     #[prost(bool, tag = "13")]
     knows_terms: bool,
     /// In a request, whether the caller has admissions to show. In an answer, whether it is to push them.

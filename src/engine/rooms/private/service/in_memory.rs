@@ -1,5 +1,4 @@
 //! Runs the exchanges of notices between two [`PrivateRooms`] without streams, for tests in virtual time.
-//! A *notice* is a private room's signed state, and a *question* asks a peer for its notice.
 
 use std::{io, time::Instant};
 

@@ -1,9 +1,6 @@
-//! The methods of [`PrivateRooms`] that create invitations and close the expired ones. The *terms* of an
-//! invitation are its lifetime, whether it works only once, and whether it is *ephemeral*, which means that
-//! its holders are members only until it expires.
+//! The methods of [`PrivateRooms`] that create invitations and close the expired ones.
 //!
-//! Invitations are listed in the room's *notice*, its state as an owner has signed it. So each change here
-//! issues a new notice.
+//! Invitations are listed in the room's notice. So each change here issues a new notice.
 
 use std::time::Instant;
 

@@ -1,10 +1,8 @@
-//! Handles the messages of the protocol in `exchange.rs`: it answers requests, applies newer *notices* (the
-//! signed states of private rooms), and confirms each room's key.
+//! Handles the messages of the protocol in `exchange.rs`: it answers requests, applies newer notices, and
+//! confirms each room's key.
 //!
 //! A key is *proven* once one peer has shown the same key. It is *confirmed*, so that this node may send,
 //! once the other peers have had time to report a later key.
-//!
-//! A *question* is this node's request for a peer's notice.
 
 use std::{io, time::Instant};
 
@@ -61,8 +59,7 @@ impl PrivateRooms {
         let name = name.clone();
         let access = known.access()?;
         let reply = Reply::new(&self.own, peer, request, known)?;
-        // A *fork* is a notice that has lost against a concurrent one, and that an owner has to merge. A
-        // member with an old version sends its fork only in an answer, so an owner has to ask for it.
+        // The member page sends its fork only in an answer, so an owner has to ask for it.
         let asks_back = request.offers_legacy_fork() && access.is_owner();
         self.on_proof(peer, &name, &request.proof, now);
         self.record_exchange_sighting(&name, peer, request);
@@ -206,15 +203,13 @@ impl PrivateRooms {
         self.ask_all(name, source);
     }
 
-    /// Applies a notice to a room, with its forks and its *lineage*, the chain of the owners' keys. Returns
-    /// `None` if nothing is new.
+    /// Applies a notice to a room, with its forks and its lineage. Returns `None` if nothing is new.
     pub(super) fn update(&mut self, name: &Room, bundle: NoticeBundle<'_>) -> Option<PrivateEvent> {
         let report = |change| self.ownership_changes.push_back((name.clone(), change));
         self.rooms.get_mut(name)?.update(name, bundle, &self.own, report)
     }
 
-    /// Records the sender of a request or an answer as seen, if it is a member or a *keeper*, which stores
-    /// the room's messages but cannot read them.
+    /// Records the sender of a request or an answer as seen, if it is a member or a keeper.
     pub(super) fn record_exchange_sighting(&mut self, name: &Room, peer: &PeerId, message: &Message) {
         let Some(known) = self.rooms.get_mut(name) else { return };
         let Some(access) = known.access() else { return };

@@ -1,5 +1,5 @@
 //! The methods of [`PrivateRooms`] for owners, who change a room by issuing a new signed notice, and for the
-//! holder of the room's *recovery code*, a secret that makes any node an owner.
+//! holder of the room's recovery code.
 
 use libp2p::PeerId;
 
@@ -24,8 +24,8 @@ use crate::{
     },
 };
 
-/// Number of *successions* (changes of the owners' shared key) that owners leave unused, so that they can
-/// still end a dispute. A room allows only a limited number of them.
+/// Number of successions that owners leave unused, so that they can still end a dispute. A room allows only a
+/// limited number of them.
 const SPARE_SUCCESSIONS: usize = 4;
 
 /// A function that applies changes to the next notice.
@@ -128,9 +128,9 @@ impl PrivateRooms {
         Ok(replacement.map(|(code, _)| code))
     }
 
-    /// Whether a code is *bound*: its key for opening notices is derived from the room's first owners' key
-    /// too, so that a peer who claims another first key cannot make a notice that the code opens. A code that
-    /// warren 0.4 has made is not bound.
+    /// Whether a code is bound: its key for opening notices is derived from the room's first owners' key too,
+    /// so that a peer who claims another first key cannot make a notice that the code opens. The first codes
+    /// that warren made are not bound.
     pub(crate) fn is_code_bound(&self, name: &Room, code: &RecoveryCode) -> bool {
         let Some(access) = self.known(name).and_then(KnownRoom::last_access) else { return false };
         let Ok(keys) = CodeKeys::new(code) else { return false };

@@ -1,5 +1,5 @@
-//! Schedules the *questions* with which this node asks peers for the latest notice (the signed state) of a
-//! private room, and decides how long answers are awaited. It does no I/O and takes the time as an argument.
+//! Schedules the questions with which this node asks peers for the latest notice of a private room, and
+//! decides how long answers are awaited. It does no I/O and takes the time as an argument.
 //!
 //! Each question needs a stream. A peer serves only [`STREAMS_PER_PEER`] of them at once, and closes a
 //! connection on which streams are opened too fast. So each peer has a queue, which is processed within both
@@ -151,7 +151,7 @@ impl Questions {
     }
 
     /// Returns when a room's key counts as confirmed, if no further peer answers until then. After one peer
-    /// has *proved* that it has the same key, this node waits for others that may know a later key. Returns
+    /// has proved that it has the same key, this node waits for others that may know a later key. Returns
     /// `None` if no peer has proved the key.
     pub(super) fn confirmation_time(&self, room: &Room, known: &KnownRoom) -> Option<Instant> {
         let proven = known.proven.as_ref()?;

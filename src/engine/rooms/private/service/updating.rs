@@ -1,9 +1,6 @@
-//! Applies a received *notice*, the signed state of a private room, for `PrivateRooms::update`. The notice
-//! may change the room's members or key, open the room to this node, or shut this node out. An open room has
-//! an `Access`, and a closed room has a `ClosedRoom`.
-//!
-//! The *lineage* is the chain of the owners' keys, which decides who may sign a notice. A *recovery code* is
-//! a secret that makes any node an owner.
+//! Applies a received notice, for `PrivateRooms::update`. The notice may change the room's members or key,
+//! open the room to this node, or shut this node out. An open room has an `Access`, and a closed room has a
+//! `ClosedRoom`.
 
 use super::PrivateEvent;
 use crate::{
@@ -98,8 +95,7 @@ impl KnownRoom {
 }
 
 impl ClosedRoom {
-    /// Creates the state of a room whose new notice shuts this node out. It keeps this node's *ticket*, the
-    /// part of an invitation or code that opens notices.
+    /// Creates the state of a room whose new notice shuts this node out. It keeps this node's ticket.
     fn shut_out_by(access: &Access, notice: &Notice) -> Self {
         // A removed node may learn of its removal only after it has got a new invitation.
         if let Some(ticket) = access.spare_ticket.filter(|ticket| awaits_owner(ticket, notice)) {
@@ -240,8 +236,8 @@ impl ClosedRoom {
         if let Some(root) = offered_lineage.bound_root(&ticket.seed) {
             return Ok((root, Ticket { seed: bound_reader_seed(&ticket.seed, root)?, ..ticket }));
         }
-        // A code from warren 0.4 is *unbound*: it names no first key, so only its public X25519 key can
-        // be compared. Its holder sees the list of members before it acts, and writes nothing until then.
+        // An unbound code names no first key, so only its public X25519 key can be compared. Its holder sees
+        // the list of members before it acts, and writes nothing until then.
         let is_unbound =
             offered_lineage.claimed_seal_key().is_some_and(|seal_key| is_seal_key_of(&ticket.seed, seal_key));
         // A replaced code is let through: it fails to open the notice, and the user then gets the reason.

@@ -1,10 +1,6 @@
 //! The methods of `Membership` that decide who may write in a private room. The code that receives messages
 //! asks for each one whether the room admits its author. The code that sends asks whether this node itself is
-//! excluded. The reasons for that are also reported as *faults*, the standing problems that the node shows.
-//!
-//! An owner *lists* a member in the *roster*, which is part of the room's signed *notice*. An *ephemeral*
-//! member is never listed, and is a member only until its invitation expires. A room is *closed* while this
-//! node cannot read it.
+//! excluded. The reasons for that are also reported as faults.
 
 use std::time::{Duration, Instant};
 
@@ -38,7 +34,7 @@ pub(crate) enum Exclusion {
     /// Only the entries of removed members are free. Members that run warren 0.2 or 0.3 count those entries
     /// as used, so this node waits until an owner gives it one.
     AwaitsOwner,
-    /// The room is on *hold*: writing is unsafe for now, as during a dispute between owners.
+    /// The room is on hold: writing is unsafe for now, as during a dispute between owners.
     Held(Hold),
 }
 
@@ -253,9 +249,8 @@ impl Membership {
     }
 }
 
-/// Describes the fault of a room whose recovery key is not verified. That key belongs to the *recovery code*,
-/// a secret that makes its holder an owner. `is_sealed` is set if the notice contains the room's key,
-/// encrypted so that the holder of the unverified key can read it.
+/// Describes the fault of a room whose recovery key is not verified. `is_sealed` is set if the notice
+/// contains the room's key, encrypted so that the holder of the unverified key can read it.
 fn describe_unverified_key(room: &Room, is_sealed: bool) -> String {
     let harm = if is_sealed {
         "a stranger may be able to read the room"

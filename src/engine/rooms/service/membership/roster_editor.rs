@@ -1,10 +1,6 @@
-//! Serves the commands that change the *roster* of a private room, which is its list of devices and
-//! invitations. [`RosterEditor`] names and removes devices, revokes invitations, and regains a room by its
-//! recovery code. It checks each request, and has `PrivateRooms` sign the change.
-//!
-//! A *recovery code* is a secret that makes its holder an owner. An *ephemeral* member has no entry in the
-//! roster, and is a member only until its invitation expires. A *keeper* stores the room's messages but
-//! cannot read them.
+//! Serves the commands that change the roster of a private room. [`RosterEditor`] names and removes devices,
+//! revokes invitations, and regains a room by its recovery code. It checks each request, and has
+//! `PrivateRooms` sign the change.
 
 use libp2p::PeerId;
 
@@ -78,7 +74,7 @@ impl<'a> RosterEditor<'a> {
         )))
     }
 
-    /// Removes devices from a room. The answer names the first of `peers`, and the *companions*: the other
+    /// Removes devices from a room. The answer names the first of `peers`, and the companions: the other
     /// devices that joined with the same invitations. With `is_forced`, an owner is removed even if devices
     /// with warren 0.3 or earlier would stay behind with that owner.
     pub(crate) fn remove_devices(
