@@ -145,10 +145,9 @@ pub(crate) struct Node {
     paths: Optional<Paths, { paths::IS_BUILT as usize }>,
     /// Boxed, like `traversal`, because a debug build keeps many copies of a node on its stack.
     rooms: Box<Rooms>,
-    /// The payloads that are too large for a message, and that peers fetch separately as *large payloads*.
+    /// The large payloads, which do not fit into a message, so that peers fetch them separately.
     large_values: LargeValues,
-    /// The links between leaves and their hub. A *leaf* is a device that takes part in a room through one
-    /// member, its *hub*.
+    /// The links between leaves and their hub.
     leaves: LeafLinks,
     /// Detects silent members quickly, with `--offline-after`.
     pulse: Optional<Pulse, { features::PULSE.is_built as usize }>,
@@ -359,7 +358,7 @@ impl Node {
     }
 
     /// Returns the handle through which the server of `--web` passes the connections of member pages to the
-    /// node. A *member page* is a web page that makes the browser itself a member of a room.
+    /// node.
     pub(crate) fn handshakes(&self) -> Handshakes {
         self.browsers.handshakes()
     }

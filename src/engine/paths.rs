@@ -7,11 +7,10 @@
 //! | A host is lost | *Knock* by TCP until it answers again | [`outages`] |
 //! | A contact is only relayed | Dial its private addresses | [`Paths::on_introduced`] |
 //!
-//! A *host* is a bootstrap peer or a relay. The regular dials and their back-offs belong to `peering` and to
-//! the relay client. The dials here are additional, and their failures do not increase any back-off.
+//! Here, a host is a bootstrap peer or a relay. The regular dials and their back-offs belong to `peering` and
+//! to the relay client. The dials here are additional, and their failures do not increase any back-off.
 //!
-//! A *knock* is a TCP connection attempt that only tests whether a host answers. A *trial* measures a slow
-//! QUIC connection. A *contact* is a peer that this node has paired with.
+//! A *knock* is a TCP connection attempt that only tests whether a host answers.
 
 mod detours;
 mod limits;

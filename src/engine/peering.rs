@@ -5,10 +5,6 @@
 //! swarm through [`Network`]. This file handles the events of connections. The submodules add its methods for
 //! dialling ([`dialer`], [`leases`]), for checking that connections are alive ([`liveness`]), and for closing
 //! them ([`pruner`]).
-//!
-//! A *neighbour* is a member of a room to which this node is connected. A *candidate* is a peer to which a
-//! connection would be useful. A *check* is a ping that tests whether a connection is alive. A *lease* is a
-//! subsystem's request for a connection to one peer.
 
 pub(crate) mod candidates;
 mod comebacks;
@@ -464,7 +460,6 @@ impl Connections {
         network: &mut dyn Network,
         now: Instant,
     ) -> Change {
-        // A connection is *wanted* if a frontend has requested it.
         let is_wanted = self.table.requested_dials.remove(&id).is_some();
         self.bootstraps.connected(id, peer, now);
         let was_connected = self.table.has(&peer);

@@ -1,9 +1,7 @@
 //! Chooses the one sentence of advice that `status` shows: why no peer is connected, what is broken, or what
 //! others need in order to connect.
 //!
-//! The caller collects the facts, so this module does no I/O. A *named host* is a bootstrap peer, relay or
-//! STUN server that the configuration sets explicitly. The *mainline DHT* is BitTorrent's public DHT, in
-//! which nodes can find each other without a server.
+//! The caller collects the facts, so this module does no I/O.
 
 use std::{fmt, net::IpAddr};
 

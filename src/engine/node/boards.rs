@@ -1,7 +1,5 @@
 //! Connects [`Boards`](crate::engine::boards::Boards) to the rest of the node: publishes this node's profile,
 //! and lists the devices that a caller may give a job or a request.
-//!
-//! A *profile* has a node's tags, and says whether it runs the jobs of `warren exec`.
 
 use std::time::{Duration, Instant};
 

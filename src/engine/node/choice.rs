@@ -1,9 +1,8 @@
 //! Owns the user's choices that outlast a restart: the nickname, the rooms, and whether to use the mainline
 //! DHT.
 //!
-//! The choices are stored in two files, [`Remembered`] and [`PairedRooms`]. The mainline DHT is BitTorrent's
-//! public DHT, which a node uses only if the user chooses it. `Meeting` is the subsystem that uses it. The
-//! *paired rooms* are the private rooms that the node has entered by a pairing or a command.
+//! The choices are stored in two files, [`Remembered`] and [`PairedRooms`]. The *paired rooms* are the
+//! private rooms that the node has entered by a pairing or a command.
 
 use libp2p::PeerId;
 
@@ -87,8 +86,7 @@ impl Choices {
         self.paired_rooms.with(|paired| paired.remove(room));
     }
 
-    /// Records whether the node is in the *lobby*, the public room that it joins by default, because the user
-    /// chose that room explicitly.
+    /// Records whether the node is in the lobby because the user chose that room explicitly.
     pub(super) fn set_lobby_named(&mut self, is_named: bool, rooms: &mut Rooms) {
         rooms.membership_mut().set_lobby_named(is_named);
         self.remembered.set_lobby_named(is_named);

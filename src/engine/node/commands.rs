@@ -3,9 +3,6 @@
 //! The node's event loop calls [`Node::on_request`] or [`Node::on_internal_request`] for each entry of the
 //! request queue (see [`crate::engine::api`]). A handler either returns a result, which is sent at once, or
 //! passes the answer's channel to a subsystem, which may reply later.
-//!
-//! A *leaf* is a device that takes part in a room through one member, its *hub*. A client *visits* a room if
-//! the node joins that room only while the client is connected.
 
 use std::time::{Instant, SystemTime};
 

@@ -1,9 +1,6 @@
 //! Works out which rooms a configuration asks the node to join and to leave, at the start and after a reload.
 //!
 //! The node does the joining and leaving itself, in `membership.rs` and `reload.rs`.
-//!
-//! The *lobby* is the public room that a node joins by default. A *remembered* room is one that the node has
-//! stored in an earlier run in order to join it again.
 
 use crate::{
     base::model::{Room, limits},

@@ -113,8 +113,7 @@ impl<'a> Connectivity<'a> {
         features::MAINLINE.is_built && !meeting.is_on() && self.open_addresses().is_empty()
     }
 
-    /// Returns the state of the *named hosts*: the bootstrap peers, relays and STUN servers that were set
-    /// explicitly.
+    /// Returns the state of the bootstrap peers, relays and STUN servers that were set explicitly.
     pub(super) fn named_hosts(&self, now: Instant) -> Vec<NamedHost> {
         let relays = self.swarm.behaviour().relay_client.reservations();
         let stun = self.traversal.stun.named_servers(now);

@@ -1,12 +1,8 @@
 //! Owns the contacts and the stored permissions, and carries out the commands about them.
 //!
-//! A *contact* is a peer that the user has paired with and knows by a name. A permission, [`Permission`] in
-//! the code, lets a peer or the members of a private room reach a port, send files, run jobs, or operate this
-//! node. [`Contacts`] combines the stored permissions with those of the configuration, and hands the result
-//! to the subsystems that enforce them.
-//!
-//! A *grantee* is the peer or room that gets a permission, and a `Holder` describes a grantee with its
-//! permissions. A *roster* is the member list of a private room.
+//! A [`Permission`] lets a peer or the members of a private room reach a port, send files, run jobs, or
+//! operate this node. [`Contacts`] combines the stored permissions with those of the configuration, and hands
+//! the result to the subsystems that enforce them.
 
 use std::time::{Duration, Instant};
 
@@ -205,8 +201,7 @@ impl Contacts {
     }
 
     /// Revokes all permissions of a leaf that do not come from the configuration, and closes its tunnels and
-    /// transfers. Adds what the leaf has lost to `access`. A *leaf* is a device that takes part in a room
-    /// through one member instead of being a member itself.
+    /// transfers. Adds what the leaf has lost to `access`.
     pub(super) fn revoke_leaf(&mut self, peer: PeerId, access: &mut LeafAccess, cx: &mut Context<'_>) {
         let grantee = Grantee::Peer(peer);
         access
@@ -412,7 +407,7 @@ impl Contacts {
         Ok(grantee)
     }
 
-    /// Revokes stored permissions. An empty list of `rights` means all of them.
+    /// Revokes stored permissions. An empty list means all of them.
     fn disallow(
         &mut self,
         word: &str,

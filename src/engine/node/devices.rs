@@ -1,11 +1,7 @@
 //! Describes the members and leaves of the node's rooms, for `warren devices`, `members`, `status` and the
 //! metrics.
 //!
-//! A *leaf* is no member of a room, and exchanges its messages with one member, its *hub*. The descriptions
-//! are made on request from what the node already knows, and cause no traffic.
-//!
-//! A *roster* is the member list of a private room. A leaf is *enrolled* once its hub has accepted it, and a
-//! *link* is the stream between the two.
+//! The descriptions are made on request from what the node already knows, and cause no traffic.
 
 use std::time::Instant;
 
@@ -40,8 +36,7 @@ use crate::{
 const OVERDUE_MINUTES: u32 = 15;
 
 /// Maximum bytes of the faults of other devices in one answer, so that a fault of all 4,096 leaves does not
-/// add megabytes to it. Further devices keep only the kind of their first fault. A *fault* is a current
-/// problem that a node reports until its cause is gone.
+/// add megabytes to it. Further devices keep only the kind of their first fault.
 const FAULT_BYTES: usize = 256 * 1024;
 
 /// Bytes that a fault takes in JSON beside its kind and its text.
@@ -138,7 +133,7 @@ impl<'a> DeviceView<'a> {
     }
 
     /// Adds the members that are online in a room without a roster: a public room, or one that this node
-    /// cannot read. The latter is the case for a *keeper*, which only stores a private room's history.
+    /// cannot read. The latter is the case for a keeper.
     fn add_present_members(&self, room: &Room, devices: &mut Vec<DeviceStatus>) {
         let membership = self.rooms.membership();
         let is_keeper = membership.private().get(room).is_some_and(|access| access.is_keeper());

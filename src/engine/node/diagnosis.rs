@@ -2,10 +2,6 @@
 //!
 //! Several subsystems have advice of their own. [`diagnose`] collects it, and [`Findings`] picks the most
 //! important. This happens only on request, so it costs an idle node nothing.
-//!
-//! A *named host* is a bootstrap peer, relay or STUN server that was set explicitly. A *leaf* is a device
-//! that takes part in a room through one member, its *hub*. A *fault* is a current problem that the node
-//! reports until its cause is gone.
 
 use std::time::Instant;
 

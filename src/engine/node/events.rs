@@ -10,8 +10,7 @@
 //! - `exposure` decides whether this node counts as reachable.
 //! - `pulse` detects silent members.
 //! - `mail` carries direct messages.
-//! - `leaves` links a *leaf*, a device that is not a member of a room, to its *hub*, the member that carries
-//!   its messages.
+//! - `leaves` links leaves to their hub.
 
 use std::{io, net::IpAddr, time::Instant};
 

@@ -1,11 +1,10 @@
 //! Carries out the commands about hubs and leaves, and applies their effects to the other subsystems.
 //!
-//! A *leaf* is no member of a room. It has a private room of its own under the same name, and exchanges its
-//! messages with one member, its *hub*. The links are owned by `LeafLinks`. This module makes a node a leaf,
-//! and lets a hub invite, approve, rename and remove its leaves, which it calls its *fleet*.
+//! A leaf has a private room of its own, under the name of its hub's room. The links are owned by
+//! `LeafLinks`. This module makes a node a leaf, and lets a hub invite, approve, rename and remove its
+//! leaves, which it calls its fleet.
 //!
-//! A *link* is the stream between a leaf and its hub. `Leaves` has a part for each role: `hub` is this node's
-//! state as a hub, and `leaf` its state as a leaf.
+//! `Leaves` has a part for each role: `hub` is this node's state as a hub, and `leaf` its state as a leaf.
 //!
 //! Leaves have few commands of their own: `invite`, `remove` and `revoke` serve members too. So
 //! [`Node::intercept_leaf_request`] sees each command first. It and its helpers return an `Option<Request>`:
@@ -72,8 +71,7 @@ impl Node {
             self.rooms.set_nick(name);
         }
         leaves.review(&self.rooms, now);
-        // A *contact* is a peer that this node knows by a local name. A leaf's hub is one, so only a second
-        // contact counts.
+        // A leaf's hub is a contact, so only a second contact counts.
         let has_other_duties =
             self.contacts.stored().list().contacts.len() > 1 || self.reloads.config().is_relay;
         if let Some(hub) = self.leaves.update_seclusion(&self.rooms, table, has_other_duties) {
@@ -81,8 +79,8 @@ impl Node {
         }
     }
 
-    /// Adapts the bootstrap peers and the connections of a leaf to its new *seclusion*, which restricts whom
-    /// it connects to: a node that is nothing but a leaf looks for no other peers.
+    /// Adapts the bootstrap peers and the connections of a leaf to its new seclusion: a node that is nothing
+    /// but a leaf looks for no other peers.
     fn on_seclusion_changed(&mut self, hub: PeerId, now: Instant) {
         let is_only_leaf = self.leaves.is_only_leaf();
         let config = self.reloads.config();

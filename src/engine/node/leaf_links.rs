@@ -1,8 +1,7 @@
 //! Owns the node's part as a hub or as a leaf.
 //!
-//! A *leaf* is no member of a room. It exchanges its messages over one *link* with a member, its *hub*.
-//! [`Leaves`] runs those links. [`LeafLinks`] adds what they mean for the node's other connections and for
-//! the MQTT server.
+//! [`Leaves`] runs the links. [`LeafLinks`] adds what they mean for the node's other connections and for the
+//! MQTT server.
 
 use std::time::Instant;
 

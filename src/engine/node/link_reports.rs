@@ -1,8 +1,5 @@
 //! Reports to the MQTT server which links are up: those between a hub and its leaves, or that of a leaf to
 //! its hub.
-//!
-//! A *leaf* is a device that reaches a room only through one member, its *hub*. A *link* is the stream
-//! between the two.
 
 use std::time::{Duration, Instant};
 

@@ -1,12 +1,12 @@
 //! Connects the [`Meeting`], which finds peers through the mainline DHT, to the rest of the node.
 //!
-//! The *mainline DHT* is BitTorrent's public DHT. Two ends meet there under a shared secret, called a
-//! [`Relation`]. The meeting owns the state. This module works out for it whom the node looks for, and where
-//! the node can be reached, and then dials the peers that it finds.
+//! Two ends meet in the mainline DHT under a shared secret, called a [`Relation`]. The meeting owns the
+//! state. This module works out for it whom the node looks for, and where the node can be reached, and then
+//! dials the peers that it finds.
 //!
 //! A relation's field `with` says who is at the other end: one peer (`With::Peer`), any member of a private
-//! room (`With::Members`), the *host* that has made an invitation or a pairing code (`With::Host`), or the
-//! *guests* that were given it (`With::Guests`).
+//! room (`With::Members`), the host that has made an invitation or a pairing code (`With::Host`), or the
+//! guests that were given it (`With::Guests`).
 
 use std::{
     net::{IpAddr, Ipv4Addr},
@@ -53,8 +53,7 @@ pub(super) struct Context<'a> {
     pub(super) rooms: &'a Rooms,
     /// The peers that this node has paired with.
     pub(super) contacts: &'a Paired,
-    /// The open *pairings*, by which two nodes that share a short code become contacts. `None` in a build
-    /// without pairing.
+    /// The open pairings. `None` in a build without pairing.
     pub(super) pairing: Option<&'a Pairing>,
     /// The evidence, apart from AutoNAT's verdict, that peers on the Internet can dial this node.
     pub(super) exposure: &'a Exposure,
@@ -224,7 +223,7 @@ impl TargetList<'_> {
 /// Lists the relations of the open pairings, the contacts, the private rooms, and the peers known by ID
 /// alone.
 ///
-/// A peer is *leased* if a subsystem has requested a connection to it.
+/// A peer is leased if a subsystem has requested a connection to it.
 fn targets(meeting: &Meeting, cx: &Context<'_>) -> Vec<MeetingTarget> {
     let connections = &*cx.connections;
     let membership = cx.rooms.membership();

@@ -4,9 +4,8 @@
 //! records the user's choice for the next start, dials the addresses in an invitation, and delays answers
 //! until the files are written.
 //!
-//! A *private* room is encrypted, and needs an invitation. It is *closed* while this node cannot read it. The
-//! *lobby* is the public room that a node joins by default. `self.choices` stores the user's choices for the
-//! next start.
+//! A private room is called closed while this node cannot read it. `self.choices` stores the user's choices
+//! for the next start.
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol};
 
@@ -51,7 +50,7 @@ impl Node {
     pub(super) fn join_at_start(&mut self, config: &Config) -> Result<(), StartFault> {
         let has_default_rooms = !config.rooms.is_empty() && !config.source.has_explicit_rooms;
         let remembered = if has_default_rooms { self.choices.remembered().rooms() } else { Vec::new() };
-        // A node without a prompt that shows a person its room is *unattended*. If it has private rooms, it
+        // A node without a prompt that shows a person its room is unattended. If it has private rooms, it
         // must not fall back to the public lobby.
         let must_avoid_lobby = has_default_rooms
             && self.choices.remembered().is_unattended()
@@ -86,7 +85,7 @@ impl Node {
                 }
             }
         }
-        // The lobby is *named* if the user has chosen it explicitly, and so means to write there.
+        // The lobby is named if the user has chosen it explicitly, and so means to write there.
         let is_lobby_named = config.has_explicit_lobby() || self.choices.remembered().is_lobby_named();
         self.choices.set_lobby_named(is_lobby_named, &mut self.rooms);
         if config.nick.is_some() {
@@ -140,9 +139,8 @@ impl Node {
     /// Joins a room of the configuration. If its invitation is refused, the room is kept as a closed room and
     /// the node runs anyway.
     fn join_configured(&mut self, room: &Room, config: &Config) -> Result<(), Refusal> {
-        // The members that have invited this node may be offline without that being
-        // reported as a problem. That does not hold if this node is a *leaf*, a device that reaches its room
-        // only through one member, its *hub*.
+        // The members that have invited this node may be offline without that being reported as a problem.
+        // That does not hold if this node is a leaf.
         if config.secrets.iter().all(|(_, secret)| !secret.is_leaf) {
             self.connections.bootstraps.from_invitations.clone_from(&config.invitation_addrs);
         }
@@ -292,8 +290,8 @@ impl Node {
             }
         };
         self.choices.on_chosen(&room, &mut self.rooms, self.reloads.config());
-        // The *mark* is an address that is only a peer ID. It says that the inviter can be found in the
-        // mainline DHT, BitTorrent's public DHT.
+        // An address that is only a peer ID is a mark, which says that the inviter can be found in the
+        // mainline DHT.
         let inviter = Invitation::take_mainline_inviter(&mut addrs);
         if let Some(inviter) = inviter {
             self.on_mainline_inviter(&room, inviter);
@@ -422,8 +420,7 @@ impl Node {
         Directory::new(&self.rooms, &self.leaves, &mut self.seen)
     }
 
-    /// Joins the *paired* rooms: the private rooms that were entered by a pairing or a command. A failure
-    /// only causes a warning.
+    /// Joins the private rooms that were entered by a pairing or a command. A failure only causes a warning.
     fn return_to_paired_rooms(&mut self) {
         for room in self.choices.paired_rooms().to_vec() {
             // If the keys were deleted, or an older warren has left the room, the name would mean a public

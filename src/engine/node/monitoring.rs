@@ -1,8 +1,7 @@
 //! Answers the requests of the port of `--metrics`: the metrics about devices and relays, and the readiness
 //! probe.
 //!
-//! The *devices* are the members of this node's private rooms, and its *leaves*: machines that reach a room
-//! only through this node, their *hub*. A *roster* is the list of a private room's members.
+//! The devices are the members of this node's private rooms, and its leaves.
 
 use std::{sync::Arc, time::Instant};
 

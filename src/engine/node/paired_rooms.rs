@@ -8,9 +8,6 @@
 //! warren paired rooms 1
 //! family
 //! ```
-//!
-//! In a *pairing*, two nodes that share a short code get to know each other, and one can invite the other to
-//! a room.
 
 use async_channel::Sender;
 

@@ -1,12 +1,10 @@
 //! Carries out `warren pair`, by which two nodes that share a short code become contacts.
 //!
-//! The protocol is in `engine/pairing.rs`. There, the *host* makes the code, and the *guest* is given it.
-//! This module opens and closes pairings, suggests peers that may be the host, and stores the new contact
-//! with its permissions and its room.
+//! The protocol is in `engine/pairing.rs`. This module opens and closes pairings, suggests peers that may be
+//! the host, and stores the new contact with its permissions and its room.
 //!
-//! A *contact* is a peer that this node knows by a name. A *client* is a frontend that gives commands,
-//! identified by a number, and a `request` is its command to pair. The *meeting point* of a pairing is the
-//! name under which the two ends find each other in Kademlia.
+//! The meeting point of a pairing is the name under which the two ends find each other in Kademlia. A
+//! `request` is a client's command to pair.
 
 mod greeting;
 

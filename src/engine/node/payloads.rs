@@ -1,11 +1,8 @@
 //! Connects the store of large values to the rooms and to the node's commands.
 //!
-//! A message with a large value carries only a *reference*. Members fetch the value's *large payload*
-//! separately, which [`Blobs`] does. In a build without large values, the methods here do nothing or go
-//! straight to the rooms.
-//!
-//! A *neighbour* is a connected peer in the same room, and `mesh` is the gossipsub router, which knows the
-//! neighbours.
+//! A message with a large payload carries only a reference. Members fetch the payload separately, which
+//! [`Blobs`] does. In a build without large payloads, the methods here do nothing or go straight to the
+//! rooms.
 
 use std::time::Instant;
 

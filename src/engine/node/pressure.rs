@@ -1,8 +1,5 @@
 //! Reacts to a shortage of memory: passes the measured usage to the subsystems, and reports a nearly used
 //! budget.
-//!
-//! The *budget* is the amount of memory that the node may use. A *fault* is a current problem that the node
-//! reports until its cause is gone.
 
 use std::time::Instant;
 

@@ -2,9 +2,9 @@
 //!
 //! The circuits themselves are in `net/relay`. [`Relaying`] owns the services that a relay offers beside
 //! circuits. An ordinary member can relay too, but only for the members of its private rooms. With
-//! `--relay-members`, it is a *family's relay*, which has no quota, and also serves its contacts.
+//! `--relay-members`, it is a family's relay, which has no quota, and also serves its contacts.
 //!
-//! A relay's *attestation* tells a peer the IP addresses at the other ends of its circuits.
+//! A relay's attestation tells a peer the IP addresses at the other ends of its circuits.
 
 use std::time::Instant;
 

@@ -2,8 +2,6 @@
 //!
 //! [`Reloads`] owns the configuration in force, and reads the file again. The node then applies the options
 //! that can change at run time, and reports those that need a restart.
-//!
-//! A *fault* is a current problem that the node reports until its cause is gone.
 
 mod executable;
 

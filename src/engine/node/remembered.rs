@@ -13,10 +13,7 @@
 //! `mainline used` is not an answer of the user. It records that an option had turned the DHT on, so the
 //! rooms may need it.
 //!
-//! The *lobby* is the public room that a node joins by default. The line `room lobby` appears twice if the
-//! user has joined the lobby explicitly. Releases up to 0.4 read that as one room, whereas they would treat a
-//! new kind of line as damage. The *mainline DHT* is BitTorrent's public DHT, which a node uses only if the
-//! user agrees.
+//! The line `room lobby` appears twice if the user has joined the lobby explicitly.
 
 use libp2p::PeerId;
 

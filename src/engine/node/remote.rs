@@ -1,7 +1,6 @@
 //! Decides which commands the web page and remote operators may give.
 //!
-//! An *operator* is a peer that may control this node from another machine, and the web page controls it from
-//! a browser. Neither has the permissions that the node's user has on its machine.
+//! Neither an operator nor the web page has the permissions that the node's user has on its machine.
 
 use super::Node;
 use crate::{

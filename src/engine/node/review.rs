@@ -1,7 +1,6 @@
 //! Checks periodically for the faults that no event announces, such as a host that has been down for a while.
 //!
-//! A *fault* is a current problem that the node reports until its cause is gone. A review begins and ends
-//! such faults, and puts state files to use that have become readable since the start.
+//! A review begins and ends faults, and puts state files to use that have become readable since the start.
 
 use std::time::{Duration, Instant};
 

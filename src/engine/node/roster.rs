@@ -4,9 +4,7 @@
 //! The rooms subsystem edits the roster. This module resolves names, revokes the permissions that depended on
 //! a removed member, and builds the answers. Commands about leaves are handled earlier, in `fleet.rs`.
 //!
-//! Each device in a roster has a name such as `ada/phone`, whose first part is the *person*. An *owner* is a
-//! member that may invite and remove others. A *recovery code* is a secret that makes any node an owner. A
-//! *leaf* is a device that reaches a room only through one member, its *hub*.
+//! Each device in a roster has a name such as `ada/phone`, whose first part is the person.
 
 use std::time::Instant;
 
@@ -238,8 +236,8 @@ impl Node {
             return self.devices().roster_after(&room, code.map_or(RosterChange::None, new_code));
         }
         let roster = self.rooms.edit_rosters().roster_after_recovery(&room, code, [&remove, &keep])?;
-        // A code that warren 0.4 has made is not *bound*: it does not depend on the room's first owners' key,
-        // so it cannot expose a peer that claims another first key.
+        // A stored code of the first format is not bound to the key of the room's first owners, so it cannot
+        // expose a peer that claims another first key.
         let is_old_code = !self.rooms.membership().is_code_bound(&room, code);
         Ok(RosterAnswer {
             roster,

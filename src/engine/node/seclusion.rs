@@ -1,8 +1,7 @@
 //! Restricts whom a leaf connects to.
 //!
-//! A *leaf* is no member of a room. It exchanges messages with one member only, its *hub*, over a stream
-//! called the *link*. If the node is nothing but a leaf, it looks for no other peers. If it also has a direct
-//! connection to the hub, it does not need the other bootstrap peers either.
+//! If the node is nothing but a leaf, it looks for no other peers. If it also has a direct connection to the
+//! hub, it does not need the other bootstrap peers either.
 
 use libp2p::Multiaddr;
 

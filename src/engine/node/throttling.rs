@@ -1,8 +1,7 @@
 //! Reports a throttled circuit as a fault, at the relay and at both ends of the circuit.
 //!
 //! A relay slows the circuits of a network down once that network has used up its hourly quota. The relay
-//! server reports such circuits to this module, which notifies their ends (`net/relay/throttling.rs`). A
-//! *fault* is a current problem that the node reports until its cause is gone.
+//! server reports such circuits to this module, which notifies their ends (`net/relay/throttling.rs`).
 
 use std::time::{Duration, Instant};
 

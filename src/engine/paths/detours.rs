@@ -1,6 +1,6 @@
-//! Schedules other ways to reach a *host* (a bootstrap peer or a relay) whose regular dial has not connected.
+//! Schedules other ways to reach a host whose regular dial has not connected.
 //!
-//! Each regular dial starts a *round* of two steps: first the other transport at the same port, then the HTTP
+//! Each regular dial starts a round of two steps: first the other transport at the same port, then the HTTP
 //! proxy. This module does no I/O and takes the time as an argument.
 
 use std::time::{Duration, Instant};
@@ -16,7 +16,7 @@ const DETOUR_PAUSE: Duration = Duration::from_secs(8);
 
 /// The first 8 rounds all try the other transport. After that only every 8th round does, if that transport is
 /// QUIC, which costs 6 kB where nothing answers. The same holds for TCP while the host does not answer the
-/// *knocks*, the TCP connection attempts of `outages.rs`.
+/// knocks of `outages.rs`.
 const FRUITLESS_ROUNDS: u32 = 8;
 
 #[derive(Default)]

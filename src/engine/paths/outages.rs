@@ -1,10 +1,8 @@
 //! Detects the end of an outage within a second, however long the pauses between regular dials have grown.
 //!
-//! A lost *host* (a bootstrap peer or a relay) gets *knocks*: TCP connection attempts, for which a refusal
-//! counts as an answer, too. When the host is back, the neighbours that were lost with it are dialled. This
-//! module only schedules that work; it does no I/O and takes the time as an argument.
-//!
-//! A *neighbour* is a member of a room to which this node is connected.
+//! A lost host gets knocks, for which a refusal counts as an answer, too. When the host is back, the
+//! neighbours that were lost with it are dialled. This module only schedules that work; it does no I/O and
+//! takes the time as an argument.
 
 use std::{
     net::SocketAddr,

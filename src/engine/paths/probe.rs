@@ -1,7 +1,6 @@
 //! Measures the throughput of a path by sending many pings at once, which every libp2p peer echoes.
 //!
-//! Such a measurement is a *probe*. This is the I/O behind the decisions in `trial.rs`. A *trial* examines a
-//! slow QUIC connection, the *suspect*, and compares QUIC with TCP at a host that serves as the *witness*.
+//! Such a measurement is a *probe*. This is the I/O behind the decisions in `trial.rs`.
 
 use std::{
     future::poll_fn,

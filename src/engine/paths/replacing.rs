@@ -1,11 +1,7 @@
-//! Starts a *trial* (see `trial.rs`) when a QUIC connection carries too little, and carries out its verdict.
+//! Starts a trial (see `trial.rs`) when a QUIC connection carries too little, and carries out its verdict.
 //!
 //! If TCP is better, the peer's address is *shunned*: the transport refuses QUIC to it and from it. Dials,
-//! relays and hole punches then fall back to TCP as they do where UDP is blocked, even with a peer of an
-//! earlier release.
-//!
-//! A trial measures the slow connection, and compares QUIC with TCP at a peer that serves as the *witness*. A
-//! *symptom* is the way in which the connection is slow, as the transport has reported it.
+//! relays and hole punches then fall back to TCP as they do where UDP is blocked.
 
 use std::{
     net::IpAddr,

@@ -1,5 +1,5 @@
-//! The *trial* of a QUIC connection that carries too little: decides whether to replace or close the
-//! connection. The caller does the I/O, through [`Measure`].
+//! The *trial* of a QUIC connection that carries too little, the *suspect*: decides whether to replace or
+//! close the connection. The caller does the I/O, through [`Measure`].
 //!
 //! A slow connection alone proves nothing, since its peer may be busy or its link slow. So two new
 //! connections to one host, the *witness*, are measured at the same time. They differ only in their
@@ -77,8 +77,8 @@ pub(super) async fn judge(mut measure: impl Measure) -> Verdict {
 /// For each symptom: when a trial last found no remedy, and for how long the symptom is ignored from then on.
 /// The pauses are separate, so that a mild and permanent symptom does not hide a severe one.
 ///
-/// A *symptom* is what the transport has noticed about the connection: a low rate (`Trickle`), a low rate
-/// with many lost packets (`Loss`), or that almost nothing gets through (`Void`).
+/// A symptom is what the transport has noticed about the connection: a low rate (`Trickle`), a low rate with
+/// many lost packets (`Loss`), or that almost nothing gets through (`Void`).
 pub(super) struct SymptomPauses([(Instant, Duration); 3]);
 
 /// Returns the index of a symptom in [`SymptomPauses`]. A timeout starts a trial only as a `Void`, so the two

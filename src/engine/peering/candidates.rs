@@ -1,8 +1,7 @@
 //! Chooses the next peer to dial among the *candidates*: the peers to which a connection is useful.
 //!
 //! The address book knows whether and where they can be dialled. This module does no I/O and takes the time
-//! as an argument. A *neighbour* is a member of a room to which this node is connected. The candidates are,
-//! in order of priority:
+//! as an argument. The candidates are, in order of priority:
 //! 1. members of rooms that have fewer than [`limits::ROOM_NEIGHBOURS`] neighbours, chosen at random, so that
 //!    the connections of a room form a random graph, which stays connected;
 //! 2. peers that were reported as members of a room at least [`limits::SILENT_CANDIDATE`] ago, but from which

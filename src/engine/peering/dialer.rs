@@ -1,9 +1,6 @@
 //! The dials of the connection manager: of bootstrap peers, of addresses that a frontend names, and of
 //! candidates at the addresses in the address book. This module also records failed dials, which determine
 //! the back-offs.
-//!
-//! A *candidate* is a peer to which a connection would be useful. A *frontend* is a user interface, such as
-//! the terminal or the web page.
 
 use std::time::Instant;
 

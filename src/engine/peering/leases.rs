@@ -1,8 +1,7 @@
 //! Connects to the peers that subsystems have leased.
 //!
-//! A *lease* is a subsystem's request for a connection to one peer, which need not be a neighbour in any
-//! room. The connection manager dials leased peers and does not prune them. `net/protocols/lease.rs` has the
-//! table of leases.
+//! A leased peer need not be a neighbour in any room. The connection manager dials leased peers and does not
+//! prune them. `net/protocols/lease.rs` has the table of leases.
 
 use std::time::Instant;
 

@@ -1,8 +1,4 @@
 //! Limits on which peers the connection manager dials and keeps.
-//!
-//! A *neighbour* is a member of a room to which this node is connected. A *candidate* is a peer to which a
-//! connection would be useful. A *check* is a ping that tests whether a connection is alive. A peer is
-//! *leased* while a subsystem needs a connection to it.
 
 use std::time::Duration;
 
@@ -28,7 +24,7 @@ const _: () = assert!(MESH[1] < MESH[0] && MESH[0] <= ROOM_NEIGHBOURS && MESH[2]
 
 // ---- connections --------------------------------------------------------------------------------
 
-/// How long two connections to one peer are both kept, before the worse one may be closed as *surplus*.
+/// How long two connections to one peer are both kept, before the worse one may be closed as surplus.
 /// Identify and the exchange of subscriptions are done by then.
 pub const SURPLUS_GRACE: Duration = Duration::from_secs(5);
 

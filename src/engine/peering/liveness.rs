@@ -1,11 +1,7 @@
-//! Decides when the connection manager *checks* connections by pinging them: after sleep, after a change of
-//! the network, and while they carry this node's messages.
+//! Decides when the connection manager checks connections by pinging them: after sleep, after a change of the
+//! network, and while they carry this node's messages.
 //!
 //! It also replaces connections when this machine switches to another uplink.
-//!
-//! The *mesh* is the set of peers to which gossip sends this node's messages. A *circuit* is a connection
-//! through a relay. An *uplink* is a way to the Internet, such as DSL or a mobile network. A *neighbour* is a
-//! member of a room to which this node is connected.
 
 use std::time::{Duration, Instant};
 

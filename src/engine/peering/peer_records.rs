@@ -1,8 +1,7 @@
 //! The methods of the connection manager for `engine/meeting`, which finds the address records of peers in
 //! the mainline DHT, BitTorrent's public DHT.
 //!
-//! An *address record* is the entry in which a peer publishes where it can be reached. Its addresses are
-//! *hearsay*: they may be those of a third party, so packets to them are rate-limited.
+//! The addresses in a peer's record may be those of a third party, so packets to them are rate-limited.
 
 use std::time::Instant;
 

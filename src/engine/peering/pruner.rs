@@ -4,8 +4,7 @@
 //! The rules that choose among peers are in `net/connections/pruning.rs`. This module rates each peer and
 //! applies them.
 //!
-//! A *neighbour* is a member of a room to which this node is connected. An *exchange* is a conversation on a
-//! stream of its own, such as the delivery of a direct message.
+//! An exchange is a conversation on a stream of its own, such as the delivery of a direct message.
 
 use std::time::{Duration, Instant};
 
@@ -141,8 +140,8 @@ impl Connections {
     ///
     /// Messages in transit on a closed connection are lost, and gossip does not always repeat them. Peers
     /// recover them by comparing their histories ([`crate::engine::rooms::history`]). For a peer without that
-    /// protocol, which is another program or version 0.1, both connections are kept until no message was sent
-    /// or received for a while.
+    /// protocol, which is another program, both connections are kept until no message was sent or received
+    /// for a while.
     ///
     /// A connection that may carry a circuit is kept, since the relayed connection would close with it. One
     /// that carries an exchange is kept until that has finished, for at most [`SURPLUS_EXCHANGE_GRACE`].

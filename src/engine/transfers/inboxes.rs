@@ -2,9 +2,6 @@
 //!
 //! An inbox may be on a disk that is not mounted. To recognise that, the node records where each inbox's disk
 //! was mounted. The checks block, so they run on threads.
-//!
-//! A *fault* is a problem that the node reports until its cause is gone. Its *subject* is the key that
-//! identifies it.
 
 use std::{
     fs, io,

@@ -1,7 +1,4 @@
 //! Limits of file transfers between two peers.
-//!
-//! The sender *offers* a file, again after each interruption. The receiver answers with a *verdict*, and gets
-//! the data in *pieces*, which it verifies one by one.
 
 use std::time::Duration;
 

@@ -4,8 +4,7 @@
 //! same in each attempt, whatever happens to the folder. Its file is beside the transfer's record, and has
 //! [`MAGIC`] followed by the archive without the contents of its files. All functions block.
 //!
-//! The *record* is the saved state of a transfer. An entry's *head* has its type, time, size and path, and
-//! precedes its contents in the archive. A *packer* generates the archive's bytes.
+//! A packer generates the archive's bytes.
 
 use std::{
     fs::{self, File},
@@ -37,8 +36,7 @@ const MAGIC: &[u8] = b"warren folder list 1\n";
 pub(super) struct Summary {
     /// The size of the archive in bytes.
     pub(super) size: u64,
-    /// A hash of the heads of all entries. Records of version 0.3 have it too, so its computation must not
-    /// change.
+    /// A hash of the heads of all entries. Stored records have it, so its computation must not change.
     pub(super) fingerprint: u64,
     /// The entries that are left out of the archive.
     pub(super) exceptions: Exceptions,
@@ -74,8 +72,7 @@ pub(super) fn make(record: &mut Record) -> io::Result<Summary> {
 
 /// Returns a packer for the folder as it was offered, and the entries that were left out at that time.
 ///
-/// A list that is damaged or missing, as after an upgrade from 0.3, is rebuilt. That works if the folder has
-/// not changed.
+/// A list that is damaged or missing is rebuilt. That works if the folder has not changed.
 pub(super) fn open(record: &mut Record) -> io::Result<(Packer, Exceptions)> {
     match read(record) {
         // Out of file descriptors. The list may be intact, and could not be rebuilt if the folder has

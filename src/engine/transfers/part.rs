@@ -3,16 +3,14 @@
 //! An incomplete file is accompanied by the hashes of its pieces, and an incomplete folder by a checkpoint.
 //! All of these are hidden files in the destination directory. All functions block.
 //!
-//! A *piece* is a block of the data with a hash of its own. A folder, or a *bundle* of loose files, arrives
-//! as one archive, in which each entry begins with a *head* (its type, time, size and path). The *record* is
-//! the saved state of the transfer.
+//! A folder, or a bundle of loose files, arrives as one archive.
 //!
 //! A checkpoint is written once everything before it is synced. It has [`CHECKPOINT_MAGIC`], and six
 //! big-endian numbers of 8 bytes. The first is the offset. The others are the state of the [`Unpacker`]: the
 //! bytes written, the length of the head, the reason to drop the file or 0, the count of unnamed exceptions,
 //! and the length of the named ones. Then follow the head, the named exceptions, and what has arrived of the
-//! next piece. Version 1 has only the first three numbers. *Exceptions* are the entries that were left out or
-//! renamed. The first few are *named* in a text, and the others are only counted.
+//! next piece. Version 1 has only the first three numbers. The first few exceptions are named in a text, and
+//! the others are only counted.
 
 use std::{
     fs::{self, File},

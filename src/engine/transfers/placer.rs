@@ -2,13 +2,13 @@
 //! unpacker then writes the contents. All functions block.
 //!
 //! A file system may refuse a name, as FAT refuses `12:00`, or treat two names as one, such as `Notes` and
-//! `NOTES`. Such an entry gets a *substitute* name, such as `12_00~5f3a9c1d`. The substitute depends only on
+//! `NOTES`. Such an entry gets a substitute name, such as `12_00~5f3a9c1d`. The substitute depends only on
 //! the name and the transfer, so it is found again after a crash.
 //!
 //! Each component of a path is opened relative to the one before it, and none may be a symbolic link. So
 //! nothing is created outside the folder.
 //!
-//! A *run* is one attempt to receive the archive. A resumed transfer may find entries of an earlier run.
+//! A run is one attempt to receive the archive. A resumed transfer may find entries of an earlier run.
 
 use std::{
     fs::File,

@@ -1,6 +1,6 @@
 //! Estimates the rate of a transfer from the offsets that its worker reports.
 //!
-//! A worker reports only whole *pieces* of [`PIECE_BYTES`], so the reports of a slow transfer can be minutes
+//! A worker reports only whole pieces of [`PIECE_BYTES`], so the reports of a slow transfer can be minutes
 //! apart.
 
 use std::time::{Duration, Instant};

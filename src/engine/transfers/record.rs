@@ -4,8 +4,7 @@
 //! when a transfer begins, is accepted, and ends. The progress is not in it, but follows from the incomplete
 //! file.
 //!
-//! A transfer's *cause* is the text that explains its state. A *fault* is a problem that the node reports
-//! until it is gone.
+//! A transfer's cause is the text that explains its state.
 
 use std::{
     fs::{self, File},
@@ -46,7 +45,7 @@ pub(crate) struct Record {
     /// If it changes, the source counts as a different file.
     pub(super) source_version: u64,
     /// The type and the modification time that are sent with the offer. The type is a file, an executable, a
-    /// folder, or a *bundle* of several loose files.
+    /// folder, or a bundle of several loose files.
     pub(super) traits: FileMetadata,
     /// A description of what is skipped in a folder to send.
     pub(super) skipped: String,

@@ -4,8 +4,8 @@
 //! the offers of peers, and starts a [`Worker`] thread for each job that blocks. Rules from the configuration
 //! decide which peers may send files, and whether the user has to accept them.
 //!
-//! The sender *offers* a file, again after each interruption, and the receiver replies with a *verdict*. A
-//! *record* is the saved state of one transfer.
+//! The sender *offers* a file, again after each interruption, and the receiver replies with a *verdict*. The
+//! data travels in *pieces*, which the receiver verifies one by one.
 
 mod saved;
 mod slot;
@@ -320,8 +320,8 @@ impl Transfers {
         }
     }
 
-    /// Sets the nicknames of leaves in their transfers. A *leaf* is a node that is linked to one member
-    /// without being a member itself, so the rooms do not know its name.
+    /// Sets the nicknames of leaves in their transfers. A leaf is no member, so the rooms do not know its
+    /// name.
     fn set_leaf_nicks(&mut self, directory: &Directory<'_>) {
         for slot in &mut self.slots {
             slot.record.transfer.nick = directory.leaf_name(&slot.record.transfer.peer);
@@ -571,10 +571,9 @@ impl Transfers {
         }
     }
 
-    /// Starts the next job of a slot, unless its lane is full. A *lane* is a kind of job (disk, inbound or
-    /// outbound) with its own limit of threads. Running jobs count towards that limit, and so do the waiting
-    /// jobs of earlier transfers. Each running transfer holds a piece of its file in memory, so fewer run
-    /// when memory is short.
+    /// Starts the next job of a slot, unless its lane is full. Running jobs count towards the lane's limit of
+    /// threads, and so do the waiting jobs of earlier transfers. Each running transfer holds a piece of its
+    /// file in memory, so fewer run when memory is short.
     fn start_job(&mut self, index: usize, lane: Lane) -> io::Result<()> {
         let number = self.slots[index].record.transfer.number;
         let is_in_lane = |slot: &&Slot| match &slot.worker {

@@ -3,9 +3,8 @@
 //! `part` feeds it the verified pieces and saves its state in checkpoints, and `placer` chooses the names on
 //! the disk. All functions block.
 //!
-//! A *piece* is a block of the archive with a hash of its own. Each *entry* of the archive is a file or a
-//! folder, and begins with a *head*: a part of fixed size that ends with the length of the path, and then the
-//! path. An entry's *traits* are its type and its modification time.
+//! Each entry of the archive is a file or a folder, and begins with a head: a part of fixed size that ends
+//! with the length of the path, and then the path. An entry's traits are its type and its modification time.
 
 use std::{fs::File, io, num::NonZeroU64, os::unix::fs::FileExt};
 

@@ -14,8 +14,7 @@
 //! piece, the hash is that of the whole piece, and the data is the rest of the piece.
 //!
 //! The verdict `Partial` has a length in place of the offset. That many bytes of text follow, which name the
-//! folder's exceptions: the entries that were left out or renamed. warren 0.3 treats this verdict as
-//! `Failed`.
+//! folder's exceptions: the entries that were left out or renamed.
 //!
 //! Folders prefer `/warren/file/3.0.0`, in which each piece has a preface. Its [marks](Mark) name the files
 //! that have changed or vanished since the offer. A blank piece has only zeros, and its data is not sent.

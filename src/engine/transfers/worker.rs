@@ -4,8 +4,6 @@
 //! The service starts a thread for each job, so that neither a slow disk nor hashing delays the node. A
 //! transfer has one job at a time, so its files have one writer. The worker changes its own copy of the
 //! record, and reports that back.
-//!
-//! The *record* is the saved state of a transfer. A *piece* is a block of the data with a hash of its own.
 
 use std::{
     fs::{self, File},
@@ -50,8 +48,7 @@ use crate::{
 pub(super) enum Job {
     /// Save the record.
     Save,
-    /// Append these bytes to an *upload* (a file whose bytes a client passes to this node for sending), and
-    /// examine the file to send once it is complete.
+    /// Append these bytes to an upload, and examine the file to send once it is complete.
     Prepare {
         bytes: Vec<u8>,
         /// Whether the client will pass more bytes. If so, the upload is incomplete even if it has reached
@@ -62,7 +59,7 @@ pub(super) enum Job {
     MovePieces(Stream, Version),
 }
 
-/// A worker's report on the transfer in a *slot*, which is the transfer's place in the node's list.
+/// A worker's report on the transfer in a slot.
 pub(crate) struct Report {
     pub(super) slot: usize,
     /// The worker's copy of the record, or `None` if the job does not change the record.
@@ -122,8 +119,8 @@ impl Worker {
                 let buffer = &mut vec![0; HASH_BYTES + limits::PIECE_BYTES];
                 if self.record.transfer.is_inbound {
                     self.receive(&mut stream, buffer, version).map(|()| {
-                        // The *verdict* is the receiver's final reply. A sender that misses it offers the
-                        // transfer again, so a failed write does not matter.
+                        // A sender that misses the verdict offers the transfer again, so a failed write does
+                        // not matter.
                         let _ = stream.write_all(&self.record.verdict());
                         stream.stream.close().now_or_never();
                     })
@@ -246,7 +243,7 @@ impl Worker {
                 check_exceptions(&packer.exceptions, version)?;
                 // The marks point to the files in this piece that have changed or vanished since the offer.
                 preface.marks = std::mem::take(&mut packer.marks);
-                // A *blank* piece has only zeros, and is sent as its hash alone.
+                // A blank piece has only zeros, and is sent as its hash alone.
                 preface.is_blank =
                     !preface.marks.is_empty() && piece[HASH_BYTES..].iter().all(|byte| *byte == 0);
             }
@@ -336,7 +333,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Returns a guard that reports a problem (a *fault*) if the disk stops responding while the guard lives.
+    /// Returns a guard that reports a fault if the disk stops responding while the guard lives.
     fn watch(&self) -> Watch {
         Watch::new(&self.record.source(), faults!(self.record.faults, faults::Kind::Unavailable))
     }
@@ -396,8 +393,8 @@ fn needs_packing(record: &Record) -> bool {
     record.traits.kind == Kind::Folder && !record.transfer.path.is_empty()
 }
 
-/// Fails if a folder has *exceptions* (entries that are left out or renamed) and the protocol version cannot
-/// report them. The receiver would keep zeros in place of a file.
+/// Fails if a folder has exceptions and the protocol version cannot report them. The receiver would keep
+/// zeros in place of a file.
 fn check_exceptions(exceptions: &Exceptions, version: Version) -> io::Result<()> {
     if exceptions.is_empty() || version == Version::Three {
         return Ok(());

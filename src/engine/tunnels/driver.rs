@@ -2,12 +2,11 @@
 //!
 //! It moves bytes between the [`Link`] (the current libp2p stream), the [`Session`] (the protocol's state)
 //! and the sockets of the channels. The service spawns one [`Tunnel`] for each peer and role, and controls it
-//! with [`TunnelInput`]. The *initiator* opens the streams and the channels, and the *responder* connects
-//! each channel to a local service.
+//! with [`TunnelInput`]. The initiator opens the streams and the channels, and the responder connects each
+//! channel to a local service.
 //!
-//! A *tunnel* joins two peers, and survives the loss of their connections. Each of its *channels* joins a
-//! local socket to a socket at the peer. The session's *log* holds the outgoing bytes until the peer has
-//! acknowledged them. Its *queue* is the part that is not yet written to the stream.
+//! The session's log holds the outgoing bytes until the peer has acknowledged them. Its queue is the part
+//! that is not yet written to the stream.
 
 use std::{
     pin::Pin,
@@ -316,8 +315,8 @@ impl Tunnel {
     /// removes closed channels. Returns the earliest deadline of the channels that remain.
     ///
     /// A channel without an endpoint was opened by the peer, and has no socket yet. While memory is
-    /// exhausted, the `MemoryGate` may make it wait for one. A *flow* is a channel that carries UDP
-    /// datagrams. A *queued* channel has a working link, but waits for room in the peer's limit of channels.
+    /// exhausted, the `MemoryGate` may make it wait for one. A queued channel has a working link, but waits
+    /// for room in the peer's limit of channels.
     fn poll_channels(&mut self, now: Instant, cx: &mut Context<'_>) -> Option<Instant> {
         let (has_waiting_channels, mut due) = self.session.admit(now);
         // The number that addresses the peer's end in datagrams, if the peer accepts them outside the link.

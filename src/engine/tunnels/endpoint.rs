@@ -1,5 +1,4 @@
-//! The local socket of a tunnel's channel. A *tunnel* joins two peers, and each of its *channels* joins a
-//! socket here to a socket at the peer. A *call* is a channel to a service that a frontend provides.
+//! The local socket of a tunnel's channel. A *call* is a channel to a service that a frontend provides.
 //!
 //! At the initiator, which opens the channel, a frontend supplies the socket. At the responder, the socket is
 //! connected to a port, or is one of a pair whose other half goes to the frontend that serves the call. The
@@ -178,9 +177,9 @@ impl TunnelEnd {
 
     /// Returns when the channel times out unless something happens.
     ///
-    /// A tunnel has a limited number of *places* for open channels. `is_queued` is whether the channel waits
-    /// for a free place at a connected peer. The client of a port may wait like that for as long as it likes.
-    /// `has_waiting_channels` is whether any channel of the tunnel waits for a place.
+    /// `is_queued` is whether the channel waits for a free place at a connected peer. The client of a port
+    /// may wait like that for as long as it likes. `has_waiting_channels` is whether any channel of the
+    /// tunnel waits for a place.
     pub(super) fn deadline(
         &mut self,
         channel: &Channel,

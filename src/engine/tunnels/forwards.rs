@@ -1,7 +1,7 @@
 //! The local ports that the configuration forwards to peers (`--forward`).
 //!
-//! Each [`Forward`] listens on its port, and yields a request for a channel for each new client. A *channel*
-//! is one byte stream in the tunnel to a peer, and `tunnels/service.rs` opens it.
+//! Each [`Forward`] listens on its port, and yields a request for a channel for each new client.
+//! `tunnels/service.rs` opens the channel.
 
 use std::{
     pin::Pin,
@@ -36,7 +36,7 @@ pub(super) struct Forward {
     retry: Delay,
     /// When a failure was last logged.
     last_failure_logged: Option<Instant>,
-    /// The list of the node's *faults*, the problems that it reports until their cause is gone.
+    /// The node's faults.
     faults: FaultList,
 }
 

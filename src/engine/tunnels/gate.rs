@@ -1,8 +1,5 @@
 //! Decides which new channels of a tunnel must wait for memory before they get a socket.
 //!
-//! A *channel* is one of the byte streams in a tunnel between two peers. It leads to a *service*, such as a
-//! port.
-//!
 //! While the process's memory is exhausted, each service is limited to a few channels, so that many downloads
 //! from one port do not lock out, say, SSH. `driver.rs` creates a new [`MemoryGate`] each time that it polls
 //! a tunnel. The gate only counts, and does no I/O.

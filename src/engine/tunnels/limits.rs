@@ -1,8 +1,7 @@
 //! Limits of tunnels between two peers, and of their channels.
 //!
-//! A *tunnel* runs on one libp2p stream at a time, and carries many *channels*, each of which joins a socket
-//! here to a socket at the peer. A channel's *window* limits the bytes that may be on their way or unread,
-//! and its *credit* is the part of the window that the sender may still use.
+//! A channel's *window* limits the bytes that may be on their way or unread, and its *credit* is the part of
+//! the window that the sender may still use.
 
 use std::time::Duration;
 
@@ -17,7 +16,7 @@ pub(crate) const TUNNEL_SEEK_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) const TUNNELS: usize = FLEET_NODES + 8;
 
 /// The part of [`TUNNELS`] that remote control and metrics may use. It is therefore the maximum size of a
-/// *fleet*, the nodes that this node controls. The other tunnels are left for ports and requests.
+/// fleet. The other tunnels are left for ports and requests.
 pub(crate) const FLEET_NODES: usize = CONNECTIONS_LOW;
 
 /// Maximum number of channels in a tunnel to a node that announces no limit of its own. It is also the
@@ -35,8 +34,7 @@ pub(crate) const TUNNEL_WINDOW: usize = 16 * 1024;
 /// at 100 ms.
 pub(crate) const TUNNEL_WINDOW_MOST: usize = 2 * 1024 * 1024;
 
-/// Maximum number of bytes in one copy on the *express stream*. Small writes are copied to that second
-/// stream, so that they can overtake bulk data. The limit is part of the protocol.
+/// Maximum number of bytes in one copy on the express stream. The limit is part of the protocol.
 pub(crate) const TUNNEL_COPY_BYTES: usize = 2048;
 
 /// Number of unacknowledged bytes at which a tunnel is closed. Only a peer that sends requests and never

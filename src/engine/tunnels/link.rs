@@ -1,11 +1,10 @@
 //! The libp2p stream that currently carries a tunnel.
 //!
 //! A [`Link`] exchanges the hellos, and then moves the bytes of the [`Session`]. It may have a second,
-//! *express* stream, on which copies of small writes overtake bulk data. At the end that initiated the
-//! tunnel, an [`Opener`] opens a new stream when the link fails or a better connection appears.
+//! express stream, on which copies of small writes overtake bulk data. At the end that initiated the tunnel,
+//! an [`Opener`] opens a new stream when the link fails or a better connection appears.
 //!
-//! A *tunnel* carries many byte streams (*channels*) between two peers, and outlasts its libp2p streams. A
-//! *hello* is the first message of each end on a new stream, and says where the tunnel continues.
+//! A hello is the first message of each end on a new stream, and says where the tunnel continues.
 
 use std::{
     io,
@@ -150,8 +149,8 @@ impl Link {
         }
     }
 
-    /// Writes the hello and then the *log*, which holds the outgoing bytes until the peer has acknowledged
-    /// them. It is ready when everything that can be written is flushed, or the link fails.
+    /// Writes the hello and then the log. It is ready when everything that can be written is flushed, or the
+    /// link fails.
     pub(super) fn poll_write(
         &mut self,
         log: &mut SendLog,

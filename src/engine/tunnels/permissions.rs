@@ -115,7 +115,7 @@ impl Permissions {
         if channel.reset.is_some() {
             return Err(Reason::Denied);
         }
-        // A channel is *extra* if its service has many already. Extra channels are refused early, to leave some
+        // A channel is extra if its service has many already. Extra channels are refused early, to leave some
         // memory and file descriptors for the first channels of each service.
         let check_room = |is_extra: bool| {
             let is_scarce = || free_bytes < limits::TUNNEL_BYTES / 8 || ports::spare_files() == 0;

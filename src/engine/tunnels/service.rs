@@ -4,9 +4,7 @@
 //! permitted peer that opens a stream. Permissions come from the grants in the configuration, and from
 //! frontends that serve a service. They are reviewed while a tunnel runs.
 //!
-//! A *tunnel* joins two peers, and each of its *channels* is a byte stream to a *service*: a port, remote
-//! control, the metrics, or a name that a frontend serves. The *initiator* is the end that opens channels. A
-//! *grantee* is the peer, or the private room whose members get a permission.
+//! A channel leads to a service: a port, remote control, the metrics, or a name that a frontend serves.
 
 use std::{
     future::poll_fn,
@@ -99,7 +97,7 @@ struct ServedService {
     /// The peers in `from` that were given by their name in a private room. They are permitted only while
     /// they have that name.
     namings: Vec<Naming>,
-    /// The frontend, which gets the socket of each new channel (a *call*).
+    /// The frontend, which gets the socket of each call.
     calls: Arc<dyn Calls>,
 }
 
@@ -379,8 +377,8 @@ impl Tunnels {
         open.find(|served| served.service == *service).map(|served| &served.calls)
     }
 
-    /// Returns this node and its *fleet*, the nodes that it controls, which `--fleet` lists. Without that
-    /// option, `or_members` allows the members of all rooms instead.
+    /// Returns this node and its fleet, which `--fleet` lists. Without that option, `or_members` allows the
+    /// members of all rooms instead.
     pub(crate) fn fleet(
         &self,
         or_members: bool,

@@ -3,7 +3,7 @@
 //!
 //! Each end writes one sequence of frames, and keeps its bytes in a [`SendLog`] until the other end has
 //! acknowledged them. Each new stream begins with a hello in both directions, and continues with the first
-//! byte that the other end lacks, even in the middle of a frame. Only the *initiator* of the tunnel opens
+//! byte that the other end lacks, even in the middle of a frame. Only the initiator of the tunnel opens
 //! channels. Numbers are big-endian, and counts of bytes wrap at 2^32.
 //!
 //! ```text
@@ -25,10 +25,6 @@
 //!         17 extra     as open, but credit begins at 2,048; only to an end that has sent its places
 //! ```
 //! Frames of other kinds are ignored, and have no payload.
-//!
-//! A *channel* is a byte stream in each direction, which leads to a service such as a port. Its *credit* is
-//! the number of bytes that the receiver allows the sender to send. *Places* and *extra* channels limit how
-//! many channels are open, and are explained in `session/places.rs`.
 
 mod express;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -45,8 +41,7 @@ use super::limits;
 use crate::engine::{api::Reason, limits::SERVICE_NAME_BYTES};
 
 /// Credit is returned, and acknowledgements are requested, in steps of `min(window / 4, TUNNEL_STEP_BYTES)`.
-/// A *window* limits the bytes that are under way: unacknowledged in the log, or granted and unread in a
-/// channel.
+/// The window limits the bytes that are unacknowledged in the log, or granted and unread in a channel.
 const TUNNEL_STEP_BYTES: usize = 128 * 1024;
 
 /// Up to `max(TUNNEL_QUEUE_BYTES, bytes in flight / 4)` bytes may wait to be written to a tunnel's stream.

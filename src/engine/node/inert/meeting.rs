@@ -1,7 +1,6 @@
 //! Replaces `node/meeting.rs` in a build without the mainline DHT.
 //!
-//! The *meeting* is the subsystem that finds peers through the mainline DHT, which is BitTorrent's public
-//! DHT. Here every function does nothing.
+//! Here every function does nothing.
 
 use std::{net::IpAddr, time::Instant};
 

@@ -1,6 +1,6 @@
 //! Replaces `node/snapshot.rs` in a build without metrics, in which no request for a snapshot can exist.
 //!
-//! A *snapshot* holds the current values of all metrics. The type of the request has no values in this build.
+//! The type of the request has no values in this build.
 
 use super::Node;
 use crate::engine::api::SnapshotRequest;

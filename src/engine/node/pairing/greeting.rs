@@ -2,8 +2,6 @@
 //!
 //! A greeting has three lines: the sender's name, the permissions that it grants, and an invitation to a
 //! private room. The last two may be empty.
-//!
-//! In a *pairing*, two nodes that share a short code become *contacts*, which know each other by name.
 
 use libp2p::PeerId;
 

@@ -1,7 +1,7 @@
 //! Notices that the file of the running program was replaced or deleted, as by an upgrade that has not
 //! restarted the node.
 //!
-//! The node reports that as a *fault*, a problem that is shown to the user until its cause is gone.
+//! The node reports that as a fault.
 
 use std::{
     env,

@@ -1,5 +1,5 @@
-//! Loads the transfers that the node has saved before its restart. A *record* is the saved state of one
-//! transfer, in a file with a number as its name. A *slot* is a transfer in the node's list.
+//! Loads the transfers that the node has saved before its restart. Each record is a file with a number as its
+//! name.
 //!
 //! Most records become slots at once. A record waits in [`PendingRecords`] if its file cannot be read yet, or
 //! if the disk of its received file does not respond.

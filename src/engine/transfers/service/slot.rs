@@ -3,8 +3,7 @@
 //! A slot waits for its peer with a future ([`Wait`]) that the service polls. Anything that blocks is a
 //! [`Job`], which the service runs on a worker thread.
 //!
-//! The sender *offers* the file, again after each interruption, and the receiver replies with a *verdict*. An
-//! *upload* is a file whose bytes a client passes to this node for sending.
+//! An *upload* is a file whose bytes a client passes to this node for sending.
 
 use std::{
     io,

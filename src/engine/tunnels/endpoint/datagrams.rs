@@ -4,8 +4,7 @@
 //! travels in the channel's byte stream, prefixed with its length as two big-endian bytes. A datagram that
 //! cannot be sent soon is dropped, because its sender has counted it as lost anyway.
 //!
-//! A *channel* is one of the byte streams in a tunnel between two peers, and a *flow* is a channel that
-//! carries datagrams.
+//! A *flow* is a channel that carries datagrams.
 
 use std::{
     io::{self, Read},
@@ -32,8 +31,7 @@ use crate::engine::{
 const UDP_QUEUE_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Idle timeout of an extra flow whose latest datagram came from the peer, while other channels wait for a
-/// *place*: a tunnel allows only a limited number of open channels. A flow is *extra* if its service has many
-/// channels already.
+/// place.
 const ANSWERED_FLOW_IDLE: Duration = Duration::from_millis(100);
 
 /// Idle timeout of an extra flow that may still get an answer, while other channels wait for a place.

@@ -1,14 +1,10 @@
 //! The protocol `/warren/tunnel/express/1.0.0`, by which keystrokes overtake the bulk data of other channels.
 //! This module does no I/O.
 //!
-//! A tunnel between two peers carries many byte streams, its *channels*, on one main stream. The *initiator*
-//! is the end that has opened the tunnel. The *log* holds the bytes for the main stream until the peer has
-//! acknowledged them.
-//!
 //! In one ordered stream, each byte waits for all bytes before it, and for the retransmission of each lost
 //! packet. So the data of a *sparse* channel, one that sends little, is also copied to a second stream, which
 //! the initiator opens beside each main stream. The receiver uses whichever arrives first. Nothing depends on
-//! a copy: it may be omitted, and a peer need not know this protocol.
+//! a copy: it may be omitted.
 //!
 //! ```text
 //! copy    tunnel: 4    the last four bytes of the two ends' random session IDs, XORed

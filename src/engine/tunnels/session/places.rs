@@ -1,19 +1,13 @@
 //! Limits the number of channels in a tunnel, and decides which of them wait. This module does no I/O and
 //! takes the time as an argument.
 //!
-//! A *channel* is one of the byte streams in a tunnel between two peers. The end that opens it is the
-//! *initiator*, and it leads to a *service*, such as a port. Its *window* limits the bytes that may be on
-//! their way or unread.
+//! Each open channel occupies one *place*. Each end announces its number of places in its first frame. A
+//! service may take a place while its open channels number less than 16 times the free places, so some places
+//! always remain for other services. Of 1,280 places, for example, one service gets 1,205. A channel without
+//! a place waits at the initiator, and so does a channel to a port that the other end has refused as busy.
 //!
-//! Each open channel occupies one *place*. Each end announces its number of places in its first frame. An end
-//! that does not is of version 0.2, and has 128. A service may take a place while its open channels number
-//! less than 16 times the free places, so some places always remain for other services. Of 1,280 places, for
-//! example, one service gets 1,205. A channel without a place waits at the initiator, and so does a channel
-//! to a port that the other end has refused as busy.
-//!
-//! The first 32 channels of a service behave as in 0.2. Further ones are *extra*. If both ends know of extra
-//! channels, their windows start small, and stay small while memory is scarce, so that a thousand of them fit
-//! on a router.
+//! A service's channels beyond the first 32 are *extra*. Their windows start small, and stay small while
+//! memory is scarce, so that a thousand of them fit on a router.
 
 use std::time::Instant;
 
@@ -83,7 +77,7 @@ impl<E> Session<E> {
         }
     }
 
-    /// Returns the *tags* of this end and of the other end. A tag is four bytes of an end's session ID, by
+    /// Returns the tags of this end and of the other end. A tag is four bytes of an end's session ID, by
     /// which datagrams that travel outside the tunnel's stream address that end. The second is `None` unless
     /// the other end accepts such datagrams, which it shows by announcing its places.
     pub(in crate::engine::tunnels) fn tags(&self) -> (u32, Option<u32>) {
