@@ -9,9 +9,7 @@
 //! does no I/O of its own. Clients of this node get each other's messages at once, without waiting for the
 //! room.
 //!
-//! A *turn* is one poll of the server's task. The work in a turn is bounded, so that other tasks get to run.
-//! An *envelope* is a signed message of the room, and can carry several MQTT messages. The *journal* is the
-//! file in which sessions survive a crash, and a *commit* is one write to it.
+//! A turn is one poll of the server's task. The work in a turn is bounded, so that other tasks get to run.
 //!
 //! Section numbers such as (3.1.2) refer to the MQTT 5 specification.
 
@@ -150,14 +148,13 @@ impl MqttServer {
         MqttServer { files, origins, ..self }
     }
 
-    /// Sets whether persistent sessions get messages that arrive late, after the node has reported a *gap*
-    /// for them, which means that they were missing and could not be fetched.
+    /// Sets whether persistent sessions get messages that arrive late, after the node has reported a gap for
+    /// them.
     pub(crate) fn with_late_if(self, wants_late: bool) -> Self {
         MqttServer { wants_late, ..self }
     }
 
-    /// Sets whether a leaf prefixes its clients' topics with its name. A *leaf* is a node that takes part in
-    /// the room only through one member, its *hub*.
+    /// Sets whether a leaf prefixes its clients' topics with its name.
     pub(crate) fn with_site_if(self, is_site: bool) -> Self {
         MqttServer { is_site, ..self }
     }
@@ -182,7 +179,7 @@ impl MqttServer {
         broker.history = self.session_file.as_ref().map(SessionFile::history_kind).unwrap_or_default();
         broker.is_site = self.is_site;
         broker.started_at = boot::BootTime::now();
-        // Payloads that are too large for an envelope are stored by the node, as *bodies*.
+        // The node stores the payloads that are too large for an envelope.
         broker.payloads.node = Some((node.clone(), config.room.clone()));
         let mut server = Server {
             session_file: self.session_file,
@@ -207,8 +204,8 @@ impl MqttServer {
     }
 }
 
-/// Returns a random ID for a broker's *series*: the numbered sequence of envelopes that the broker sends
-/// between its start and its stop. The IDs from `MQTT_UNQUEUED_SERIES` up are left to `poll_stored`.
+/// Returns a random ID for a broker's series. The IDs from `MQTT_UNQUEUED_SERIES` up are left to
+/// `poll_stored`.
 fn random_series() -> u32 {
     fastrand::u32(..limits::MQTT_UNQUEUED_SERIES)
 }
@@ -292,10 +289,9 @@ impl Server {
 
     /// Restores sessions whose files could be read only after the server had started.
     ///
-    /// Stored sessions have their own *cursor*, which records how far they have read the *log*: the room's
-    /// messages, in the order in which this node delivers them. If there is such a cursor, the server
-    /// therefore disconnects all clients, and continues with a new broker. It also does so if clients have
-    /// published meanwhile, because the series that `poll_stored` has marked must end.
+    /// Stored sessions have their own cursor. If there is such a cursor, the server therefore disconnects all
+    /// clients, and continues with a new broker. It also does so if clients have published meanwhile, because
+    /// the series that `poll_stored` has marked must end.
     fn load_late(&mut self, files: stored::Files, cx: &mut Context<'_>) {
         let Some(session_file) = &mut self.session_file else { return };
         let Some((node, room)) = self.broker.payloads.node.clone() else { return };
@@ -374,8 +370,7 @@ impl Server {
         let mut incomplete_bytes = 0;
         // The size of the largest incomplete input, and the index of its client.
         let mut largest_input = (0, 0);
-        // A client is *paused* while the broker cannot handle its next packet. The first pass serves the
-        // paused clients, and the second pass the others.
+        // The first pass serves the paused clients, and the second pass the others.
         for was_paused in [true, false] {
             let mut at = 0;
             for _ in 0..self.clients.len() {
@@ -425,7 +420,7 @@ impl Server {
     }
 
     /// Fills each client's output from its session, and writes as much as the socket accepts. Then tells the
-    /// broker whether a subscriber is *congested*: its queue is so long that publishers have to wait.
+    /// broker whether a subscriber is congested.
     fn write(&mut self, cx: &mut Context<'_>) {
         let mut congested_until = None;
         for client in &mut self.clients {

@@ -9,8 +9,7 @@
 //! rest     = length of payload u16 (big-endian), length of the signature u8, signature, payload, others
 //! ```
 //!
-//! An *envelope* is a signed message as it travels. A *gossip link* is the stream on which two connected
-//! peers pass gossip to each other. In a private room, it pads messages to hide their length.
+//! In a private room, the gossip link between two peers pads messages to hide their length.
 
 use libp2p::PeerId;
 

@@ -4,9 +4,7 @@
 //! A message that is not accepted is ignored: it is not shown, stored or forwarded. It is not reported as
 //! invalid, since other members forward it in good faith.
 //!
-//! An *envelope* is a signed message as it travels. It can carry a batch of several *lines*, each of which
-//! counts as one message. A *live* envelope is one that has arrived by gossip, and not from a neighbour's
-//! history.
+//! Each message of a batch counts separately.
 
 use std::time::{Duration, Instant};
 
@@ -50,8 +48,8 @@ impl Authors {
         features::MODERATION.is_built && self.denied.contains(author)
     }
 
-    /// Charges the lines of a live envelope to its author, and returns whether they are within the rate.
-    /// Either all lines of an envelope are accepted, or none.
+    /// Charges the messages of a live envelope to its author, and returns whether they are within the rate.
+    /// Either all messages of an envelope are accepted, or none.
     pub(super) fn try_charge(&mut self, author: &PeerId, lines: u32, now: Instant) -> bool {
         !features::MODERATION.is_built
             || self.rate.as_ref().is_none_or(|rate| self.rates.try_charge(rate, author, lines, now))
@@ -74,7 +72,7 @@ impl Authors {
             || self.rate.as_ref().is_none_or(|rate| rates.try_charge(rate, author, lines, sent))
     }
 
-    /// Counts lines that exceeded the rate. If a report is due, returns the count since the last report.
+    /// Counts messages that exceeded the rate. If a report is due, returns the count since the last report.
     pub(super) fn count_excess(&mut self, lines: u32, now: Instant) -> Option<usize> {
         self.excess.add(lines as usize);
         self.excess.take(now, now + limits::AUTHOR_REPORT)
@@ -83,9 +81,9 @@ impl Authors {
 
 impl AuthorRates {
     fn try_charge(&mut self, rate: &Rate, author: &PeerId, lines: u32, now: Instant) -> bool {
-        // A batch cannot be split, and may have more lines than the burst. So only one line has to fit now,
-        // and the others are charged as a debt. A bucket is the time at which it is full again, so the debt
-        // moves that time further ahead.
+        // A batch cannot be split, and may have more messages than the burst. So only one message has to fit
+        // now, and the others are charged as a debt. A bucket is the time at which it is full again, so the
+        // debt moves that time further ahead.
         let debt_lines = lines.min(limits::BATCH_MESSAGES as u32).saturating_sub(1);
         let Some(bucket) = rate.take_many(self.0.get(author).copied(), lines - debt_lines, now) else {
             return false;

@@ -6,8 +6,8 @@
 //! node estimates the current time by these rules:
 //!
 //! 1. It uses the system clock, if that is plausible. No single peer can override it.
-//! 2. If it has *neighbours* (connected members of its rooms) in at least [`limits::CLOCK_NETWORKS`] IP
-//!    networks, and none of them agrees with the system clock, it uses their median.
+//! 2. If it has neighbours in at least [`limits::CLOCK_NETWORKS`] IP networks, and none of them agrees with
+//!    the system clock, it uses their median.
 //! 3. Without a plausible system clock it uses the median of the neighbours, even if there is only one.
 //!
 //! Each [`Timestamp`] of this node is later than all its earlier ones, and than the messages that it answers.

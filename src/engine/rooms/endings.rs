@@ -1,9 +1,8 @@
-//! Records how this node's latest runs have ended. The node sends these *endings* to the other members, so
-//! that they notice if the last messages of a run never reached them.
+//! Records how this node's latest runs have ended. The node sends these endings to the other members, so that
+//! they notice if the last messages of a run never reached them.
 //!
-//! A *run* is the sequence of messages (*messages*) that an author numbers from 0 in a room. Each start of
-//! the node begins a new run, so not even a restored backup uses a number twice. A run is *cut* if its author
-//! cannot know how many messages it had, as after a crash.
+//! Each start of the node begins a new run, so not even a restored backup uses a number twice. A run is *cut*
+//! if its author cannot know how many messages it had, as after a crash.
 //!
 //! ```text
 //! Header::endings = ending*                          the earliest run first
@@ -228,8 +227,8 @@ impl Endings {
         }
     }
 
-    /// Records the beginning of a run. `post` is its first message, as a validated message on its way to the
-    /// readers. `is_stored` says that the run's messages are acknowledged only once they are on disk.
+    /// Records the beginning of a run. `batch` is its first message. `is_stored` says that the run's messages
+    /// are acknowledged only once they are on disk.
     pub(super) fn begin(&mut self, room: &Room, batch: &Batch, is_stored: bool) {
         let mut flags = OPEN;
         if is_stored {
@@ -314,7 +313,7 @@ impl Ending {
     }
 }
 
-/// Decodes the `endings` that came with `post`, and returns a goodbye for each ended run. A goodbye is a
+/// Decodes the `endings` that came with `batch`, and returns a goodbye for each ended run. A goodbye is a
 /// batch without messages that marks the end of a run. It is dated like the run's first message.
 pub(super) fn goodbyes(batch: &Batch, mut endings: &[u8]) -> Vec<Batch> {
     let mut goodbyes = Vec::new();

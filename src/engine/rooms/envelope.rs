@@ -48,11 +48,6 @@
 //! those of libp2p keys: ed25519 as in RFC 8032; secp256k1 as ECDSA over SHA-256 in DER, with the lower of
 //! the two valid values of `s`. Envelopes of an ed25519 key of small order are ignored: one signature is
 //! valid for any content.
-//!
-//! One envelope can carry several messages, called *messages*. A *run* is the series of messages that an
-//! author numbers from 0 after a start. A *retained value* is the message that members keep as the current
-//! one of its *subject*, a label such as `kitchen/temp`. A *leaf* is a device that reaches a room only
-//! through one member, its *hub*. Numbers such as 0.2 are releases of warren.
 
 mod header;
 mod large;
@@ -163,7 +158,7 @@ impl Body {
     }
 
     /// Returns how many messages this counts as, in statistics and for rate limits. An envelope with the
-    /// numbered messages of an MQTT server (a *series*) counts as one, as in 0.2.
+    /// numbered messages of an MQTT server (a series) counts as one, as in 0.2.
     pub(crate) fn messages(&self) -> u32 {
         match self {
             Body::Said(content) if !content.is_of_series() => content.messages(),
@@ -191,8 +186,7 @@ impl Body {
 }
 
 impl Batch {
-    /// Converts a validated envelope into a *batch*, the form in which a message is put in order and appended
-    /// to the room's log.
+    /// Converts a validated envelope into a batch.
     pub(crate) fn new(envelope: Envelope, header: &Header, id: MessageId, origin: Origin) -> Self {
         let Envelope { author, room, nick, time, body } = envelope;
         let is_goodbye = matches!(body, Body::Gone);
@@ -400,7 +394,7 @@ pub(crate) fn seal_with_header(
         offline_after: header.offline_after.map_or(0, |time| time.seconds().into()),
         profile: header.profile.clone(),
     }
-    // This moves the reference to a large value from `bytes` to `large`.
+    // This moves the reference to a large payload from `bytes` to `large`.
     .pack_large()
     .sign(key)
 }

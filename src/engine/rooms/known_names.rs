@@ -167,7 +167,7 @@ impl KnownNames {
     }
 }
 
-/// Fails if `room` is a *new public room* of a user who has private rooms: a name that is not among `names`,
+/// Fails if `room` is a new public room of a user who has private rooms: a name that is not among `names`,
 /// which have each known name with whether it is private. Such a name may be a private room's with a typing
 /// error, so only a `join` or an option may lead there.
 pub(crate) fn refuse_new_public(room: &Room, names: &[(Room, bool)]) -> Result<(), Refusal> {

@@ -1,7 +1,4 @@
 //! Limits of envelopes, clocks, members, authors, and the order in which messages are delivered.
-//!
-//! An *envelope* is a signed message as it travels, and a *message* is one message of a user or program. A
-//! *neighbour* is a member of a room to which this node is connected.
 
 use std::time::Duration;
 
@@ -44,8 +41,8 @@ const _: () = assert!(MUTED_FILE_BYTES as usize >= MUTED * (PEER_ID_CHARS + 2));
 const _: () =
     assert!(IDENTIFY_ADDRESS_BYTES + BROWSER_ADDRESS_BYTES + 25 * 48 + KEY_BYTES + 256 < IDENTIFY_BYTES);
 
-/// Maximum bytes of messages that one exchange carries in each direction. An *exchange* is one stream on
-/// which two neighbours compare their histories of a room. If more remain, another exchange follows at once.
+/// Maximum bytes of messages that one exchange carries in each direction. If more remain, another exchange
+/// follows at once.
 pub(crate) const HISTORY_SYNC_BYTES: usize = 1024 * 1024;
 
 /// Interval between the history exchanges that one peer may begin, once its burst is spent.
@@ -75,21 +72,19 @@ pub(crate) const SIGNATURE_BYTES: usize = 96;
 /// Maximum bytes of a whole envelope. A longer one is rejected before it is parsed.
 pub const ENVELOPE_BYTES: usize = TEXT_BYTES + 1024;
 
-/// Maximum bytes of the padded envelope in a *frame*, the encrypted form of an envelope in a private room.
-/// The rest of the frame takes 160.
+/// Maximum bytes of the padded envelope in a frame of a private room. The rest of the frame takes 160.
 pub(crate) const FRAME_MESSAGE_BYTES: usize = ENVELOPE_BYTES - 160;
 
 /// The sizes in bytes to which messages of a private room are padded, so that most chat messages look the
 /// same.
 pub(crate) const FRAME_SIZES: [usize; 5] = [512, 1024, 4096, 16 * 1024, FRAME_MESSAGE_BYTES];
 
-/// Maximum number of edits of one message. The message that deletes the message carries a *replacement* (a
-/// new version) for the message and for each edit, and has to fit into one envelope.
+/// Maximum number of edits of one message. The correction that deletes the message carries a replacement for
+/// the message and for each edit, and has to fit into one envelope.
 pub(crate) const EDITS: u8 = 12;
 
 /// Maximum number of edits that a search for stray edits holds until it reaches the edited messages, at about
-/// 100 bytes each. A *stray* edit is one that the deletion of its message has missed. An edit usually follows
-/// its message closely, so a search holds only a few.
+/// 100 bytes each. An edit usually follows its message closely, so a search holds only a few.
 pub(crate) const SEARCHED_EDITS: usize = 4096;
 
 const _: () = assert!((EDITS as usize + 1) * (FRAME_SIZES[1] + 160) < TEXT_BYTES);
@@ -155,17 +150,17 @@ pub(crate) const CLOCK_NETWORKS: usize = 3;
 /// Maximum downtime after which a node believes its system clock without a neighbour that agrees.
 pub(crate) const CLOCK_PAUSE: Duration = Duration::from_secs(2 * 365 * 24 * 60 * 60);
 
-/// A node stores an *upper bound* of its timestamps on disk, so that they still increase after a restart.
-/// This is how far ahead of its clock it sets that bound. After a power cut its messages are at most this
-/// much ahead, if it sends one before it knows the time.
+/// A node stores an upper bound of its timestamps on disk, so that they still increase after a restart. This
+/// is how far ahead of its clock it sets that bound. After a power cut its messages are at most this much
+/// ahead, if it sends one before it knows the time.
 pub(crate) const CLOCK_RESERVE: Duration = Duration::from_secs(6 * 60 * 60);
 
 /// The possible bounds on how far a node's timestamps are ahead of its system clock. After a crash, the node
 /// continues ahead of the time by the smallest bound that its timestamps had kept to.
 pub(crate) const CLOCK_LEADS: [Duration; 2] = [Duration::from_secs(1), CLOCK_FOLLOWED];
 
-/// How long the first *announcement* (a message that says that its author is online) after a power cut waits
-/// to learn the time from a neighbour's announcement, or from NTP. It is longer than [`PRESENCE_INTERVAL`].
+/// How long the first announcement after a power cut waits to learn the time from a neighbour's announcement,
+/// or from NTP. It is longer than [`PRESENCE_INTERVAL`].
 pub(crate) const CLOCK_WAIT: Duration = Duration::from_secs(12);
 
 /// The next upper bound is persisted when the clock has come this close to the stored one.
@@ -222,9 +217,6 @@ const _: () = assert!(EVENT_BYTES > 16 * ENVELOPE_BYTES);
 const _: () = assert!(CONTROL_EVENT_BYTES > 16 * ENVELOPE_BYTES);
 
 // ---- delivery -----------------------------------------------------------------------------------
-//
-// A *run* is the series of messages that an author numbers from 0 after a start. A *hole* is a range of
-// messages that are missing before a received one, and a *round* asks several neighbours for them.
 
 /// Maximum number of authors per room whose messages are put in order, at 250 bytes each. The author that has
 /// been silent longest is evicted.
@@ -328,9 +320,6 @@ const _: () = assert!(RELAY_SLOW_BURST as usize * 1024 > ENVELOPE_BYTES);
 pub(crate) const RUN_AGE_ERROR: Duration = Duration::from_secs(1);
 
 // ---- hubs and leaves ----------------------------------------------------------------------------
-//
-// A *leaf* is a device that reaches a room only through one member, its *hub*. A *command* is a message that
-// goes to a leaf.
 
 /// Maximum number of commands whose offsets a hub keeps in memory, at about 30 bytes each. For a leaf that
 /// has missed older commands, the hub searches the log.
@@ -343,7 +332,7 @@ pub(crate) const BRIDGE_COMMIT_DELAY: Duration = Duration::from_millis(250);
 /// Maximum bytes of leaves' messages in one batch. With the envelope's own bytes, they fill a frame of 4 KiB.
 pub(crate) const BRIDGED_BATCH_BYTES: usize = 3600;
 
-/// Maximum bytes of a single *record*, the encoding of one message in a batch. It leaves 7 bytes of the
+/// Maximum bytes of a single record, the encoding of one message in a batch. It leaves 7 bytes of the
 /// envelope's content for the batch's own subject and `series` field.
 pub(crate) const BRIDGED_RECORD_BYTES: usize = TEXT_BYTES - 7;
 

@@ -1,8 +1,8 @@
 //! Tracks the online members of a room, and schedules this node's announcements there.
 //! `service/membership/presence.rs` feeds it with events. It does no I/O and takes the time as an argument.
 //!
-//! A *neighbour* is a connected peer that is subscribed to the room. It is a member from its subscription on,
-//! and any other peer from its first message on. Members announce themselves when they join, when another
+//! A connected peer is a member from its subscription to the room on, and any other peer from its first
+//! message on. Members send an *announcement*, which says that they are online, when they join, when another
 //! member joins, and periodically. They send a goodbye when they leave.
 //!
 //! Anybody can make up members. So a full table evicts a member of the IP network whose peers have delivered
@@ -42,9 +42,8 @@ const VERSION_UNKNOWN_TIME: Duration = Duration::from_secs(3);
 /// whose members all restart at once.
 const DEPARTED_NAMES: usize = limits::FEW_MEMBERS;
 
-/// Minimum time between two *typing marks* of a member (signals that its user is typing) that this node shows
-/// and forwards. It is shorter than [`limits::TYPING_SEND_INTERVAL`], since the network may move two marks closer
-/// together.
+/// Minimum time between two typing marks of a member that this node shows and forwards. It is shorter than
+/// [`limits::TYPING_SEND_INTERVAL`], since the network may move two marks closer together.
 const TYPING_SHOW_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The members of one room, without this node.

@@ -1,7 +1,6 @@
 //! Writes and reads the [`NameNotes`]: files outside the state directory that list a node's private room
-//! names. The commands `warren pub` and `warren sub` read these *notes* when they cannot ask the node, so
-//! that they do not mistake a private room for a public one. The node reads its own note when its state is
-//! lost.
+//! names. The commands `warren pub` and `warren sub` read these notes when they cannot ask the node, so that
+//! they do not mistake a private room for a public one. The node reads its own note when its state is lost.
 //!
 //! A note has the format of [`known_names`](super::known_names), with private names only. Every user can read
 //! the note beside a control socket, so that note has the SHA-256 of each name instead.

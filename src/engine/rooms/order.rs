@@ -1,19 +1,14 @@
 //! The ordering stage of a room. Live, fetched and stored messages pass through it, and leave for the room's
 //! log in their authors' order. It does no I/O and takes the time as an argument.
 //!
-//! The *log* has the room's messages in the order in which this node delivers them, and an *offset* is a
-//! position in it. *Readers* are the clients that follow the log. A *neighbour* is a connected member.
-//!
-//! A *batch* is a validated envelope, which has any number of *messages* (single messages). An author numbers
-//! its messages from 0 after each start, and one such sequence is a *run*. A batch whose number follows the
-//! previous one is appended to the log at once. Any other batch is *held*, and neighbours are asked in a
-//! [`Round`]. There are two cases:
+//! A batch whose number follows the previous one is appended to the log at once. Any other batch is *held*,
+//! and neighbours are asked in a [`Round`]. There are two cases:
 //!
 //! - **A beginning**: the first batch of an author or of a run, or a batch without a number. Nothing shows
 //!   whether something came before it, so it waits only until the neighbours have answered.
 //! - **A hole**: numbers are missing. They are given up when no member of a private room has them, or after
-//!   [`limits::ORDER_PATIENCE`]. That is reported as a *gap*, unless the messages were written before this
-//!   node listened. Such older messages are awaited only if a resuming reader would miss them.
+//!   [`limits::ORDER_PATIENCE`]. That is reported as a gap, unless the messages were written before this node
+//!   listened. Such older messages are awaited only if a resuming reader would miss them.
 //!
 //! [`Trigger::release`] decides both cases.
 //!
@@ -185,8 +180,8 @@ impl Order {
         }
     }
 
-    /// Whether a *goodbye*, a batch without messages that tells where a run has ended, has yet to be
-    /// appended. The goodbye comes from its author's list of ended runs.
+    /// Whether a goodbye, a batch without messages that tells where a run has ended, has yet to be appended.
+    /// The goodbye comes from its author's list of ended runs.
     pub(crate) fn is_goodbye_pending(&self, goodbye: &Batch) -> bool {
         let id = (author_of(&goodbye.author), goodbye.place.run);
         match self.ledger.get(id) {

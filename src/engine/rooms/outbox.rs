@@ -1,10 +1,6 @@
 //! Stores this node's chat messages until another member has them. `service/sending/dispatch.rs` sends them,
 //! and `service/sending/receipts.rs` finds out when they have arrived.
 //!
-//! A *message* is one chat message, and its *envelope* is the signed form in which it travels. A *tray* is
-//! the queue of one room. A *receipt* is a neighbour's answer which shows that it has a message. The
-//! *publisher* is the part of the node that signs and sends messages.
-//!
 //! A message is signed only when a member is online. So it is encrypted with the room's latest key, which a
 //! device that was removed meanwhile lacks. Its envelope is stored before it is sent. After a crash the same
 //! envelope is sent again, and a member that already has it drops the copy.
@@ -195,7 +191,7 @@ impl Outbox {
         }
     }
 
-    /// Returns the tray for a room, and creates it if necessary.
+    /// Returns the queue for a room, and creates it if necessary.
     pub(super) fn tray(&mut self, to: Destination) -> &mut RoomQueue {
         let at = self.trays.iter().position(|tray| tray.to.allows(&to)).unwrap_or(self.trays.len());
         match self.trays.get_mut(at) {
@@ -213,7 +209,7 @@ impl Outbox {
         &mut self.trays[at]
     }
 
-    /// Returns the tray of the message with this ID, and the message's index in that tray.
+    /// Returns the queue of the message with this ID, and the message's index in that queue.
     pub(super) fn find(&mut self, id: u64) -> Option<(&mut RoomQueue, usize)> {
         self.trays
             .iter_mut()

@@ -1,4 +1,4 @@
-//! Signs and verifies the messages of plain rooms: bare text under libp2p's pubsub policy *StrictSign*, for
+//! Signs and verifies the messages of plain rooms: bare text under libp2p's pubsub policy `StrictSign`, for
 //! programs that do not know warren's envelopes.
 //!
 //! A message has its author, a sequence number that rises, and a signature over `libp2p-pubsub:` and the

@@ -1,10 +1,5 @@
 //! Encodes series and batches. In a *series*, which the MQTT server sends, envelopes are numbered so that a
-//! receiver can restore their order. A *batch* is one envelope with several values, which share its
-//! signature.
-//!
-//! A *value* is a message for programs, labelled with a *subject* such as `kitchen/temp`. An *envelope* is a
-//! signed message as it travels. A *retained* value is kept as the current one of its subject, and the
-//! payload of a *large* value is fetched separately.
+//! receiver can restore their order. A batch is one envelope with several values, which share its signature.
 //!
 //! ```text
 //! Data::series = id u32, number u32, qos u8, properties      (big-endian; the last two are those of a single value)
@@ -106,8 +101,8 @@ impl<'a> Iterator for Values<'a> {
 }
 
 impl Content {
-    /// Packs up to `max_lines` of the first `lines` into a batch, and returns it with the number of messages
-    /// packed. Returns `None` if the first message has to be sent alone.
+    /// Packs up to `max_messages` of the first `messages` into a batch, and returns it with the number of
+    /// messages packed. Returns `None` if the first message has to be sent alone.
     pub(crate) fn batch_of(
         messages: &mut dyn Iterator<Item = &Content>,
         max_messages: usize,

@@ -10,9 +10,6 @@
 //! All of these parts work on the [`Shared`] parts: the clocks, the membership, the log and the schedule of
 //! exchanges. The shared parts never call the others. They queue events instead, which [`Rooms::route`]
 //! passes on after each step.
-//!
-//! A *message* is one message, and the *log* has a room's messages in the order of delivery. A *neighbour* is
-//! a connected member, and an *exchange* is a stream on which two neighbours compare their histories.
 
 pub(super) mod bridge;
 mod bridged_message;
@@ -112,10 +109,10 @@ pub(crate) struct Rooms {
     /// Searches the history for earlier edits of a message that were left behind when this node deleted the
     /// message.
     stray_edits: StrayEdits,
-    /// Tracks which messages refer to large values, whose payloads are fetched separately.
+    /// Tracks which messages refer to large payloads.
     references: References,
-    /// Reads from the log the messages that cross between a *leaf*, a node outside the room, and its *hub*,
-    /// the one member that it connects to. Only a build with leaves has it.
+    /// Reads from the log the messages that cross between a leaf and its hub. Only a build with leaves has
+    /// it.
     outbound: Optional<Outbound, { features::LEAVES.is_built as usize }>,
 }
 
@@ -147,8 +144,8 @@ pub(crate) enum RoomEvent {
     Neighbour(Room, PeerId),
     /// A member announces its addresses.
     Addresses(Room, PeerId, Vec<Multiaddr>),
-    /// A member announces the *card* of its mailbox, the node that stores its direct messages while it is
-    /// offline. The card may be empty. Only occurs in a build that addresses single peers.
+    /// A member announces the card of its mailbox. The card may be empty. Only occurs in a build that
+    /// addresses single peers.
     Card(PeerId, Vec<u8>),
     /// A member left.
     Gone(Room, PeerId),
@@ -232,8 +229,7 @@ impl Rooms {
 
     /// Passes received messages from gossip to the readers:
     ///
-    /// 1. [`Intake::validate_next_gossip`] validates a message, and gives it to the log as a *batch*: a
-    ///    validated message on its way to the readers.
+    /// 1. [`Intake::validate_next_gossip`] validates a message, and gives it to the log as a batch.
     /// 2. [`RoomLog::push`] puts the batch in order, and queues a [`LogEvent::Appended`] for each batch that
     ///    is ready.
     /// 3. [`Self::route`] passes those events on to [`Readers::deliver`].
@@ -418,7 +414,7 @@ impl Rooms {
         }
     }
 
-    /// Serves an *errand*: a request for data of the log from the task of an exchange.
+    /// Serves a request for data of the log from the task of an exchange.
     fn on_errand(&mut self, errand: DataRequest) {
         if let Need::Wants(runs) = &errand.need {
             self.sending.confirm_listed_messages(&errand.room, &errand.peer, runs, &self.shared);
@@ -549,8 +545,7 @@ impl Rooms {
     }
 
     /// If the history's disk has just come back, lets readers and neighbours get what the disk has. Returns
-    /// the rooms whose ledgers were merged with the stored ones. A *ledger* records which messages have
-    /// arrived.
+    /// the rooms whose ledgers were merged with the stored ones.
     fn poll_recovered_disk(&mut self) -> Vec<Room> {
         if features::HISTORY.is_built
             && let Some(merged) =
@@ -620,8 +615,8 @@ pub(crate) enum Requester {
     Broker(Box<LogRequest>),
     /// The link between a hub and a leaf.
     Bridge(Box<BridgePage>),
-    /// A hub's search for the subject prefixes under which members publish. The number is the *offset*, the
-    /// position in the log, that the search has reached.
+    /// A hub's search for the subject prefixes under which members publish. The number is the offset in the
+    /// log that the search has reached.
     Prefixes(u64),
     /// A client's search for words.
     Search(Box<Search>, Sender<Result<Answer, Refusal>>),
@@ -635,8 +630,7 @@ pub(crate) enum Requester {
     Listing(Box<Listing>, Sender<Result<Answer, Refusal>>),
     /// The backlog, which shows the latest messages before the offset `end` to a person.
     Backlog { is_chat: bool, end: u64 },
-    /// Nobody waits for the answer. The query only loads into the ledger the records of *runs*: the messages
-    /// that an author has numbered since one start.
+    /// Nobody waits for the answer. The query only loads into the ledger the records of runs.
     Ledger,
 }
 

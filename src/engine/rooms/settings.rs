@@ -14,7 +14,7 @@ use crate::{
 
 /// The settings from which [`Rooms`](super::Rooms) is created.
 pub(crate) struct Settings<'a> {
-    /// Whether to send bare text instead of *envelopes*, warren's own format for signed messages.
+    /// Whether to send bare text instead of envelopes.
     pub(crate) plain: bool,
     /// The maximum age and size of the history.
     pub(crate) keep: Keep,
@@ -28,8 +28,7 @@ pub(crate) struct Settings<'a> {
     pub(crate) jobs_dir: Option<std::path::PathBuf>,
     /// The file with the upper bound of this node's timestamps.
     pub(crate) clock_file: Option<&'a Path>,
-    /// The file that records how this node's runs have ended. A *run* is the sequence of messages that the
-    /// node has numbered since one start.
+    /// The file that records how this node's runs have ended.
     pub(crate) runs_file: Option<std::path::PathBuf>,
     /// The file of the chat messages that no other member has yet.
     pub(crate) outbox_file: Option<std::path::PathBuf>,

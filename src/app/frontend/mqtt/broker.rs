@@ -1,17 +1,10 @@
 //! The broker: it owns the sessions, and decides which session gets which message.
 //!
-//! The server passes in the bytes from clients and the envelopes (signed messages) of the room. It takes out
-//! the bytes for clients, and the envelopes for the room. The broker does no I/O of its own, and gets the
-//! time at the beginning of each *turn*, which is one poll of the server's task. The submodules each add a
-//! part of `impl Broker`.
+//! The server passes in the bytes from clients and the envelopes of the room. It takes out the bytes for
+//! clients, and the envelopes for the room. The broker does no I/O of its own, and gets the time at the
+//! beginning of each turn of the server. The submodules each add a part of `impl Broker`.
 //!
-//! - A *series* is the numbered sequence of envelopes that a broker sends between its start and its stop. An
-//!   envelope's *position* is its series and its number.
-//! - The *log* is the room's messages in the order in which this node delivers them.
-//! - Of two retained messages on one topic, the one with the higher *rank* wins. The room assigns the ranks.
-//! - A *persistent* session outlives its connection. A *restored* one was read from disk after a restart.
-//! - A connection is *paused* while its next packet cannot be handled. It is *congested* while its queue is
-//!   so long that publishers wait for it, and *slow* once they have given up waiting.
+//! Of two retained messages on one topic, the one with the higher rank wins. The room assigns the ranks.
 
 mod catching_up;
 mod commits;
@@ -72,7 +65,7 @@ use crate::{
 const UNRETAINED_RANK: u64 = u64::MAX;
 
 pub(super) struct Broker {
-    /// The sessions. Connections refer to a session by its index, which is called a *slot*.
+    /// The sessions. Connections refer to a session by its index, which is called a slot.
     sessions: Vec<Session>,
     users: Users,
     /// The broker's copy of the room's retained messages.
@@ -85,8 +78,7 @@ pub(super) struct Broker {
     allowance: MemoryAllowance,
     /// The clients' messages that wait to be sent to the room.
     pub(super) outbox: Outbox,
-    /// The progress of the *journal*, the file in which sessions survive a crash. A *commit* is one write to
-    /// it.
+    /// The progress of the journal.
     pub(super) commits: Commits,
     /// Where the node keeps the room's messages.
     pub(super) history: HistoryKind,
@@ -101,8 +93,7 @@ pub(super) struct Broker {
     pub(super) room_state: RoomState,
     /// Whether the stored sessions cannot be read yet. Persistent clients are refused meanwhile.
     pub(super) lacks_sessions: bool,
-    /// Set if this node is a *leaf*, which takes part in the room only through one member, its *hub*. Clients
-    /// can then publish only small payloads, under the leaf's name.
+    /// Set if this node is a leaf. Clients can then publish only small payloads, under the leaf's name.
     pub(super) leaf: Option<LeafRoom>,
     /// `--mqtt-site`: whether a leaf prefixes its clients' topics with its name.
     pub(super) is_site: bool,
@@ -132,7 +123,7 @@ pub(super) struct Broker {
     next_warning_at: Uptime,
     /// The state behind the topics under `$SYS`.
     system: SystemTopics,
-    /// Whether the node has reported a *gap*, which means that some envelopes of the room have been missed.
+    /// Whether the node has reported a gap.
     pub(super) has_gap: bool,
     pub(super) counts: Counts,
     /// The peer ID of this node.
@@ -472,9 +463,8 @@ impl Broker {
     /// Handles an envelope that the room delivers, and decides which sessions get its messages.
     pub(super) fn on_envelope(&mut self, envelope: &WholeEnvelope) {
         // `is_earlier`: the message is from before this node joined the room, or from long ago.
-        // `on_late_envelope` sets it too.
-        // `is_outdated`: it is a retained message whose replacement is in the log already.
-        // `cursor_step` moves the *cursor*, the record of how far the server has read the room.
+        // `on_late_envelope` sets it too. `is_outdated`: it is a retained message whose replacement is in the
+        // log already. `cursor_step` moves the cursor.
         let WholeEnvelope { message, rank, position: cursor_step, age, is_earlier, is_outdated, .. } =
             envelope;
         let Some(data) = message.content.data() else { return };
@@ -687,9 +677,9 @@ impl Broker {
                 self.report(format_args!("a message of a member is not valid in MQTT"));
                 continue;
             };
-            // A *command* is a message to a leaf. The link to the hub drops stale ones, but the leaf cannot
-            // tell the age of one that it stored before a restart. `taken_ms` is set if the message has
-            // crossed between a hub and a leaf, and `is_downward` is whether it is addressed to leaves.
+            // The link to the hub drops stale commands, but the leaf cannot tell the age of one that it
+            // stored before a restart. `taken_ms` is set if the message has crossed between a hub and a leaf,
+            // and `is_downward` is whether it is addressed to leaves.
             let is_old_command = provenance == Provenance::Missed
                 && envelope.taken_ms.is_some()
                 && leaf::is_downward(value.subject);

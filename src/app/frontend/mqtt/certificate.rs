@@ -20,8 +20,7 @@ use crate::{
     net::transport::{ServerConfig, readiness::PolledSocket},
 };
 
-/// The subject under which the fault is reported. A *fault* is a problem that the node shows to the user
-/// until its cause is gone, and its subject says what is affected.
+/// The subject under which the fault is reported.
 const SUBJECT: &str = "--mqtt-cert";
 
 /// The TLS configuration and the listening socket.

@@ -3,8 +3,7 @@
 //! The server appends received bytes to `input`, and writes `output` to the socket. The broker consumes
 //! `input` and fills `output`. State that outlives the connection is in `session.rs`.
 //!
-//! Some output waits for a *commit*, one write to the *journal*, the file in which sessions survive a crash.
-//! An *envelope* is the signed and numbered message in which clients' messages go to the room.
+//! Some output waits for a commit of the journal.
 
 use std::{net::IpAddr, sync::Arc};
 

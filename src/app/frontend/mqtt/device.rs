@@ -1,4 +1,4 @@
-//! Tracks a *device*: a client with a will, which may also connect to other brokers of the room.
+//! Tracks a device: a client with a will, which may also connect to other brokers of the room.
 //! `broker/wills.rs` uses this state to decide whether the will is still valid.
 
 use std::sync::Arc;
@@ -20,7 +20,7 @@ pub(super) struct Device {
     /// When a client with the same ID last published at another broker. If a packet arrives here after that,
     /// they are two different devices.
     pub(super) published_elsewhere_at: Option<Uptime>,
-    /// Whether the room has got a message with the device's *mark*, a property that carries `id`.
+    /// Whether the room has got a message with the device's mark, a property that carries `id`.
     pub(super) has_sent_mark: bool,
     /// The device's latest message on the topic of its will.
     pub(super) state: Option<Arc<Publication>>,

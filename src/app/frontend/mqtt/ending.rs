@@ -1,8 +1,7 @@
 //! Shuts the server down, while the node waits for it.
 //!
-//! First the wills are published, the room gets all *envelopes* (the signed messages that carry what clients
-//! have published), and clients get their last messages and acknowledgements. Then the connections are
-//! closed, and the sessions are stored.
+//! First the wills are published, the room gets all envelopes, and clients get their last messages and
+//! acknowledgements. Then the connections are closed, and the sessions are stored.
 
 use std::{
     task::{Context, Poll},

@@ -1,9 +1,9 @@
 //! The journal: the file in which sessions survive a crash.
 //!
-//! It consists of *commits*, each of which has the changes of the MQTT sessions since the previous one, and
-//! the broker's *cursor*: how far it has read the room. `broker/commits.rs` encodes a commit, and it is
-//! stored in an encrypted frame. A thread appends and syncs one commit at a time, and all changes during that
-//! write share the next commit. When the file has grown too large, it is rewritten.
+//! It consists of commits, each of which has the changes of the MQTT sessions since the previous one, and the
+//! broker's cursor. `broker/commits.rs` encodes a commit, and it is stored in an encrypted frame. A thread
+//! appends and syncs one commit at a time, and all changes during that write share the next commit. When the
+//! file has grown too large, it is rewritten.
 
 pub(super) mod frames;
 

@@ -1,8 +1,7 @@
-//! Transfers payloads that are too large for an *envelope*, a signed message of the room.
+//! Transfers payloads that are too large for an envelope.
 //!
-//! The message then carries only a small reference. The node stores the payload itself, which is called the
-//! *large payload*, once for all its readers. This module hands large payloads to the node, fetches them, and
-//! streams them to clients.
+//! The message then carries only a small reference. The node stores the payload itself, once for all its
+//! readers. This module hands large payloads to the node, fetches them, and streams them to clients.
 
 use std::{
     io,

@@ -1,5 +1,4 @@
-//! Encodes the *mark* by which brokers recognise a device that moves between them (see `broker/wills.rs`).
-//! A *device* is an MQTT client with a will, and the brokers are those that share one room.
+//! Encodes the mark by which brokers recognise a device that moves between them (see `broker/wills.rs`).
 //!
 //! The mark is the first property of a message in the room. It is a user property, since older brokers drop a
 //! message with an unknown property. Its name is `warren`, and its value is a [`MarkKind`] and 16 hexadecimal

@@ -1,11 +1,10 @@
 //! The queue of client messages on their way into the room. The broker adds messages, and `room.rs` passes
 //! them to the node.
 //!
-//! Messages are grouped into batches, each of which becomes one envelope (a signed message of the room). The
-//! node *answers for* an envelope by reporting whether the room has accepted it. Messages that arrive until
-//! then share the next envelope. Batches that take no more messages (*closed* ones) do not wait for each
-//! other, so that they can share a *commit*: one write to the *journal*, the file in which sessions survive a
-//! crash.
+//! Messages are grouped into batches, each of which becomes one envelope. The node answers for an envelope by
+//! reporting whether the room has accepted it. Messages that arrive until then share the next envelope.
+//! Batches that take no more messages (closed ones) do not wait for each other, so that they can share a
+//! commit of the journal.
 //!
 //! A publisher that waits for each acknowledgement would pay for two signatures a message. So if messages
 //! need not be on disk first, those that follow an envelope within the same millisecond *linger*: they are
@@ -29,8 +28,7 @@ use crate::{
 };
 
 pub(super) struct Outbox {
-    /// The *position* of the first batch: its number, and the *series* within which envelopes are numbered,
-    /// which is new at each start of the broker. The node has answered for all earlier envelopes.
+    /// The position of the first batch. The node has answered for all earlier envelopes.
     pub(super) position: Position,
     batches: Vec<Batch>,
     /// Number of batches that were given to the node, and that it has not answered for.

@@ -278,8 +278,7 @@ impl<'a> Properties<'a> {
     }
 }
 
-/// Whether a topic is valid in MQTT, is short enough for a *subject* (warren's term for a topic within a
-/// room), and is accepted by every client.
+/// Whether a topic is valid in MQTT, is short enough for a subject, and is accepted by every client.
 pub(super) fn is_topic(topic: &str) -> bool {
     topic.len() <= SUBJECT_BYTES && is_topic_name(topic)
 }

@@ -55,7 +55,7 @@ impl Publication {
     }
 
     /// Appends the properties for a client, with the expiry reduced to the time that is left. It omits any
-    /// *mark*, the property by which brokers recognise a client that moves between them.
+    /// mark (see `mark.rs`).
     pub(super) fn write_properties(&self, out: &mut Vec<u8>, now: Uptime) {
         Properties(mark::strip(&self.properties)).write_without(MESSAGE_EXPIRY, out);
         if let Some(expires) = self.expires {

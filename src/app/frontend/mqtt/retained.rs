@@ -3,9 +3,7 @@
 //! The room stores them encrypted, and would have to decrypt all of them for each subscription. [`Retained`]
 //! also estimates how much of the room's budget they use, and [`Replays`] sends them to new subscriptions.
 //!
-//! The room calls a topic a *subject*, and gives each retained message a *rank*: on one topic, the higher
-//! rank wins. When memory is short, the copy *sheds* a payload: it keeps only the hash, and fetches the
-//! payload from the room when it is needed. A *turn* is one poll of the server's task.
+//! When memory is short, the copy sheds a payload, and fetches the payload from the room when it is needed.
 
 mod shedding;
 

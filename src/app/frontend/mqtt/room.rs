@@ -1,12 +1,7 @@
 //! Connects the broker to the node.
 //!
 //! [`RoomLink`] joins the room, sends the envelopes of the broker's outbox there, and passes the room's
-//! messages to the broker. If the node refuses the room, it reports a *fault* (a problem that the user sees
-//! until its cause is gone) and retries.
-//!
-//! An *envelope* is a signed message of the room, which carries MQTT messages. The *log* is the room's
-//! messages in the order in which this node delivers them. To *follow* the room is to read the log from a
-//! *cursor*, which records how far the broker has read.
+//! messages to the broker. If the node refuses the room, it reports a fault and retries.
 
 use std::{
     collections::VecDeque,
@@ -38,7 +33,7 @@ use crate::{
 };
 
 /// After a crash, how long the room's log must be silent before the journal's envelopes count as missing from
-/// it. The *journal* is the file in which sessions and unsent envelopes survive a crash.
+/// it.
 const RECOVERY_QUIET_TIME: Duration = Duration::from_secs(3);
 
 pub(super) struct RoomLink {
@@ -49,7 +44,7 @@ pub(super) struct RoomLink {
     pub(super) cursor: Option<Cursor>,
     /// `--mqtt-late`: whether persistent sessions get messages that arrive out of order.
     pub(super) wants_late: bool,
-    /// Whether the cursor has moved since the latest *commit*, which is one write to the journal.
+    /// Whether the cursor has moved since the latest commit of the journal.
     pub(super) has_cursor_advanced: bool,
     /// A journaled envelope that has come back as an event before the node's answer for it. It is held back,
     /// because if the cursor passed the envelope now, a restart after a crash would not find it in the log.
@@ -178,8 +173,7 @@ impl RoomLink {
             }
             Event::At(gap, position) => {
                 if let Event::Gap { count, .. } = **gap {
-                    // A *gap* reports messages that are missing and could not be fetched. If their number is
-                    // unknown, `count` is 0.
+                    // If the number of missing messages is unknown, `count` is 0.
                     broker.losses.add(Loss::Gap, count.max(1) as usize, own_room.as_str());
                     self.mirror.is_stale = true;
                     broker.has_gap = true;

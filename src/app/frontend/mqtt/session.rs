@@ -2,12 +2,8 @@
 //! defines sessions, are sections of the MQTT 5 specification.
 //!
 //! The broker offers each message to each session, and the session queues it if a subscription matches. A
-//! *persistent* session outlives its connection. When its queue is full, it *defers* messages, and reads them
+//! persistent session outlives its connection. When its queue is full, it defers messages, and reads them
 //! from the room's log later (see `deferred.rs`).
-//!
-//! The *log* is the room's messages in the order in which this node delivers them, and an *offset* is a
-//! position in it. The *journal* is the file in which sessions survive a crash, and a *commit* is one write
-//! to it.
 
 mod changes;
 mod choosing;
@@ -122,8 +118,7 @@ pub(super) struct DeliveryOptions {
     /// Whether the message need not wait for the retained messages of new subscriptions, because it is one of
     /// them or was queued before them.
     precedes_replays: bool,
-    /// The pending request for the message's *large payload*: a payload that is too large for a message of
-    /// the room, and is fetched separately.
+    /// The pending request for the message's large payload.
     payload: Option<Request>,
     /// Whether a request for the large payload has failed. It is repeated only while the message is the
     /// retained one of its topic.

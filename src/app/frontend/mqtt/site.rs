@@ -1,9 +1,8 @@
 //! `--mqtt-site`: translates between the topics of a leaf's clients and the subjects of its room.
 //!
-//! A *leaf* is a node that takes part in a room only through one member, and a *subject* is the room's
-//! counterpart of a topic. A leaf may publish only under its own name, and receives messages, called
-//! *commands*, under `to/NAME/` and `all/`. These three prefixes are the *scopes* of subjects. With this
-//! translation, devices at the leaf can keep their usual topics:
+//! A leaf may publish only under its own name, and receives messages under `to/NAME/` and `all/`. These three
+//! prefixes are the scopes of subjects. With this translation, devices at the leaf can keep their usual
+//! topics:
 //!
 //! ```text
 //! topic ──▶ NAME/topic          NAME/topic, to/NAME/topic, all/topic ──▶ topic

@@ -1,6 +1,6 @@
 //! Loads the MQTT sessions at the start, and stores them at the stop. Two files can hold them.
 //!
-//! The *session file* carries sessions over a clean restart. It has a first line, and then the record of
+//! The session file carries sessions over a clean restart. It has a first line, and then the record of
 //! `broker/lasting.rs`, encrypted for the node's identity. To spare flash, it is written only at the stop,
 //! and only if there is a session. It is emptied at the start, because after a crash it would repeat messages
 //! that clients have acknowledged since.
@@ -12,8 +12,6 @@
 //! Persistent clients are refused while a file cannot be read, or while the history's disk is missing or
 //! unresponsive after a start. A new session would replace the stored one, with its subscriptions and its
 //! messages.
-//!
-//! The *history* is the node's store of the room's messages. A *commit* is one write to the journal.
 
 use std::{
     path::{Path, PathBuf},
@@ -236,8 +234,7 @@ impl SessionFile {
         self.restore(files, broker, room);
         if let Some(journal) = &mut self.journal {
             // Move the sessions to the journal, unless it gets no commits or none were restored. Both files
-            // include the *cursor*, which says how far the broker has read the room, so `room.cursor` is set
-            // once sessions were restored.
+            // include the cursor, so `room.cursor` is set once sessions were restored.
             if !broker.commits.is_enabled || room.cursor.is_none() {
                 journal.clear();
             } else if !journal.write_now(broker, room) {

@@ -1,7 +1,5 @@
 //! Estimates the neighbours' clocks from the timestamps of their own messages. [`Clock`](super::Clock) uses
 //! the estimates to check or replace the system clock. This module takes the time as an argument.
-//!
-//! A *neighbour* is a member of a room to which this node is connected.
 
 use std::{
     net::IpAddr,

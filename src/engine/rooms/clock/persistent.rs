@@ -1,9 +1,7 @@
 //! Connects the [`Clock`] to the system's clocks, to NTP and to a state file. Timestamps are reserved in the
 //! file before they are issued, so they keep rising across restarts.
 //!
-//! To reserve timestamps, the node writes an upper *bound* that they will stay below. The *lead* of a
-//! timestamp is the time by which it is ahead of the time that readers are shown. A *neighbour* is a member
-//! of a room to which this node is connected.
+//! To reserve timestamps, the node writes an upper bound that they will stay below.
 
 use std::{
     hash::{BuildHasher, RandomState},

@@ -13,9 +13,9 @@
 //! 1799978400000 1000 ID    optional: a `Lead`, and the boot ID of the kernel
 //! passed 1799978400000     optional: the latest time that the node has known
 //! ```
-//! After a crash or a power cut, that bound is hours ahead. The *lead* says how far the timestamps were at
-//! most ahead of the system clock. With it the node can continue from the real time plus the lead instead, if
-//! it learns that time before its first message.
+//! After a crash or a power cut, that bound is hours ahead. The lead says how far the timestamps were at most
+//! ahead of the system clock. With it the node can continue from the real time plus the lead instead, if it
+//! learns that time before its first message.
 
 use std::{
     path::Path,
@@ -82,9 +82,9 @@ impl Lead {
 #[derive(Debug)]
 pub(super) struct UpperBound {
     persisted: Bound,
-    /// The first timestamp after the start, if the system clock was behind it. The clock is then *counting*:
-    /// it adds one for each timestamp instead of following the time. A millisecond has 65,536 timestamps, so
-    /// a small reserve lasts long.
+    /// The first timestamp after the start, if the system clock was behind it. The clock is then counting: it
+    /// adds one for each timestamp instead of following the time. A millisecond has 65,536 timestamps, so a
+    /// small reserve lasts long.
     counting_from: Option<Timestamp>,
     /// The number of writes that the rate limit allows now.
     writes_left: u32,

@@ -1,8 +1,5 @@
 //! The fields of an envelope that the public [`Envelope`](super::Envelope) type lacks: message numbers, clock
 //! data, and links to other messages.
-//!
-//! An *envelope* is a signed message as it travels. It carries one or more *messages*, or else an
-//! *announcement* that its author is online. `envelope.rs` describes its encoding.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,8 +13,7 @@ use crate::{
     engine::rooms::history::version::Version,
 };
 
-/// An envelope's metadata. A *run* is the sequence of messages that an author has numbered from 0 since a
-/// start.
+/// An envelope's metadata.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Header {
     /// The run and number of the envelope's first message, or of the author's next message if the envelope

@@ -1,16 +1,14 @@
-//! Converts large values between their form in the node and their form on the wire.
+//! Converts large payloads between their form in the node and their form on the wire.
 //!
-//! A *large value* is a payload that is too large for a message, so the message has only a
+//! A large payload does not fit into a message, so the message has only a
 //! [reference](crate::base::model::large) by which members fetch it. The rest of the node expects that
 //! reference in the payload. On the wire, it is in the envelope's field `large`, and the payload is empty.
 //!
-//! An older node, which does not know large values, sees only the empty payload:
+//! An older node, which does not know large payloads, sees only the empty payload:
 //!
-//! - If the value is *retained* (kept as the current one of its *subject*, a label such as `kitchen/temp`),
-//!   that node deletes the subject's earlier value.
+//! - If the value is retained, that node deletes the subject's earlier value.
 //! - Any other value travels with its subject in `text`, and `$batch` in `subject`. That node then stores it
-//!   and counts it in its *series*, the messages that an MQTT server numbers, but does not mistake it for an
-//!   empty value of the subject.
+//!   and counts it in its series, but does not mistake it for an empty value of the subject.
 
 use super::{Content, KIND_DATA};
 use crate::base::features;

@@ -1,9 +1,9 @@
-//! Encodes and decodes the [links](crate::base::model::links) from one chat message (a *message*) to others.
-//! They are field 22 of the message's *envelope*, the signed message as it travels.
+//! Encodes and decodes the [links](crate::base::model::links) from one chat message to others. They are field
+//! 22 of the message's envelope.
 //!
-//! To edit or delete a message, its author signs a *replacement*: an envelope with the message's timestamp
-//! and number, and a higher revision. Members never fetch a number twice, so the replacement travels inside a
-//! *correction*, which is an ordinary message with a new number.
+//! To edit or delete a message, its author signs a replacement: an envelope with the message's timestamp and
+//! number, and a higher revision. Members never fetch a number twice, so the replacement travels inside a
+//! correction, which is an ordinary message with a new number.
 //!
 //! ```proto
 //! message Links {
@@ -17,9 +17,6 @@
 //! ```
 //! Numbers within bytes are big-endian. A malformed field counts as absent instead of making the message
 //! invalid, because older nodes, which do not know the field, forward such a message.
-//!
-//! A message's *place* is its number, with the ID of the series (the *run*) in which its author has numbered
-//! it. Its *lead* is the time by which its timestamp is ahead of the time that readers are shown.
 
 use super::{Body, Envelope, Header, KIND_DATA, Unverified};
 use crate::{

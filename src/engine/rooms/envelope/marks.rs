@@ -2,8 +2,6 @@
 //! lasting messages, they have no sequence number, and no member stores them.
 //!
 //! Versions 0.1 and 0.2 do not know these kinds, so they forward marks and show nothing.
-//!
-//! An *envelope* is a signed message as it travels. Its field `kind` says what type of message it is.
 
 use libp2p::{
     Multiaddr, PeerId,

@@ -1,7 +1,4 @@
 //! A cheap first filter for text search: it scans a stored envelope without decoding its key or signature.
-//!
-//! An *envelope* is a signed message: a protobuf `Sealed` that contains a `Content`, as `envelope.rs`
-//! describes. It can carry a batch of several *messages*.
 
 use crate::base::{
     model::words::Words,

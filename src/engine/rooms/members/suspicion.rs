@@ -1,8 +1,7 @@
 //! Detects members that have failed without a goodbye. It does no I/O and takes the time as an argument.
 //!
-//! A *neighbour* is a member to which this node is connected. A node that loses a neighbour (in a large room:
-//! a neighbour in its gossip mesh) *suspects* that member, and sends the room a *question* about it. The
-//! member is removed unless it answers with an *announcement*, the message that says that it is online. So a
+//! A node that loses a neighbour (in a large room: a neighbour in its gossip mesh) *suspects* that member,
+//! and sends the room a question about it. The member is removed unless it answers with an announcement. So a
 //! quiet room has no traffic for this, and a question about a live member achieves nothing. Members with
 //! warren 0.1 and 0.2 do not answer, so only their own neighbours suspect them, and only in a small room.
 //!

@@ -1,5 +1,5 @@
-//! Estimates an author's clock from its *live* messages, those that come by gossip. The estimate gives the
-//! age of a message, however wrong either node's clock is. In doubt, a message counts as younger. This module
+//! Estimates an author's clock from its live messages, those that come by gossip. The estimate gives the age
+//! of a message, however wrong either node's clock is. In doubt, a message counts as younger. This module
 //! reads no clock itself.
 //!
 //! Gossip can also deliver old messages, which were queued while a connection was replaced. Those arrive in

@@ -1,9 +1,7 @@
 //! Records since when this node and its readers have listened in a room. The ordering stage uses that to
 //! distinguish lost messages from messages that were written before anybody here listened.
 //!
-//! A *message* is one message, and a *run* is the sequence of messages that an author has numbered from 0
-//! since a start. A message is *heard* if it was written while this node listened, so that its absence is a
-//! loss. A *reader* is a client that follows the room, and its *cursor* records how far it has read. `Steady`
+//! A message is *heard* if it was written while this node listened, so that its absence is a loss. `Steady`
 //! is this node's monotonic time, and a message's `written.at` tells in that time when it was written.
 
 use std::time::Instant;

@@ -1,9 +1,7 @@
-//! Tracks a *round*: one request to a few neighbours for missing messages, and their answers.
+//! Tracks a round: one request to a few neighbours for missing messages, and their answers.
 //! [`Order`](super::Order) begins the rounds, and `waiting.rs` decides from their state when to stop waiting.
 //!
-//! A *neighbour* is a connected member of the room. It is asked in a history *exchange*, a stream on which
-//! two nodes compare their stored messages. A *batch* is a received message that may have to wait for earlier
-//! messages (*messages*) of its author.
+//! Each neighbour is asked in a history exchange.
 
 use std::time::{Duration, Instant};
 

@@ -2,13 +2,10 @@
 //! batches are held until earlier messages arrive. [`Order`](super::Order) has one [`Sequence`] for each
 //! author.
 //!
-//! A *batch* is a validated envelope with any number of *messages* (single messages). A *run* is the sequence
-//! of messages that an author has numbered from 0 since a start, and a *place* ([`SequenceNumber`]) is a run
-//! with a message number. Run 0 means that the batch has no number. A batch without messages, such as an
-//! announcement or the *goodbye* that ends a run, only shows how far its author has counted.
+//! Run 0 means that a batch has no number. A batch without messages, such as an announcement or the goodbye
+//! that ends a run, only shows how far its author has counted.
 //!
-//! Missing messages are a *hole*, and a *gap* if this node or a *reader* (a client that follows the room)
-//! would miss them.
+//! Missing messages are a hole, and a gap if this node or a reader would miss them.
 
 use std::{
     collections::VecDeque,
@@ -43,8 +40,8 @@ use crate::{
 pub(super) const ORDER_ITEM_BYTES: usize = 448;
 
 /// How long a new reader's node may take to reach an author, with a relay and a hole punch. If the author's
-/// first message arrives later, and no *neighbour* (connected member) has the message before it, the reader
-/// is notified of a possible loss.
+/// first message arrives later, and no neighbour has the message before it, the reader is notified of a
+/// possible loss.
 const CONNECT_ALLOWANCE: Duration = Duration::from_secs(20);
 
 /// The ordering state of one author.
@@ -56,8 +53,8 @@ pub(super) struct Sequence {
     pub(super) clock: AuthorClock,
     /// The messages of the author's latest run that have arrived, whether appended or not.
     pub(super) arrived: Spans,
-    /// Whether the sequence is a *series*: it counts the envelopes of an MQTT server with version 0.2,
-    /// instead of messages.
+    /// Whether the sequence is a series: it counts the envelopes of an MQTT server with version 0.2, instead
+    /// of messages.
     is_series: bool,
     /// The place of the next message to append. `None` if no batch has been appended.
     next: Option<SequenceNumber>,
@@ -65,8 +62,8 @@ pub(super) struct Sequence {
     latest_time: Timestamp,
     /// The number of the message after the current run's latest gap, or 0.
     gap_end: u32,
-    /// Whether the current run is *heard*: one of its batches was written while this node listened, so that
-    /// any later missing message is a loss.
+    /// Whether the current run is heard: one of its batches was written while this node listened, so that any
+    /// later missing message is a loss.
     is_heard: bool,
     /// Whether a batch of the current run had an origin other than [`Origin::Earlier`], which marks a fetched
     /// batch that was written before this node joined, or long ago.
@@ -88,8 +85,8 @@ pub(super) struct Held {
     place: SequenceNumber,
     /// How many numbers the batch uses.
     count: u32,
-    /// When the batch arrived. For a batch that was fetched during a *round*, in which this node asks a few
-    /// neighbours for missing messages, it is the beginning of that round.
+    /// When the batch arrived. For a batch that was fetched during a round, it is the beginning of that
+    /// round.
     arrived: Instant,
     /// When the batch was really added to the held batches, even if it came during a round.
     held_since: Instant,
@@ -100,7 +97,7 @@ pub(super) struct Held {
     is_heard: bool,
     /// Whether this node or a reader would miss the messages before the batch.
     would_be_missed: bool,
-    /// If the batch's run began before this node listened: until when the *unseen* messages before the batch
+    /// If the batch's run began before this node listened: until when the unseen messages before the batch
     /// may have been written. See [`Appended::unseen_until`].
     unseen_until: Option<Steady>,
     /// Whether the batch has no messages, and some unseen messages before it may have been written while this
@@ -157,7 +154,7 @@ impl Held {
     }
 
     /// Returns the sort key of a held batch: by run, then by number. A batch without messages sorts before
-    /// the message that it announces. A *cut* batch sorts after all messages of its run: it reports that the
+    /// the message that it announces. A cut batch sorts after all messages of its run: it reports that the
     /// author has crashed, and does not know whether the run had more messages.
     fn rank(&self, ledger: &Ledger) -> ((u64, isize), u32, bool) {
         let Held { batch, place, count, .. } = self;
@@ -511,8 +508,8 @@ impl Sequence {
     fn is_ready(&self, first: &Held, shared: &SharedState<'_>) -> bool {
         let &SharedState { is_settled, is_crowded, .. } = shared;
         let is_next = first.missing() == 0;
-        // An *ending* is a goodbye from an author's list of ended runs, or from a history. It need not wait
-        // if nobody would miss the messages before it.
+        // An ending is a goodbye from an author's list of ended runs, or from a history. It need not wait if
+        // nobody would miss the messages before it.
         let is_ending = first.batch.is_goodbye && first.batch.is_earlier();
         // A reader that has read a part of the run would get a gap for the rest, so neighbours are asked
         // first.

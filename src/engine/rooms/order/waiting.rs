@@ -2,11 +2,7 @@
 //! describes what has happened as a `Trigger`, and applies it to a `Sequence`, which holds the batches of one
 //! author.
 //!
-//! No other code gives up a *hole*, which is a range of missing messages. A hole that a reader would miss is
-//! a *gap*, and is awaited much longer.
-//!
-//! A *message* is one message, a *reader* is a client that follows the room, and a *neighbour* is a connected
-//! member. In a *round*, this node asks a few neighbours for the missing messages.
+//! No other code gives up a hole. A hole that a reader would miss is a gap, and is awaited much longer.
 
 use std::time::Instant;
 
@@ -61,7 +57,7 @@ impl Trigger<'_> {
             Trigger::FetchedUntil(until) => !is_hole && sequence.has_fetched(until),
             Trigger::Alone => !is_hole || waited >= limits::ORDER_SETTLE,
             Trigger::Asked(round, state) => {
-                // An *early* answer comes from a neighbour that was still fetching messages itself, and may
+                // An early answer comes from a neighbour that was still fetching messages itself, and may
                 // soon have the messages. After one, wait for the author's answer, or for `ORDER_PATIENCE`.
                 // The same applies to messages that the author alone may have.
                 let is_answered = !(round.has_early_answer || first.awaits_author)

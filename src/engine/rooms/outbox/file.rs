@@ -11,8 +11,7 @@
 //! ```
 //! Changes are appended. A record replaces an earlier one with the same ID, and takes its position.
 //!
-//! The *envelope* is the signed message, and the *meeting point* identifies a private room. The code calls a
-//! `RoomQueue`, the queue of messages for one room, a *tray*.
+//! The meeting point identifies a private room.
 
 use std::str::FromStr;
 
@@ -135,7 +134,7 @@ fn push_record(bytes: &mut Vec<u8>, record: &[u8]) {
     bytes.extend_from_slice(record);
 }
 
-/// Applies one record to `lines`: it adds or replaces a message, or removes some. Returns `None` if the
+/// Applies one record to `messages`: it adds or replaces a message, or removes some. Returns `None` if the
 /// record is damaged.
 fn apply(record: &[u8], key: &Keypair, messages: &mut Vec<(Destination, Unsent)>) -> Option<()> {
     let plaintext = if features::PRIVATE.is_built { sealed::open(key, record)? } else { record.into() };

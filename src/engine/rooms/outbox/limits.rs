@@ -1,6 +1,4 @@
-//! Limits of the outbox, which keeps this node's chat messages (*messages*) until another member has them. A
-//! *question* asks a connected member, a *neighbour*, which messages it has. A *receipt* is an answer which
-//! shows that the neighbour has a message.
+//! Limits of the outbox. A question asks a neighbour for receipts.
 
 use std::time::Duration;
 
@@ -23,10 +21,10 @@ pub(crate) const QUESTION_BACKOFF_DOUBLINGS: u32 = 10;
 /// message.
 pub(crate) const QUESTIONS_BEFORE_WARNING: u32 = 5;
 
-/// Rate limit for questions. Each is an *exchange*, in which two nodes compare their histories. Questions use
-/// half the rate of exchanges that a neighbour allows, which leaves the rest for fetching missed messages.
+/// Rate limit for questions. Each is an exchange of histories. Questions use half the rate of exchanges that
+/// a neighbour allows, which leaves the rest for fetching missed messages.
 pub(crate) const QUESTIONS: Rate = Rate { burst: 16, interval: HISTORY_PACE_PER_OWNER.saturating_mul(2) };
 
 /// Number of exchanges without a receipt after which a neighbour evidently does not accept a message's
-/// *envelope*, its signed form. Normally one exchange delivers the envelope, and the next brings the receipt.
+/// envelope. Normally one exchange delivers the envelope, and the next brings the receipt.
 pub(crate) const EXCHANGES_WITHOUT_RECEIPT: u32 = 3;

@@ -1,11 +1,10 @@
 //! A challenge and response by which an author proves that it is online, without relying on clocks. Members
 //! that are not connected to the author use it when the replay filter finds the author's messages stale.
 //!
-//! *Announcements*, the messages by which members say that they are online, carry *tokens* of 8 bytes. To
-//! challenge an author, a node puts the end of the author's peer ID into its announcements. The author
-//! answers in its next announcement, with the end of the message ID of the announcement that challenged it.
-//! Nobody knew that ID before, so the answer is newer than the challenge. An answer is no challenge itself,
-//! so the exchange ends there.
+//! Announcements carry tokens of 8 bytes, the *echoes*. To challenge an author, a node puts the end of the
+//! author's peer ID into its announcements. The author answers in its next announcement, with the end of the
+//! message ID of the announcement that challenged it. Nobody knew that ID before, so the answer is newer than
+//! the challenge. An answer is no challenge itself, so the exchange ends there.
 
 use std::time::{Duration, Instant};
 

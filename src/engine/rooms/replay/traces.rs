@@ -1,10 +1,9 @@
-//! Keeps a *trace* of each author that the replay filter has evicted: the author's latest timestamp.
+//! Keeps a trace of each author that the replay filter has evicted: the author's latest timestamp.
 //!
 //! Anybody can make keys, and so fill any table. When this table is full, the oldest timestamps are dropped.
-//! From then on, an unknown author's messages up to those timestamps are *stale*, that is, treated as
-//! possible replays. So a message that was seen does not count as new again. If timestamps in the future were
-//! dropped, that rule would hit the current messages of honest authors, so they get at most half of the
-//! table.
+//! From then on, an unknown author's messages up to those timestamps are stale, that is, treated as possible
+//! replays. So a message that was seen does not count as new again. If timestamps in the future were dropped,
+//! that rule would hit the current messages of honest authors, so they get at most half of the table.
 
 use std::{
     collections::BTreeMap,

@@ -1,14 +1,11 @@
-//! The rooms' side of the link between a hub and a leaf. A *leaf* is a device that reaches a room only
-//! through one member, its *hub*. Each end reads messages from its own log, and the other end publishes them
-//! as its own. `engine/leaves.rs` decides who is at the other end, and when messages cross.
+//! The rooms' side of the link between a hub and a leaf. Each end reads messages from its own log, and the
+//! other end publishes them as its own. `engine/leaves.rs` decides who is at the other end, and when messages
+//! cross.
 //!
-//! A *message* is one message, and the *log* has a room's messages in order. An *offset* is a position in
-//! this node's log. A *command* is a message that goes from the hub to a leaf.
-//!
-//! For each far end, the room's ledger stores a [`LinkProgress`]: how far that end has
-//! acknowledged this node's log, and where its first waiting command is. When a link opens, the far
-//! end sends its *mark*, the ID of this node's log and the offset up to which it has the messages. This node
-//! continues from there, and sends a *gap*, a message that stands for lost messages, if some may be lost.
+//! For each far end, the room's ledger stores a [`LinkProgress`]: how far that end has acknowledged this
+//! node's log, and where its first waiting command is. When a link opens, the far end sends its mark, the ID
+//! of this node's log and the offset up to which it has the messages. This node continues from there, and
+//! sends a gap if some may be lost.
 
 mod index;
 mod outbound;
@@ -56,8 +53,8 @@ pub(crate) struct FarEnd {
     pub(crate) peer: Author,
     /// The name of the leaf, whichever end that is.
     pub(crate) name: String,
-    /// The hashes of the scopes that the far end gets, the leaf's own first. A *scope* is the beginning of a
-    /// subject: a leaf gets `to/NAME` and `all`, and the hub gets `NAME`.
+    /// The hashes of the scopes that the far end gets, the leaf's own first. A leaf gets `to/NAME` and `all`,
+    /// and the hub gets `NAME`.
     scopes: Vec<u32>,
 }
 
@@ -119,7 +116,7 @@ impl FarEnd {
         }
     }
 
-    /// Returns the subject of a *gap*, the message that stands for lost messages of the far end.
+    /// Returns the subject of a gap, the message that stands for lost messages of the far end.
     pub(crate) fn gap_subject(&self) -> String {
         let scope = if self.is_hub() { leaf::scope_to(&self.name) } else { self.name.clone() };
         format!("{scope}/{}", leaf::GAP)
@@ -175,8 +172,7 @@ impl Bridge<'_> {
         is_unstored.then_some("the node waits for its history's disk")
     }
 
-    /// Returns the *ledger* of a joined room: its record of arrived messages, which a *commit* writes to the
-    /// disk. It also stores the positions towards all far ends.
+    /// Returns the ledger of a joined room, which also stores the positions towards all far ends.
     pub(crate) fn ledger(&self, room: &Room) -> Option<&Ledger> {
         Some(&self.shared.log.logged(room)?.order.ledger)
     }
@@ -250,8 +246,7 @@ impl Bridge<'_> {
         }
     }
 
-    /// Returns the offset at which to continue for a far end that has stored the messages up to a *mark*,
-    /// which is an offset with the ID of its log.
+    /// Returns the offset at which to continue for a far end that has stored the messages up to a mark.
     pub(crate) fn resume_offset(&self, far: &FarEnd, mark: Mark) -> Option<u64> {
         let ledger = self.ledger(&far.room)?;
         let LinkProgress { first_offset_for_hub, acknowledged_offset, .. } =
@@ -272,10 +267,9 @@ impl Bridge<'_> {
     /// Checks whether a far end has to be sent a gap. Messages for it may have been lost if its mark is from
     /// another history or hub, if this leaf has crashed, or if this node was restored from a backup.
     ///
-    /// A crash or a restore is identified by a *run*, the messages that a node has numbered since one start.
-    /// If a gap is owed, returns the latest such run, or 0 if there is none. The caller sets
-    /// [`LinkProgress::cut_run`] to that once the far end has stored the gap, so that each loss is reported
-    /// once.
+    /// A crash or a restore is identified by a run. If a gap is owed, returns the latest such run, or 0 if
+    /// there is none. The caller sets [`LinkProgress::cut_run`] to that once the far end has stored the gap,
+    /// so that each loss is reported once.
     pub(crate) fn owed_gap(&mut self, far: &FarEnd, mark: Mark) -> Option<u64> {
         let ledger = self.ledger(&far.room)?;
         let is_of_other_history = is_of_other_history(mark, ledger);
@@ -305,7 +299,8 @@ impl Bridge<'_> {
         }
     }
 
-    /// Reads one step of the log from `offset` on, and adds the messages that are for the far end to `lines`.
+    /// Reads one step of the log from `offset` on, and adds the messages that are for the far end to
+    /// `messages`.
     pub(crate) fn read(
         &mut self,
         far: &FarEnd,
@@ -330,7 +325,7 @@ impl Bridge<'_> {
         offset
     }
 
-    /// Adds to `lines` the first retained values within `offsets` that are for this leaf alone.
+    /// Adds to `messages` the first retained values within `offsets` that are for this leaf alone.
     pub(crate) fn read_values_for_leaf_alone(
         &mut self,
         far: &FarEnd,
@@ -341,7 +336,7 @@ impl Bridge<'_> {
         self.outbound.read_retained(&own, offsets, messages, self.shared)
     }
 
-    /// Returns the retained large values that a leaf lacks, and that have at most `max_bytes` bytes.
+    /// Returns the retained large payloads that a leaf lacks, and that have at most `max_bytes` bytes.
     /// `missed` has the offsets just after those values.
     pub(crate) fn missed_values(&self, far: &FarEnd, missed: &[u64], max_bytes: u64) -> Vec<BridgedMessage> {
         let messages = missed.iter().filter_map(|end| self.outbound.retained_message(far, *end, self.shared));
@@ -352,8 +347,8 @@ impl Bridge<'_> {
             .collect()
     }
 
-    /// Asks for the *page*, a part of the stored log, that [`Self::read`] needs. Returns `false` if another
-    /// page is on its way.
+    /// Asks for the page of the stored log that [`Self::read`] needs. Returns `false` if another page is on
+    /// its way.
     pub(crate) fn request_page(&mut self, room: &Room, offset: u64) -> bool {
         self.outbound.request_page(room, offset, self.shared)
     }

@@ -1,9 +1,6 @@
-//! The wire format of one message between a hub and a leaf. A *leaf* is a device that reaches a room only
-//! through one member, its *hub*. `bridge.rs` reads such messages from the log, and `sending/staging.rs`
-//! publishes them at the other end. A message has no signature, since the connection proves its sender.
-//!
-//! A *command* is a message from the hub to a leaf. A *gap* stands for lost messages. A *large value* is a
-//! message whose payload is fetched separately.
+//! The wire format of one message between a hub and a leaf. `bridge.rs` reads such messages from the log, and
+//! `sending/staging.rs` publishes them at the other end. A message has no signature, since the connection
+//! proves its sender.
 
 use crate::{
     base::model::{Data, large::reference_in, leaf},
@@ -44,11 +41,12 @@ pub(crate) struct BridgedMessage {
     /// is 0.
     #[prost(uint32, optional, tag = "8")]
     pub(crate) lost: Option<u32>,
-    /// The reference to a large value, in place of the bytes.
+    /// The reference to a large payload, in place of the bytes.
     #[prost(bytes = "vec", tag = "9")]
     pub(crate) large: Vec<u8>,
-    /// Set if the hub sends a large value again, for which the leaf got a gap earlier: the message's original
-    /// `end`, by which the leaf recognises the value. `end` itself is then the hub's current position.
+    /// Set if the hub sends a large payload again, for which the leaf got a gap earlier: the message's
+    /// original `end`, by which the leaf recognises the value. `end` itself is then the hub's current
+    /// position.
     #[prost(uint64, optional, tag = "10")]
     pub(crate) first_end: Option<u64>,
 }

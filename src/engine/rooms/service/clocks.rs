@@ -1,6 +1,6 @@
 //! The clocks that all parts of the rooms read, and the rules that give a message its age.
 //!
-//! The *hybrid* clock follows the time of day, and gives messages their timestamps. *Steady time* is this
+//! The hybrid clock follows the time of day, and gives messages their timestamps. *Steady time* is this
 //! node's count of milliseconds, which nobody can set and which stands still while the node is off. Ages are
 //! measured in steady time, and by the time of day only where another node's clock confirms it. The *shown
 //! time* of a message is the time that readers see.
@@ -99,8 +99,7 @@ impl Clocks {
         self.hybrid.header(time)
     }
 
-    /// Creates the *batch*, the validated form for readers, of an envelope that gossip has just delivered, or
-    /// that this node has just written.
+    /// Creates the batch of an envelope that gossip has just delivered, or that this node has just written.
     pub(super) fn live_batch(
         &self,
         envelope: Envelope,

@@ -1,8 +1,5 @@
 //! The methods of `Rooms` that the rest of the node calls for commands and queries. Each forwards to the part
 //! that owns the state.
-//!
-//! A *message* is one message, and a *client* is a frontend or program that gives commands. A *roster* lists
-//! the devices of a private room. A *retained* value is the current one of its subject.
 
 use async_channel::Sender;
 use libp2p::PeerId;
@@ -53,8 +50,7 @@ impl Rooms {
         RosterEditor::new(&mut self.shared.membership, &mut self.shared.clocks)
     }
 
-    /// Borrows what the link between a hub and a leaf needs. A *leaf* is a device that reaches a room only
-    /// through one member, its *hub*. Returns `None` if this build has no leaves.
+    /// Borrows what the link between a hub and a leaf needs. Returns `None` if this build has no leaves.
     pub(crate) fn bridge(&mut self) -> Option<Bridge<'_>> {
         Some(Bridge {
             shared: &mut self.shared,
@@ -159,7 +155,7 @@ impl Rooms {
         self.sending.send_typing(room, &mut self.shared, cx)
     }
 
-    /// Answers when the neighbours in a room have the latest `lines` of this node, or are known not to.
+    /// Answers when the neighbours in a room have the latest `messages` of this node, or are known not to.
     pub(crate) fn confirm(
         &mut self,
         room: Option<Room>,
@@ -201,8 +197,7 @@ impl Rooms {
         self.sending.has_just_sent(&self.shared)
     }
 
-    /// Sets the *card* that describes this node's mailbox, the node that stores its direct messages while it
-    /// is offline. Announcements carry the card from now on.
+    /// Sets the card that describes this node's mailbox. Announcements carry the card from now on.
     pub(crate) fn set_card(&mut self, card: Vec<u8>) {
         self.sending.set_card(card);
     }
@@ -243,8 +238,8 @@ impl Rooms {
         self.route_answers();
     }
 
-    /// Answers with the next retained values and deletions of a *walk*, which records how far the client has
-    /// read them. Without a walk, answers with the subjects of all retained values.
+    /// Answers with the next retained values and deletions of a walk. Without a walk, answers with the
+    /// subjects of all retained values.
     pub(crate) fn list_retained(&mut self, room: Room, walk: Option<Walk>, responder: Responder<Retained>) {
         match self.membership().resolve_room(Some(room)) {
             Ok(room) => ValueRequest::List(walk, responder).answer(&room, &[], &mut self.shared),
@@ -325,10 +320,7 @@ impl Rooms {
     }
 
     /// Whether the message that `claim` names is older than the room's age limit. The claim's ID is zero if
-    /// only the body is known.
-    ///
-    /// The *body* of a *large value* is its payload, which is fetched separately. A *claim* names the message
-    /// for whose sake a body is kept.
+    /// only the payload is known.
     pub(crate) fn has_expired(&self, room: &Room, claim: &Claim) -> bool {
         self.clocks().steady() - claim.arrived > millis(self.log().max_age(room, claim.is_attachment))
     }
@@ -338,13 +330,13 @@ impl Rooms {
         self.log().history().is_retained_value(room, claim.time, &claim.id)
     }
 
-    /// Collects the large values among the retained values that were read from disk, for
+    /// Collects the large payloads among the retained values that were read from disk, for
     /// [`Self::take_references`].
     pub(crate) fn note_retained(&mut self, room: &Room) {
         self.references.note_retained(room, &self.shared);
     }
 
-    /// Takes the references to large values that have entered the log since the last call.
+    /// Takes the references to large payloads that have entered the log since the last call.
     pub(crate) fn take_references(&mut self) -> Vec<Reference> {
         self.references.take_references()
     }

@@ -1,9 +1,8 @@
-//! Answers a waiting client, such as `warren pub`, once the *neighbours* (the connected members) have got its
-//! *messages* (messages) or are known not to. This node numbers its messages from 0 in each *run*, which
-//! begins at a start.
+//! Answers a waiting client, such as `warren pub`, once the neighbours have got its messages or are known not
+//! to.
 //!
 //! Gossip drops the queue of a neighbour that stops reading. Such a neighbour is *lagging*: when it reads
-//! again, an *exchange* of histories sends it the dropped messages, and the client's answer waits for the
+//! again, an exchange of histories sends it the dropped messages, and the client's answer waits for the
 //! result.
 
 mod handover;
@@ -69,14 +68,13 @@ enum State {
     Stalled,
     /// The neighbour reads again, but may lack messages of this node before this number.
     Behind(u32),
-    /// The neighbour has delivered or given up all messages before the number in `Behind`. A *gap* is a range
-    /// of messages that it has given up waiting for. Its latest gap ends at `gap_end`, which is 0 without a
-    /// gap.
+    /// The neighbour has delivered or given up all messages before the number in `Behind`. Its latest gap
+    /// ends at `gap_end`, which is 0 without a gap.
     Passed { gap_end: u32 },
 }
 
 impl Confirmations {
-    /// Answers when the neighbours in a room have the latest `lines` of this node, or are known not to.
+    /// Answers when the neighbours in a room have the latest `messages` of this node, or are known not to.
     pub(super) fn confirm(
         &mut self,
         room: Option<Room>,

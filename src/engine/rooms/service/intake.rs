@@ -1,12 +1,8 @@
 //! Decides which received messages are valid and new, and gives those messages to the log. `Rooms` calls this
 //! file for messages from gossip, and `intake/fetched.rs` for messages from a neighbour's history.
 //!
-//! An *envelope* is a signed message as it travels, and a *batch* is a validated envelope. A message is
-//! *stale* if its timestamp cannot rule out a replay. Its author is then asked for an *echo*, the answer to a
-//! challenge.
-//!
-//! A *message* is one message of a user or program. An *announcement* says that its author is online, and a
-//! *neighbour* is a connected member.
+//! A message is stale if its timestamp cannot rule out a replay. Its author is then asked for an echo, the
+//! answer to a challenge.
 
 mod fetched;
 
@@ -39,10 +35,10 @@ use crate::{
 #[derive(Default)]
 pub(super) struct Intake {
     replay: Replay,
-    /// The messages that were already shown in *plain* rooms, which carry bare text instead of envelopes.
+    /// The messages that were already shown in plain rooms, which carry bare text instead of envelopes.
     plain_seen: Seen,
     /// The rooms in which a fetched message was unreadable. Their histories are compared again after the
-    /// owners' next *notice*, the room's signed state, which may bring the key.
+    /// owners' next notice, which may bring the key.
     rooms_with_unreadable: Vec<Room>,
 }
 
@@ -164,9 +160,8 @@ impl Intake {
                 Err(Validation::Known)
             }
             Freshness::Stale => {
-                // A stale message may be genuine. So request an *exchange*, which compares the neighbour's
-                // history with this node's. It fetches the message by its number, which is safe against
-                // replays.
+                // A stale message may be genuine. So request an exchange of histories. It fetches the message
+                // by its number, which is safe against replays.
                 let is_numbered_message = header.place.run != 0 && envelope.body.is_said();
                 if is_numbered_message {
                     shared.exchanges.request(room, delivery.from, shared.clocks.now() + limits::HISTORY_PACE);
@@ -342,8 +337,8 @@ fn accept_live(
     cx: &mut Context<'_>,
 ) {
     let room = &envelope.room.clone();
-    // A *run* is the messages that an author has numbered since one start. A new run shows that the member
-    // has restarted, perhaps without seeming to leave. The member has to learn the others' names again.
+    // A new run shows that the member has restarted, perhaps without seeming to leave. The member has to
+    // learn the others' names again.
     let known_run = shared.log.logged(room).map(|state| state.order.progress(&envelope.author).next.run);
     let has_restarted = known_run.is_some_and(|run| run != 0 && run != header.place.run);
     let is_announcement = matches!(envelope.body, Body::Here(..));
@@ -369,8 +364,8 @@ fn accept_live(
     shared.acknowledge(room, &author, cx.mesh);
 }
 
-/// Validates a message as a *keeper*, a node that stores a private room's messages but cannot decrypt them. A
-/// member must have made the message, and it must be new.
+/// Validates a message as a keeper, which cannot decrypt it. A member must have made the message, and it must
+/// be new.
 fn validate_as_keeper(
     room: &Room,
     data: &[u8],

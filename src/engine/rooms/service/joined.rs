@@ -165,7 +165,7 @@ impl JoinedRoom {
         self.presence.members()
     }
 
-    /// Whether a *neighbour*, a connected member, is in the room only to send.
+    /// Whether a neighbour is in the room only to send.
     pub(super) fn is_sender(&self, peer: &PeerId) -> bool {
         self.presence.senders().contains(peer)
     }

@@ -3,10 +3,10 @@
 //!
 //! A node *stays* in a room that the user has joined, and *visits* a room for as long as a client is
 //! connected. A private room is *closed* while this node cannot read it, and *keyless* if the node has not
-//! even an invitation. A *message* is one message.
+//! even an invitation.
 //!
-//! A node *knows* a private room if it has a record of it, which holds the keys or an invitation. The names
-//! of private rooms are recorded separately, so that a room does not become public when its record is lost.
+//! A node knows a private room if it has a record of it, which holds the keys or an invitation. The names of
+//! private rooms are recorded separately, so that a room does not become public when its record is lost.
 
 use super::{Context, Rooms, readers::rejoin_readers, shared::Shared};
 use crate::{
@@ -231,8 +231,8 @@ impl Rooms {
         }
     }
 
-    /// Ends this node's *run*, its sequence of numbered messages, in a room. Also gives the readers the
-    /// messages that still wait for their authors' earlier messages.
+    /// Ends this node's run in a room. Also gives the readers the messages that still wait for their authors'
+    /// earlier messages.
     fn say_goodbye(&mut self, room: &Room, cx: &mut Context<'_>) {
         self.sending.end_run(room, &mut self.shared, cx);
         self.shared.log.flush_ordering_stage(room, &self.shared.clocks);
@@ -257,7 +257,7 @@ impl Rooms {
         }
         self.check_private(name)?;
         let was_keyless = self.shared.membership.is_keyless(name);
-        // The time against which the invitation's expiry is checked. A *guest* is an invited node.
+        // The time against which the invitation's expiry is checked.
         let time = self.shared.membership.admissions_mut().time_as_guest(&secret.room, &self.shared.clocks);
         let local_name = self.shared.membership.privacy_mut().private_rooms.redeem(name, secret, time)?;
         self.join_private(&local_name, was_keyless && local_name == *name, cx)?;
@@ -329,7 +329,7 @@ impl Rooms {
         if has_lost_key {
             return Err(self.shared.membership.privacy().why_closed(name));
         }
-        // An owner *gives up* a room by leaving it twice, deleting it, or leaving it to another owner. The node
+        // An owner gives up a room by leaving it twice, deleting it, or leaving it to another owner. The node
         // keeps the key, but the user expects a new room under this name.
         if self.shared.membership.privacy().private_rooms.is_given_up(name) {
             return Err(Refusal::NotAdmitted(format!(
@@ -349,7 +349,7 @@ impl Rooms {
         self.join_private(name, was_keyless, cx)
     }
 
-    /// Joins the room of a *recovery code*, a secret that makes its holder an owner.
+    /// Joins the room of a recovery code.
     pub(crate) fn open_by_code(
         &mut self,
         name: &Room,

@@ -1,9 +1,5 @@
-//! Collects the references to large values that enter a room's log of messages. The message of a *large
-//! value* only names its *large payload*, the payload, which travels separately. The node takes the
-//! references from here, and passes them to the store that fetches and keeps large payloads.
-//!
-//! A *message* is one message, and a *batch* is a validated one. An *attachment* is a large value that
-//! carries a file for the chat. A *retained* value is kept as the current one of its subject.
+//! Collects the references to large payloads that enter a room's log. The node takes the references from
+//! here, and passes them to the store that fetches and keeps large payloads.
 
 use super::{privacy::decode_batch, shared::Shared};
 use crate::{
@@ -24,14 +20,14 @@ use crate::{
 /// The changes of the log that the store of large payloads has yet to get.
 #[derive(Default)]
 pub(super) struct References {
-    /// Large values that have entered the log.
+    /// Large payloads that have entered the log.
     references: Vec<Reference>,
     /// Messages that were edited or deleted. If such a message was an attachment, its large payload may no
     /// longer be needed.
     replaced: Vec<(Room, Referrer)>,
 }
 
-/// A large value that was published in a room.
+/// A large payload that was published in a room.
 pub(crate) struct Reference {
     pub(crate) room: Room,
     pub(crate) payload: PayloadId,
@@ -63,14 +59,14 @@ pub(crate) struct Claim {
 }
 
 impl References {
-    /// Collects a batch for [`Self::take_references`], if it has a large value.
+    /// Collects a batch for [`Self::take_references`], if it has a large payload.
     pub(super) fn note_large(&mut self, room: &Room, batch: &Batch, shared: &Shared) {
         if features::HAS_LARGE {
             self.references.extend(reference(room, batch, shared.clocks.steady(), shared));
         }
     }
 
-    /// Collects the large values among a room's retained values after they were read from disk. Older
+    /// Collects the large payloads among a room's retained values after they were read from disk. Older
     /// retained values have no position in the log, and so never reach [`Self::note_large`].
     pub(super) fn note_retained(&mut self, room: &Room, shared: &Shared) {
         for entry in shared.log.history().retained(room) {
@@ -78,7 +74,7 @@ impl References {
         }
     }
 
-    /// Collects a stored message, if it has a large value.
+    /// Collects a stored message, if it has a large payload.
     pub(super) fn note_stored(&mut self, room: &Room, entry: &Entry, shared: &Shared) {
         let batch = decode_batch(&shared.membership.privacy().private_rooms, room, entry, Origin::Earlier);
         self.references.extend(batch.and_then(|batch| reference(room, &batch, entry.arrived, shared)));
@@ -101,7 +97,7 @@ impl References {
     }
 }
 
-/// Returns the reference to a batch's large value, unless it has none or its author is muted.
+/// Returns the reference to a batch's large payload, unless it has none or its author is muted.
 fn reference(room: &Room, batch: &Batch, arrived: Steady, shared: &Shared) -> Option<Reference> {
     let message = batch.message.as_ref()?;
     let data = message.content.data()?;

@@ -1,9 +1,5 @@
 //! Answers a client's request for a page of a room's history. A program asks for the next page by the time of
 //! its oldest message, so a page may exceed its limit in order not to end within a millisecond.
-//!
-//! An *entry* is a signed envelope as the history stores it, and can have several *messages*, which are
-//! single messages. A *retained* value is the current one of its subject. A *large* value, such as an
-//! attachment, has a payload that is fetched separately.
 
 use async_channel::Sender;
 use libp2p::PeerId;
@@ -47,7 +43,7 @@ pub(crate) struct Listing {
     before: (u64, Timestamp, MessageId),
     /// The messages collected so far, the latest first.
     messages: Vec<Message>,
-    /// How many of `lines` count against `limit`. Large values count only with `has_attachments`.
+    /// How many of `messages` count against `limit`. Large payloads count only with `has_attachments`.
     counted_messages: usize,
     /// The time at which the page ends so far.
     oldest_ms: u64,
@@ -207,13 +203,13 @@ fn new_listing(
 
 impl Listing {
     /// Adds the next older message, or returns `false` if the page is full. A page is full when it has
-    /// `limit` counted messages and the rest of their oldest millisecond, or `max_lines` messages in all.
+    /// `limit` counted messages and the rest of their oldest millisecond, or `max_messages` messages in all.
     fn try_add(&mut self, message: Message) -> bool {
         let is_past_limit = self.counted_messages >= self.limit && message.time_ms < self.oldest_ms;
         if is_past_limit || self.messages.len() >= self.max_messages {
             return false;
         }
-        // Large values do not count unless the client has asked for attachments. A program written for 0.2
+        // Large payloads do not count unless the client has asked for attachments. A program written for 0.2
         // does not see them, and would mistake a page of them for the end of the history.
         let is_counted = self.has_attachments || !message.content.data().is_some_and(Data::is_large);
         if is_counted || self.messages.len() < self.limit {

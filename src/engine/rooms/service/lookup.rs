@@ -1,6 +1,5 @@
-//! Finds the *message* (chat message) that a user wants to reply to, edit or delete, for `Sending::revise`.
-//! The history is searched page by page, on the disk if the node has one. An *entry* is a stored envelope,
-//! which can have several messages.
+//! Finds the chat message that a user wants to reply to, edit or delete, for `Sending::revise`. The history
+//! is searched page by page, on the disk if the node has one.
 
 use async_channel::Sender;
 

@@ -1,5 +1,5 @@
 //! `Membership` knows the joined rooms, who is in them, and who may speak there. This file enters and leaves
-//! rooms, and answers questions about them from the other *parts* of the room service, `Rooms`.
+//! rooms, and answers questions about them from the other parts of the room service, `Rooms`.
 //!
 //! The state is divided among these components, which get what else they need as arguments:
 //!
@@ -14,9 +14,6 @@
 //!
 //! The methods of `Membership` pass each event to the components that it concerns, and report what has
 //! changed.
-//!
-//! A *neighbour* is a connected member. A *roster* lists the devices of a private room, and such a room is
-//! *closed* while this node cannot read it. A *message* is one message, and an *envelope* is its signed form.
 
 mod admissions;
 mod exclusion;
@@ -82,8 +79,7 @@ pub(crate) struct Membership {
     is_shutting_down: bool,
     /// The room whose MQTT broker this node is.
     mqtt_room: Option<Room>,
-    /// The room in which this node is a *leaf*: a device that reaches the room only through one member, its
-    /// *hub*.
+    /// The room in which this node is a leaf.
     leaf: Option<LeafRoom>,
 }
 
@@ -229,7 +225,7 @@ impl Membership {
         self.privacy.note_public(room);
     }
 
-    /// Records whether the *lobby*, the public default room, was chosen explicitly by an option or a `join`.
+    /// Records whether the lobby was chosen explicitly by an option or a `join`.
     pub(crate) fn set_lobby_named(&mut self, is_named: bool) {
         self.privacy.set_lobby_named(is_named);
         self.report_room_list();
@@ -335,8 +331,7 @@ impl Membership {
         self.visits.is_visited(room)
     }
 
-    /// Whether this node fetches the *bodies* (the separate payloads) of a room's large messages even if no
-    /// client asks for them.
+    /// Whether this node fetches a room's large payloads even if no client asks for them.
     pub(crate) fn keeps_payloads(&self, room: &Room) -> bool {
         self.joined.contains_key(room) && !self.is_visited(room)
     }
@@ -371,7 +366,7 @@ impl Membership {
         self.privacy.is_keyless(room)
     }
 
-    /// Whether this node is a *keeper* of a room: it stores the room's messages, but cannot read them.
+    /// Whether this node is a keeper of a room.
     pub(crate) fn is_keeper_of(&self, room: &Room) -> bool {
         self.privacy.is_keeper_of(room)
     }

@@ -1,10 +1,8 @@
 //! Decides whose messages are accepted and shown, for `Membership`.
 //!
-//! The user *mutes* a peer in a frontend. Until it is unmuted, no frontend shows its messages, but the node
-//! still stores and forwards them. Whoever runs the node can *deny* a peer or limit the authors' rate in the
+//! The user mutes a peer in a frontend. Until it is unmuted, no frontend shows its messages, but the node
+//! still stores and forwards them. Whoever runs the node can deny a peer or limit the authors' rate in the
 //! settings, and the node then ignores the messages concerned.
-//!
-//! A *leaf* is a device that reaches a room only through one member, its *hub*.
 
 use std::time::Instant;
 
@@ -57,8 +55,8 @@ impl Moderation {
         self.authors.denies(author)
     }
 
-    /// Counts a new envelope with `lines` messages against its author's rate limit. Returns whether they are
-    /// within the limit.
+    /// Counts a new envelope with `messages` messages against its author's rate limit. Returns whether they
+    /// are within the limit.
     pub(super) fn admit_within_rate(&mut self, author: &PeerId, messages: u32, now: Instant) -> bool {
         let is_within_rate = self.authors.try_charge(author, messages, now);
         if !is_within_rate && let Some(count) = self.authors.count_excess(messages, now) {

@@ -1,9 +1,5 @@
 //! Turns stored messages into what frontends show: with current names, with quotes, and without the messages
 //! of muted peers. The readers, the listings of the history and the searches all use it.
-//!
-//! An *entry* is a signed envelope as the history stores it, and a *batch* is its decoded form. Either can
-//! have several *messages*, which are single messages. A *leaf* is a device that reaches the room only
-//! through one member, its *hub*, which publishes the leaf's messages.
 
 use super::{privacy::decode_batch, shared::Shared};
 use crate::{

@@ -2,11 +2,7 @@
 //! a private room need the key.
 //!
 //! A name that was private never becomes a public room by accident: not when its key is lost, and not by a
-//! typing error. A private room is *closed* while this node cannot read it, and *keyless* if the node has not
-//! even an invitation.
-//!
-//! The *lobby* is the public room that a node joins by default. A *roster* lists the devices of a private
-//! room. A *keeper* stores such a room's messages but cannot read them.
+//! typing error.
 
 use std::time::Instant;
 
@@ -332,7 +328,7 @@ impl Privacy {
         self.private_rooms.has(room) && !self.is_keeper_of(room)
     }
 
-    /// Whether this node is a *keeper* of a room: it stores the room's messages, but cannot read them.
+    /// Whether this node is a keeper of a room.
     pub(super) fn is_keeper_of(&self, room: &Room) -> bool {
         self.private_rooms.get(room).is_some_and(Access::is_keeper)
     }
@@ -358,8 +354,7 @@ impl Privacy {
         })
     }
 
-    /// Whether a text contains a *recovery code*, the secret that makes its holder an owner of a private
-    /// room.
+    /// Whether a text contains a recovery code.
     pub(super) fn has_code(&self, text: &str) -> bool {
         features::PRIVATE.is_built && CodeGuard::has_code(text.as_bytes(), &self.private_rooms.code_heads())
     }
@@ -453,7 +448,7 @@ pub(super) fn decode_stored(private_rooms: &PrivateRooms, room: &Room, data: &[u
     read(private_rooms, room, data, Source::Memory).ok().map(|(message, _)| message.trust())
 }
 
-/// Decodes a stored message into a *batch*, the form in which readers get it.
+/// Decodes a stored message into a batch.
 pub(super) fn decode_batch(
     private_rooms: &PrivateRooms,
     room: &Room,

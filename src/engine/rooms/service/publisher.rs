@@ -1,9 +1,6 @@
 //! Turns this node's messages into envelopes, for `Sending`. `Publisher` checks a message for size and leaked
 //! secrets, *seals* it (numbers, signs and, in a private room, encrypts it), and hands it to gossip. It also
 //! holds the batch that is being sent.
-//!
-//! A *message* is one message of a client, and an *envelope* is the signed form in which one or several
-//! messages travel. An *announcement* says that this node is online.
 
 use std::{
     collections::VecDeque,
@@ -50,8 +47,7 @@ use crate::{
 /// This node's key, the guards against leaking secrets, and the batch that is being sent.
 pub(super) struct Publisher {
     key: Keypair,
-    /// The encoded description of this node's *mailbox*, the node that stores its direct messages while it is
-    /// offline. Announcements carry it. It is empty without a mailbox.
+    /// The encoded description of this node's mailbox. Announcements carry it. It is empty without a mailbox.
     card: Vec<u8>,
     /// The signer for plain rooms, which have bare text instead of envelopes.
     plain_signer: Option<Signer>,
@@ -59,7 +55,7 @@ pub(super) struct Publisher {
     /// clients.
     pub(super) batch: Option<Box<OpenBatch>>,
     /// The clients whose latest command has sent all of its messages, the latest first. Only they may send a
-    /// *chained* command, whose messages must not overtake unsent messages of the command before it.
+    /// chained command, whose messages must not overtake unsent messages of the command before it.
     pub(super) chainable_clients: Vec<u32>,
     /// The number of edits and deletions that this node has sent. It shows whether a message may have changed
     /// since it was looked up for an edit or a deletion.
@@ -71,14 +67,13 @@ pub(super) struct Publisher {
     /// Keeps invitations to private rooms out of public ones. All clients share it: a script may start one
     /// for each message.
     invitation_guard: Collector,
-    /// Keeps *recovery codes*, the secrets that make their holders owners of a private room, out of public
-    /// rooms and out of the chat of private ones.
+    /// Keeps recovery codes out of public rooms and out of the chat of private ones.
     code_guard: CodeGuard,
     /// The texts of `--publish`, which wait until the first room has a neighbour.
     configured_texts: Vec<String>,
 }
 
-/// This node's *run* in a room: the sequence of messages that it numbers from 0.
+/// This node's run in a room.
 #[derive(Default)]
 pub(super) struct OwnRun {
     /// The run's ID and the number of the next message. The ID is 0 until the first envelope is sealed.
@@ -99,10 +94,9 @@ pub(super) struct Target<'a> {
     /// The challenges and answers against replays that the next announcement carries.
     pub(super) echoes: &'a Echoes,
     pub(super) run: &'a mut OwnRun,
-    /// The version that a new *retained value* (the current message of a subject) has to exceed.
+    /// The version that a new retained value has to exceed.
     pub(super) version_to_exceed: Version,
-    /// When the messages were first published, if they have crossed between a *leaf* (a device outside the
-    /// room) and its *hub*, the member that it connects to.
+    /// When the messages were first published, if they have crossed between a leaf and its hub.
     pub(super) taken_ms: Vec<u64>,
     /// The number of this node's messages that no other member is known to have.
     pub(super) backlog: u64,
@@ -125,14 +119,13 @@ pub(super) struct OpenBatch {
     pub(super) is_impatient: bool,
     /// Whether the client wants no IDs in the answer.
     pub(super) is_brief: bool,
-    /// Whether the batch holds the message that the *outbox*, the store of undelivered chat messages, is
-    /// sending.
+    /// Whether the batch holds the message that the outbox is sending.
     pub(super) is_from_outbox: bool,
     /// The messages that are not sent yet.
     pub(super) messages: VecDeque<Submission>,
     /// The message that the messages reply to or correct.
     pub(super) draft: Option<Draft>,
-    /// The sealed envelope with the first of `lines`, while it waits to be sent.
+    /// The sealed envelope with the first of `messages`, while it waits to be sent.
     pub(super) outgoing: Option<Outgoing>,
     pub(super) began: Instant,
     /// The channel for one answer to the whole batch, which reports `ids` and `refusal`. `None` if each
@@ -389,9 +382,9 @@ impl Publisher {
         self.check_secret(target, text).map_err(|e| Refusal::Publish(e.to_string()))
     }
 
-    /// Packs the first of `lines` into the body of one envelope. Returns the body, and how many messages it
-    /// carries. `is_linked` is set if the messages reply to or correct another message, and so are sent one
-    /// by one.
+    /// Packs the first of `messages` into the body of one envelope. Returns the body, and how many messages
+    /// it carries. `is_linked` is set if the messages reply to or correct another message, and so are sent
+    /// one by one.
     pub(super) fn pack(
         &self,
         target: &Target<'_>,
@@ -619,9 +612,8 @@ impl Target<'_> {
         }
         // An owner may have changed the key while this node was away.
         let is_confirmed = privacy.private_rooms.is_confirmed(room);
-        // A message needs a neighbour that has proven to be a member, not just a subscriber. A *keeper*,
-        // which stores a private room's messages but cannot read them, gives no such proof, so a room with a
-        // keeper is exempt.
+        // A message needs a neighbour that has proven to be a member, not just a subscriber. A keeper gives
+        // no such proof, so a room with a keeper is exempt.
         let has_keeper = || privacy.private_rooms.get(room).is_some_and(Access::has_keeper);
         if is_confirmed && (!body.is_said() || state.receiving_neighbours() > 0 || has_keeper()) {
             Ok((topic, wire_name))

@@ -1,9 +1,8 @@
 //! Gives the log's batches to the readers: at once to readers that keep up, and page by page to readers that
 //! are behind. `Rooms` calls it for each batch that the log appends.
 //!
-//! A *batch* is a validated message, also called a *message*, and its *offset* is its position in this node's
-//! log of the room. A *reader* is a client that receives a room's batches, and a *feed* is its state in that
-//! room.
+//! A *reader* is a client that receives a room's batches. A *follower* is a reader with a cursor, from which
+//! it can resume.
 
 mod backlog;
 mod floors;
@@ -56,8 +55,7 @@ pub(super) struct Readers {
     shed_values: ShedValues,
     /// Earlier messages that wait to be shown together. Only rooms with such messages have an entry.
     backlogs: FlatMap<Room, Backlog>,
-    /// Until when some followers of a room wait for the first comparison of histories with a neighbour (a
-    /// connected member). A *follower* is a reader with a cursor, from which it can resume.
+    /// Until when some followers of a room wait for the first comparison of histories with a neighbour.
     paused_until: FlatMap<Room, Instant>,
 }
 
@@ -73,8 +71,8 @@ pub(super) struct FollowRequest {
 }
 
 impl Readers {
-    /// Reports the *gap* (the lost messages) before an appended batch, and calls [`Delivery::offer_to`] for
-    /// each reader. `end` is the offset just after the batch.
+    /// Reports the gap before an appended batch, and calls [`Delivery::offer_to`] for each reader. `end` is
+    /// the offset just after the batch.
     pub(super) fn deliver(
         &mut self,
         room: &Room,
@@ -104,7 +102,7 @@ impl Readers {
         match &batch.message {
             Some(message) if batch.is_earlier() => self.backlog(room).push(message, now),
             Some(_) if !batch.is_own() => {
-                // An envelope of a *series*, the numbered messages of an MQTT server, counts as one.
+                // An envelope of a series counts as one.
                 let count = if batch.is_of_series() { 1 } else { batch.messages };
                 cx.stats.delivered = cx.stats.delivered.wrapping_add(count);
             }
@@ -134,8 +132,7 @@ impl Readers {
         }
     }
 
-    /// Makes a client a reader of a room. `own_run` returns the ID of this node's current run in a room. A
-    /// *run* is the messages that an author has numbered since one start.
+    /// Makes a client a reader of a room. `own_run` returns the ID of this node's current run in a room.
     pub(super) fn follow(
         &mut self,
         FollowRequest { room, start, wants_retained, filter, client }: FollowRequest,
@@ -144,8 +141,8 @@ impl Readers {
     ) -> Result<Answer, Refusal> {
         let room = shared.membership.resolve_room(room)?;
         let is_behind = !start.is_now();
-        // A node *visits* a room while it only sends or listens there, and wants no history. A reader that
-        // needs earlier messages ends that, and `was_visited` is set if this reader is the first.
+        // A visitor wants no history. A reader that needs earlier messages ends the visit, and `was_visited`
+        // is set if this reader is the first.
         let was_visited = (is_behind || wants_retained) && shared.want_history(&room);
         let mut start_point = start_point(&room, start, shared).ok_or(Refusal::NoRoom)?;
         let state = shared.log.logged(&room).ok_or(Refusal::NoRoom)?;

@@ -2,12 +2,9 @@
 //! the [replacements](crate::base::model::links) of edited or deleted messages. The code that validates
 //! received messages is the main caller.
 //!
-//! A *message* is one message, a *batch* is a validated envelope, and a *neighbour* is a connected member. A
-//! *replacement* is the new version of a message, and a *correction* is the message that carries it.
-//!
-//! The *ledger* records the numbers of the messages that have arrived, and keeps the number of a message that
-//! is replaced. So an outdated version is never mistaken for a new message. The history keeps that version's
-//! ID, so a neighbour that compares its history with this one by time sends the version only once.
+//! The ledger keeps the number of a message that is replaced. So an outdated version is never mistaken for a
+//! new message. The history keeps that version's ID, so a neighbour that compares its history with this one
+//! by time sends the version only once.
 
 use std::time::Duration;
 
@@ -62,8 +59,8 @@ pub(super) fn accept_recovered(
     let bytes = entry.size();
     // Run 0 means that the message has no number, so the ledger cannot tell whether it was delivered.
     let was_shown = batch.place.run == 0 && batch.time >= now.back(since_join) && was_live;
-    // A message is *young* if it was written since this node joined, and at most `HISTORY_YOUNG` ago. The
-    // second limit does not apply to a *series*, which is the numbered envelopes of an MQTT server.
+    // A message is young if it was written since this node joined, and at most `HISTORY_YOUNG` ago. The
+    // second limit does not apply to a series.
     let max_young_age = if batch.is_of_series() { since_join } else { since_join.min(HISTORY_YOUNG) };
     let is_young = |extra_age: Steady| batch.written.age(shared.clocks.steady() + extra_age) <= max_young_age;
     // A young message is delivered like a live one (`Origin::Recovered`), and not as history. A neighbour

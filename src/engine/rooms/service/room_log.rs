@@ -1,13 +1,9 @@
-//! The log of each room, into which received and sent messages are put, and from which the *readers* (the
-//! clients that follow the room) get them.
+//! The *log* of each room: its messages in the order in which this node delivers them. Received and sent
+//! messages are put into the log, and the readers get them from there.
 //!
-//! A validated message, or *batch*, has one or more *messages*, the single messages that readers see. An
-//! author numbers its messages from 0 in each *run*. Releases before 0.3 number no messages, and their run is
-//! 0.
-//!
-//! A batch is first stored as an *entry* of the history. It then waits in the ordering stage for its author's
-//! earlier messages, and gets its *offset*. An offset counts the messages of a room in the order in which
-//! this node delivers them. Its SQL column is named `turn`.
+//! A batch is first stored as an entry of the history. It then waits in the ordering stage for its author's
+//! earlier messages, and gets its offset. An *offset* is a position in the log, counted in messages. Its SQL
+//! column is named `turn`.
 
 mod left;
 mod lone;
@@ -63,8 +59,8 @@ use crate::{
 /// The messages of all rooms, in memory and on disk, and their order.
 pub(crate) struct RoomLog {
     local: PeerId,
-    /// The messages in memory. With a disk, these are only the latest messages and the *retained* values, the
-    /// current value of each subject, some of them without their envelopes.
+    /// The messages in memory. With a disk, these are only the latest messages and the retained values, some
+    /// of them without their envelopes.
     history: History,
     /// The history on disk, or `None` if the log is in memory only.
     store: Optional<Option<Box<Store>>, { features::HISTORY.is_built as usize }>,
@@ -94,8 +90,8 @@ pub(super) enum LogEvent {
 }
 
 impl RoomLog {
-    /// Opens the log. Also returns the *steady time* of its latest commit. That is the time of this node's
-    /// monotonic clock, which continues from there after a restart.
+    /// Opens the log. Also returns the steady time of its latest commit, from which the clock continues after
+    /// a restart.
     pub(super) fn open(
         settings: &Settings<'_>,
         membership: &Membership,
@@ -134,8 +130,8 @@ impl RoomLog {
         (log, steady)
     }
 
-    /// Stores the message of a batch, and adds it to the room's *ledger*, which records the messages of each
-    /// run that have arrived. Returns `false` if the history refuses it.
+    /// Stores the message of a batch, and adds it to the room's ledger. Returns `false` if the history
+    /// refuses it.
     pub(super) fn store_batch(
         &mut self,
         room: &Room,
@@ -148,8 +144,7 @@ impl RoomLog {
         entry.messages = batch.messages;
         self.look_up_run(room, batch);
         // This node's own correction of a message has come back from elsewhere: this node is its author, but
-        // has not just sent it (`is_own`). The message may then have *stray edits*, which its deletion has
-        // missed.
+        // has not just sent it (`is_own`). The message may then have stray edits.
         if let Some(original) = batch.message.as_ref().and_then(|message| message.corrects())
             && batch.author == self.local
             && !batch.is_own()

@@ -1,7 +1,5 @@
 //! Searches a room's chat for words, one page of the history per command. The client sends the `Search` back
 //! to continue. There is no index, since that would hold the words of private rooms in the clear.
-//!
-//! An *entry* of the history stores one *envelope*, which is a signed message with one or more chat messages.
 
 use async_channel::Sender;
 

@@ -1,19 +1,10 @@
-//! Sends this node's messages. A client's *messages* (single texts or values) are checked, sealed and given
-//! to gossip. Then they enter the *log*, which holds a room's messages in the order of delivery, like
-//! received messages. `Sending` decides when a message is sent, waits or is refused. `Publisher` builds the
-//! *envelopes*, the signed messages that carry one or more messages. A *batch* is an envelope on its way to
-//! this node's readers.
+//! Sends this node's messages. A client's messages are checked, sealed and given to gossip. Then they enter
+//! the log, like received messages. `Sending` decides when a message is sent, waits or is refused.
+//! `Publisher` builds the envelopes.
 //!
-//! The messages of one command form a *batch*, and only one batch is sent at a time.
-//! [`Sending::send_messages`] checks the messages and creates the batch. Each [`Sending::send_next_envelope`]
-//! then seals and publishes one envelope, or leaves it waiting for a later call. The client is answered when
-//! the batch is empty.
-//!
-//! To *seal* a message is to number and sign it, and in a private room to encrypt it. A *run* is the sequence
-//! of messages that this node has numbered from 0 in a room. A message is *queued* if it is accepted although
-//! no member receives it now, so that members fetch it from the history later.
-//!
-//! A *leaf* is a node that is no member of the room, and exchanges its messages with one member, its *hub*.
+//! The messages of one command form a batch, and only one batch is sent at a time. [`Sending::send_messages`]
+//! checks the messages and creates the batch. Each [`Sending::send_next_envelope`] then seals and publishes
+//! one envelope, or leaves it waiting for a later call. The client is answered when the batch is empty.
 
 mod announcements;
 mod dispatch;
@@ -77,7 +68,7 @@ pub(super) struct Sending {
     outbox: Optional<Outbox, { features::OUTBOX.is_built as usize }>,
     /// Finds the version that a new retained value has to exceed to replace the room's current value.
     version_lookups: VersionLookups,
-    /// The *staged* messages: those from a hub or a leaf, which have to be committed to the disk before they
+    /// The staged messages: those from a hub or a leaf, which have to be committed to the disk before they
     /// are published.
     staging: Optional<Staging, { features::LEAVES.is_built as usize }>,
 }
@@ -231,7 +222,7 @@ impl Sending {
     }
 
     /// Marks a client's latest command as unfinished until [`Self::extend_chain`]. Returns whether the
-    /// previous command has sent all its messages. A *chained* command is dropped otherwise, so that its
+    /// previous command has sent all its messages. A chained command is dropped otherwise, so that its
     /// messages cannot overtake the unsent ones.
     fn break_chain(&mut self, client: u32) -> bool {
         let chainable_clients = &mut self.publisher.chainable_clients;
@@ -509,8 +500,8 @@ impl Sending {
         }
     }
 
-    /// Republishes the *lone* values, which this node retained while it had no neighbour, if they have lost
-    /// to values that were written earlier but have a greater version.
+    /// Republishes the lone values if they have lost to values that were written earlier but have a greater
+    /// version.
     pub(super) fn republish_lone_values(&mut self, room: &Room, shared: &mut Shared, cx: &mut Context<'_>) {
         if !self.version_lookups.review(room, cx.mesh, shared) {
             return;
@@ -666,8 +657,8 @@ fn accept_as_queued(
 }
 
 /// Whether a message needs no peer: another client or a leaf of this node reads the message, or it is a
-/// retained value and this node stays in the room. A retained value always needs a peer at a node without a history. A node *stays* in a room that the user has joined, and
-/// only *visits* one while a client is connected.
+/// retained value and this node stays in the room. A retained value always needs a peer at a node without a
+/// history.
 fn is_wanted_here(client: u32, room: &Room, body: &Body, shared: &Shared) -> bool {
     let is_visited = shared.membership.is_visited(room);
     let is_retained = body.retained() != 0;
@@ -702,9 +693,8 @@ fn may_wait(error: &SendError, is_impatient: bool) -> bool {
 }
 
 /// Whether a message that gossip has refused is accepted anyway, for members to fetch from the history. Only
-/// queued messages and the numbered messages of an MQTT server (a *series*) qualify. If peers are merely
-/// busy, the message waits instead, until the topic has stalled or a queued message has waited until
-/// `give_up_at`.
+/// queued messages and the envelopes of a series qualify. If peers are merely busy, the message waits
+/// instead, until the topic has stalled or a queued message has waited until `give_up_at`.
 fn may_queue(
     room: &Room,
     outgoing: &Outgoing,

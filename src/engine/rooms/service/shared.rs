@@ -1,9 +1,5 @@
 //! The state that intake, recovery, sending and the readers all borrow from `Rooms`, and the few operations
-//! that touch several of its parts. A *batch* is a validated message on its way to the readers, and an
-//! *exchange* is a stream on which this node compares its history with a neighbour's.
-//!
-//! The *log* holds a room's messages in the order of delivery. Before a batch enters it, the *ordering stage*
-//! holds the batch until its author's earlier messages have arrived or are given up.
+//! that touch several of its parts.
 
 #[cfg(test)]
 mod tests;
@@ -69,9 +65,8 @@ impl Shared {
     }
 
     /// Hurries the deferred commit of a room's small values to the disk, unless the commit can safely wait.
-    /// It can wait if a member besides their author has the values too, and no reader is a *follower*. A
-    /// follower keeps a cursor, a record of how far it has read, which would count values that a crash could
-    /// still lose.
+    /// It can wait if a member besides their author has the values too, and no reader is a follower. A
+    /// follower's cursor would count values that a crash could still lose.
     pub(super) fn hurry_commit_if_needed(&mut self, room: &Room) {
         if self.log.stores_before_acknowledging() {
             let state = self.membership.joined().get(room);

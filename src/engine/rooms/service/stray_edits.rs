@@ -2,14 +2,10 @@
 //! `Rooms` polls the search.
 //!
 //! A message lists the corrections that have edited it, and deleting the message replaces those corrections
-//! too. If the author was restored from a backup or has lost its history, its list may lack some: the **stray
-//! edits**. Only the author can sign their replacements. So a node searches its history after it has deleted
-//! a message or has fetched a correction of its own, and repeats the deletion for the stray edits that it
+//! too. If the author was restored from a backup or has lost its history, its list may lack some: the *stray
+//! edits*. Only the author can sign their replacements. So a node searches its history after it has deleted a
+//! message or has fetched a correction of its own, and repeats the deletion for the stray edits that it
 //! finds.
-//!
-//! A *message* is a chat message, and a *correction* is a message that edits or deletes one. A *replacement*
-//! is the signed new version that takes the place of a stored message. A *shown time* is the time of a
-//! message as readers see it, in milliseconds since 1970.
 
 use super::{
     Context, Requester,
@@ -97,7 +93,6 @@ impl StrayEdits {
     /// message's edits.
     fn on_message(&mut self, header: &Header, envelope: &Envelope) -> Option<()> {
         let search = self.search.as_mut()?;
-        // The *links* say which message a message corrects, or of which message it is a later version.
         let links = header.decode_links()?;
         if let (Some(message), Body::Said(content)) = (links.corrects, &envelope.body) {
             let is_edit = edited_text(content.text().0).is_some();

@@ -1,10 +1,6 @@
 //! Finds the version that a new retained value has to exceed in order to replace the room's current value.
 //! `Sending` asks before it sends such a value. If this node has not yet fetched the room's values, it first
-//! asks some neighbours for the subject's version, which is an *inquiry*.
-//!
-//! A *retained value* is the message that members keep as the current one of its *subject*, a label such as
-//! `kitchen/temp`. Its *version* is a number that decides which of two values wins. A *neighbour* is a member
-//! to which this node is connected.
+//! asks some neighbours for the subject's version, which is an inquiry.
 
 use std::{io, time::Instant};
 
@@ -165,9 +161,8 @@ impl VersionLookups {
         let Some(state) = shared.log.logged(room) else { return false };
         let has_receiver =
             || shared.membership.topic_of(room).is_some_and(|topic| mesh.receivers(topic).next().is_some());
-        // Values can be learnt from a neighbour that does more than send, or from a *keeper*, which stores
-        // the room's messages without being able to read them. In a room with a keeper, any peer that
-        // receives the room's topic counts.
+        // Values can be learnt from a neighbour that does more than send, or from a keeper. In a room with a
+        // keeper, any peer that receives the room's topic counts.
         let has_peer = shared.membership.receiving_neighbours(room) > 0
             || (shared.membership.has_keeper(room) && has_receiver());
         let has_lost_peers = !has_peer && lookup.connected_since.is_some();

@@ -1,12 +1,8 @@
 //! Serves persistent sessions from the room's log when their queues are full.
 //!
-//! Such a session *defers* further messages: it records only where they are in the log (see
+//! Such a session defers further messages: it records only where they are in the log (see
 //! `session/deferred.rs`). This module decides when a queue counts as full, and refills the queue from pages
 //! of the log, which `room.rs` requests from the node.
-//!
-//! The *log* is the room's messages in the order in which this node delivers them, and an *offset* is a
-//! position in it. It holds *envelopes*, signed messages that can each carry several MQTT messages. A session
-//! records its deferred messages as *spans* of the log. A *slot* is the index of a session in the broker.
 
 use std::{ops::Range, sync::Arc};
 

@@ -1,11 +1,6 @@
 //! Encodes and decodes the commits of the journal, by which sessions survive a crash, and tracks what waits
 //! for a commit. `journal.rs` writes the commits to disk.
 //!
-//! The *journal* is a file, and a *commit* is one write to it. A *slot* is the index of a session in the
-//! broker. The *cursor* records how far the broker has read the room's *log*, the room's messages in their
-//! order of delivery. An *envelope* is a signed message of the room that carries clients' messages, and is
-//! identified by its *series* (one for each start of the broker) and its number.
-//!
 //! ```text
 //! commit   = boot, seconds since then, room, cursor, entry*       fields as in `session/record.rs`
 //! entry    = END slot | SESSION slot, changes | ENVELOPE series, number, list(message) | SETTLED series, number

@@ -1,8 +1,7 @@
 //! Handles CONNECT and DISCONNECT (3.1, 3.2 and 3.14 of MQTT 5): authenticates a client, attaches its
 //! connection to a session, and detaches it again when the connection closes.
 //!
-//! A *slot* is the index of a session in the broker's table, where a session with an empty name is free. The
-//! *room* is the group of peers whose messages this broker's topics mirror.
+//! In the broker's table, a session with an empty name is free.
 
 use super::{Broker, RoomState};
 use crate::{

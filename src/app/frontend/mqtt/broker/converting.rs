@@ -1,9 +1,7 @@
-//! Converts between the MQTT messages of clients and the values in the room's envelopes. An *envelope* is a
-//! signed message of the room. It carries *values*, each of which is a payload with a label, its *subject*.
+//! Converts between the MQTT messages of clients and the values in the room's envelopes.
 //!
 //! An MQTT topic is the same as a subject of the room, except at a leaf with `--mqtt-site`, where `site.rs`
-//! translates between the two. A *leaf* is a node that takes part in the room only through one member, its
-//! *hub*, and may publish only under its own name.
+//! translates between the two. A leaf may publish only under its own name.
 
 use std::{sync::Arc, time::Duration};
 
@@ -100,7 +98,7 @@ impl Broker {
         };
         // `taken_ms` is when the message was first published. It is set if the message has crossed between a
         // hub and a leaf, in either direction. Clients get it only for messages from leaves, and not for
-        // *downward* ones, which are addressed to leaves.
+        // downward ones, which are addressed to leaves.
         let taken_ms = envelope.taken_ms.as_deref().and_then(|all| all.get(index));
         if let Some(ms) = taken_ms
             && !leaf::is_downward(value.subject)

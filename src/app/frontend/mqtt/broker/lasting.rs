@@ -1,9 +1,7 @@
 //! Encodes and decodes the record in which sessions survive a clean restart. `stored.rs` keeps the record in
 //! a file.
 //!
-//! The record includes the broker's *cursor*: the position in the room up to which messages have been passed
-//! to the sessions. A session's *deferred* messages are those that did not fit into its queue, and that it
-//! has yet to read from the room.
+//! The record includes the broker's cursor, up to which the room's messages have been passed to the sessions.
 //!
 //! ```text
 //! sessions = room, cursor, seconds since 1970, session*        fields as in `session/record.rs`

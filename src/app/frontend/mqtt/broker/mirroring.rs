@@ -1,11 +1,8 @@
 //! Keeps the broker's copy of the retained messages in step with the room.
 //!
-//! Most changes reach the broker as *envelopes*, the signed messages of the room. The [`Mirror`] covers the
-//! rest: it loads the retained messages at the start, reads them again when some may have changed without an
-//! envelope, and finds out which ones the room has evicted.
-//!
-//! Of two retained messages on one topic, the one with the higher *rank* wins. The room calls a topic a
-//! *subject*.
+//! Most changes reach the broker as envelopes. The [`Mirror`] covers the rest: it loads the retained messages
+//! at the start, reads them again when some may have changed without an envelope, and finds out which ones
+//! the room has evicted.
 
 use std::{
     task::{Context, Poll},
@@ -50,7 +47,7 @@ impl Mirror {
         cx: &mut Context<'_>,
     ) -> Result<(), Refusal> {
         // A broker that has used up its turn sends no request, so that waiting envelopes come first. The
-        // exception is an *overfull* copy: it has outgrown its budget, so the room may have evicted messages.
+        // exception is an overfull copy: it has outgrown its budget, so the room may have evicted messages.
         if !broker.is_ready() && !broker.retained.is_overfull() {
             return Ok(());
         }
@@ -119,8 +116,7 @@ impl Broker {
     fn update_retained(&mut self, message: &Message, rank: u64, age: Duration, is_silent: bool) {
         let Some(data) = message.content.data() else { return };
         self.turn_work += data.bytes.len();
-        // Each broker publishes its clients' messages in a numbered *series* of envelopes. If the series is
-        // this broker's, the message came from one of its own clients.
+        // If the series is this broker's, the message came from one of its own clients.
         if let Some(own) = data.position().filter(|position| position.series == self.outbox.position.series) {
             self.on_own_stored(data, own.number, version(message, rank));
         } else if self.changes_retained(message, rank) {

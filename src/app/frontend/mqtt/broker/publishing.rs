@@ -1,12 +1,9 @@
-//! Handles a client's PUBLISH (3.3 of MQTT 5), and acknowledges it with a *receipt*: a PUBACK or PUBREC.
+//! Handles a client's PUBLISH (3.3 of MQTT 5), and acknowledges it with a receipt: a PUBACK or PUBREC.
 //!
-//! Messages go to the room in *envelopes*, which are signed and numbered. A receipt waits until the room has
-//! the envelope, and until the *journal*, the file in which sessions survive a crash, has finished a write (a
-//! *commit*). A *slot* is the index of a session in the broker.
+//! A receipt waits until the room has the message's envelope, and until the journal has finished a commit.
 //!
-//! A payload that is too large for an envelope is collected in memory, and then *uploaded*: the node stores
-//! it separately as a *body*, and returns a small reference. The message is published with that reference as
-//! its payload.
+//! A payload that is too large for an envelope is collected in memory, and then uploaded: the node stores it
+//! separately, and returns a small reference. The message is published with that reference as its payload.
 
 use std::{sync::Arc, task::Poll, time::Duration};
 

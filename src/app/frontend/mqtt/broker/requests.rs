@@ -1,8 +1,8 @@
 //! Handles the packets of a connected client other than PUBLISH: acknowledgements, subscriptions and pings
 //! (3.4 to 3.13 of MQTT 5). It also has the checks that a client's messages and wills must pass.
 //!
-//! A *slot* is the index of a session in the broker. `hold_output` delays an answer until the session's new
-//! state is on disk, if the session is one that survives a crash.
+//! `hold_output` delays an answer until the session's new state is on disk, if the session is one that
+//! survives a crash.
 
 use std::{sync::Arc, time::Duration};
 
@@ -87,9 +87,9 @@ impl Broker {
         let has_no_expiry = Properties(value.properties).number(packet::MESSAGE_EXPIRY) == Some(0);
         Properties(value.properties)
             .write_without(if has_no_expiry { packet::MESSAGE_EXPIRY } else { 0 }, &mut properties);
-        // A *mark* is a property in the first position by which brokers recognise a client (see `mark.rs`).
-        // Clients must not set one, so leading marks are stripped. The will delay is removed first: otherwise
-        // a forged mark could hide behind it, and move to the front when the delay is removed later.
+        // Clients must not set a mark (see `mark.rs`), so leading marks are stripped. The will delay is
+        // removed first: otherwise a forged mark could hide behind it, and move to the front when the delay
+        // is removed later.
         Properties(&std::mem::take(&mut properties)).write_without(packet::WILL_DELAY, &mut properties);
         let value = &Value { properties: mark::strip(&properties), ..*value };
         // The subject `BATCH` is reserved for the room's messages that hold several values.

@@ -1,7 +1,6 @@
 //! Fetches retained payloads back from the room when a client needs them.
 //!
-//! When memory is short, the broker *sheds* payloads, and keeps only their hashes (see
-//! `retained/shedding.rs`).
+//! When memory is short, the broker sheds payloads, and keeps only their hashes (see `retained/shedding.rs`).
 
 use std::{
     sync::Arc,

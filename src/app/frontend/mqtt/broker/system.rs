@@ -2,9 +2,6 @@
 //!
 //! They have this broker's statistics, and the connection states of the room's other brokers and of this
 //! node's leaves or hub. Their messages are retained, and never leave this node.
-//!
-//! A *leaf* is a node that takes part in the room only through a connection, its *link*, to one member, its
-//! *hub*.
 
 use std::{sync::Arc, time::Duration};
 
@@ -29,7 +26,7 @@ const STATISTICS_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of other brokers of the room whose state is published under `$SYS`.
 const MAX_OTHER_BROKERS: usize = 64;
 
-/// Number of messages under `$SYS` beyond which the state of a further *bridge* is dropped. A bridge is a
+/// Number of messages under `$SYS` beyond which the state of a further bridge is dropped. A bridge is a
 /// broker such as mosquitto that connects to this one as a client. Each message has at most 400 bytes.
 const MAX_SYSTEM_MESSAGES: usize = 256;
 

@@ -1,10 +1,10 @@
 //! Publishes wills (3.1.2.5 of MQTT 5), and suppresses the will of a device that has moved to another broker
-//! of the room. A *device* is a client with a will, and a *slot* is the index of its session in the broker.
+//! of the room.
 //!
-//! Brokers recognise a device by a *mark*, a property on its messages (see `mark.rs`). The former broker
-//! drops the will if the device has published elsewhere since its last packet. If that broker cannot know
-//! this, as when the two brokers cannot reach each other, it publishes the will. The device's current broker
-//! then publishes the device's *state* again, which is the device's latest message on the will's topic.
+//! Brokers recognise a device by a mark on its messages (see `mark.rs`). The former broker drops the will if
+//! the device has published elsewhere since its last packet. If that broker cannot know this, as when the two
+//! brokers cannot reach each other, it publishes the will. The device's current broker then publishes the
+//! device's state again, which is the device's latest message on the will's topic.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,5 +1,4 @@
-//! The format of the *journal*, the file in which MQTT sessions survive a crash. Each write to it is called a
-//! *commit*. This module encrypts each commit into a frame, and reads the frames back.
+//! The format of the journal: encrypts each commit into a frame, and reads the frames back.
 //!
 //! ```text
 //! file  = first line, [salt of 32 bytes, frame+]

@@ -1,9 +1,7 @@
 //! Encodes and decodes the changes of a session since the journal's previous commit, for `broker/commits.rs`.
-//! The *journal* is the file in which sessions survive a crash, and a *commit* is one write to it. A message
-//! that the client acknowledges before the next commit is never written.
+//! A message that the client acknowledges before the next commit is never written.
 //!
-//! A *delivery* is a message in the session's queue, and its *serial* identifies it from one commit to the
-//! next. *Deferred* messages did not fit into the queue, and are read from the room later.
+//! A delivery's *serial* identifies it from one commit to the next.
 //!
 //! ```text
 //! changes  = list(head), latest packet identifier, list(unreleased identifier), list(filter, list(options, identifier)),

@@ -3,8 +3,7 @@
 //! The retained messages of a new subscription go before later messages. A message whose large payload is
 //! still being fetched holds up only its own topic, and messages on other topics overtake it.
 //!
-//! Sending a new subscription its retained messages is called a *replay*. A large payload is called a *large
-//! payload*: the message has only a reference to it, and the node fetches it from other members.
+//! Sending a new subscription its retained messages is called a replay.
 
 use std::{sync::Arc, task::Poll, time::Duration};
 

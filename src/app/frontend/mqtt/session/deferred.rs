@@ -1,10 +1,6 @@
 //! Tracks the messages that a persistent session gets from the room's log, because its queue had no space for
 //! them. `broker/catching_up.rs` reads them from the log.
 //!
-//! The *log* is the room's messages in the order in which this node delivers them, and an *offset* is a
-//! position in it. It holds *envelopes*, signed messages that can each carry several MQTT messages. A broker
-//! numbers its own envelopes within a *series*, which is new at each start.
-//!
 //! The broker decides which sessions get a message when the message arrives. If a queue is full, the session
 //! *defers* the message: it records only the message's position in the log. It does so for all further
 //! messages until it has caught up. Neighbouring positions form a [`Span`], so that a backlog of any length
@@ -14,7 +10,7 @@
 //! the first such message, and from there on gets these messages when their envelopes come back from the
 //! room.
 //!
-//! The state is stored with the session as a text, its *record*:
+//! The state is stored with the session as a text, its record:
 //!
 //! ```text
 //! record = entry*                            each ends with NUL, and its fields are separated by spaces

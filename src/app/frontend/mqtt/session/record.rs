@@ -1,6 +1,5 @@
-//! The format in which a whole session is stored at a clean stop (see `broker/lasting.rs`). The *journal*,
-//! the file in which sessions survive a crash, encodes its fields and messages in the same way. A *delivery*
-//! is a message in the session's queue.
+//! The format in which a whole session is stored at a clean stop (see `broker/lasting.rs`). The journal
+//! encodes its fields and messages in the same way.
 //!
 //! ```text
 //! session  = name, user, expiry, will delay, latest packet identifier, list(unreleased identifier), list(will: message),

@@ -1,9 +1,8 @@
 //! Indexes where a room's log has messages for each leaf, so that a hub need not read the messages of all
 //! leaves for each leaf. `Outbound` keeps one index for each room. It does no I/O.
 //!
-//! A *leaf* is a device that reaches a room only through one member, its *hub*. A *command* is a *message*
-//! (one message) for leaves. Its *scope* tells for which leaves: it is the hash of the subject's beginning,
-//! such as `all` or `to/NAME`.
+//! A command's *scope* tells for which leaves it is: it is the hash of the subject's beginning, such as `all`
+//! or `to/NAME`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,7 +19,7 @@ use crate::{
 };
 
 /// The shortest delay of a command that is recorded. Shorter delays are ordinary, and hardly change whether a
-/// command is *stale*: too old to be sent to a leaf (see `leaf::COMMAND_LIFETIME`).
+/// command is stale: too old to be sent to a leaf (see `leaf::COMMAND_LIFETIME`).
 const MIN_RECORDED_DELAY: Duration = Duration::from_secs(1);
 
 /// The hash of a subject's beginning, which selects the leaves that get the message.
@@ -34,15 +33,15 @@ type SubjectHash = u64;
 /// The commands and the retained values of one room's log, by scope.
 #[derive(Default)]
 pub(super) struct Index {
-    /// The ID of the log to which all *offsets* (positions in a log) here refer.
+    /// The ID of the log to which all offsets here refer.
     pub(super) log_id: u64,
     /// The offset from which on `commands` is complete. Before this offset, the log has to be read entry by
     /// entry.
     complete_from: u64,
     /// The number of messages of each envelope with commands, by scope and first offset.
     commands: BTreeMap<(Scope, Offset), u32>,
-    /// The size in bytes of each *retained* value (the current one of its subject), by scope and hash of the
-    /// subject. The history may have dropped some of these values.
+    /// The size in bytes of each retained value, by scope and hash of the subject. The history may have
+    /// dropped some of these values.
     value_sizes: BTreeMap<(Scope, SubjectHash), u32>,
     /// The scope, offset and subject of each retained value that this node sends. A later value may have
     /// replaced it.

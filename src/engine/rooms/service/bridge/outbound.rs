@@ -1,14 +1,12 @@
-//! Reads from a room's log the *messages* (messages) that a hub sends to a leaf, or a leaf to its hub, for
-//! `Bridge`. A *leaf* is a device that reaches a room only through one member, its *hub*. The other end of
-//! the link is the *far end*, and a message for leaves is a *command*.
+//! Reads from a room's log the messages that a hub sends to a leaf, or a leaf to its hub, for `Bridge`. A
+//! message for leaves is a command.
 //!
-//! `Rooms` passes each message that it appends to the log here, so that an index knows at which *offsets*, or
-//! positions in the log, each leaf has commands. The link then reads the log in steps. A step skips ahead to
-//! the far end's next command, or takes the entry there from a *page*, a part of the log that was queried
-//! before.
+//! `Rooms` passes each message that it appends to the log here, so that an index knows at which offsets each
+//! leaf has commands. The link then reads the log in steps. A step skips ahead to the far end's next command,
+//! or takes the entry there from a page, a part of the log that was queried before.
 //!
-//! A *retained* value is the current message of its subject. It outlasts the messages around it, and is sent
-//! even where the step skips. For messages that the history has lost, the far end gets a *gap*.
+//! A retained message outlasts the messages around it, and is sent even where the step skips. For messages
+//! that the history has lost, the far end gets a gap.
 
 use std::{collections::VecDeque, ops::Range};
 
@@ -54,10 +52,10 @@ pub(crate) struct Outbound {
     pub(crate) prefixes: PrefixTracker,
 }
 
-/// All *entries* (stored envelopes) that a log has at some offsets.
+/// All entries that a log has at some offsets.
 pub(crate) struct BridgePage {
-    /// The ID of the log whose offsets these are. It is kept in the room's *ledger*, with the log's length
-    /// and this node's positions towards each far end.
+    /// The ID of the log whose offsets these are. It is kept in the room's ledger, with the log's length and
+    /// this node's positions towards each far end.
     log_id: u64,
     offsets: Range<u64>,
     entries: Vec<Entry>,
@@ -100,8 +98,8 @@ impl Outbound {
         self.indexes.remove(room);
     }
 
-    /// Records which leaves a new *batch* (a validated envelope) is for. This is done at once, so that the
-    /// record is written to disk together with the batch. `end` is the offset just after the batch.
+    /// Records which leaves a new batch is for. This is done at once, so that the record is written to disk
+    /// together with the batch. `end` is the offset just after the batch.
     pub(crate) fn on_appended(&mut self, room: &Room, appended: &Appended, end: u64, shared: &mut Shared) {
         let batch = &appended.batch;
         let lost = appended.lost_offsets();
@@ -115,8 +113,7 @@ impl Outbound {
         if ledger.is_ending || ledger.leaf_links.get(LinkProgress::HUB).is_some() {
             return;
         }
-        // A subject's *scope* is the part that selects the leaves: `all` or `to/NAME`. `is_counted` is
-        // whether the command adds to a leaf's count of unacknowledged commands.
+        // `is_counted` is whether the command adds to a leaf's count of unacknowledged commands.
         let mut add_command = |subject: &str, offset: u64, messages: u32, is_counted: bool| {
             let scope = scope_hash(subject);
             index.add_command(scope, offset, messages);
@@ -166,8 +163,8 @@ impl Outbound {
         far.scopes.iter().filter_map(|scope| index.next_command(*scope, offset.max(due))).min()
     }
 
-    /// Adds the far end's messages at the start of `offsets` to `lines`. If the index shows no command there,
-    /// skips ahead, and adds only the retained values on the way.
+    /// Adds the far end's messages at the start of `offsets` to `messages`. If the index shows no command
+    /// there, skips ahead, and adds only the retained values on the way.
     pub(super) fn read(
         &mut self,
         far: &FarEnd,
@@ -228,7 +225,7 @@ impl Outbound {
         Read::ContinueAt(gap_end)
     }
 
-    /// Adds the far end's messages of the entry that contains `offsets.start` to `lines`, from that offset
+    /// Adds the far end's messages of the entry that contains `offsets.start` to `messages`, from that offset
     /// on. Returns the offset at which to continue.
     fn read_entry(
         &self,
@@ -432,7 +429,7 @@ fn add_value(index: &mut Index, room: &Room, batch: &Batch, shared: &Shared) {
 
     let is_leaf =
         shared.log.leaf_links(room).is_some_and(|leaf_links| leaf_links.get(LinkProgress::HUB).is_some());
-    // A hub sends the subjects that are addressed to leaves (*downward*), and a leaf sends all others.
+    // A hub sends the subjects that are addressed to leaves, and a leaf sends all others.
     let is_outgoing = leaf::is_downward(data.subject.as_str()) != is_leaf;
     if is_outgoing && let Some(offset) = retained_entry(subject).and_then(offset_of) {
         index.add_outgoing_value(scope, offset, subject);
@@ -500,7 +497,7 @@ fn messages_of(far: &FarEnd, entry: &Entry, shared: &Shared) -> Vec<BridgedMessa
     let Some(data) = message.as_ref().and_then(|message| message.content.data()) else { return messages };
     // `winner` is the offset of the subject's current value, if that is another one. Skip this value if it
     // comes after the winner, since the far end must end up with the winner. Skip a large one in any case,
-    // since its body (its separately stored payload) may be gone.
+    // since its payload may be gone.
     if data.is_retained
         && let Some(winner) = shared.log.history().standing(&far.room, entry.subject, &entry.id).winner_offset
         && (winner <= first || data.is_large())

@@ -1,9 +1,9 @@
 //! Keeps a hub's [`UsedPrefixes`] up to date: from each new message, and by one search of the earlier
-//! messages. A *leaf* is a device that reaches a room only through one member, its *hub*. A leaf publishes
-//! under its name, so the hub has to know whether members already use a name as a *prefix*, the first level
-//! of their subjects. A prefix is stored as a *key*, a hash that is the same for names that look alike.
+//! messages. A leaf publishes under its name, so the hub has to know whether members already use a name as a
+//! prefix, the first level of their subjects. A prefix is stored as a key, a hash that is the same for names
+//! that look alike.
 //!
-//! The search reads the room's log page by page, and an *offset* is a position in that log.
+//! The search reads the room's log page by page.
 
 use crate::{
     base::{

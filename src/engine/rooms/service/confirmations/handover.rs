@@ -1,11 +1,10 @@
 //! Confirms the messages of a node that is in a room only to send. Nobody can fetch messages from such a node
-//! after it has left, so its client waits until a *receiver* has them: a member that stays or reads. That
-//! wait is a *handover*.
+//! after it has left, so its client waits until a receiver has them: a member that stays or reads. That wait
+//! is a handover.
 //!
-//! A *message* is one message. A receiver acknowledges messages as they arrive
-//! (`crates/gossip/src/router/senders.rs`). Older versions, browsers and *keepers* (nodes that store a room
-//! without reading it) do not, so the sender compares histories with them, in an *exchange*. A comparison
-//! also resends the messages that were lost with a connection.
+//! A receiver acknowledges messages as they arrive (`crates/gossip/src/router/senders.rs`). Older versions,
+//! browsers and keepers do not, so the sender compares histories with them, in an exchange. A comparison also
+//! resends the messages that were lost with a connection.
 
 use std::{io::ErrorKind, time::Instant};
 
@@ -46,8 +45,7 @@ struct Candidate {
     peer: PeerId,
     /// When the peer counts as a receiver, if it is still in the room.
     counts_from: Instant,
-    /// Whether the peer is known to be a *visitor*, which is in the room only while a client is connected. A
-    /// visitor that writes is assumed to be there only to send.
+    /// Whether the peer is known to be a visitor. A visitor that writes is assumed to be there only to send.
     is_visitor: bool,
 }
 
@@ -64,7 +62,7 @@ impl Confirmations {
         let Some(state) = shared.membership.joined().get(&ended.room) else { return };
         let peer = ended.peer;
         let is_keeper = ended.window.terms.is_some_and(|terms| terms.is_keeper);
-        // Only an exchange that this node has begun belongs to a *sweep*, a series of exchanges.
+        // Only an exchange that this node has begun belongs to a sweep.
         let is_own_exchange = ended.sweep.is_some();
         let sends_acknowledgements = cx.mesh.acknowledges(&peer) && !is_keeper;
         if !is_own_exchange || sends_acknowledgements {

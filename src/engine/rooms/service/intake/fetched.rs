@@ -1,11 +1,9 @@
-//! Validates the messages that an *exchange*, a comparison of histories, has fetched from a neighbour, and
-//! gives the new ones to the log. `Rooms` calls `validate_next_fetched` for one message at a time, so that a
-//! large history does not block the node.
+//! Validates the messages that an exchange of histories has fetched from a neighbour, and gives the new ones
+//! to the log. `Rooms` calls `validate_next_fetched` for one message at a time, so that a large history does
+//! not block the node.
 //!
-//! A *neighbour* is a connected member. An *envelope* is a signed message as it travels, and a *batch* is a
-//! validated one. A *message* is one message. Neighbours compare their histories either *by time* or *by
-//! numbers*, the numbers that authors give their messages. Only in the second case does the neighbour report
-//! each message's age.
+//! Neighbours compare their histories either by time or by numbers. Only in the second case does the
+//! neighbour report each message's age.
 
 use std::cmp::Reverse;
 
@@ -41,8 +39,7 @@ use crate::{
     net::gossip::message_id,
 };
 
-/// A *replacement*, which is the new version of an edited or deleted message. A *correction* is a message
-/// that carries replacements.
+/// A replacement that was found ahead, in a correction that has yet to be validated.
 struct PreviewedReplacement {
     /// The timestamp of the message.
     time: Timestamp,
@@ -62,8 +59,8 @@ impl PreviewedReplacement {
 struct Verified {
     envelope: Envelope,
     header: Header,
-    /// Whether the message counts only as the *retained* (current) value of its subject, because it is too
-    /// old for the history or has arrived before.
+    /// Whether the message counts only as the retained value of its subject, because it is too old for the
+    /// history or has arrived before.
     is_retained_only: bool,
 }
 
@@ -192,8 +189,8 @@ impl Intake {
         let reported_dating = datings[*validated_count];
         let id = message_id(data);
         if shared.membership.privacy().is_keeper_of(room) {
-            // This node is a *keeper*, which stores the room's messages without reading them. A failure is
-            // not held against the neighbour: an honest member may have messages under an earlier key.
+            // This node is a keeper. A failure is not held against the neighbour: an honest member may have
+            // messages under an earlier key.
             return Ok(validate_as_keeper(room, data, (id, Source::Neighbour), cx.stats, shared).is_ok());
         }
 
@@ -236,8 +233,8 @@ impl Intake {
         };
         entry.arrived = shared.clocks.steady();
         let batch = Batch { written: entry.said, ..Batch::new(envelope, &header, id, Origin::Earlier) };
-        // A message below the *floor* belongs to a part of the history of which this node no longer knows
-        // what has arrived. It may have been delivered before, so it counts only as a retained value.
+        // A message below the floor belongs to a part of the history of which this node no longer knows what
+        // has arrived. It may have been delivered before, so it counts only as a retained value.
         if is_retained_only || shared.log.is_below_floor(room, &entry) {
             return Ok(!is_ignored && shared.log.append_retained(room, batch, entry, &shared.clocks, cx));
         }
@@ -254,8 +251,7 @@ impl Intake {
         Ok(accept_recovered(room, batch, entry, source, shared, cx))
     }
 
-    /// Records a fetched message that this node cannot read now. A later *notice*, the room's state as its
-    /// owners have signed it, may bring the key.
+    /// Records a fetched message that this node cannot read now. A later notice may bring the key.
     fn note_unreadable(
         &mut self,
         room: &Room,
@@ -370,8 +366,8 @@ fn store_unreadable_id(room: &Room, data: &[u8], from: &PeerId, shared: &mut Sha
 }
 
 /// Looks ahead for replacements in the next envelopes of an exchange, so that a deleted text is not shown.
-/// *Keepers* (nodes that store a room without reading it) and older nodes, which report no ages, send deleted
-/// messages along with their deletions. Returns `false` if no envelope was left to search.
+/// Keepers and older nodes, which report no ages, send deleted messages along with their deletions. Returns
+/// `false` if no envelope was left to search.
 fn preview(fetched: &mut Fetched, shared: &Shared) -> bool {
     let Fetched { ended, previewed_count, datings, replacements, .. } = fetched;
     let without_age = (*previewed_count..datings.len()).filter(|at| datings[*at].is_none());

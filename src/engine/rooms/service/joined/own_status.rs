@@ -1,6 +1,5 @@
-//! Remembers this node's own status in one private room, so that `Membership` can tell when a new *notice*
-//! (the room's state, signed by an owner) changes that status. A *hold* is a state in which writing is
-//! unsafe, such as a dispute between owners.
+//! Remembers this node's own status in one private room, so that `Membership` can tell when a new notice
+//! changes that status. A hold is a state in which writing is unsafe, such as a dispute between owners.
 
 use std::time::Instant;
 

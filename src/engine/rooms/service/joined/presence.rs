@@ -1,8 +1,6 @@
 //! Tracks who is online in one room, and schedules this node's own announcements there.
 //!
-//! An *announcement* is the message by which a member says that it is online. A *neighbour* is a member to
-//! which this node is connected. A member has a *pulse* if both it and this node run with `--offline-after`,
-//! and so use heartbeats.
+//! A member has a pulse if both it and this node run with `--offline-after`, and so use heartbeats.
 //!
 //! `Membership` feeds [`Presence`] with subscriptions, messages and lost connections, and reports the
 //! resulting changes. `rooms/members/suspicion.rs` decides when a silent member is gone. This module does no
@@ -29,7 +27,7 @@ pub(crate) struct Presence {
     /// The neighbours that are in the room only to send. Peers that have left are removed when the next
     /// neighbour is added.
     senders: Vec<PeerId>,
-    /// When this node last sent a typing *mark*. A mark is a message that is never stored.
+    /// When this node last sent a typing mark.
     last_typing_mark: Option<Instant>,
     /// This node's `--offline-after`.
     offline_after: Option<OfflineAfter>,
@@ -47,8 +45,8 @@ pub(crate) enum Neighbour {
     Spare,
 }
 
-/// A mark (a message that is never stored) by which a member asks whether other members are still online.
-/// Those are then *doubted*: they have to answer in time, or are removed.
+/// A mark by which a member asks whether other members are still online. Those are then doubted: they have to
+/// answer in time, or are removed.
 pub(crate) struct MissingMark<'a> {
     pub(crate) author: &'a PeerId,
     /// When the mark was written, by its author's clock.

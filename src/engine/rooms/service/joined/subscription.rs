@@ -1,7 +1,7 @@
 //! Subscribes to the gossip topic of one room, for `Membership`.
 //!
 //! The topic of a private room changes with the room's key. [`Subscription`] then keeps the former topic for
-//! a while, for the members that lack the new key. [`Codecs`] registers an *abridger* for each topic: a codec
+//! a while, for the members that lack the new key. [`Codecs`] registers an abridger for each topic: a codec
 //! with which a connection leaves out the parts of a message that the other end knows.
 
 use std::{sync::Arc, time::Instant};
@@ -22,7 +22,7 @@ use crate::{
 
 /// The gossip topics to which this node subscribes for one room.
 pub(crate) struct Subscription {
-    /// `None` while a private room is *closed*, which means that this node cannot read it.
+    /// `None` while a private room is closed.
     topic: Option<TopicId>,
     /// The topic from before the latest change of the key, and when to leave that topic.
     former: Option<(TopicId, Instant)>,

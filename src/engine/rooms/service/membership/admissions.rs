@@ -1,9 +1,8 @@
 //! Chooses the time against which invitations to private rooms are checked, for `Membership`.
 //!
-//! A wrong clock must not lock out a *guest*, the holder of an invitation. A *pairing* introduces two nodes
-//! by a short code, and can deliver an invitation. Such an invitation therefore counts as new for a while,
-//! whatever the clock shows. And an invitation that was refused as expired is tried again when the clock is
-//! corrected.
+//! A wrong clock must not lock out a guest, the holder of an invitation. A pairing can deliver an invitation.
+//! Such an invitation therefore counts as new for a while, whatever the clock shows. And an invitation that
+//! was refused as expired is tried again when the clock is corrected.
 
 use std::time::Instant;
 

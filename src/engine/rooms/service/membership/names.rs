@@ -1,8 +1,8 @@
 //! Chooses the name that frontends show for a peer.
 //!
-//! A peer claims a nickname. In a private room, the owners can give it a name in the room's *roster*, such as
-//! `ada/phone`, whose *person* `ada` then overrides the nickname. The user can also name a peer as a contact.
-//! A name is *marked* if it looks like somebody else's, so that frontends can show the difference. Names are
+//! A peer claims a nickname. In a private room, the owners can give it a name in the room's roster, such as
+//! `ada/phone`, whose person `ada` then overrides the nickname. The user can also name a peer as a contact. A
+//! name is *marked* if it looks like somebody else's, so that frontends can show the difference. Names are
 //! compared by their *look*, a hash that is the same for names which a reader could confuse.
 //!
 //! `Membership` owns [`Names`], and passes it the joined rooms and their rosters.

@@ -1,9 +1,7 @@
 //! The methods of `Membership` that name and mute peers, for commands and frontends. `names.rs` decides which
 //! name is shown, and `Moderation` keeps the muted and the denied peers.
 //!
-//! A *roster* lists the devices of a private room, under names such as `ada/phone`, where `ada` is the
-//! *person*. A name is *marked* if it looks like somebody else's. The messages of a *muted* peer are hidden,
-//! and those of a *denied* peer are ignored altogether.
+//! The messages of a muted peer are hidden, and those of a denied peer are ignored altogether.
 
 use libp2p::PeerId;
 
@@ -137,8 +135,7 @@ impl Membership {
         self.moderation.muted().map(|peer| (*peer, self.nick_of(peer))).collect()
     }
 
-    /// Replaces the list of this node's muted *leaves*, the devices that reach a room only through it. Each
-    /// comes with its room.
+    /// Replaces the list of this node's muted leaves. Each comes with its room.
     pub(crate) fn set_muted_leaves(&mut self, leaves: Vec<(Room, Nick)>) {
         self.moderation.set_muted_leaves(leaves);
     }

@@ -1,9 +1,6 @@
 //! The methods of `Membership` that handle the comings and goings of members. Subscriptions, messages and
 //! lost connections go to the room's [`Presence`], and the resulting changes are reported to the frontends,
 //! the private rooms and the other parts.
-//!
-//! A *neighbour* is a member to which this node is connected. An *announcement* says that its author is
-//! online. A *doubted* member may be offline, and is removed unless it answers in time.
 
 use std::{
     net::IpAddr,
@@ -123,7 +120,7 @@ impl Membership {
 
     /// Makes a peer a neighbour if it subscribes to the room's topic. Call it when the peer has proven that
     /// it is a member of a private room, or is back from a silence. The latter applies only to a member with
-    /// a *pulse*, which means that it and this node use heartbeats.
+    /// a pulse.
     pub(crate) fn promote_to_neighbour(
         &mut self,
         room: &Room,
@@ -184,7 +181,7 @@ impl Membership {
         cx: &mut Context<'_>,
     ) -> bool {
         let Envelope { author, room, nick, body, .. } = envelope;
-        // `Said` is a message (a message of a user or program), `Here` an announcement, and `Gone` a goodbye.
+        // `Said` is a message of a user or program, `Here` an announcement, and `Gone` a goodbye.
         match body {
             // A message does not bring back a member that has just failed, since the member may be unable to
             // receive.
@@ -261,7 +258,7 @@ impl Membership {
 
     /// Notifies the MQTT server whether the author of a live envelope is a broker, too. A broker with warren
     /// 0.2 numbers no messages, so its run is 0. It does not announce itself as a broker, and is recognised
-    /// by sending a *series*, the numbered envelopes of an MQTT server.
+    /// by sending a series, the numbered envelopes of an MQTT server.
     fn note_broker(&mut self, envelope: &Envelope, place: SequenceNumber, is_announced: bool) {
         let Envelope { author, room, nick, body, .. } = envelope;
         if !self.is_broker(room) {
@@ -285,9 +282,8 @@ impl Membership {
         Ok(self.is_typing_enabled && state.presence.on_own_typing(now))
     }
 
-    /// Handles a *mark*, a message that is never stored. Its author reports that it is typing, or asks
-    /// whether the `missing` members are still online. Fails if the mark exceeds a rate limit, and so must
-    /// not be forwarded.
+    /// Handles a mark. Its author reports that it is typing, or asks whether the `missing` members are still
+    /// online. Fails if the mark exceeds a rate limit, and so must not be forwarded.
     pub(crate) fn on_mark(
         &mut self,
         mark: &Envelope,

@@ -1,5 +1,5 @@
-//! The *profiles* that members of private rooms announce: their tags, and whether they run jobs. Also this node's
-//! own profile, which its announcements carry. This module takes the time as an argument.
+//! The profiles that members of private rooms announce: their tags, and whether they run jobs. Also this
+//! node's own profile, which its announcements carry. This module takes the time as an argument.
 
 use std::time::{Duration, Instant};
 

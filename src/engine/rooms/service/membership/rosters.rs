@@ -1,6 +1,5 @@
-//! The methods of `Membership` that read the *roster* of a private room, which is the list of devices that
-//! the room's owners have signed. Commands show rosters, and the node checks permissions against them.
-//! `roster_editor.rs` changes them.
+//! The methods of `Membership` that read the roster of a private room. Commands show rosters, and the node
+//! checks permissions against them. `roster_editor.rs` changes them.
 
 use libp2p::PeerId;
 
@@ -50,8 +49,7 @@ impl Membership {
         Some(if access.is_keeper() { Role::Keeper } else { role })
     }
 
-    /// Whether a private room that this node is in lists a peer, or has it as an *ephemeral* member: one that
-    /// is never listed, and lasts only as long as its invitation.
+    /// Whether a private room that this node is in lists a peer, or has it as an ephemeral member.
     pub(crate) fn lists(&self, peer: &PeerId) -> bool {
         self.privacy.lists(peer, self.room_names())
     }

@@ -2,8 +2,7 @@
 //! room changes with its key, so the subscription moves when a room opens, closes or gets a new key. Commands
 //! also wait here until their changes of keys or muted peers are stored.
 //!
-//! A room *opens* when this node gets access to it, and *closes* when the node loses that access. A *keeper*
-//! stores a room's messages but cannot read them.
+//! A room opens when this node gets access to it, and closes when the node loses that access.
 
 use std::{
     sync::Arc,

@@ -1,7 +1,7 @@
 //! Tracks the rooms that this node only visits, for `Membership`.
 //!
-//! A node *visits* a room for as long as a client such as `warren pub` or `warren sub` is connected, and
-//! leaves the room with the last such client. It *stays* in a room that the user has joined.
+//! A node visits a room for as long as a client such as `warren pub` or `warren sub` is connected, and leaves
+//! the room with the last such client. It stays in a room that the user has joined.
 
 use crate::base::model::Room;
 

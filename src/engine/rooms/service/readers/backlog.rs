@@ -1,8 +1,5 @@
-//! The *backlog* collects earlier messages of a room, which `Readers` then shows in one piece in frontends
-//! for people, such as the terminal. It does no I/O.
-//!
-//! A *message* is one message, and a batch can have several. A *correction* edits or deletes a message.
-//! *Data* are messages for programs, and a *retained* value is the current one of its subject.
+//! The backlog collects earlier messages of a room, which `Readers` then shows in one piece in frontends for
+//! people, such as the terminal. It does no I/O.
 
 use crate::{
     base::{

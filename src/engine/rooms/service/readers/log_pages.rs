@@ -1,9 +1,7 @@
 //! Reads parts of a room's log again for the MQTT server, whose sessions can be far behind the server itself.
-//! The server requests a range of *offsets*, which are positions in this node's log, and gets one page at a
-//! time.
+//! The server requests a range of offsets, and gets one page at a time.
 //!
-//! An *entry* is a signed envelope as the history stores it. A page has a *hole* if it covers offsets for
-//! which it has no message.
+//! A page has a hole if it covers offsets for which it has no message.
 
 use crate::{
     base::model::Room,

@@ -1,11 +1,7 @@
 //! Feeds the readers that are behind the end of a room's log, for `Readers::poll`. They get the stored
-//! messages, or *entries*, page by page. For the *messages* (messages) that the history no longer has, they
-//! get reports called *gaps*.
+//! messages page by page, and gaps for the messages that the history no longer has.
 //!
-//! A *reader* is a client that reads a room, and its *feed* is its state there. A reader that is behind has a
-//! *bookmark*, the *offset* (position in the log) at which it continues. A *follower* is a reader that also
-//! has a *cursor*, which records how far it has read so that it can resume. A *run* is the sequence of
-//! messages that an author has numbered since one start.
+//! A reader that is behind has a *bookmark*, the offset at which it continues.
 //!
 //! The log has messages in the order of delivery, which is not always their author's order: if message 2 was
 //! given up and is fetched afterwards, the log reads 1, 3, 4, 2. A follower that has yet to read message 3
@@ -63,8 +59,8 @@ pub(crate) struct Page {
     has_more: bool,
     /// The earliest time of arrival of the entries that the reader wants.
     pub(crate) since: Steady,
-    /// Whether the page is a *detour*: its messages were appended late, but their author wrote them before
-    /// the message at the bookmark.
+    /// Whether the page is a detour: its messages were appended late, but their author wrote them before the
+    /// message at the bookmark.
     is_detour: bool,
 }
 
@@ -194,7 +190,6 @@ impl Readers {
 /// Returns the page at a reader's bookmark, or the query for that page if it is not in memory.
 fn next_page(feed: &Feed, order: &Order, shared: &Shared) -> Next {
     let from = feed.bookmark.unwrap_or_default();
-    // The *ledger* records which messages of each run have arrived, and the length of the log.
     let end = order.ledger.counts.length;
     let mut found = shared.log.history().answer(&feed.room, &Query::FromOffset(from), Steady::MIN);
     if shared.log.has_disk() && from < end {
@@ -360,9 +355,8 @@ fn read_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
             if feed.is_paused {
                 return;
             }
-            // A run is *cut* if its author has crashed, and does not know how many messages the run had.
-            // `skip_to` reports a crash at the run's `end_offset`. A late message moves that offset, so the
-            // crash is checked here too.
+            // `skip_to` reports the crash of a cut run at its `end_offset`. A late message moves that offset,
+            // so the crash is checked here too.
             let is_cut = run.end == End::Unknown
                 && has_begun(feed, run)
                 && feed.start_point().is_some_and(|start_point| run.end_offset > start_point.offset);
@@ -394,8 +388,6 @@ fn skip_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
     }
     for run in order.ledger.runs().filter(|run| run.end_offset > start && run.end_offset <= end) {
         if let Some(head) = head_for(feed, run, order, shared) {
-            // Messages are *heard* if they were written while the reader was there, so that their absence is
-            // a loss.
             let is_heard = run
                 .since_join
                 .is_some_and(|part| feed.was_present_for(&head, run.end_offset - 1, part.written_until));
@@ -410,9 +402,8 @@ fn skip_to(feed: &mut Feed, queue: &mut Queue, end: u64, order: &Order, shared: 
     }
 }
 
-/// Reports to a follower the unseen starts that this node has learnt of up to the bookmark. An *unseen start*
-/// is the beginning of a run from before this node listened, which no neighbour had. `cursor_offset` is the
-/// offset that the follower's cursor gets.
+/// Reports to a follower the unseen starts that this node has learnt of up to the bookmark. `cursor_offset`
+/// is the offset that the follower's cursor gets.
 fn report_unseen_starts(
     feed: &mut Feed,
     queue: &mut Queue,
@@ -438,7 +429,7 @@ fn report_unseen_starts(
 fn head_for(feed: &Feed, run: &Run, order: &Order, shared: &Shared) -> Option<Batch> {
     let start_point = feed.start_point()?;
     // A run that the follower has not begun to read concerns it if both of the following hold. A cursor is
-    // *native* if its offsets are those of this node's log, so only then do they show whether the run has
+    // native if its offsets are those of this node's log, so only then do they show whether the run has
     // grown.
     let may_have_grown = run.end_offset > start_point.offset || !start_point.is_native;
     let is_in_wanted_period = start_point.is_resumed || run.last_written_at >= order.listening.start;

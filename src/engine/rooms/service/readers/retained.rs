@@ -1,7 +1,6 @@
 //! Gives a room's retained values to a reader or a client, a bounded part at a time so that the node is not
-//! blocked. A *retained* value is the current one of its subject, and an empty one is a *deletion*. A `Walk`
-//! records how far the recipient has come. It goes in *passes*: the first covers all values, and each later
-//! one those that have arrived since. A *reader* follows the room, and its `Feed` is its state there.
+//! blocked. A `Walk` records how far the recipient has come. It goes in passes: the first covers all values,
+//! and each later one those that have arrived since.
 
 use std::sync::{Arc, Weak};
 

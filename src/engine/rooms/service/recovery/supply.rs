@@ -1,18 +1,12 @@
-//! Supplies *exchanges*, in which neighbours compare their histories, with data from the log. An exchange
-//! runs in a task of its own and cannot borrow the log, so it sends an *errand* to the node's loop.
-//! `run_errand` starts the query that the errand needs, and `supply` sends the result back.
-//!
-//! A *neighbour* is a connected member, and a *message* is one message. A *run* is the messages that an
-//! author has numbered since one start. The *ledger* records which messages of each run have arrived, and a
-//! *checkpoint* is how far a neighbour's ledger has been read. Neighbours compare either *by numbers*, using
-//! their ledgers, or by time, one *window* (span of time) after the other. A *sweep* is a series of such
-//! windows.
+//! Supplies history exchanges with data from the log. An exchange runs in a task of its own and cannot borrow
+//! the log, so it sends an errand to the node's loop. `run_errand` starts the query that the errand needs,
+//! and `supply` sends the result back.
 //!
 //! An errand has one of four needs. The first three are the steps of a comparison by numbers:
 //!
 //! - `Runs`: list this node's runs that have changed since the neighbour's checkpoint.
 //! - `Wants`: choose the messages that this node wants of the runs that the neighbour has listed.
-//! - `Lines`: read the messages that the neighbour wants.
+//! - `Messages`: read the messages that the neighbour wants.
 //! - `Window`: read this node's messages in a window, for a comparison by time.
 
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! The methods of `RoomLog` for the rooms that this node has left. Their history stays until it expires, or
 //! until the user deletes it, since this node may have the only copy.
 //!
-//! A room's *ledger* records which messages have arrived, and is *parked* while this node is not in the room:
-//! by the `Store` if the history is on disk, and otherwise here.
+//! A room's ledger is *parked* while this node is not in the room: by the `Store` if the history is on disk,
+//! and otherwise here.
 
 use std::{mem, time::Instant};
 
@@ -27,7 +27,7 @@ pub(super) struct LeftRooms {
     /// The parked ledgers of a node without a disk, the oldest first. There are at most [`ROOMS`], so they take
     /// no more memory than the ledgers of the joined rooms can.
     ledgers: Vec<(Room, Ledger)>,
-    /// The rooms whose history was deleted, until the store of large values has deleted their payloads too.
+    /// The rooms whose history was deleted, until the store of large payloads has deleted theirs too.
     forgotten: Vec<Room>,
 }
 

@@ -1,8 +1,6 @@
 //! Tracks the *lone* values: retained values that this node wrote while no member was connected, and so
-//! without knowing the room's current values. A *retained* value is the current one of its subject, and
-//! competes with that subject's other values, its *rivals*, by version. If a lone value loses to a value that
-//! turns out to be older, readers disregard the older value, and `Sending::republish_lone_values` writes the
-//! lone value once more.
+//! without knowing the room's current values. If a lone value loses to a value that turns out to be older,
+//! readers disregard the older value, and `Sending::republish_lone_values` writes the lone value once more.
 //!
 //! For example, a member sets `lamp` to `on` with version 7. Later this node, alone, sets it to `off`, and
 //! has only a lower version to give. When they meet, `on` wins although it is older, so this node writes
@@ -67,8 +65,8 @@ impl RoomLog {
         let subject = data.subject.hash();
         lone_values.retain(|other| other.subject != subject);
         // A value with MQTT properties, which follow the header in `data.series`, is not repeated. Only the
-        // numbered envelopes of the MQTT server (a *series*) can carry properties, and a second copy would
-        // have no position in that series.
+        // envelopes of a series can carry properties, and a second copy would have no position in that
+        // series.
         let has_properties = data.series.len() > HEADER_BYTES;
         if !is_alone || has_properties {
             return;

@@ -1,9 +1,5 @@
 //! The methods by which other parts read the log and its limits. The answer to a `Query` is queued for
 //! `Rooms` to pass on: within the same step if it comes from memory, and later if it comes from the disk.
-//!
-//! A *message* is one message, an *entry* is a stored envelope, and a *batch* is a decoded one. A *run* is
-//! the messages that an author has numbered since one start, and the *ledger* records which of them have
-//! arrived. A message of this node is *queued* while no other member has it.
 
 use std::time::Duration;
 
@@ -127,8 +123,7 @@ impl RoomLog {
         Some(self.logged(room)?.order.ledger.id)
     }
 
-    /// Returns this node's positions towards its hub or its leaves in a room. A *leaf* is a device that
-    /// reaches the room only through one member, its *hub*.
+    /// Returns this node's positions towards its hub or its leaves in a room.
     pub(crate) fn leaf_links(&self, room: &Room) -> Option<&LeafLinkStates> {
         Some(&self.logged(room)?.order.ledger.leaf_links)
     }
@@ -174,7 +169,7 @@ impl RoomLog {
         }
     }
 
-    /// Whether a message may have arrived before, in a run that this node has forgotten. The *floor* is the
+    /// Whether a message may have arrived before, in a run that this node has forgotten. The floor is the
     /// time up to which that is possible.
     ///
     /// Neighbours send such messages if they compare by time, or have not counted the time for which they

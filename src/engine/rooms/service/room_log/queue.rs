@@ -1,9 +1,6 @@
 //! Guards this node's *queued* messages, which no other member has yet. It tells whether the disk has space
 //! for another, and remembers where each client's input begins. `RoomLog::check_queued_messages_kept` uses
 //! that to find out whether the history has dropped any of the input.
-//!
-//! A *message* is one message, and a client's *input* is all the messages that it has queued. A *body* is the
-//! payload of a large value, which is stored separately.
 
 use std::time::Instant;
 
@@ -34,8 +31,8 @@ use crate::{
 #[derive(Default)]
 pub(super) struct Inputs(Vec<Input>);
 
-/// The first message of a client, and the body of its first large value. The oldest data is dropped first, so
-/// a node that has these two also has the rest.
+/// The first message of a client, and its first large payload. The oldest data is dropped first, so a node
+/// that has these two also has the rest.
 #[derive(Clone, Copy)]
 pub(super) struct Input {
     client: u32,
@@ -86,8 +83,8 @@ impl RoomLog {
 }
 
 impl Inputs {
-    /// Records a queued message of a client. Only the client's first message and first body are kept.
-    /// `message` is the content of the message, which may refer to a body.
+    /// Records a queued message of a client. Only the client's first message and first large payload are
+    /// kept. `message` is the content of the message, which may refer to a large payload.
     pub(super) fn note(&mut self, client: u32, number: SequenceNumber, message: &Body) {
         let mut input = match self.0.iter().position(|input| input.client == client) {
             Some(index) => self.0.remove(index),

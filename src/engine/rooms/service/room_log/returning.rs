@@ -2,8 +2,7 @@
 //! differ from the one that the node has had, as after a start without the disk. The node then loads that
 //! database as a start would, and appends the log in memory to the stored log.
 //!
-//! An *offset* is the position of a message in a room's log, so appending one log to another changes offsets.
-//! A room's *ledger* records which messages have arrived.
+//! Appending one log to another changes offsets.
 
 use std::mem;
 

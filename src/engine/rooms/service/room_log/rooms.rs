@@ -1,8 +1,5 @@
 //! The log's state for each joined room, from joining to leaving: since when this node listens, which part of
 //! the past it wants, and how far it has caught up with its neighbours.
-//!
-//! A *message* is one message, and a *neighbour* is a connected member. A room's *ledger* records which
-//! messages have arrived.
 
 use std::time::Instant;
 
@@ -41,8 +38,8 @@ pub(crate) struct LoggedRoom {
     /// The ordering stage, which holds messages until their authors' earlier messages have arrived.
     pub(crate) order: Order,
     pub(crate) joined_at: Instant,
-    /// Whether messages from before the join are wanted. A node that only *visits* the room for a client
-    /// wants none, since it only sends or listens.
+    /// Whether messages from before the join are wanted. A node that only visits the room for a client wants
+    /// none, since it only sends or listens.
     pub(crate) wants_history: bool,
     /// Whether this node has fetched all that its neighbours have since it joined, or has given up waiting
     /// for a neighbour.
@@ -54,10 +51,9 @@ pub(crate) struct LoggedRoom {
     pub(super) has_stayed: bool,
     /// The retained values that this node wrote while it had no neighbour.
     pub(super) lone_values: Vec<LoneValue>,
-    /// When the *checkpoints* were last reset, because this node wanted more of the past. A checkpoint is how
-    /// far this node has read a neighbour's ledger.
+    /// When the checkpoints were last reset, because this node wanted more of the past.
     rewound_at: Instant,
-    /// When this node last *queued* a message: accepted a message of its own that no neighbour got.
+    /// When this node last queued a message: accepted a message of its own that no neighbour got.
     last_queued_at: Instant,
     /// The latest clients that have queued messages, until a member has fetched those.
     pub(super) inputs: Inputs,
@@ -89,8 +85,7 @@ impl RoomLog {
         self.rooms.get(room).map(|state| &**state)
     }
 
-    /// Returns the ledger of a room. A *leaf*, which reaches the room only through one member, and that
-    /// member, its *hub*, also keep their positions in it.
+    /// Returns the ledger of a room. A leaf and its hub also keep their positions in it.
     pub(crate) fn ledger_mut(&mut self, room: &Room) -> Option<&mut Ledger> {
         self.rooms.get_mut(room).map(|state| &mut state.order.ledger)
     }
@@ -139,9 +134,8 @@ impl RoomLog {
         self.rooms.insert(room.clone(), Box::new(state));
     }
 
-    /// With a disk, makes this node count as listening since it first *stayed* in a room, that is, joined it
-    /// for the user and not as a visitor. Messages that were written while the node was off are then fetched,
-    /// or reported as lost.
+    /// With a disk, makes this node count as listening since it first stayed in a room. Messages that were
+    /// written while the node was off are then fetched, or reported as lost.
     pub(crate) fn listen_since_first_stay(&mut self, room: &Room, is_private: bool, clocks: &Clocks) {
         let steady = clocks.steady();
         let now_ms = clocks.time().ms();
@@ -163,7 +157,7 @@ impl RoomLog {
         // loss. Without a usable wall clock, the horizon moves to the distant past.
         order.listening.horizon =
             order.listening.horizon.min(first_stay).min(start_by_wall_clock.unwrap_or(-LONGEST));
-        // The ID of this start has to reach the disk, since *cursors*, the readers' positions, refer to it.
+        // The ID of this start has to reach the disk, since cursors refer to it.
         store.archive.mark_ledger_dirty(room, clocks.now());
     }
 
@@ -182,8 +176,7 @@ impl RoomLog {
         true
     }
 
-    /// Resets the checkpoints, so that the next *exchanges* (comparisons of the history with a neighbour's)
-    /// cover all runs again. A *run* is the messages that an author has numbered since one start.
+    /// Resets the checkpoints, so that the next exchanges cover all runs again.
     pub(crate) fn reset_checkpoints(&mut self, room: &Room, clocks: &Clocks) {
         if let Some(state) = self.rooms.get_mut(room) {
             state.order.ledger.rewind_checkpoints();
@@ -230,8 +223,8 @@ impl RoomLog {
         // they are.
         let last_read_at = start_point.last_read_at().unwrap_or(-LONGEST);
         // A cursor is native if it has the offsets of this node's own log. For any other stored cursor, the
-        // *horizon*, from which on this node fetches all messages, moves back to where the reader stopped.
-        // That is done only if it is earlier by more than half of the time for which the history is kept.
+        // horizon, from which on this node fetches all messages, moves back to where the reader stopped. That
+        // is done only if it is earlier by more than half of the time for which the history is kept.
         let is_foreign_cursor = start_point.is_resumed && !start_point.is_native;
         let wants_older = is_foreign_cursor && last_read_at < listening.horizon - keep_ms / 2;
         if wants_older {
@@ -342,9 +335,8 @@ impl RoomLog {
         has_sent_all_wanted
     }
 
-    /// Requests a search for *stray edits*: edits that were missed when this node deleted one of its
-    /// messages. `time_ms` is the time shown for that message. The ledger records the request, so it outlasts
-    /// a crash.
+    /// Requests a search for stray edits of a message that this node has deleted. `time_ms` is the time shown
+    /// for that message. The ledger records the request, so it outlasts a crash.
     pub(crate) fn suspect_stray_edits(&mut self, room: &Room, time_ms: u64) {
         self.events.push_back(LogEvent::MayHaveStrayEdits { room: room.clone(), time_ms });
         if let Some(state) = self.rooms.get_mut(room) {

@@ -1,12 +1,7 @@
 //! The part of `RoomLog` that works with the history on disk: it loads what a start finds there, commits
 //! changes, and delays answers and acknowledgements until their messages are stored.
 //!
-//! The `Archive` passes writes and queries to the database's thread. A room's *ledger* records which messages
-//! have arrived, and is *parked* while this node is not in the room.
-//!
-//! A *message* is one message, an *entry* is a stored envelope, and an *offset* is a position in a room's
-//! log. A *replacement* is the new version of an edited or deleted message, and a *correction* is the message
-//! that carries it. A *retained* value is the current one of its subject.
+//! The `Archive` passes writes and queries to the database's thread.
 
 use std::{io, path::Path, time::Instant};
 
@@ -91,7 +86,7 @@ pub(super) struct Store {
 struct UnjoinedEntries {
     /// The messages that had not left the ordering stage.
     without_offset: Vec<Entry>,
-    /// The messages with large values.
+    /// The messages with large payloads.
     large: Vec<Entry>,
 }
 
@@ -119,7 +114,7 @@ pub(crate) struct Restored {
     /// The offset from which clients that want all history get its messages, at the first join since the
     /// start.
     pub(crate) replay_from: Option<u64>,
-    /// The messages with large values.
+    /// The messages with large payloads.
     pub(crate) large: Vec<Entry>,
     /// Versions of messages that an older warren has not applied, the latest last.
     pub(crate) replacements: Vec<Vec<u8>>,

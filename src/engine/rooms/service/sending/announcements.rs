@@ -1,7 +1,6 @@
-//! The methods of `Sending` for the messages that the node writes by itself: *announcements* that it is
-//! online, *marks* (messages that are never stored) that it is typing or misses some members, *goodbyes* when
-//! it leaves, and the texts of `--publish`. These methods also begin and end this node's *run* in a room,
-//! which is its sequence of numbered messages there. An *ending* is the record of how a run has ended.
+//! The methods of `Sending` for the messages that the node writes by itself: announcements that it is online,
+//! marks that it is typing or misses some members, goodbyes when it leaves, and the texts of `--publish`.
+//! These methods also begin and end this node's run in a room.
 
 use std::time::Instant;
 
@@ -64,7 +63,7 @@ impl Sending {
         cx: &mut Context<'_>,
     ) -> Option<()> {
         let state = shared.membership.joined().get(room)?;
-        // A *plain* node sends bare text instead of envelopes, and therefore no announcements.
+        // A plain node sends bare text instead of envelopes, and therefore no announcements.
         if shared.membership.is_plain() || !state.presence.announcer().is_due(now) {
             return None;
         }
@@ -78,8 +77,7 @@ impl Sending {
             match self.publish(room, &self.publisher.announcement(addrs), shared, cx) {
                 Ok((sealed, id)) => {
                     let was_cut_off = shared.membership.presence_mut(room)?.on_announced(now);
-                    // Announcements also carry the *echoes*: challenges and their answers, which show that a
-                    // peer's messages are not replayed. Record that this node's have been sent.
+                    // Record that the announcement has carried this node's echoes.
                     shared.echoes.on_announced(room, &id, now);
                     if was_cut_off {
                         // Ask who is still in the room.
@@ -112,10 +110,9 @@ impl Sending {
         cx: &mut Context<'_>,
     ) {
         let has_neighbour = shared.membership.receiving_neighbours(room) > 0;
-        // The texts wait while messages from a hub or a leaf are being stored (*staging*), and until the key
-        // of a private room is confirmed. A clock that is not sure of the time yet delays them only until the
-        // first announcement, which calls this function again. An *exclusion* is a reason why this node may
-        // not write in the room.
+        // The texts wait while messages from a hub or a leaf are being stored, and until the key of a private
+        // room is confirmed. A clock that is not sure of the time yet delays them only until the first
+        // announcement, which calls this function again.
         let is_ready = has_neighbour
             && !self.is_staging()
             && shared.membership.privacy().private_rooms.is_confirmed(room)
@@ -186,7 +183,7 @@ impl Sending {
             is_exact: true,
             is_shown_time_trusted: shared.clocks.hybrid().is_confirmed(),
         };
-        // The endings travel with a *head*, which is a message without messages.
+        // The endings travel with a head, which has no messages.
         let head = Batch::head(
             shared.membership.local(),
             Some(shared.membership.nick().clone()),
@@ -203,8 +200,7 @@ impl Sending {
 
     /// Says goodbye in a room, and records where the run has ended.
     pub(crate) fn end_run(&mut self, room: &Room, shared: &mut Shared, cx: &mut Context<'_>) {
-        // *Staged* messages come from a hub or a leaf, and wait until they are stored. Those that still wait
-        // are published at the next join.
+        // Staged messages that still wait are published at the next join.
         self.poll_staged(shared, cx);
         self.abandon_staged(room);
         // While its clock is unsure, this node has not announced itself.

@@ -1,10 +1,8 @@
 //! The methods of `Sending` that put typed messages into the [outbox](crate::engine::rooms::outbox), and send
-//! them in order once the room can receive them. A *tray* (a `RoomQueue`) holds the outbox's messages for one
-//! room. A sent message stays in its tray until `receipts.rs` finds that a member has it.
+//! them in order once the room can receive them. A sent message stays in its room's queue until `receipts.rs`
+//! finds that a member has it.
 //!
-//! The *outbox* keeps the chat messages (*messages*) that no other member has yet. A *receipt* is the
-//! evidence that a member has a message. A message gets its *envelope*, the signed form in which it travels,
-//! only when it is about to be sent. A *correction* is a message that edits or deletes an earlier one.
+//! A message gets its envelope only when it is about to be sent.
 
 use async_channel::Sender;
 
@@ -197,7 +195,7 @@ impl Sending {
         }
     }
 
-    /// Sends the messages of the tray at index `at`, and asks for their receipts.
+    /// Sends the messages of the queue at index `at`, and asks for their receipts.
     fn poll_tray(&mut self, at: usize, shared: &mut Shared, cx: &mut Context<'_>) -> Option<()> {
         let to = self.tray(at)?.to.clone();
         let now = shared.clocks.now();
@@ -226,7 +224,7 @@ impl Sending {
         Some(())
     }
 
-    /// Gives the publisher the next message of the tray at index `at`. `is_alone` is whether no other member
+    /// Gives the publisher the next message of the queue at index `at`. `is_alone` is whether no other member
     /// is online. Returns `None` if no message is due.
     fn send_next(
         &mut self,
@@ -332,7 +330,7 @@ impl Sending {
         }
     }
 
-    /// Puts a tray's envelopes from before a restart into the history, which lacks them after a crash or
+    /// Puts a queue's envelopes from before a restart into the history, which lacks them after a crash or
     /// without a disk.
     fn restore_messages(&mut self, at: usize, shared: &mut Shared, cx: &mut Context<'_>) -> Option<()> {
         let current = self.outbox.get()?.current;
@@ -442,7 +440,7 @@ fn why_unsendable(to: &Destination, mesh: &Router, shared: &Shared) -> Option<&'
     if can_deliver { None } else { Some(REASON_ALONE) }
 }
 
-/// Removes a message from its tray, and reports its final state to the frontends.
+/// Removes a message from its queue, and reports its final state to the frontends.
 pub(super) fn finish_message(
     tray: &mut RoomQueue,
     at: usize,

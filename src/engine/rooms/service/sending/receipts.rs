@@ -1,11 +1,10 @@
-//! Finds out which sent chat messages (*messages*) another member has got, so that the outbox, which keeps
-//! them until then, can drop them. An *exchange*, in which two neighbours compare their histories, serves as
-//! the receipt, and also brings the neighbour the messages that it lacks.
+//! Finds out which sent chat messages another member has got, so that the outbox, which keeps them until
+//! then, can drop them. An exchange of histories serves as the receipt, and also brings the neighbour the
+//! messages that it lacks.
 //!
-//! Each message has a number in a *run*, the sequence of messages since one start of its author. A member
-//! that compares by these numbers lists the messages that it has accepted. Keepers (nodes that store a
-//! private room without reading it), members in a browser and older nodes compare by time instead. They count
-//! as having a message when an exchange that covers the message's time is complete.
+//! A member that compares by numbers lists the messages that it has accepted. Keepers, members in a browser
+//! and older nodes compare by time instead. They count as having a message when an exchange that covers the
+//! message's time is complete.
 //!
 //! A message that has left this node is never signed again, since a member that is offline may have it. It
 //! waits for a neighbour that can accept it.
@@ -41,22 +40,21 @@ enum Finding {
 }
 
 impl Sending {
-    /// Schedules an exchange with a random receiver for the tray at index `at`, if one is due. A tray has one
-    /// room's outbox messages.
+    /// Schedules an exchange with a random receiver for the queue at index `at`, if one is due.
     pub(super) fn ask_for_receipts(&mut self, at: usize, mesh: &Router, shared: &mut Shared) -> Option<()> {
         let Outbox { trays, questions: question_bucket, .. } = self.outbox.get_mut()?;
         let now = shared.clocks.now();
         let tray = trays.get_mut(at)?;
         tray.next_question_at.take_if(|due| *due <= now)?;
         // The rate limit does not apply while further messages wait for these receipts (`paused_until`), or
-        // the tray is more than half full, as after a long paste.
+        // the queue is more than half full, as after a long paste.
         let is_urgent = tray.paused_until.is_some() || tray.messages.len() > limits::MESSAGES / 2;
         if !limits::QUESTIONS.admit(question_bucket, now) && !is_urgent {
             tray.next_question_at = Some(now + limits::RETRY);
             return None;
         }
         tray.questions_asked += 1;
-        // A *question* is a request for receipts. The interval between them doubles with each one.
+        // The interval between requests for receipts doubles with each one.
         let doublings = tray.questions_asked.min(limits::QUESTION_BACKOFF_DOUBLINGS);
         tray.next_question_at = Some(now + limits::FIRST_QUESTION_DELAY * (1 << doublings));
         let topic = shared.membership.joined().get(&tray.to.room)?.topic()?;

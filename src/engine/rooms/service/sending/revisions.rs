@@ -1,7 +1,5 @@
-//! Sends the user's replies, edits and deletions. A *message* is a chat message, and the *outbox* keeps the
-//! messages that no other member has yet, in one *tray* for each room. A message that is still unsent is
-//! changed in the outbox. For any other message, this node publishes a *correction*, which carries the
-//! *replacement*, the new version of the message.
+//! Sends the user's replies, edits and deletions. A message that is still unsent is changed in the outbox.
+//! For any other message, this node publishes a correction, which carries the replacement.
 
 use async_channel::Sender;
 
@@ -79,8 +77,8 @@ impl Sending {
             message.corrected_envelope = found.data.to_vec();
             return self.add_to_outbox(&found.room, message, answer, shared, cx);
         }
-        // Without the outbox, the correction is sent as *queued* if the room allows that: this node accepts
-        // it without a receiver, and so removes the old text even if no member is online.
+        // Without the outbox, the correction is sent as queued if the room allows that: this node accepts it
+        // without a receiver, and so removes the old text even if no member is online.
         let mode = SendMode { is_queued: shared.check_queue(&found.room).is_ok(), ..SendMode::default() };
         let messages = vec![(Content::Action(correction_text), Some(answer))];
         self.send_with_draft(room, (messages, draft), mode, (client, None), shared, cx);

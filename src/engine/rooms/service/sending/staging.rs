@@ -1,15 +1,13 @@
-//! Publishes the messages (*messages*) that have crossed between a hub and a leaf, each exactly once. A
-//! *leaf* is a node that is no member of the room, and exchanges its messages with one member, its *hub*. The
-//! *sender* is the other end of such a link. A sender's *mark* is the position in the sender's log up to
-//! which this node has its messages.
+//! Publishes the messages that have crossed between a hub and a leaf, each exactly once. The sender is the
+//! other end of such a link. A sender's mark is the position in the sender's log up to which this node has
+//! its messages.
 //!
-//! The messages are first *staged*: they are numbered and signed (*sealed*) in envelopes, which are committed
-//! to the disk together with the senders' marks, before the log or gossip gets them. After a crash before
-//! that commit nobody has seen the envelopes, and the senders repeat the messages. After a later crash the
-//! same envelopes are published again, and members recognise them by their numbers.
+//! The messages are first *staged*: they are sealed in envelopes, which are committed to the disk together
+//! with the senders' marks, before the log or gossip gets them. After a crash before that commit nobody has
+//! seen the envelopes, and the senders repeat the messages. After a later crash the same envelopes are
+//! published again, and members recognise them by their numbers.
 //!
-//! The *ledger* is a room's stored record of the messages that have arrived. Its `leaf_links` hold the marks
-//! and the staged envelopes.
+//! The ledger's `leaf_links` hold the marks and the staged envelopes.
 
 use async_channel::{Receiver, TryRecvError};
 
@@ -42,7 +40,7 @@ pub(crate) type Arrival = (BridgedMessage, u64);
 pub(crate) struct Progress {
     pub(crate) peer: Author,
     pub(crate) mark: Mark,
-    /// The positions in the hub's log just after the large values that the leaf lacks.
+    /// The positions in the hub's log just after the large payloads that the leaf lacks.
     pub(crate) missed: Vec<u64>,
     /// The number of gaps (reports of lost messages) that this node has stored from the sender.
     pub(crate) gaps: u32,
@@ -63,8 +61,8 @@ pub(super) struct Staging {
     outcome: Option<Outcome>,
 }
 
-/// Envelopes that wait for their commit. They have the next numbers of this node's *run*, the sequence of
-/// messages that it has numbered from 0, so no other message is sealed meanwhile.
+/// Envelopes that wait for their commit. They have the next numbers of this node's run, so no other message
+/// is sealed meanwhile.
 struct Staged {
     room: Room,
     envelopes: Vec<(Body, SealedMessage)>,
@@ -237,7 +235,7 @@ fn swap_marks(room: &Room, marks: &mut [Progress], shared: &mut Shared) {
     }
 }
 
-/// Packs the first of `lines` into the data of one envelope. Also returns how many messages that holds.
+/// Packs the first of `messages` into the data of one envelope. Also returns how many messages that holds.
 fn pack(messages: &[Arrival]) -> Option<(Data, usize)> {
     let (first, _) = messages.first()?;
     let mut records = Vec::new();
@@ -267,7 +265,7 @@ fn pack(messages: &[Arrival]) -> Option<(Data, usize)> {
     Some((data, 1))
 }
 
-/// Returns the longest prefix of `lines` in which all messages or none are of muted leaves. Frontends hide
+/// Returns the longest prefix of `messages` in which all messages or none are of muted leaves. Frontends hide
 /// only whole envelopes.
 fn equally_muted_prefix<'a>(room: &Room, messages: &'a [Arrival], shared: &Shared) -> &'a [Arrival] {
     let is_muted =
