@@ -155,8 +155,8 @@ impl Builder {
         self
     }
 
-    /// Lets chat messages in `room` that are ready at the same time share one signature, as data always does. Nodes of
-    /// warren 0.1 and 0.2 cannot read such batches. Call it once for each room.
+    /// Lets chat messages in `room` that are ready at the same time share one signature, as data always does.
+    /// Call it once for each room.
     pub fn batch_texts(mut self, room: impl Into<String>) -> Self {
         self.settings.batch_texts.push(room.into());
         self

@@ -81,8 +81,8 @@ impl RoomClient {
         matches!(self.node.room(Some(&self.room)), Some((_, false)))
     }
 
-    /// Returns this node's state as a leaf, if it is one in this room. A *leaf* is no member, and takes part
-    /// only through one member, its *hub*. See [`Handle::leaf`].
+    /// Returns this node's state as a leaf, if it is one in this room. A leaf is no member, and takes part
+    /// only through one member, its hub. See [`Handle::leaf`].
     pub(crate) fn leaf(&self) -> Option<LeafRoom> {
         self.node.leaf(&self.room)
     }

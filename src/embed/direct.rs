@@ -1,7 +1,6 @@
 //! Direct messages: texts for one peer, which wait in an outbox until that peer is reachable.
 //!
 //! The engine stores and delivers them, and calls them "mail". This module wraps its commands and events.
-//! A peer's *mailbox* is another node that stores messages for that peer while it is offline.
 
 use std::{
     fmt,

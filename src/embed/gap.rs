@@ -21,8 +21,7 @@ pub struct Gap {
 }
 
 impl Gap {
-    /// Returns the author of the lost messages, or `None` for authors that run warren 0.2 or earlier, which do not
-    /// number their messages.
+    /// Returns the author of the lost messages, or `None` for messages that have no numbers.
     pub fn author(&self) -> Option<PeerId> {
         self.author
     }

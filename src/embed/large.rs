@@ -1,8 +1,8 @@
 //! Fetches large payloads for subscriptions and for `Room::retained`.
 //!
 //! A message with more than 16 KiB of data carries only a reference to its payload. The library replaces that
-//! reference with the bytes before it returns the message. The engine calls such a payload a *large payload*.
-//! If it cannot be fetched, the application gets a *gap*: the report of a lost message.
+//! reference with the bytes before it returns the message. If it cannot be fetched, the application gets a
+//! gap.
 
 use std::fmt;
 

@@ -3,9 +3,6 @@
 //!
 //! The methods send commands to the node through a [`RoomClient`]. If the node refuses a message because no member is
 //! reachable, this module retries it.
-//!
-//! A private room is encrypted, and its *owners* are the members that may invite and remove others. A
-//! *neighbour* is a member to which this node has a connection.
 
 use std::{
     fmt,
@@ -94,10 +91,10 @@ impl Room {
 
     /// Sends data to all members.
     ///
-    /// A subject consists of levels separated by slashes, such as `cellar/temp`: up to 256 bytes without `+` and `#`. The
-    /// payload may have 16 MiB, or half of the [history's](crate::Builder::history) bytes if that is less. Members fetch a
-    /// payload of more than 16 KiB after this call, so [`flush`](Self::flush) before the node stops. Members that run
-    /// warren 0.2 do not receive such a payload.
+    /// A subject consists of levels separated by slashes, such as `cellar/temp`: up to 256 bytes without `+`
+    /// and `#`. The payload may have 16 MiB, or half of the [history's](crate::Builder::history) bytes if
+    /// that is less. Members fetch a payload of more than 16 KiB after this call, so [`flush`](Self::flush)
+    /// before the node stops.
     ///
     /// The call returns when the message is on its way. Until then it waits for a first member, and for slow members, so
     /// a loop cannot flood the room. If you drop the future, the message may or may not be sent.
@@ -245,9 +242,8 @@ impl Room {
         self.ask(Command::Revoke { room: Some(self.id()), keepers: false }).await
     }
 
-    /// As an owner, removes a member of a private room. The room gets a new key, and the invitation that the member used
-    /// is revoked. The removal of an owner fails if members are known to run warren 0.2 or 0.3: see
-    /// [`remove_named`](Self::remove_named).
+    /// As an owner, removes a member of a private room. The room gets a new key, and the invitation that the
+    /// member used is revoked.
     pub async fn remove(&self, member: PeerId) -> Result<()> {
         self.ask(Command::Remove {
             room: Some(self.id()),

@@ -1,8 +1,7 @@
 //! The roster of a private room, which lists its devices and open invitations.
 //!
-//! This module also has the methods of [`Room`] with which owners invite, name and remove devices by name.
-//! A *device* is one node. An owner names it as `person/device`, such as `ada/phone`. A *keeper* is a node
-//! that stores the room's messages but cannot read them.
+//! This module also has the methods of [`Room`] with which owners invite, name and remove devices by name. An
+//! owner names a device as `person/device`, such as `ada/phone`.
 
 use std::time::{Duration, SystemTime};
 
@@ -84,9 +83,6 @@ impl Room {
     }
 
     /// As an owner, removes a device by its name or peer ID, or all devices of a person except this node.
-    ///
-    /// Members that run warren 0.2 or 0.3 cannot process the removal of an owner, and stay in a room with that owner. If
-    /// this node knows of such members, the call fails and names them, unless `is_forced` is set.
     pub async fn remove_named(&self, name: impl AsRef<str>, is_forced: bool) -> Result<()> {
         let peer = name.as_ref().parse().map_err(Error::invalid)?;
         let options = RemoveOptions { is_forced, ..RemoveOptions::default() };

@@ -1,9 +1,7 @@
 //! [`Subscription`], which yields the messages of a room in order and reports gaps, with [`Start`] and [`Cursor`].
 //!
-//! A *gap* is a report of lost messages, and a *cursor* records how far a subscription has read. The engine
-//! calls a reader with a cursor a *follower*, and sends it every message of the room as an `Event::At`,
-//! together with the update for its cursor. This module filters the messages by subject, fetches large
-//! payloads, and advances the cursor.
+//! The engine sends a follower every message of the room as an `Event::At`, together with the update for its
+//! cursor. This module filters the messages by subject, fetches large payloads, and advances the cursor.
 
 use std::{
     fmt,

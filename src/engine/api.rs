@@ -1,7 +1,7 @@
 //! The interface between a running node and its frontends, such as the terminal, the control socket and MQTT.
 //!
 //! A frontend holds a [`Handle`], through which it sends [`Command`]s, receives one [`Answer`] for each, and
-//! subscribes to [`Event`]s. It has no other access to the node. Each handle is one *client* of the node.
+//! subscribes to [`Event`]s. It has no other access to the node. Each handle is one client of the node.
 //!
 //! Code that needs the content of an answer calls a typed method of [`Handle`]. The methods for commands are in
 //! [`typed`], and the methods for requests that no user can give are in [`internal`].
@@ -121,14 +121,12 @@ pub(crate) struct Handle {
     is_operator: bool,
     /// Whether the client is a web page that may pair and grant permissions.
     may_grant: bool,
-    /// Whether the client's access may date from warren 0.2, when it included neither granting permissions
-    /// nor downloading files.
+    /// Whether the client's access is limited: it includes neither granting permissions nor downloading
+    /// files.
     has_legacy_permissions: bool,
-    /// Whether the client may edit, delete and unsend the node's messages. Access from before 0.4 does not
-    /// include that.
+    /// Whether the client may edit, delete and unsend the node's messages.
     may_edit: bool,
-    /// Maximum size in bytes of a *large payload* that the node holds. A large payload is the payload of a
-    /// large message, which peers fetch separately.
+    /// Maximum size in bytes of a large payload that the node holds.
     max_large_payload_bytes: usize,
     /// The address at which the node serves its pages, and the origin of the first `--web-host`.
     pub(crate) pages: Arc<OnceLock<(SocketAddr, Option<String>)>>,
@@ -170,7 +168,8 @@ impl Handle {
         )
     }
 
-    /// If `is_limited`, restricts the handle of a web page or an operator to the permissions of 0.2.
+    /// If `is_limited`, the handle of a web page or an operator can neither grant permissions nor download
+    /// files.
     pub(crate) fn limited(self, is_limited: bool) -> Self {
         Handle { has_legacy_permissions: is_limited, ..self }
     }
@@ -207,8 +206,7 @@ impl Handle {
         self.event_bus.broker_storage()
     }
 
-    /// Returns the node's state as a *leaf* of `room`, if it is one: a device that takes part through one
-    /// member instead of being a member itself. This does not wait for the node.
+    /// Returns the node's state as a leaf of `room`, if it is one. This does not wait for the node.
     pub(crate) fn leaf(&self, room: &Room) -> Option<LeafRoom> {
         self.event_bus.leaf().filter(|leaf| leaf.room == *room)
     }
@@ -274,8 +272,8 @@ impl Handle {
     }
 
     /// Creates a new client that is subscribed to the events that `wants` selects. The client receives the
-    /// messages of a room only if it *follows* that room (`Command::Follow`), reading them in order at its
-    /// own pace. Its queue of events has the same limit as that of a client of the control socket.
+    /// messages of a room only if it follows that room (`Command::Follow`). Its queue of events has the same
+    /// limit as that of a client of the control socket.
     pub(crate) fn subscribe_to(&self, wants: fn(&Event) -> bool) -> (Handle, EventReader) {
         let client = self.clone();
         let events = self.event_bus.subscribe_to(CONTROL_EVENT_BYTES, client.requests.client(), Some(wants));

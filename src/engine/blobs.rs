@@ -1,13 +1,10 @@
 //! Stores the large payloads of large values (blobs), and transfers them between peers.
 //!
-//! A *large value* is a payload that does not fit into a message, and its *large payload* is the payload's
-//! bytes. The message carries only a [reference](crate::base::model::large) to the large payload. Each member
-//! pulls the large payload from one peer at a time, within its budget ([`cache`]), and so does each keeper: a
-//! node that stores a private room's history but cannot read it. So a large payload enters each node once,
-//! and stays available when its author has left.
+//! A *large payload* does not fit into a message, which carries only a [reference](crate::base::model::large)
+//! to it. Each member pulls the large payload from one peer at a time, within its budget ([`cache`]), and so
+//! does each keeper. So a large payload enters each node once, and stays available when its author has left.
 //!
-//! A *retained* value is the current one of its subject, and its large payload does not expire. A *neighbour*
-//! is a connected peer in the same room.
+//! The large payload of a retained message does not expire.
 //!
 //! `node/payloads.rs` drives [`Blobs`], whose methods are spread over the submodules. In those methods, `at` is
 //! an index into the entries of the cache.
@@ -112,8 +109,7 @@ pub(crate) struct Blobs {
     pending_payloads: Vec<PendingPayload>,
     /// The requests that wait until neighbours have the large payloads that this node has published.
     confirmations: Vec<Confirmation>,
-    /// The state of the offers to each keeper in each room. An *offer* is a list of large payloads that a
-    /// node sends to a peer.
+    /// The state of the offers to each keeper in each room.
     keeper_offers: Vec<KeeperOffers>,
     /// The serial that was last given to a changed entry. Keepers are offered only entries with a serial that
     /// is new to them.
@@ -138,8 +134,7 @@ pub(crate) struct Event(Box<StreamEvent<Outcome>>);
 
 /// The result of a background task.
 enum Outcome {
-    /// A peer has sent its *hello*, the first message of a stream, which names a room and proves access to
-    /// it.
+    /// A peer has sent its hello, which names a room and proves access to it.
     Hello(Caller, Stream, Vec<u8>),
     /// A peer has sent its question about the room that its hello named.
     Question(Caller, Stream, Room, Vec<u8>),
@@ -147,8 +142,7 @@ enum Outcome {
     Served(Room, PayloadId, io::Result<bool>),
     /// A peer has answered a question of this node.
     Answered(Call, io::Result<(Stream, Vec<u8>)>),
-    /// This node has stopped pulling pieces from a peer. The *draft* has the pieces that have arrived so far,
-    /// and may still be incomplete.
+    /// This node has stopped pulling pieces from a peer. The draft may still be incomplete.
     Pulled(Call, Box<Draft>, io::Result<()>),
     /// The file of a large payload was opened for a client. The flag is whether the large payload may be
     /// fetched from peers if the file is unreadable.
@@ -291,7 +285,7 @@ impl Blobs {
         self.due = Some(view.now);
     }
 
-    /// Handles a message in a room that refers to a large payload. The reference's *claim* describes that
+    /// Handles a message in a room that refers to a large payload. The reference's claim describes that
     /// message, for whose sake the large payload is kept.
     pub(crate) fn on_reference(&mut self, reference: Reference, view: &View<'_>) {
         let Reference { room, payload, author, claim, own_message_number, is_young } = reference;

@@ -1,5 +1,4 @@
-//! Direct messages, which go to one peer. The code calls them *direct messages*, to distinguish them from the
-//! messages of rooms.
+//! Direct messages, which go to one peer.
 //!
 //! A direct message is a signed envelope that names its recipient ([`wire`]). The sender keeps the direct
 //! message and offers it until the recipient acknowledges it. The recipient acknowledges a direct message

@@ -1,12 +1,10 @@
 //! Resolves the names that a user types to peer IDs, and chooses the name to show for a peer.
 //!
-//! A *contact* is a peer that the user has paired with and named. A *leaf* is a device that takes part in a
-//! room through one member, its *hub*, instead of being a member itself. A member of a private room can have
-//! a name of the form `person/device`.
+//! A member of a private room can have a name of the form `person/device`.
 //!
-//! The name of a contact ([`Paired`]) means that contact in every command. Next come the names in the
-//! *rosters* (member lists) of private rooms, and the names of this hub's leaves. A leaf chooses its own
-//! name, so it never wins a name against another peer: the name is refused as ambiguous instead.
+//! The name of a contact ([`Paired`]) means that contact in every command. Next come the names in the rosters
+//! of private rooms, and the names of this hub's leaves. A leaf chooses its own name, so it never wins a name
+//! against another peer: the name is refused as ambiguous instead.
 //!
 //! Last come nicknames. The rooms know those of their members, and [`Seen`] those of peers that are away. A
 //! peer is *addressed* once the user has written to it or reached it by its nickname. Each command searches

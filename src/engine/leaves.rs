@@ -1,15 +1,14 @@
 //! Hubs and their leaves.
 //!
-//! A *leaf* is a device that exchanges messages with a single member of a room, its *hub*. The leaf is not a
-//! member itself. It has a private room of its own under the same name, and one stream to the hub, the
-//! *link*, carries messages between the two rooms. The leaf *calls* the hub by opening that stream and
-//! sending a greeting. `docs/use/leaves.md` describes the guarantees.
+//! A leaf has a private room of its own under the name of its hub's room, and one stream to the hub, the
+//! *link*, carries messages between the two rooms. The leaf calls the hub by opening that stream and sending
+//! a greeting. `docs/use/leaves.md` describes the guarantees.
 //!
 //! [`Hub`], [`Leaf`] and [`Links`] do no networking and take the time as an argument. This file runs their
 //! streams, and is polled by the node's loop.
 //!
 //! A hub *enrols* a device when it first accepts that device as a leaf. After the greetings, a link carries
-//! *frames*: batches of messages with acknowledgements.
+//! frames: batches of messages with acknowledgements.
 
 mod fault_kinds;
 #[cfg(any(test, feature = "fuzzing"))]

@@ -1,8 +1,6 @@
 //! Limits of the smaller parts of the engine, and those that several parts share.
 //!
-//! A *neighbour* is a connected peer in the same room. The *mainline DHT* is BitTorrent's public DHT, and
-//! "the DHT" alone is the Kademlia DHT in which nodes announce and look up their rooms. A *contact* is a peer
-//! that the user has paired with.
+//! "The DHT" alone is the Kademlia DHT in which nodes announce and look up their rooms, not the mainline DHT.
 
 use std::time::Duration;
 
@@ -179,7 +177,7 @@ const _: () = assert!(3 * DHT_STEADY.as_secs() / 2 < DHT_PROVIDE_FIRST.as_secs()
 pub(crate) const TUNNEL_PLACES: usize = 1280;
 
 /// Number of channels of a service that get the full initial window, and are served even while file
-/// descriptors are scarce. Further channels are called *extra*.
+/// descriptors are scarce.
 pub(crate) const SERVICE_CHANNELS: usize = 32;
 
 /// Maximum number of senders to one forwarded UDP port. The sender that was silent longest is evicted.

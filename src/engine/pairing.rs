@@ -1,12 +1,11 @@
 //! Pairing: two nodes that have the same short code become contacts.
 //!
-//! The *host* creates the code and waits. The *guest* is given the code, and asks every peer that may be the
+//! The host creates the code and waits. The *guest* is given the code, and asks every peer that may be the
 //! host: those that are connected, those on the local network, and those that Kademlia lists under a key
 //! derived from the code. This module finds the other end and runs the exchange of [`wire`];
 //! `node/pairing.rs` stores the contact.
 //!
-//! A *contact* is a peer that a node knows by a name. The *greeting* is the text by which each end introduces
-//! itself during the exchange. A *client* is a frontend that gives commands, identified by a number.
+//! The greeting is the text by which each end introduces itself during the exchange.
 
 mod at_servers;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -325,8 +324,8 @@ impl Pairing {
     }
 
     /// Starts a task that waits until the contact is `stored`. A host then tells the guest whether it has
-    /// accepted it as a contact (the *verdict*), and waits for the guest's acknowledgement (the *receipt*).
-    /// Only then is the outcome returned as [`Event::Ended`], since a node may exit when its pairing ends.
+    /// accepted it as a contact (the verdict), and waits for the guest's acknowledgement (the receipt). Only
+    /// then is the outcome returned as [`Event::Ended`], since a node may exit when its pairing ends.
     pub(crate) fn confirm(
         &mut self,
         mut partner: Box<Partner>,

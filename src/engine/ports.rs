@@ -1,8 +1,8 @@
 //! The listening end of a forwarded TCP or UDP port.
 //!
-//! A [`Listener`] accepts local clients, and asks the node to open a *channel* (a stream within a tunnel to
-//! the peer) for each: one for each TCP connection, and one for each sender of datagrams. Every channel needs
-//! file descriptors, so this module also manages the process's limit of open files.
+//! A [`Listener`] accepts local clients, and asks the node to open a channel of a tunnel for each: one for
+//! each TCP connection, and one for each sender of datagrams. Every channel needs file descriptors, so this
+//! module also manages the process's limit of open files.
 
 mod udp;
 
@@ -41,8 +41,7 @@ use crate::{
 /// channels each, and two descriptors (a socket pair) for each sender of datagrams.
 const FILES_WANTED: u64 = 8192;
 
-/// Number of file descriptors that stay reserved for the rest of the node when tunnels open *extra* channels,
-/// which are those beyond the first `SERVICE_CHANNELS` of a service.
+/// Number of file descriptors that stay reserved for the rest of the node when tunnels open extra channels.
 const FILES_RESERVED: u64 = 160;
 
 /// Maximum number of clients that wait at a forwarded TCP port, also while its node restarts. The kernel caps

@@ -1,14 +1,14 @@
 //! `/warren/pulse/1.0.0`: heartbeats, by which nodes with `--offline-after` detect a silent member within
 //! seconds.
 //!
-//! A *neighbour* is a member of a room to which this node is connected. Each node sends *beats* to a few
-//! neighbours, its *watchers*, so the cost does not grow with the room. A beat is one byte: the sender's
-//! [patience] in seconds, which is the timeout after which a silent member counts as offline.
+//! Each node sends *beats* to a few neighbours, its *watchers*, so the cost does not grow with the room. A
+//! beat is one byte: the sender's [patience] in seconds, which is the timeout after which a silent member
+//! counts as offline.
 //!
-//! A watcher that misses a beat notifies the rooms. They *ask for* the member: they gossip a question, and
-//! give the member time to answer. A member may have failed together with its watchers, so a watcher that
-//! misses a beat also pings its other neighbours. Only watchers do so: if all nodes did, the pings of a large
-//! room would delay its beats.
+//! A watcher that misses a beat notifies the rooms. They ask for the member: they gossip a question, and give
+//! the member time to answer. A member may have failed together with its watchers, so a watcher that misses a
+//! beat also pings its other neighbours. Only watchers do so: if all nodes did, the pings of a large room
+//! would delay its beats.
 //!
 //! A node that can send but not receive keeps sending beats, so its watchers notice nothing. But it misses
 //! beats itself, and asks the room for their senders, which then ping it. So every node has to receive beats:
@@ -47,8 +47,7 @@ const MAX_WATCHED_PEERS: usize = 128;
 
 const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/pulse/1.0.0");
 
-/// The byte before a beat with which its sender requests beats in return. It is not a valid patience, so
-/// version 0.5 treats it as a plain beat.
+/// The byte before a beat with which its sender requests beats in return. It is not a valid patience.
 const BEAT_REQUEST: u8 = 0;
 
 pub(crate) struct Pulse {
@@ -63,7 +62,7 @@ pub(crate) struct Pulse {
     /// Since when this node has had reason to request beats. It is the last time at which the node had a peer
     /// to watch, had no watcher to ask, or had just sent a request.
     without_beats_since: Instant,
-    /// The neighbours that took part in this protocol at the latest *review*, the regular pass in which this
+    /// The neighbours that took part in this protocol at the latest review, the regular pass in which this
     /// node chooses its watchers.
     reviewed_neighbours: FlatSet<PeerId>,
     /// The peers for which this module has a ping under way. A second one would displace the stream on which
@@ -138,8 +137,8 @@ impl Pulse {
         self.patience.is_some().then_some(self.review_due)
     }
 
-    /// Adjusts the patience, starts beats to new watchers, and pings the neighbours that are in *doubt*,
-    /// which means suspected of being offline.
+    /// Adjusts the patience, starts beats to new watchers, and pings the neighbours that are suspected of
+    /// being offline.
     pub(crate) fn poll(&mut self, rooms: &mut Rooms, now: Instant) {
         let Some(patience) = &mut self.patience else { return };
         // Each of these is a case in which the room was asked for a member that turned out to be alive.

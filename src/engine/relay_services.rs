@@ -1,8 +1,7 @@
 //! The services that a relay offers to other libp2p programs besides circuits: a rendezvous point, and
 //! dial-backs for AutoNAT v1.
 //!
-//! This module also counts the requests that the relay refuses, for the metrics and for a *fault*, which is a
-//! problem that the node reports to the user.
+//! This module also counts the requests that the relay refuses, for the metrics and for a fault.
 
 use std::time::Instant;
 

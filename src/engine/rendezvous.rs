@@ -1,9 +1,8 @@
 //! Schedules the Kademlia queries by which the members of a room find each other. Each room has a key in the
-//! DHT. An *announcement* registers this node as a provider of that key, and a *lookup* asks for the key's
+//! DHT. An announcement registers this node as a provider of that key, and a lookup asks for the key's
 //! providers, which are the members. Both repeat at growing intervals.
 //!
-//! A room is *satisfied* while enough of its members are neighbours, which means connected to this node, and
-//! is then queried less often.
+//! A room is satisfied while enough of its members are neighbours, and is then queried less often.
 //!
 //! This module does no I/O and takes the time as an argument. The node runs the queries that
 //! [`Rendezvous::next`] returns, and reports their ends to [`Rendezvous::done`].

@@ -157,8 +157,7 @@ pub(crate) struct Config {
     pub(crate) author_rate: Option<u32>,
     /// The time after which a silent member counts as offline, if heartbeats are used.
     pub(crate) offline_after: Option<OfflineAfter>,
-    /// The rooms in which several text messages may share one *envelope*, warren's format for a signed
-    /// message.
+    /// The rooms in which several text messages may share one envelope.
     pub(crate) batch_texts: Vec<Room>,
     /// The target, minimum and maximum number of peers in a gossip mesh: gossipsub's D, D_low and D_high.
     pub(crate) mesh_sizes: [usize; 3],
@@ -237,7 +236,6 @@ pub(crate) struct Config {
     /// Whether persistent MQTT sessions get messages that were reported as missing, if those arrive later.
     pub(crate) mqtt_late: bool,
     /// Whether a leaf publishes each topic of its MQTT clients as `NAME/topic`, where `NAME` is its own name.
-    /// A *leaf* is a node that is no member of a room, and exchanges its messages with one member.
     pub(crate) mqtt_site: bool,
     /// Whether the node leaves it to the user to start the process that runs jobs.
     pub(crate) no_runner: bool,
@@ -247,8 +245,8 @@ pub(crate) struct Config {
     pub(crate) board: jobs::BoardSettings,
     /// The proxy for outgoing connections. Only the program sets one, from its environment.
     pub(crate) proxy: Proxy,
-    /// The node's *faults*, the problems that it reports until their cause is gone. They can be reported
-    /// before the node exists. Clones of the configuration share the list.
+    /// The node's faults, which can be reported before the node exists. Clones of the configuration share the
+    /// list.
     pub(crate) faults: FaultList,
 }
 
@@ -263,7 +261,7 @@ pub(crate) enum MemberRelaying {
 }
 
 impl Config {
-    /// Whether the node is a *family's relay*, which relays for its members and contacts without a quota.
+    /// Whether the node is a family's relay, which relays for its members and contacts without a quota.
     pub(crate) fn is_family_relay(&self) -> bool {
         features::FAMILY_RELAY.is_built && self.member_relaying == MemberRelaying::Family
     }

@@ -3,9 +3,6 @@
 //!
 //! The directory belongs to the node that holds the lock of the key. If the default key cannot be used, the
 //! node may fall back to a temporary identity without any files.
-//!
-//! A *fault* is a problem that the node reports until its cause is gone. `Kept` has the paths of the state
-//! files.
 
 pub(crate) mod token_permissions;
 

@@ -2,7 +2,7 @@
 //! `/readyz`.
 //!
 //! The numbers are the node's counters ([`Snapshot`]), which are collected and encoded only on request.
-//! `/fleet` serves the metrics of the *fleet*, the other nodes that this node controls remotely.
+//! `/fleet` serves the metrics of the fleet.
 
 mod classic;
 mod encode;

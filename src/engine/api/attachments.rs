@@ -4,8 +4,8 @@
 //! File I/O runs on a separate thread for which only that task waits, so it blocks neither the node nor other
 //! clients.
 //!
-//! An *attachment* is a file for all members of a room. Its message carries only a reference, and members
-//! fetch its bytes, the *large payload*, separately. A *transfer* takes a file to one peer instead.
+//! An *attachment* is a file for all members of a room, sent as a large payload. A transfer takes a file to
+//! one peer instead.
 
 use std::{
     fs::{self, File},
@@ -50,8 +50,7 @@ impl Handle {
                 ClientTask::Download { .. } if !features::TRANSFERS.is_built => {
                     return Err(Refusal::LocalOnly);
                 }
-                // A limited client has only the permissions of warren 0.2, which had no downloads. It is a
-                // web page, or an operator (a peer that controls this node).
+                // A limited client, which is a web page or an operator, may not download.
                 ClientTask::Download { .. } if self.has_legacy_permissions => {
                     let remedy = if self.is_operator {
                         "run 'warren allow PEER operator'"

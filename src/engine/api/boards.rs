@@ -1,5 +1,5 @@
 //! The data with which `warren exec` and `warren ask --any` find a device, and with which a board's frontend
-//! reports its jobs. A *board* is a node that runs jobs, in a separate process, its *runner*.
+//! reports its jobs.
 
 use std::time::Duration;
 

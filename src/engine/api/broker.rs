@@ -1,10 +1,7 @@
-//! The parts of the event bus that serve the MQTT server (the *broker*).
+//! The parts of the event bus that serve the MQTT server, which the code also calls the broker.
 //!
 //! Unlike other readers, the broker receives whole envelopes, can read parts of a room's log again, and can
 //! delay the node's shutdown until it has finished.
-//!
-//! An *envelope* is a signed message as it travels, and may carry a batch of payloads. A room's *log* has the
-//! messages in the order in which this node delivers them, each at an *offset*.
 
 use std::ops::Range;
 
@@ -65,9 +62,8 @@ impl Handle {
         events
     }
 
-    /// Returns the states of this node's links, if they may have changed since the previous call. A *link*
-    /// connects a leaf, which is a device that is not a member of the room, to its hub, the member that
-    /// carries its messages.
+    /// Returns the states of this node's links to its hub or its leaves, if they may have changed since the
+    /// previous call.
     pub(crate) fn take_links(&self) -> Option<Vec<LinkState>> {
         self.event_bus.take_links()
     }
@@ -84,8 +80,8 @@ impl EventReader {
         *shutdown_wait == ShutdownWait::Waiting
     }
 
-    /// Whether the room's log has gained an *earlier* message (an old one, from a history) since the previous
-    /// call. The room's retained messages may then have changed without an event.
+    /// Whether the room's log has gained an earlier message, from a history, since the previous call. The
+    /// room's retained messages may then have changed without an event.
     pub(crate) fn take_earlier(&self) -> bool {
         std::mem::take(&mut self.0.lock().queue.has_new_earlier_message)
     }

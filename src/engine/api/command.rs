@@ -2,9 +2,7 @@
 //!
 //! Frontends build a [`Command`] and send it through a `Handle`, and `node/commands.rs` dispatches it.
 //! [`Command::is_allowed_remotely`] and [`Command::changes_permissions`] decide which commands remote clients
-//! may give: the web page, and *operators*, which are peers that may control this node.
-//!
-//! A *leaf* is a device that takes part in a room through one member, its *hub*.
+//! may give: the web page, and operators.
 
 mod mode;
 
@@ -73,8 +71,8 @@ impl Earlier {
 /// [`InternalRequest`](super::internal::InternalRequest).
 #[derive(Clone, Debug)]
 pub(crate) enum Command {
-    /// Send a message to a room, or to the first room joined. Data that does not fit an *envelope*, the
-    /// signed form in which a message travels, is sent as a *large payload*, which peers fetch separately.
+    /// Send a message to a room, or to the first room joined. Data that does not fit an envelope is sent as a
+    /// large payload.
     Send { room: Option<Room>, content: Content },
     /// Send messages that each fit an envelope, and stop at the first that is refused. The command also stops
     /// after [`SEND_MESSAGES_TIME`](crate::engine::api::limits::SEND_LINES_TIME).
@@ -94,7 +92,7 @@ pub(crate) enum Command {
     ClientTask(ClientTask),
     /// Echo the rows of a QR code that the frontend has computed, so that they stay in order with other answers.
     Qr(Vec<String>),
-    /// List the messages in the *outbox*, which keeps typed chat messages until another member has them.
+    /// List the messages in the outbox.
     Outbox,
     /// Remove a message from the outbox: the one with this ID, or else the latest for the room.
     Unsend { room: Option<Room>, id: Option<u64> },
@@ -104,9 +102,9 @@ pub(crate) enum Command {
     Join(Room),
     /// Join the room of an invitation, and dial the members that it names.
     Accept(Invitation),
-    /// Return an invitation to a room, or to the first room joined. With a `role`, the room is private, and is
-    /// created if it does not exist. `name` is the name that devices which join by the invitation get in the
-    /// *roster*, the room's member list.
+    /// Return an invitation to a room, or to the first room joined. With a `role`, the room is private, and
+    /// is created if it does not exist. `name` is the name that devices which join by the invitation get in
+    /// the roster.
     Invite { room: Option<Room>, role: Option<Role>, name: Option<RosterName>, terms: Terms },
     /// Revoke all open invitations to a private room. With `keepers`, dismiss the room's keepers instead: the
     /// nodes that store its messages without being able to read them.
@@ -180,8 +178,8 @@ pub(crate) enum Command {
     Drain(bool),
     /// Return the latest messages of a room, or of the first room joined. `before` is in milliseconds since 1970.
     History { room: Option<Room>, before: Option<u64>, limit: usize, wanted: Earlier, page: Paging },
-    /// Receive the messages and *gaps* (reports of lost messages) of a room, or of the first room joined, as
-    /// `Event::At`, at the client's own pace.
+    /// Receive the messages and gaps of a room, or of the first room joined, as `Event::At`, at the client's
+    /// own pace.
     ///
     /// With `wants_retained`, the client also receives the retained messages from before `start`: first those
     /// that the node has, and others as they arrive. With `joins_batches`, the messages of one envelope may be
@@ -206,8 +204,8 @@ pub(crate) enum Command {
     Status,
     /// Return the type of the node's NAT, and whether peers can dial the node.
     Nat,
-    /// Turn the *mainline DHT*, BitTorrent's public DHT, on or off, and store that choice. The web page may
-    /// do this, but operators may not.
+    /// Turn the mainline DHT on or off, and store that choice. The web page may do this, but operators may
+    /// not.
     Mainline(bool),
     /// Return whether the user has turned the mainline DHT on or off.
     MainlineChoice,
@@ -374,8 +372,8 @@ pub(crate) enum Answer {
     History(Room, Vec<Message>),
     /// To `ClientTask::Search` and `InternalRequest::Scan`.
     Search(Box<Search>),
-    /// To `Command::Follow`: the *cursor* (the reading position in the room) from which the events continue.
-    /// The pattern is that of the filter which the node applies.
+    /// To `Command::Follow`: the cursor from which the events continue. The pattern is that of the filter
+    /// which the node applies.
     Following(Room, Cursor, Option<Pattern>),
     /// To `Command::WhoAmI`.
     WhoAmI(WhoAmI),
@@ -441,8 +439,7 @@ pub(crate) enum Answer {
     Roster(IfPrivate<RosterAnswer>),
     /// To `Command::Remove` without a room. The removal may have failed in part.
     Removal(IfPrivate<Removal>),
-    /// The answer to a removal as version 0.2 gave it: the removed peer, and the other members that joined by
-    /// the same invitation.
+    /// Removed.
     Removed { peer: PeerId, companions: Vec<PeerId> },
     /// To `Command::Mute`, `Command::Unmute` and `Command::WhoIs`: the peer to which the name resolved.
     Peer(PeerId, Option<Nick>),

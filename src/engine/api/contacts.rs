@@ -1,8 +1,6 @@
 //! The commands and answers about contacts and permissions.
 //!
-//! A contact is a peer that this node knows by a local name. A [`Permission`] is a permission at this node,
-//! and its *holder* is the peer or the private room that has it. A *roster* is the member list of a private
-//! room, with the names that the room's owners have given.
+//! A permission's holder is the peer or the private room that has it.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! One entry of a room's log on its way to all readers of the event bus.
 //!
-//! The entry, a *batch*, has one message or a *batch* of them (its *messages*). Whatever the readers need of
-//! the batch is computed once and shared, so that a message costs little more for each further reader.
+//! The entry is a [`Batch`] of one or more messages. Whatever the readers need of the batch is computed once
+//! and shared, so that a message costs little more for each further reader.
 
 use std::{rc::Rc, sync::Arc, time::Duration};
 

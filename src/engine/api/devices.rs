@@ -1,7 +1,4 @@
 //! The state of each member and leaf, as `warren devices` and a hub's `status` show it.
-//!
-//! A *leaf* is a device that takes part in a room through one member, its *hub*, instead of being a member
-//! itself. A *fault* is a current problem that a node reports until its cause is gone.
 
 use libp2p::PeerId;
 

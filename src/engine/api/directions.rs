@@ -1,8 +1,7 @@
 //! Chooses the options with which a machine in another network can find this node.
 //!
-//! A pairing, in which two machines become contacts by a short code, shows these options in the `warren pair`
-//! command that the user must run on the other machine. A *named* host or peer is one that the configuration
-//! sets explicitly. The *mainline DHT* is BitTorrent's public DHT.
+//! A pairing shows these options in the `warren pair` command that the user must run on the other machine. A
+//! named host or peer is one that the configuration sets explicitly.
 
 use libp2p::{Multiaddr, multiaddr::Protocol};
 

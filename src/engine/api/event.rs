@@ -1,7 +1,4 @@
 //! The events that a node sends to its clients without being asked. `event_bus.rs` delivers them.
-//!
-//! A client that *follows* a room reads its messages in order, and keeps a *cursor* that records how far it
-//! has read. A *step* is the update of that cursor that comes with an event.
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
@@ -108,8 +105,7 @@ pub(crate) enum Event {
     Stopped,
 }
 
-/// A message as it was sent, which may be a batch of several payloads, with its place in the room's log. The
-/// *log* has the room's messages in the order in which this node delivers them.
+/// A message as it was sent, which may be a batch of several payloads, with its place in the room's log.
 #[derive(Clone, Debug)]
 pub(crate) struct WholeEnvelope {
     pub(crate) message: Message,

@@ -4,10 +4,6 @@
 //! the history later: see [`Feed`]. Other events are dropped and counted, and the reader receives the count in
 //! their place. The bus also holds a little of the node's state, such as its rooms, so that a `Handle` can read
 //! that state without waiting for the node.
-//!
-//! A *feed* is the state of one reader in one room. A reader that *follows* a room has a *cursor*, a record
-//! of how far it has read, and can resume from there. *Earlier* messages are those from before the node
-//! joined the room, or from long ago. The *broker* is the node's MQTT server.
 
 use std::{
     future::poll_fn,
@@ -59,8 +55,7 @@ struct Readers {
     own_names: [Option<Nick>; 2],
     /// The state of the history, for the MQTT server.
     broker_storage: Option<BrokerStorage>,
-    /// This node's state as a leaf, if it is one. A *leaf* is a device that takes part in a room over a
-    /// *link* to one member, its *hub*.
+    /// This node's state as a leaf, if it is one.
     leaf: Option<LeafRoom>,
     /// The states of all links, until the MQTT server has taken them.
     links: Option<Vec<LinkState>>,

@@ -1,8 +1,6 @@
 //! Tracks how far one reader has read the messages of one room. It does no I/O and takes the time as an argument.
 //!
-//! The room's *log* has its messages (*messages*) in delivery order, each at an *offset*. A *batch* is an
-//! entry of the log with any number of messages of one author, and a *run* is the messages that an author has
-//! numbered since one start. The rooms service offers each batch to the feeds, which push events into the
+//! The rooms service offers each [`Batch`] of the room's log to the feeds, which push events into the
 //! readers' queues.
 //!
 //! A reader that keeps up receives each message when it is appended to the log. A reader whose queue is full
@@ -10,10 +8,8 @@
 //! the history has dropped. A **follower** is a reader that has a cursor from the start, receives each
 //! message with its position, and is notified of gaps.
 //!
-//! A *cursor* records how far a reader has read. It has a *position* (the number of the next message) for
-//! each run, and a *mark*, which is an offset in one node's log. A *gap* is a report of lost messages. In the
-//! code, `post.place` is the run and number of a batch's first message, and run 0 means that messages are
-//! unnumbered.
+//! A reader's [`Cursor`] has a position for each run, and a mark in one node's log. A batch's `place` is the
+//! run and number of its first message, and run 0 means that messages are unnumbered.
 //!
 //! For example, a follower has read the messages 0 to 3 of a run, so its position there is 4. Its queue is
 //! full when message 4 is appended, so the feed records that offset as its `bookmark`. When the follower
@@ -63,7 +59,7 @@ pub(crate) struct Feed {
     pub(crate) is_waiting_for_page: bool,
     /// A bookmark and a length of the log. They record that a search for late messages, made at that bookmark
     /// and up to that length, has given the reader nothing, so that the search is not repeated. A message is
-    /// *late* if it arrives after later messages of its author.
+    /// late if it arrives after later messages of its author.
     pub(crate) fruitless_search: Option<(u64, u64)>,
     /// Identifies this feed's page of the history. The page is dropped once the token is gone.
     pub(crate) page_token: Arc<()>,
@@ -85,8 +81,7 @@ struct Follower {
     has_caught_up: bool,
     /// Number of skipped offsets that no gap has reported, and whose runs the node may have forgotten.
     unreported_offsets: u32,
-    /// The follower's *walk*: its progress through the retained messages, if it wants them regardless of
-    /// their age. A *retained* message is the current value of its subject.
+    /// The follower's walk through the retained messages, if it wants them regardless of their age.
     walk: Option<Walk>,
     /// Whether another pass of `walk` may find retained messages for the follower.
     needs_retained_pass: bool,
@@ -98,8 +93,8 @@ impl Delivery<'_> {
     /// the batch when they resume.
     pub(crate) fn offer_to(&mut self, feeds: &mut Vec<Feed>, queue: &mut Queue, is_ending: bool) {
         let batch = self.batch();
-        // The *broker* is the node's MQTT server. A batch is *earlier* if it comes from a history, and was
-        // written before this node joined, or long ago.
+        // A batch is earlier if it comes from a history, and was written before this node joined, or long
+        // ago.
         if queue.is_broker() && batch.is_earlier() && queue.room.as_ref() == Some(self.room) {
             queue.has_new_earlier_message = true;
             queue.wake();
@@ -320,8 +315,7 @@ impl Feed {
     }
 
     /// Whether a follower had begun by `offset`, and would want a message of the run of `head` that was
-    /// written at the time `written_by`. A *head* is a batch without messages, which says how far its author
-    /// has counted.
+    /// written at the time `written_by`.
     pub(crate) fn was_present_for(&self, head: &Batch, offset: u64, written_by: Steady) -> bool {
         let message =
             MessageInfo { end: MessageInfo::of(head, None).end, ..first_line_at(head, Some(offset)) }

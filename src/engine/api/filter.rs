@@ -1,9 +1,9 @@
 //! Filters a room's messages by subject for one reader, and keeps that reader's cursor up to date.
 //!
-//! A reader advances its *cursor*, the record of how far it has read, by the *position* that comes with each
-//! event. It gets no event for a message that its filter rejects. If it resumed from such a cursor, the
-//! rejected messages would seem to be lost. So [`Progress`] collects their positions, and the reader gets the
-//! latest one of each author before its next message, and now and then in between.
+//! A reader advances its cursor by the position that comes with each event. It gets no event for a message
+//! that its filter rejects. If it resumed from such a cursor, the rejected messages would seem to be lost. So
+//! [`Progress`] collects their positions, and the reader gets the latest one of each author before its next
+//! message, and now and then in between.
 
 use std::{sync::Arc, time::Duration};
 
@@ -85,8 +85,7 @@ impl SubjectFilter {
 /// The positions that a reader's filters have passed, and that the reader has not received yet.
 #[derive(Default)]
 pub(super) struct Progress {
-    /// The latest position in each *run* (the messages that an author has numbered since one start), in the
-    /// order of the log.
+    /// The latest position in each run, in the order of the log.
     unreported: Vec<Unreported>,
     /// Counts the rejected envelopes up to the next regular report.
     rejected: u32,

@@ -2,10 +2,6 @@
 //!
 //! They share the queue of [`Command`](super::Command)s, and so keep their order with a client's commands. No
 //! user input is parsed into such a request, so the node checks no permissions for them.
-//!
-//! A *retained* message is the current value of its subject, and a *walk* is an iteration over the retained
-//! messages of a room. A *channel* of a tunnel connects a local socket to a service of a peer, and a *call*
-//! is a channel that a peer has opened.
 
 use std::{sync::Arc, time::Duration};
 
@@ -38,8 +34,7 @@ pub(crate) enum InternalRequest {
     Disconnected(AnswerSender),
     /// Returns an answer that the client's own task has computed, in order with the client's other answers.
     Echo(Box<Answer>, AnswerSender),
-    /// Fetches, stores or publishes the *large payload* of a large payload: the bytes that do not fit into
-    /// its message.
+    /// Fetches, stores or publishes a large payload.
     LargePayload(PayloadCommand, SendMode, AnswerSender),
     /// Continues a search with the next slice of the history.
     Scan(Box<Search>, AnswerSender),
@@ -90,7 +85,7 @@ pub(crate) struct StreamService {
 #[derive(Debug)]
 pub(crate) enum Retained {
     /// The next retained messages and deletions, oldest first, and the walk from which to continue. Each
-    /// entry is a message, its *rank* and its age. Of two messages with the same subject, the one with the
+    /// entry is a message, its rank and its age. Of two messages with the same subject, the one with the
     /// higher rank wins.
     Values(Vec<(Message, u64, Duration)>, Box<Walk>),
     /// The hashes of the subjects of all retained messages, in ascending order.
@@ -132,7 +127,7 @@ impl<T> Responder<T> {
 }
 
 impl Handle {
-    /// Notifies the node that this client has disconnected. That ends the client's pairing, and its *visits*:
+    /// Notifies the node that this client has disconnected. That ends the client's pairing, and its visits to
     /// the rooms that the node has joined only for this client.
     pub(crate) async fn disconnected(&self) {
         // The node may have ended.

@@ -14,8 +14,7 @@ pub const EVENT_BYTES: usize = 4 * 1024 * 1024;
 pub(crate) const LARGE_LABEL_BYTES: usize = 255;
 
 /// Maximum number of bytes of a large payload in one JSON line. Such a payload is stored in pieces of a fixed
-/// size, and this limit is a whole number of pieces. In base64, it still fits into the longest message that
-/// warren 0.2 accepts.
+/// size, and this limit is a whole number of pieces. In base64, it still fits into a JSON line.
 pub(crate) const PART_BYTES: usize = 4 * PAYLOAD_PIECE_BYTES;
 
 /// Maximum number of messages that a frontend sends before it waits for an answer. This is also the length of

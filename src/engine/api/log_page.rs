@@ -1,7 +1,4 @@
 //! Parts of a room's log that the MQTT server reads again, for sessions that are behind.
-//!
-//! The *log* has a room's messages in the order in which this node delivers them, each at an *offset*. The
-//! node's *history* stores those messages, but may have dropped some.
 
 use std::ops::Range;
 

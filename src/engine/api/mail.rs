@@ -1,7 +1,6 @@
-//! The commands, answers and events of direct messages (*mail*), which go to one peer instead of a room.
+//! The commands, answers and events of direct messages, which the code also calls mail.
 //!
-//! A sent message waits in this node's *outbox* until it is delivered. A peer's *mailbox* is another node,
-//! which stores the peer's messages while the peer is offline.
+//! A sent message waits in this node's outbox until it is delivered.
 
 use libp2p::PeerId;
 

@@ -1,8 +1,5 @@
 //! Data for the metrics that a *snapshot*, the main set of a node's counters, lacks. The types of a snapshot
 //! were released in version 0.2, and cannot get new fields.
-//!
-//! A *leaf* is a device that takes part in a room through one member, its *hub*, instead of being a member
-//! itself.
 
 use crate::{base::model::Room, engine::relay_services::Refusals};
 

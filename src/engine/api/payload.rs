@@ -1,5 +1,4 @@
-//! The *large payload* of a large payload: the bytes that do not fit a message, which carries only a
-//! reference to them.
+//! The bytes of a large payload. Its message carries only a reference to them.
 //!
 //! A large payload is cut into pieces of [`limits::PAYLOAD_PIECE_BYTES`]. Its hash is the SHA-256 of the
 //! pieces' SHA-256 hashes, so each piece can be verified by itself. In a private room, each piece is

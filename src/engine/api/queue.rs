@@ -1,10 +1,6 @@
 //! The bounded queue of events for one reader of the event bus, and that reader's preferences.
 //!
-//! The node pushes events, and the reader pops them. Events that do not fit are dropped and counted. A
-//! *batch* is an entry of a room's log, with one or more messages.
-//!
-//! A reader that *follows* a room reads its messages in order, with a cursor that records how far it has
-//! read. *Earlier* messages are those from before the node joined the room, or from long ago.
+//! The node pushes events, and the reader pops them. Events that do not fit are dropped and counted.
 
 use std::{collections::VecDeque, sync::Arc, task::Waker};
 

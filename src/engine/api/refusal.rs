@@ -47,7 +47,7 @@ pub(crate) enum Refusal {
     NotChangeable(String),
     #[error("a message cannot be empty")]
     EmptyText,
-    /// The room is *plain*: it uses a simpler format, which other libp2p programs can join.
+    /// The room is plain: it uses a simpler format, which other libp2p programs can join.
     #[error("a plain room takes text only: no actions, and no subjects")]
     TextOnly,
     #[error("cannot dial '{addr}': {why}")]

@@ -1,8 +1,8 @@
 //! The queue through which all clients send their commands and internal requests to the node.
 //!
-//! A *message* is a request that publishes something in a room. While one is blocked by a slow peer, all
-//! later requests of its sender wait, and so do the messages of other clients. Other requests overtake the
-//! waiting ones, but the requests of each client stay in order.
+//! While a request that publishes a message is blocked by a slow peer, all later requests of its sender wait,
+//! and so do other clients' requests to publish. Other requests overtake the waiting ones, but the requests
+//! of each client stay in order.
 
 use std::{
     collections::VecDeque,

@@ -1,4 +1,4 @@
-//! The parameters of the commands that reply to, edit or delete a chat message (a *message*).
+//! The parameters of the commands that reply to, edit or delete a chat message.
 
 use std::{fmt, sync::Arc};
 

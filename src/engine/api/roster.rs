@@ -1,7 +1,4 @@
-//! The commands and answers about the *roster* of a private room: its members, names and open invitations.
-//!
-//! *Owners* are the members that may invite and remove others. A *keeper* stores the room's messages without
-//! being able to read them. A *leaf* is not a member, and takes part through one member, its *hub*.
+//! The commands and answers about the roster of a private room: its members, names and open invitations.
 
 use std::sync::Arc;
 
@@ -26,7 +23,7 @@ pub(crate) struct Roster {
     pub(crate) devices: Vec<Device>,
     /// The open invitations, including those for keepers, which never close by themselves.
     pub(crate) invitations: Vec<OpenInvitation>,
-    /// Whether the room has a *recovery code*: a secret, kept on paper, that makes any node an owner.
+    /// Whether the room has a recovery code.
     pub(crate) has_recovery_code: bool,
     /// Whether this node stores the recovery code, since no user has fetched it yet.
     pub(crate) has_waiting_code: bool,
@@ -80,8 +77,7 @@ pub(crate) struct LeafDevice {
     pub(crate) last_seen: u32,
     /// The number of messages that the leaf had yet to deliver to the hub, as of the latest contact.
     pub(crate) backlog: u64,
-    /// Whether the hub has commands that the leaf has not acknowledged. A *command* for a leaf is a message
-    /// from its hub that is not retained.
+    /// Whether the hub has commands that the leaf has not acknowledged.
     pub(crate) awaits_commands: bool,
     /// For [`RosterCommand::Rollout`]: whether the leaf has the retained message. `None` if that message is not
     /// meant for this leaf.

@@ -1,7 +1,4 @@
 //! Describes the way that data takes to a peer, for `ping` and for file transfers.
-//!
-//! A connection is *direct*, or *relayed* through a third node. A *hole punch* is the attempt to replace a
-//! relayed connection by a direct one through the NATs of both peers.
 
 use std::time::Duration;
 

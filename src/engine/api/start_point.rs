@@ -1,18 +1,14 @@
-//! Decides which messages (*messages*) are meant for a follower of a room, given where the follower began. It
-//! does no I/O and takes the time as an argument. `feed.rs` uses it.
+//! Decides which messages are meant for a follower of a room, given where the follower began. It does no I/O
+//! and takes the time as an argument. `feed.rs` uses it.
 //!
 //! Within a run of which the reader has read something, message numbers decide. Any other message is meant
 //! for the reader unless it was written before the reader began. The node at which the reader began knows
 //! that without a wall clock. Any other node omits a message only if the author's clock and its own both date
 //! it earlier.
 //!
-//! A *follower* is a reader with a *cursor*, which records how far it has read. A *run* is the messages that
-//! an author has numbered since one start, and the cursor has a *position* for each run. The room's *log* has
-//! the messages in this node's order of delivery, each at an *offset*.
-//!
-//! Two moments must not be confused. A reader's *beginning* is when it first followed this node, by the
-//! node's steady clock. Its *start* is the wall-clock time from which it wants messages, which lies before
-//! the beginning if the reader has asked for earlier messages.
+//! Two moments must not be confused. A reader's beginning is when it first followed this node, by the node's
+//! steady clock. Its start is the wall-clock time from which it wants messages, which lies before the
+//! beginning if the reader has asked for earlier messages.
 
 use super::Start;
 use crate::base::model::{
@@ -55,11 +51,10 @@ pub(crate) struct StartPoint {
 /// The end of a room's log and the node's clocks, at one moment.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Present {
-    /// The point just after the latest message. A *mark* is an offset together with the ID of its log.
+    /// The point just after the latest message.
     pub(crate) mark: Mark,
     pub(crate) time: Timestamp,
-    /// The *steady* clock: this node's count of milliseconds, which nobody can set and which stands still
-    /// while the node is off.
+    /// This node's steady clock.
     pub(crate) steady: Steady,
 }
 
@@ -282,7 +277,7 @@ impl StartPoint {
 }
 
 impl MessageInfo {
-    /// Describes the last message of a *batch*, which is one entry of the log and can have several messages.
+    /// Describes the last message of a batch.
     pub(crate) fn of(batch: &Batch, offset: Option<u64>) -> Self {
         let end = Position::new(author_of(&batch.author), batch.time, batch.place.after(batch.messages));
         let offset = offset.map(|offset| (offset, batch.origin));

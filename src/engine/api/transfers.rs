@@ -41,8 +41,7 @@ pub(crate) mod obstacle {
     pub(crate) const TOO_OLD: &str =
         "the peer's warren is too old for folders and bundles; upgrade it, or send single files";
     pub(crate) const TOO_MANY: &str = "too many transfers are open; wait for one, or cancel it";
-    /// The prefix of `Transfer::cause` for a folder that has arrived with *exceptions*: entries that are
-    /// missing or renamed.
+    /// The prefix of `Transfer::cause` for a folder that has arrived with missing or renamed entries.
     pub(crate) const PARTIAL: &str = "arrived with exceptions: ";
     /// The prefix of `Transfer::cause` for a folder that already has exceptions when it is offered.
     pub(crate) const OFFERED_PARTLY: &str = "offered with exceptions: ";

@@ -1,4 +1,4 @@
-//! Commands for tunnels, in which a *channel* connects a local socket to a port or a service of a peer.
+//! Commands for tunnels, in which a channel connects a local socket to a port or a service of a peer.
 //!
 //! These commands carry sockets and have no JSON form, so neither the web page nor a peer can give them.
 
@@ -67,8 +67,8 @@ pub(crate) enum TunnelCommand {
     Serve { service: Service, from: Vec<Grantee>, calls: Sender<Call> },
     /// Resolve a name to a peer.
     Resolve(PeerName),
-    /// Return the nodes of the *fleet*, which are those that this node controls remotely, with this node
-    /// first. If `or_members` and no fleet is configured, return the members of all rooms.
+    /// Return the nodes of the fleet, with this node first. If `or_members` and no fleet is configured,
+    /// return the members of all rooms.
     Fleet { or_members: bool },
 }
 

@@ -1,7 +1,4 @@
 //! Converts a message of a room's log to the event for its readers.
-//!
-//! The *log* has a room's messages in the order in which this node delivers them. A *leaf* is a device that
-//! takes part in a room through one member, its *hub*.
 
 use super::Event;
 use crate::base::{

@@ -1,4 +1,4 @@
-//! Unpacks a *batch*, which is a message with several payloads, for frontends that show one payload at a time.
+//! Unpacks a batch, for frontends that show one payload at a time.
 
 use crate::base::model::{Content, Data, Message, MessageId};
 

@@ -1,6 +1,5 @@
-//! Tracks a reader's progress through the retained messages of a room. A *retained* message is the current
-//! value of its subject. The readers are the MQTT server, and clients that follow a room with its retained
-//! messages.
+//! Tracks a reader's progress through the retained messages of a room. The readers are the MQTT server, and
+//! clients that follow a room with its retained messages.
 
 use crate::base::model::{MessageId, Timestamp};
 
@@ -9,8 +8,8 @@ pub(crate) type Bookmark = (Timestamp, MessageId);
 
 /// An iteration over the retained messages of a room, in passes.
 ///
-/// The first pass covers the messages that the history had when the pass began, and each later pass those that
-/// have arrived since. The history numbers retained messages as they arrive, with a *serial* that wraps
+/// The first pass covers the messages that the history had when the pass began, and each later pass those
+/// that have arrived since. The history numbers retained messages as they arrive, with a serial that wraps
 /// around. A pass covers the serials `from..until`.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Walk {

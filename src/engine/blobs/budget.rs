@@ -1,7 +1,6 @@
 //! Adjusts the budgets for large payloads to the memory and the disk space that are available.
 //!
-//! A *large payload* is the payload of a large message, which peers fetch separately. The *cache* is the
-//! table of the large payloads that the node knows of, and `at` and `new` are indices into it.
+//! `at` and `new` are indices into the cache.
 //!
 //! The memory budget follows the memory usage of the process. The disk budget follows `--keep-disk` and the
 //! free space, which a periodic scan of the folder (a survey) measures. A disk that fills up or fails never

@@ -1,9 +1,6 @@
 //! The table of the large payloads that a node knows of, and the policy for evicting them when the budget is
 //! used up. It does no I/O and takes the time as an argument.
 //!
-//! A *large payload* is the payload of a large message, which carries only a *reference* to it. Peers fetch
-//! the large payload separately, in pieces. A *retained* value is the current one of its subject.
-//!
 //! Large payloads of replaced values are evicted first, and those of other members' retained values last.
 //! Among large payloads of equal [`Rank`], the room that uses the most bytes loses one; within that room, the
 //! author who uses the most; and of that author's large payloads, the oldest.
@@ -35,8 +32,8 @@ use crate::{
 /// entry takes about 300 bytes, and at most half of the entries have their large payloads stored.
 const PAYLOAD_ENTRY_BYTES: usize = 8 * 1024;
 
-/// Size from which a large payload is written to disk soon and requested from each new *neighbour* (connected
-/// peer in the room), even if it is not retained.
+/// Size from which a large payload is written to disk soon and requested from each new neighbour, even if it
+/// is not retained.
 const PAYLOAD_IMPORTANT_BYTES: usize = 1024 * 1024;
 
 /// How long a file counts as intact after it was verified as a whole. Clients ask for a large payload once
@@ -98,9 +95,7 @@ pub(super) struct Entry {
     pub(super) claims: Vec<Claim>,
     /// The subjects among `claims` whose values this node has published itself.
     pub(super) own_subjects: Vec<u64>,
-    /// The rank that applies while `claims` is empty. A *keeper*, which stores a private room's history but
-    /// cannot read it, takes the rank from the members' *offers*: lists of the large payloads that it should
-    /// fetch.
+    /// The rank that applies while `claims` is empty. A keeper takes the rank from the members' offers.
     pub(super) base_rank: Rank,
     /// The messages that refer to the large payload. A full list may be incomplete, so nothing is ever
     /// removed from it.

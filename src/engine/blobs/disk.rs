@@ -1,8 +1,7 @@
 //! Stores large payloads in the folder `bodies` of the history's directory, one per file.
 //!
-//! A *large payload* is the payload of a large message, which peers fetch separately, in *pieces* that each
-//! have their own hash. A *draft* is a large payload whose pieces are still being added. A large payload's
-//! *rank* is its priority against eviction.
+//! A large payload is stored in pieces that each have their own hash. Its rank is its priority against
+//! eviction.
 //!
 //! ```text
 //!   NAME.body     "warren large payload 1\n", size u32, hash, time u64, rank u8, the end of the author's peer ID u64,

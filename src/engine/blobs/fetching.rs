@@ -1,7 +1,5 @@
 //! Fetches missing large payloads: decides which peer is asked for which large payload, and when.
 //!
-//! A *large payload* is the payload of a large message, which peers fetch separately, in pieces. A *draft* is
-//! a large payload whose pieces are still arriving. A *retained* value is the current one of its subject.
 //! `at` is the index of a large payload's entry in the cache.
 //!
 //! A search proceeds in rounds. Each round asks the author if it is a neighbour (a connected peer in the
@@ -187,8 +185,8 @@ impl Blobs {
         if is_neighbour_fetching {
             entry.progress_at = now;
         }
-        // The large payload is *missing* from the second round on, if there is no reason to expect it or the
-        // search has made no progress for too long. Waiting clients are then refused. That counts as a *loss*
+        // The large payload is missing from the second round on, if there is no reason to expect it or the
+        // search has made no progress for too long. Waiting clients are then refused. That counts as a loss
         // only if the large payload is recent, retained or awaited by a client.
         let is_stalled = now >= entry.progress_at + limits::PAYLOAD_PATIENCE;
         let is_missing = entry.search.round > 0 && (!may_come || is_stalled);
@@ -254,7 +252,7 @@ impl Blobs {
     }
 
     /// Sends a question to a peer, which is dialled if necessary. The result goes to [`Self::on_answer`]. A
-    /// *call* lasts from here until `finish_call`.
+    /// call lasts from here until `finish_call`.
     pub(super) fn call(&mut self, peer: PeerId, room: Room, question: Question, view: &View<'_>) {
         let topic = view.rooms.membership().wire_name(&room);
         // The pass has this node's proof of access to the room, and checks the peer's proof.

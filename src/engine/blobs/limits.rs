@@ -1,8 +1,4 @@
 //! Limits on the large payloads of large values that several modules share.
-//!
-//! A *large payload* is the payload of a large message, which peers fetch separately, in pieces. The *cache*
-//! is the table of the large payloads that a node knows of. A *neighbour* is a connected peer in the same
-//! room.
 
 use std::time::Duration;
 

@@ -1,7 +1,5 @@
 //! Counts the large payloads that a node loses or cannot get, and warns of them. Each kind of loss has its
 //! own warning and rate limit.
-//!
-//! A *large payload* is the payload of a large message, which peers fetch separately.
 
 use std::time::Instant;
 

@@ -1,8 +1,6 @@
 //! Sends offers: lists of large payloads, which a peer answers with its status for each.
 //!
-//! A *large payload* is the payload of a large message, which peers fetch separately. A *neighbour* is a
-//! connected peer in the room. A node *stays* in a room that its user has joined, and only *visits* a room
-//! that it has joined for one client.
+//! A node stays in a room that its user has joined, and only visits a room that it has joined for one client.
 //!
 //! Offers have two uses. A keeper stores a private room's history but cannot read it, so it learns from
 //! offers which large payloads to fetch. And a publisher learns from the answers when a neighbour has its
@@ -98,7 +96,7 @@ impl Blobs {
                 self.cache.entries.iter().any(|entry| confirmation.awaits(entry, view))
             };
             // The wait ends at a timeout, or when each large payload is at a neighbour. It also ends early if
-            // no neighbour can be asked: a *shunned* peer has recently failed to answer properly.
+            // no neighbour can be asked: a shunned peer is one that has recently failed to answer properly.
             let is_over = |confirmation: &Confirmation| {
                 let is_idle_for = |time: Duration| view.now >= confirmation.last_activity + time;
                 if view.now >= confirmation.deadline || is_idle_for(confirmation.patience) {

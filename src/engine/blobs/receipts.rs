@@ -1,7 +1,5 @@
 //! Delays the answer to a client that publishes a large payload.
 //!
-//! A *large payload* is the payload of a large message, which is stored separately from the message.
-//!
 //! The result of sending the message is intercepted here. If the node acknowledges only what is on disk
 //! ([`Storage::Disk`]), the result is passed on once the large payload has been written.
 

@@ -1,7 +1,6 @@
 //! Answers the streams on which peers request or offer large payloads. [`wire`] describes the protocol.
 //!
-//! A *large payload* is the payload of a large message, which peers fetch separately, in pieces. An *offer*
-//! is a list of large payloads, which this node answers with its status for each.
+//! This node answers an offer with its status for each large payload in the list.
 //!
 //! A stream passes through `on_hello`, which checks the peer's proof of access to the room, and then
 //! `on_question`.

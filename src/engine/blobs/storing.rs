@@ -1,9 +1,7 @@
 //! Stores large payloads and hands them to this node's clients.
 //!
-//! A *large payload* is the payload of a large message, which peers fetch separately, in pieces. A *retained*
-//! value is the current one of its subject, and has a *claim* on its large payload. A node with *lazy*
-//! storage answers its clients before it writes to disk. `at` is the index of a large payload's entry in the
-//! cache.
+//! A retained message has a claim on its large payload. A node with lazy storage answers its clients before
+//! it writes to disk. `at` is the index of a large payload's entry in the cache.
 //!
 //! This module accepts the large payloads that clients publish, evicts and expires large payloads to stay
 //! within the budget, and writes them from memory to disk. The eviction policy is in `cache`, and the files
@@ -199,9 +197,9 @@ impl Blobs {
         Ok(())
     }
 
-    /// Creates the *draft*, which collects the arriving pieces, for a large payload for which space has been
-    /// made. The pieces go to a file if possible, but a node with lazy storage keeps them in memory while it
-    /// has enough. Returns `None` if the memory cannot be allocated.
+    /// Creates the draft for a large payload for which space has been made. The pieces go to a file if
+    /// possible, but a node with lazy storage keeps them in memory while it has enough. Returns `None` if the
+    /// memory cannot be allocated.
     pub(super) fn begin_draft(&mut self, at: usize, mut pieces: Pieces) -> Option<Box<Draft>> {
         let is_memory_tight =
             self.cache.memory_bytes() + pieces.id.size > self.memory_allowed / limits::PAYLOAD_BUDGET_DIVISOR;
@@ -271,8 +269,7 @@ impl Blobs {
             let room = &entry.room;
             let rank = entry.rank();
             entry.claims.retain(|claim| view.rooms.is_current(room, claim));
-            // A new serial marks the entry as changed, so that it is offered to keepers again. A *keeper* is
-            // a node that stores a private room without being able to read it.
+            // A new serial marks the entry as changed, so that it is offered to keepers again.
             if entry.rank() != rank {
                 self.latest_serial += 1;
                 entry.serial = self.latest_serial;

@@ -1,9 +1,7 @@
-//! Schedules the scans of the folder in which the node stores large payloads, and keeps the latest result. A
-//! *large payload* is the payload of a large message, which peers fetch separately.
+//! Schedules the scans of the folder in which the node stores large payloads, and keeps the latest result.
 //!
-//! Such a scan is called a *survey*. It measures the free space, and lists the files if the cache (the node's
-//! table of large payloads) may lack some. The module `budget` runs the surveys. This module does no I/O and
-//! takes the time as an argument.
+//! Such a scan is called a *survey*. It measures the free space, and lists the files if the cache may lack
+//! some. The module `budget` runs the surveys. This module does no I/O and takes the time as an argument.
 
 use std::time::Instant;
 

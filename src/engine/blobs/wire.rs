@@ -1,8 +1,7 @@
 //! The protocol by which peers ask each other for large payloads. Each stream carries one question.
 //!
-//! A *large payload* is the payload of a large message, which carries only a *reference* to it. The large
-//! payload is sent in *pieces* that each have their own hash. A *proof* shows that a peer has access to the
-//! room, and a *rank* is a large payload's priority against eviction.
+//! A large payload is sent in pieces that each have their own hash. A proof shows that a peer has access to
+//! the room, and a rank is a large payload's priority against eviction.
 //!
 //! ```text
 //! asker    topic, proof                  each behind a length u8; the proof is that of a comparison of histories
@@ -12,15 +11,15 @@
 //! asker    a piece's number u16          as often as it likes, and without waiting; 65535: it has all
 //! holder   the piece
 //! ```
-//! The *asker* opens the stream, and the *holder* answers. Lines 3 and 4 show the two kinds of question side
-//! by side: 0 requests a large payload, and 1 is an offer. Each of these messages is prefixed with its
-//! length, a u16. Numbers are big-endian, and `body` is a size u32 and a hash. No large payload is named
-//! until both sides have proved their access to the room.
+//! The *asker* opens the stream, and the holder answers. Lines 3 and 4 show the two kinds of question side by
+//! side: 0 requests a large payload, and 1 is an offer. Each of these messages is prefixed with its length, a
+//! u16. Numbers are big-endian, and `body` is a size u32 and a hash. No large payload is named until both
+//! sides have proved their access to the room.
 //!
-//! An *offer* lists large payloads. A keeper, which stores a private room's history without its key, cannot
-//! read references. It learns from offers what to fetch: the size, the hash of the encrypted pieces, the time
-//! (which the encrypted message shows anyway), and whether the value is retained or replaced. Any other peer
-//! only answers with its statuses, which tell a publisher when it may leave.
+//! An offer lists large payloads. A keeper cannot read references. It learns from offers what to fetch: the
+//! size, the hash of the encrypted pieces, the time (which the encrypted message shows anyway), and whether
+//! the message is retained or replaced. Any other peer only answers with its statuses, which tell a publisher
+//! when it may leave.
 
 use std::{
     collections::VecDeque,

@@ -1,7 +1,7 @@
 //! Keeps a device that fails at once from attracting most jobs or requests. This module takes the time as an
 //! argument.
 //!
-//! Such a device is always free, so it would win every search. After a failure it is a *suspect*, and *rests*:
+//! Such a device is always free, so it would win every search. After a failure it is a suspect, and rests:
 //! searches wait for a device that is no suspect, if there is one. The rest ends after some time, or when the
 //! others have been given some work, and grows with each failure in a row. If the work fails everywhere, all
 //! devices are suspects, and no search waits. The record is in the node, because nextest starts a process for

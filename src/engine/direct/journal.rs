@@ -1,15 +1,13 @@
 //! The state file that stores direct messages (direct messages) and the peers that the directory has seen.
 //!
-//! An *envelope* is a direct message in its signed form. A seen peer is *addressed* if the user has written
-//! to it or reached it by its nickname. Its *card* says which node, its mailbox, stores its direct messages
-//! while it is offline.
+//! The *journal* is the state file of the direct messages.
 //!
 //! Each change appends a record, which supersedes earlier records of the same direct message or peer. So
 //! storing a direct message writes only that direct message to flash memory, not the whole file. The file is
 //! rewritten when enough of it may be obsolete.
 //!
-//! A *field* is its length in two bytes, big-endian, and its bytes. A record is a field, followed by the
-//! first four bytes of its SHA-256. It contains five fields:
+//! A field is its length in two bytes, big-endian, and its bytes. A record is a field, followed by the first
+//! four bytes of its SHA-256. It contains five fields:
 //!
 //! | | | | | |
 //! |---|---|---|---|---|

@@ -1,13 +1,11 @@
 //! Limits of direct messages, which the code calls direct messages.
-//!
-//! A peer's *mailbox* is another node, which stores the peer's direct messages while the peer is offline.
 
 use std::time::Duration;
 
 use crate::engine::{limits::MAILBOX_OWNERS, rooms::limits::ENVELOPE_BYTES};
 
-/// Maximum size of each *box*, which is a set of direct messages and not the same as a mailbox. The boxes are
-/// the unread direct messages, the outbox, and at a mailbox the direct messages that it holds for one peer.
+/// Maximum size of each box. The boxes are the unread direct messages, the outbox, and at a mailbox the
+/// direct messages that it holds for one peer.
 pub(crate) const MAIL_BOX_BYTES: usize = 256 * 1024;
 
 /// Maximum part of a box that one sender may use, or in the outbox one recipient: 64 short direct messages,
@@ -30,13 +28,13 @@ pub(crate) const MAIL_ARCHIVE_BYTES: usize = 128 * 1024;
 pub(crate) const MAIL_IDS: usize = 1024;
 
 /// Maximum size of a *card*, by which a peer names its mailbox: a key, a signature and an address. The card
-/// is part of the *announcement* by which the peer tells its rooms that it is online.
+/// is part of the announcement by which the peer tells its rooms that it is online.
 pub(crate) const MAIL_CARD_BYTES: usize = 512;
 
 /// Maximum size of a request: an encrypted direct message, a peer ID, and the token that the mailbox demands.
 pub(crate) const MAIL_REQUEST_BYTES: usize = ENVELOPE_BYTES + 256;
 
-/// Maximum number of concurrent *exchanges* (a request with its answer) that this node starts, and of those
+/// Maximum number of concurrent exchanges (a request with its answer) that this node starts, and of those
 /// that it serves. Each holds one request in memory.
 pub(crate) const MAIL_EXCHANGES: usize = 8;
 
@@ -73,8 +71,7 @@ pub(crate) const MAIL_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum interval between two typing notifications to one peer.
 pub const TYPING_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Number of bytes that are appended to the *journal*, the state file of the direct messages, before it is
-/// rewritten without its obsolete records.
+/// Number of bytes that are appended to the journal before it is rewritten without its obsolete records.
 pub(crate) const MAIL_JOURNAL_SLACK_BYTES: usize = 128 * 1024;
 
 /// Maximum number of bytes of the journal that are read.

@@ -1,9 +1,9 @@
 //! The route of the direct messages (direct messages) from one peer to another over one next hop, with its
 //! retry timers. It does no I/O and takes the time as an argument.
 //!
-//! A route carries one direct message at a time, so direct messages arrive in order. A *mailbox* is a node
-//! that stores the direct messages for an offline peer. It has a separate route for each sender, so a sender
-//! that has used up its share of the recipient's inbox does not hold up the others.
+//! A route carries one direct message at a time, so direct messages arrive in order. A mailbox has a separate
+//! route for each sender, so a sender that has used up its share of the recipient's inbox does not hold up
+//! the others.
 
 use std::time::Instant;
 

@@ -3,10 +3,6 @@
 //! [`Mail`] handles the commands of frontends, and ensures that nothing is confirmed or shown before it is on
 //! disk: such actions wait as an [`Effect`] until the journal is written. `sending` offers direct messages to
 //! peers, and `receiving` answers the requests of peers.
-//!
-//! The *journal* is the state file of the direct messages. A peer's *mailbox* is another node, which stores
-//! the peer's direct messages while the peer is offline, and the peer's *card* tells senders how to use that
-//! mailbox.
 
 mod receiving;
 mod sending;
@@ -108,8 +104,7 @@ enum Effect {
 
 /// The result of a task on a stream.
 pub(crate) enum Outcome {
-    /// A peer has sent a request, and waits for the *verdict*: the answer that says whether its direct
-    /// message is taken.
+    /// A peer has sent a request, and waits for the verdict, which says whether its direct message is taken.
     Requested(Caller, Box<Stream>, Request),
     /// The attempt with this number to offer a direct message has finished.
     Offered(u32, io::Result<Verdict>),
@@ -351,8 +346,8 @@ impl Mail {
         }
     }
 
-    /// Sends a text to a peer, or to each of a person's devices that is not *silenced* (muted or denied), and
-    /// adds the direct messages to `sent`. A failure for one device does not stop the others.
+    /// Sends a text to a peer, or to each of a person's devices that is not muted or denied, and adds the
+    /// direct messages to `sent`. A failure for one device does not stop the others.
     fn send_to_all(
         &mut self,
         name: &PeerName,

@@ -5,8 +5,8 @@
 //! the new direct message, and its sender retries. When the archive is full, the peer with the most bytes in
 //! it loses its oldest direct message.
 //!
-//! A *mailbox* is a node that stores the direct messages for its *owners* while they are offline. A *box* is
-//! the inbox, the outbox, or the direct messages held for one owner, and each box has its own size limit.
+//! A *box* is the inbox, the outbox, or the direct messages held for one owner, and each box has its own size
+//! limit.
 
 use libp2p::PeerId;
 

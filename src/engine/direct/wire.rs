@@ -1,7 +1,7 @@
 //! The protocol `/warren/mail/1.0.0`, which carries direct messages (direct messages).
 //!
-//! An *envelope* is a signed message, and a *sealed* envelope is also encrypted for its recipient. A
-//! *mailbox* is a node that stores the direct messages for its *owner* while that peer is offline.
+//! A sealed envelope is encrypted for its recipient. A mailbox's owner is the peer whose direct messages it
+//! stores.
 //!
 //! A peer opens a stream and writes one length-delimited [`Request`]. The other peer answers with one byte, a
 //! [`Verdict`]. This module only defines and checks the messages, and does no I/O.

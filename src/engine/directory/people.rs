@@ -3,7 +3,7 @@
 //! A roster lists a room's members under names of the form `person/device`, which the room's owners give. A
 //! word can mean a person, a device, a nickname, or the end of a peer ID. The functions here do no I/O.
 //!
-//! A *present* device is one that has not been removed, whether or not it is online.
+//! A present device is one that has not been removed, whether or not it is online.
 
 use libp2p::PeerId;
 
@@ -20,8 +20,7 @@ use crate::{
 /// result is empty if no roster has that name.
 ///
 /// An owner can give any name in its own room. So a name is refused if it means another peer in another
-/// private room, or if the user has *addressed* another peer by that name: written to it, or reached it by
-/// its nickname.
+/// private room, or if the user has addressed another peer by that name.
 pub(super) fn resolve_in_all_rosters(
     rosters: &[Roster],
     seen: &Seen,

@@ -3,9 +3,6 @@
 //! A room forgets a member that leaves, which is just when a direct message or a file needs the member's
 //! name. This module does no I/O: the journal of direct messages stores the list across restarts, in a build
 //! that has it.
-//!
-//! A peer's *mailbox* is another node, which stores the peer's direct messages while the peer is offline. The
-//! *journal* is the state file of direct messages.
 
 use libp2p::PeerId;
 

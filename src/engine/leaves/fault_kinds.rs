@@ -1,7 +1,4 @@
 //! The kinds of a leaf's active faults, which the leaf reports to its hub.
-//!
-//! A *leaf* is a device that takes part in a room through one member, its *hub*. A *fault* is a current
-//! problem that a node reports until its cause is gone.
 
 use super::wire::FaultReport;
 use crate::base::faults::Kind;

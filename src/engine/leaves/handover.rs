@@ -1,8 +1,5 @@
 //! Paces the commands that a hub sends to a leaf that has no history on disk.
 //!
-//! A *leaf* is a device that takes part in a room over a *link* to one member, its *hub*. A *gap* is a report
-//! of lost messages.
-//!
 //! A *command* is a message from the hub to a leaf that is not retained. A diskless leaf forgets at each
 //! start which commands it has received. If it has not acknowledged a command, the hub cannot know whether
 //! the command was carried out, so the hub reports a gap instead of sending the command again. To keep that

@@ -1,11 +1,7 @@
 //! The hub's role: decides which calling devices become leaves, and carries out the user's commands to
 //! invite, approve, rename, remove and list them.
 //!
-//! A *leaf* is a device that takes part in a room over a *link* to one member, its *hub*. A device *calls*
-//! the hub by opening a stream and sending a greeting. A *command* for a leaf is a message from the hub that
-//! is not retained.
-//!
-//! The stored state is in the [`Registry`], which identifies a room by its *fleet*: the room's meeting point,
+//! The stored state is in the [`Registry`], which identifies a room by its fleet: the room's meeting point,
 //! the name under which its members find each other in the DHT.
 
 use std::time::Instant;
@@ -54,7 +50,7 @@ pub(crate) struct Hub {
     /// This node's key, from which the seeds of invitations are derived.
     key: Keypair,
     /// The IDs of the ledgers that already have a `LinkProgress` for every leaf of their room. A room's
-    /// *ledger* records which messages have arrived, and is stored with the history.
+    /// ledger records which messages have arrived, and is stored with the history.
     prepared_ledgers: Vec<u64>,
     faults: FaultList,
 }
@@ -120,7 +116,6 @@ impl Hub {
         let far_ends: Vec<FarEnd> = enrolled
             .map(|leaf| FarEnd::leaf(leaf.room.clone(), author_of(leaf.peer), leaf.name.as_str()))
             .collect();
-        // The *bridge* is the interface through which hubs, leaves and their links use the rooms.
         if let Some(mut bridge) = rooms.bridge() {
             for far_end in &far_ends {
                 bridge.open(far_end);

@@ -1,11 +1,7 @@
 //! The leaf's role: decides when to call the hub, handles the hub's answer, and keeps the clients that wait
 //! for the hub to acknowledge their messages.
 //!
-//! A *leaf* is a device that takes part in a room through one member, its *hub*. One stream, the *link*,
-//! carries the messages between the two. An *offset* is a position in the leaf's log of the room's messages.
-//!
-//! A *call* is an attempt to open the link by exchanging greetings. The stored state is in [`Uplink`], and
-//! the open link is in [`Links`].
+//! The stored state is in [`Uplink`], and the open link is in [`Links`].
 
 use std::time::{Duration, Instant};
 
@@ -40,8 +36,7 @@ const CALL_BACKOFF: Backoff = Backoff { first: Duration::from_millis(500), most:
 
 pub(crate) struct Leaf {
     uplink: Uplink,
-    /// Identifies the hub to the *bridge*, the part of the rooms subsystem that passes a room's messages to
-    /// and from links. `None` until `poll` has set it.
+    /// Identifies the hub to the bridge. `None` until `poll` has set it.
     far_end: Option<FarEnd>,
     /// The earliest time for the next call, or `None` while a call is under way.
     next_call_at: Option<Instant>,
@@ -53,8 +48,8 @@ pub(crate) struct Leaf {
     obstacle: Option<String>,
     /// The name that the hub has just given to this leaf, and that the node should adopt as its nickname.
     new_name: Option<Nick>,
-    /// The *enrolled name*, under which the hub has accepted this leaf, and the node's nickname. It is set
-    /// only while a fault reports that the two differ.
+    /// The enrolled name, under which the hub has accepted this leaf, and the node's nickname. It is set only
+    /// while a fault reports that the two differ.
     name_mismatch: Option<[Nick; 2]>,
     faults: FaultList,
 }

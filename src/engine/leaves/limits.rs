@@ -1,8 +1,4 @@
 //! Limits of hubs and leaves that several files share.
-//!
-//! A *leaf* is a device that takes part in a room through one member, its *hub*. The two first exchange
-//! *greetings*, and then *frames*, which are batches of messages. A *commit* is one write to the history on
-//! disk.
 
 use std::time::Duration;
 

@@ -1,12 +1,8 @@
 //! One end of the link between a hub and a leaf, for as long as their stream lasts. Both ends use this type.
 //!
-//! A *leaf* is a device that takes part in a room through one member, its *hub*. A *command* is a message
-//! from the hub to a leaf that is not retained.
-//!
-//! A link reads messages (*messages* in the code) from the room's log, in which each has an *offset*, and
-//! sends them in frames as far as its window allows. It buffers received messages until `Links` stores them
-//! in one batch, a *round*, and then acknowledges them. The state that outlasts a stream is the
-//! `LinkProgress`, which the rooms' [`Bridge`] stores with the history.
+//! A link reads messages from the room's log and sends them in frames as far as its window allows. It buffers
+//! received messages until `Links` stores them in one round, and then acknowledges them. The state that
+//! outlasts a stream is the `LinkProgress`, which the rooms' [`Bridge`] stores with the history.
 //!
 //! `far_end.is_hub()` describes the other end, so it is true at a leaf and false at a hub.
 
@@ -81,15 +77,14 @@ struct SendState {
     in_flight: VecDeque<InFlight>,
     /// The offset up to which an immediate acknowledgement is wanted, for example by a waiting client.
     awaited_offset: Option<u64>,
-    /// Whether the link waits for a *commit* (a write to the history on disk) that records it, before which
-    /// no message may be sent.
+    /// Whether the link waits for a commit that records it, before which no message may be sent.
     ///
-    /// The far end keeps a *mark*: the position in this node's log up to which it has stored the messages.
-    /// The mark refers to one start of this node. Without the commit, a crash and many restarts could make
-    /// this node forget that start.
+    /// The far end keeps a mark, the position in this node's log up to which it has stored the messages. The
+    /// mark refers to one start of this node. Without the commit, a crash and many restarts could make this
+    /// node forget that start.
     awaits_commit: bool,
     /// The state of probing, if the far end is a leaf without a disk. A hub sends commands to such a leaf
-    /// only after it has answered a *probe*, which shows that the link is alive.
+    /// only after it has answered a probe, which shows that the link is alive.
     handover: Option<Handover>,
     /// For a renamed leaf: the offsets that are still to be searched for retained messages under its new
     /// name.
@@ -139,8 +134,7 @@ struct ReceiveState {
     owes_probe_answer: bool,
     /// The offsets just after the large payloads that the leaf lacks. See [`Progress::missed`].
     missed: Vec<u64>,
-    /// The number of *gaps* (placeholders for lost messages) among all messages of the far end. See
-    /// [`Progress::gaps`].
+    /// The number of gaps among all messages of the far end. See [`Progress::gaps`].
     gaps: u32,
 }
 
@@ -190,8 +184,7 @@ impl Link {
         }
     }
 
-    /// Notes this node's steady clock at the *greetings*, which the two ends exchange when a stream opens,
-    /// and the clock in the far end's greeting.
+    /// Notes this node's steady clock at the greetings, and the clock in the far end's greeting.
     pub(super) fn set_clocks(&mut self, own_clock: Steady, far_clock: Option<Steady>) {
         self.sending.read_at = own_clock;
         self.sending.clock_sent_at = own_clock;

@@ -1,13 +1,11 @@
 //! Schedules all links of a node: one for each leaf at a hub, or the one to the hub at a leaf.
 //!
-//! A *leaf* is a device that takes part in a room through one member, its *hub*, and a *link* is the stream
-//! between the two. It begins with a *greeting* from each end, and then carries *frames*, which are batches
-//! of messages.
+//! A link begins with a greeting from each end, and then carries frames.
 //!
-//! Received messages (*messages* in the code) are stored in *rounds*. A round is one commit to the history,
-//! with the messages of several links and their *marks*. A mark is the position in the log of a link's other
-//! end (its *far end*) up to which this node has stored the messages. For sending, the links take turns at
-//! reading pages of the room's log from disk. All access to the rooms goes through a [`Bridge`].
+//! Received messages are stored in rounds. A round is one commit to the history, with the messages of several
+//! links and their marks. A mark is the position in the log of a link's other end (its *far end*) up to which
+//! this node has stored the messages. For sending, the links take turns at reading pages of the room's log
+//! from disk. All access to the rooms goes through a [`Bridge`].
 //!
 //! `far_end.is_hub()` describes the other end of a link, so it is true at a leaf and false at a hub.
 
@@ -251,7 +249,7 @@ impl Links {
         // The large payloads that the leaf has missed, and that the hub can send again.
         let resendable = bridge.missed_values(&far_end, &missed, greeting.max_payload_bytes);
         // Set if messages for the far end may have been lost, for example in a crash or by a restore. The far
-        // end is then owed a *gap*, a placeholder for those messages.
+        // end is then owed a gap.
         let gap = bridge.owed_gap(&far_end, greeting.stored());
         let begins_with_gap = bridge.link_progress(&far_end)?.report_gap(gap, greeting.stored_gaps);
         let (output, frames) = async_channel::unbounded();
@@ -382,7 +380,7 @@ impl Links {
         self.end_recording();
         self.poll_links(bridge, now);
         self.begin_recording(bridge, now);
-        // To *stage* is to hand a round's messages to the rooms, which store and then publish them.
+        // To stage is to hand a round's messages to the rooms, which store and then publish them.
         if bridge.can_stage() && self.round_due.take_if(|due| *due <= now).is_some() {
             self.begin_round(bridge, now);
         }

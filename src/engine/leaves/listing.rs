@@ -1,7 +1,7 @@
 //! Read-only views of the leaves for other subsystems.
 //!
-//! A *leaf* is a device that takes part in a room over a *link* to one member, its *hub*. The directory,
-//! which resolves the names of peers, gets a hub's leaves. The MQTT server gets the states of the links.
+//! The directory, which resolves the names of peers, gets a hub's leaves. The MQTT server gets the states of
+//! the links.
 
 use libp2p::PeerId;
 

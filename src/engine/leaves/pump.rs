@@ -1,11 +1,7 @@
 //! The task of a link, which moves frames between the link's stream and the node's loop.
 //!
-//! A *link* connects a *leaf*, a device that is not a member of a room, to its *hub*, the member that carries
-//! its messages. It begins with a *greeting* from each end, and then carries *frames*, which are batches of
-//! messages (`lines` in the code).
-//!
 //! The task also transfers large payloads, which only a hub sends. A frame has just a reference to such a
-//! payload, and the payload's *large payload* follows the frame in pieces.
+//! payload, whose bytes follow the frame in pieces.
 
 use std::{io, sync::Arc};
 

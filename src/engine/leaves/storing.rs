@@ -1,9 +1,5 @@
 //! Delays a hub's answers to new leaves until their enrolments are on disk, so that a crash cannot make the
 //! hub forget a leaf that it has accepted. One write serves all calls that arrived before it.
-//!
-//! A *leaf* is a device that takes part in a room through one member, its *hub*. It *calls* the hub by
-//! opening a stream and sending a greeting. Its *enrolment* is the hub's record of it, in a state file called
-//! the *registry*.
 
 use std::{io, mem};
 

@@ -1,10 +1,6 @@
 //! Measures at a leaf how long the hub's frames were delayed, for example in the buffers of a network link
 //! that was down. The leaf adds that delay to the age of commands, so that it can drop stale ones.
 //!
-//! A *leaf* is a device that takes part in a room through one member, its *hub*. A *frame* is a batch of
-//! messages between the two, and a *command* is a message for the leaf. A *steady* clock is a node's count of
-//! milliseconds, which nobody can set.
-//!
 //! The measurement compares the steady clocks of both ends, so a wrong time of day does not matter. It does
 //! no I/O.
 

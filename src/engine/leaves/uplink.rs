@@ -1,5 +1,4 @@
-//! What a leaf stores about its hub, in the state file `hub`. A *leaf* is a device that takes part in a room
-//! through one member, its *hub*. The file has this format:
+//! What a leaf stores about its hub, in the state file `hub`. The file has this format:
 //!
 //! ```text
 //! warren hub 1

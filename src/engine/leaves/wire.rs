@@ -1,9 +1,6 @@
 //! The protobuf messages of `/warren/leaf/1.0.0`, the protocol between a leaf and its hub. Each is prefixed
 //! with its length.
 //!
-//! A *leaf* is a device that takes part in a room through one member, its *hub*. Each end has a *log* of the
-//! room's messages, in which an *offset* is a position. A *gap* is a placeholder for lost messages.
-//!
 //! The leaf opens the stream, both ends send a [`Greeting`], and [`Frame`]s follow in both directions. A
 //! frame is followed by the [`Piece`]s of its large payloads.
 
@@ -54,11 +51,10 @@ pub(crate) struct Greeting {
     /// See [`Frame::clock_ms`].
     #[prost(sint64, optional, tag = "12")]
     pub(super) clock_ms: Option<i64>,
-    /// Whether the leaf has no history on disk, and answers probes (see `Frame::is_probe`). Version 0.5 does
-    /// not send this.
+    /// Whether the leaf has no history on disk, and answers probes (see `Frame::is_probe`).
     #[prost(bool, tag = "13")]
     pub(super) is_diskless: bool,
-    /// The number of the receiver's gaps that the sender has stored. Version 0.5 does not send this.
+    /// The number of the receiver's gaps that the sender has stored.
     #[prost(uint32, tag = "14")]
     pub(super) stored_gaps: u32,
 }
@@ -83,9 +79,8 @@ pub(crate) struct Frame {
     /// given by the `end` of its message, which is the offset just after it in the hub's log.
     #[prost(uint64, repeated, tag = "5")]
     pub(super) missed: Vec<u64>,
-    /// The hub's steady clock (a count of milliseconds that nobody can set) when it sent the frame, from
-    /// which the leaf learns the frame's delay. A hub sends it with each command (a message that is not
-    /// retained) of QoS 0, and periodically in between. Version 0.5 neither sends nor reads it.
+    /// The hub's steady clock when it sent the frame, from which the leaf learns the frame's delay. A hub
+    /// sends it with each command of QoS 0, and periodically in between.
     #[prost(sint64, optional, tag = "6")]
     pub(super) clock_ms: Option<i64>,
     /// Sent by a leaf whenever the kinds of its active faults have changed. A link starts with no faults.
@@ -94,8 +89,7 @@ pub(crate) struct Frame {
     /// From a hub: asks a leaf without a disk whether it is alive. From the leaf: the answer.
     #[prost(bool, tag = "8")]
     pub(super) is_probe: bool,
-    /// The leaf's encoded tags and jobs, sent whenever they have changed. A link starts with none. Version 0.5
-    /// neither sends nor reads them.
+    /// The leaf's encoded tags and jobs, sent whenever they have changed. A link starts with none.
     #[prost(bytes = "vec", optional, tag = "9")]
     pub(super) profile: Option<Vec<u8>>,
 }

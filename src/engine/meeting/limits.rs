@@ -1,7 +1,4 @@
 //! Limits of meeting in the mainline DHT that several files share.
-//!
-//! Nodes *meet* by publishing their addresses as *address records* in BitTorrent's mainline DHT. A node
-//! *calls* a peer by writing its own record to an item of the DHT that the peer polls.
 
 use std::time::Duration;
 

@@ -1,7 +1,4 @@
 //! The reasons why two nodes fail to meet in the mainline DHT, and the advice that the user gets for each.
-//!
-//! Each node publishes an *address record* in a *slot*, an item of BitTorrent's mainline DHT. To *call* a
-//! peer, a node writes its own record into the peer's *signalling slot*, which that peer polls.
 
 use libp2p::PeerId;
 

@@ -1,10 +1,6 @@
 //! The address record: a signed and encrypted item in the mainline DHT that gives a node's addresses to the
 //! peers that share a secret with it. On the wire it is labelled "card".
 //!
-//! A *slot* is one mutable item of the DHT, identified by a public key. A *relation* is a secret that a node
-//! shares with a peer or a group, and has a slot for the node's record. A node also polls its own *signalling
-//! slot*, into which a peer writes its record in order to *call* that node.
-//!
 //! This module encodes records, and derives the keys of their slots. It does no I/O except for drawing a
 //! nonce.
 //!
@@ -229,7 +225,7 @@ pub(super) fn punch_token(address_ids: [u32; 2]) -> Option<[u8; 16]> {
     derivation(&combined.to_be_bytes()).secret(b"punch", &[]).ok()?.first_chunk().copied()
 }
 
-/// Derives the secret of a peer's *open* relation, through which anyone who knows the peer's ID can find it.
+/// Derives the secret of a peer's open relation, through which anyone who knows the peer's ID can find it.
 pub(crate) fn open_secret(peer: &PeerId) -> [u8; 32] {
     *derivation(&peer.to_bytes()).secret(b"open", &[]).unwrap_or_default()
 }

@@ -1,7 +1,7 @@
 //! Finds out why BitTorrent's mainline DHT does not answer: either this network blocks UDP, or the DHT is
 //! down.
 //!
-//! If UDP is blocked, the DHT's *hosts*, its bootstrap nodes, still answer by TCP, if only with a refusal.
+//! If UDP is blocked, the DHT's hosts, its bootstrap nodes, still answer by TCP, if only with a refusal.
 
 use std::{
     io::ErrorKind,

@@ -1,14 +1,13 @@
 //! Decides when to publish and read address records in the mainline DHT, and when to poll signalling slots.
 //!
-//! The records live in *slots*, which are mutable items of BitTorrent's mainline DHT. Each node also polls
-//! *signalling slots* of its own, and a peer *calls* the node by writing to one of them (see [`call`]).
+//! Each node polls signalling slots of its own, and a peer calls the node by writing to one of them (see
+//! [`call`]).
 //!
-//! The schedule has one [`Entry`] for each *relation*, which is a secret shared with a peer or a group. An
-//! entry publishes this node's record, reads the other end's record, and calls that end.
+//! The schedule has one [`Entry`] for each relation. An entry publishes this node's record, reads the other
+//! end's record, and calls that end.
 //!
-//! A relation is *open* if its secret is derived from a peer ID, so that anybody can know it, and *trusted*
-//! otherwise. The slot of a record is derived from the secret and the date, so it changes daily. The members
-//! of a room also write their records to one *shared slot*, whose latest writer is likely online.
+//! A relation is open if its secret is derived from a peer ID, so that anybody can know it, and trusted
+//! otherwise. The slot of a record is derived from the secret and the date, so it changes daily.
 //!
 //! The schedule does no I/O except for drawing random numbers. It takes the time as an argument, and returns
 //! [`Action`]s.
@@ -129,10 +128,9 @@ const REPUBLISH_RATE: Rate = Rate { burst: RECORD_BURST, interval: RECORD_PACE }
 pub(crate) struct MeetingTarget {
     pub(crate) relation: Relation,
     /// Whether the secret is derived from a peer ID, so that anybody can know it. Only that peer publishes a
-    /// record. A relation that is not *open* is called *trusted*.
+    /// record. A relation that is not open is called trusted.
     pub(crate) is_open: bool,
-    /// Whether the other end is a member of a room that has a *shared slot*, into which all members write
-    /// their records.
+    /// Whether the other end is a member of a room that has a shared slot.
     pub(crate) has_shared_slot: bool,
     /// Whether the other end is a contact, a peer that the user has paired with.
     pub(crate) is_contact: bool,

@@ -1,10 +1,8 @@
 //! Finds the other end of a pairing in a build without Kademlia.
 //!
-//! In a *pairing*, two nodes that share a short code get to know each other. The *host* has made the code,
-//! and the *guest* was given it. The *meeting point* is a name derived from the code, which gives the key to
-//! look up.
+//! The *meeting point* of a pairing is a name derived from the code, which gives the key to look up.
 //!
-//! The host announces itself at its *servers*, which are its relays and bootstrap peers, and the guest asks
+//! The host announces itself at its servers, which are its relays and bootstrap peers, and the guest asks
 //! there. Both use Kademlia's key and messages, so the other end may have any build.
 
 use std::time::{Duration, Instant};

@@ -1,5 +1,3 @@
-//! Limits of pairing that several files share. In a *pairing*, two nodes prove to each other that they have
-//! the same short code, and then know each other by name.
 
 /// Maximum number of pairings that are open at once, one for each client. The number is small because a
 /// stranger's proof is tried against the code of each open pairing.

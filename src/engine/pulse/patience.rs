@@ -5,8 +5,7 @@
 //! short of CPU would delay each other more and more. This module does no I/O and takes the time as an
 //! argument.
 //!
-//! The code calls this timeout the *patience*. To *ask the room* for a member is to send a question to all
-//! members, which the silent member has to answer if it is alive.
+//! The code calls this timeout the *patience*.
 
 use std::time::{Duration, Instant};
 
@@ -19,7 +18,7 @@ use crate::base::{
 /// 40 s, which is about as slow as the default.
 const PATIENCE_DOUBLINGS: u32 = 3;
 
-/// The rate of needless questions (*doubts*) that is normal in a calm room. A question is needless if its
+/// The rate of needless questions (doubts) that is normal in a calm room. A question is needless if its
 /// member turns out to be alive. A newcomer causes a few when it closes surplus connections.
 const NEEDLESS_DOUBTS: Rate = Rate { burst: 3, interval: Duration::from_secs(5) };
 

@@ -1,9 +1,5 @@
 //! The contacts and permissions ([`Permission`]s) that a node stores, and the format of their file.
 //!
-//! A *contact* is a peer that the user has paired with, and knows by a name. A *grantee* is the peer or the
-//! private room whose members get a permission. A *roster* is the list in which a private room names its
-//! members.
-//!
 //! This module only converts between the list and its text. `directory/paired.rs` changes the list and writes
 //! it.
 //!

@@ -1,7 +1,4 @@
 //! The settings of direct messages: this node's mailbox, and the peers for which it is a mailbox.
-//!
-//! A *direct message* is a text for one peer, outside any room. A *mailbox* is a node that stores such
-//! messages while their recipient is offline.
 
 use libp2p::{Multiaddr, PeerId};
 

@@ -1,5 +1,4 @@
-//! The settings of the built-in MQTT server, which makes the subjects of one room available as topics. A
-//! *subject* is the label of a message for programs, such as `kitchen/temp`.
+//! The settings of the built-in MQTT server, which makes the subjects of one room available as topics.
 
 #[cfg_attr(not(feature = "mqtt"), path = "mqtt/inert.rs")]
 pub(crate) mod access;

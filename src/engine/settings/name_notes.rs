@@ -1,8 +1,8 @@
-//! The paths of the *notes*: files outside a node's state directory that list the names of its private rooms.
+//! The paths of the notes: files outside a node's state directory that list the names of its private rooms.
 //!
 //! The commands `warren pub` and `warren sub` read the notes to learn whether a room is private when they
 //! cannot ask the node. The node reads its own notes when its state is lost. The node also keeps such a list
-//! inside its state, beside the file of room keys (`private-rooms`). That list is the *file of names*.
+//! inside its state, beside the file of room keys (`private-rooms`). That list is the file of names.
 
 use std::{
     env, fs,

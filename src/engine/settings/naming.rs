@@ -4,8 +4,7 @@
 //! that device is renamed or removed. The file of contacts stores a [`Naming`] with the permission for that
 //! purpose.
 //!
-//! A *device* is one member node. Its name has two parts, the person and the device, as in `ada/phone`. An
-//! *owner* is a member that may list, rename and remove the others.
+//! A device's name has two parts, the person and the device, as in `ada/phone`.
 
 use std::fmt;
 

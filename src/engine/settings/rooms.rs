@@ -1,6 +1,4 @@
 //! Parses the values of options such as `--room`, each of which is the name of a room or an invitation.
-//!
-//! An *invitation* is a line that begins with `warren:`, and lets its holder find and join a room.
 
 use libp2p::{Multiaddr, PeerId};
 

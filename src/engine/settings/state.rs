@@ -74,8 +74,7 @@ impl Kept {
         self.named("contacts")
     }
 
-    /// Returns the path of a further state file, `DIR/NAME` or `KEY.NAME`. The fields cover only the files of
-    /// version 0.2.
+    /// Returns the path of a further state file, `DIR/NAME` or `KEY.NAME`.
     pub(crate) fn named(&self, name: &str) -> PathBuf {
         // `peers` is either `KEY.peers` or `DIR/peers`, and so shows which form this node uses.
         match self.peers.extension() {

@@ -1,9 +1,5 @@
 //! Parses the options for tunnels: the ports that this node forwards to peers, the services that peers may
-//! use here, and the *fleet* of nodes that this node controls.
-//!
-//! A *tunnel* carries byte streams, its *channels*, between two peers. A *grantee* is whoever gets a
-//! permission: one peer, or all members of a private room. An *operator* is a peer that may control this
-//! node.
+//! use here, and the fleet.
 
 use std::{fmt, net::SocketAddr, str::FromStr};
 
@@ -269,8 +265,9 @@ impl Service {
         LanService::parse(name)
     }
 
-    /// Parses the name that a caller gives to find any free device: `/exec`, or the name of a program's service.
-    /// The result is a *pooled* service: the callee first sends its tags, and then signals when it is free.
+    /// Parses the name that a caller gives to find any free device: `/exec`, or the name of a program's
+    /// service. The result is a pooled service: the callee first sends its tags, and then signals when it is
+    /// free.
     pub(crate) fn pooled(name: &str) -> Result<Self, String> {
         if name == EXEC {
             return Ok(Service::exec());

@@ -4,8 +4,7 @@
 //! The node does not update a registry as it runs. Each scrape builds a new one, whose collectors write out
 //! the values that were just fetched from the node.
 //!
-//! A *fault* is a current problem that the node reports until its cause is gone. A *leaf* is a small device
-//! that takes part in a room through one member. Most other metrics are explained by their help texts.
+//! Most metrics are explained by their help texts.
 
 use std::{
     fmt::{Error, Result},

@@ -1,8 +1,7 @@
-//! Serves the metrics of a *fleet*, the nodes that this node controls remotely, at one address. This node is
-//! then called their *operator*.
+//! Serves the metrics of an operator's fleet at one address.
 //!
 //! `/fleet` lists the nodes for Prometheus (`http_sd_configs`), and `/fleet/PEER` fetches the metrics of one
-//! node through a *tunnel*, a byte stream to a service of that peer.
+//! node through a tunnel.
 
 use std::os::fd::OwnedFd;
 

@@ -1,11 +1,10 @@
 //! Answers the requests of peers: decides which direct messages (direct messages) this node accepts, for
 //! itself or as the mailbox of another peer. [`wire`] lists the kinds of request.
 //!
-//! A *mailbox* is a node that stores the direct messages for its *owner* while that peer is offline. It
-//! accepts a direct message only with a *token* that the owner has signed.
+//! A mailbox accepts a direct message only with a token that its owner, the recipient, has signed.
 //!
-//! A peer is *addressed* if the user has chosen to deal with it. Such a peer may write without a common room,
-//! and its direct messages do not count against the share of its network.
+//! An addressed peer may write without a common room, and its direct messages do not count against the share
+//! of its network.
 
 use std::{
     net::{IpAddr, Ipv4Addr},

@@ -3,9 +3,6 @@
 //! `update_routes` keeps a [`MailRoute`] for each hop that has direct messages waiting, `dispatch` dials the
 //! hops and sends the offers, and `on_offered` handles the verdicts. A recipient's [`Card`] names its
 //! mailbox.
-//!
-//! A *mailbox* is a node that stores the direct messages for its *owners* while they are offline. A *verdict*
-//! is a hop's answer to an offer.
 
 use std::{io, time::Instant};
 

@@ -1,9 +1,8 @@
 //! The exchange through the DHT that leads to a hole punch with one peer, once this node has the peer's
 //! address record. It does no I/O and takes the time as an argument.
 //!
-//! A node's *signalling slot* is an item of the DHT that the node polls. A *signal* is a record that one node
-//! writes to the other's signalling slot: either a call or an answer. A *listing* is a record that is merely
-//! published, and asks for nothing.
+//! A *signal* is a record that one node writes to the other's signalling slot: either a call or an answer. A
+//! *listing* is a record that is merely published, and asks for nothing.
 //!
 //! ```text
 //!   caller                                                  callee
@@ -11,7 +10,7 @@
 //!           ── call, to the callee's signalling slot ──▶    opens its NAT, and dials
 //!   dials   ◀── answer, to the caller's signalling slot ──
 //! ```
-//! A node *opens* its NAT by sending packets that create a mapping, but expire before they reach the peer's
+//! A node opens its NAT by sending packets that create a mapping, but expire before they reach the peer's
 //! NAT. No packet may reach the peer's NAT before that NAT is open. So a node dials only after a signal whose
 //! field `opened_towards` has the `address_id` of this node's present record. It replies to any other signal
 //! with a call of its own.
@@ -49,7 +48,7 @@ const PAUSE_AFTER_SIGNAL: Duration = Duration::from_secs(60);
 /// Pauses between the calls to one peer.
 const CALL_BACKOFF: Backoff = Backoff { first: FIRST_CALL_PAUSE, most: MAX_CALL_PAUSE };
 
-/// The state of the exchange with one peer, which is the other end of a *relation*: a secret that both share.
+/// The state of the exchange with one peer, which is the other end of a relation.
 pub(super) struct Remote {
     /// The peer's latest record.
     pub(super) record: PeerRecord,
