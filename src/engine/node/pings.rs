@@ -222,7 +222,7 @@ impl RelayFacts {
             }
             _ if !self.has_stun_answered => WhyRelayed::NoStun,
             Some(PunchObstacle::NotAttested) => WhyRelayed::Unconfirmed,
-            None => WhyRelayed::Failed,
+            Some(PunchObstacle::SameNat) | None => WhyRelayed::Failed,
         }
     }
 }

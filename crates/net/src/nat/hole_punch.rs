@@ -79,6 +79,8 @@ pub enum PunchObstacle {
     RandomPorts,
     /// No relay that the user has configured confirms the peer's IP address.
     NotAttested,
+    /// Both peers are behind the same NAT, and their network does not let them reach each other.
+    SameNat,
 }
 
 /// The result of a DCUtR exchange: the peer's addresses, or an error.
