@@ -3,9 +3,6 @@
 //!
 //! `cli` parses the options into strings, and `engine::settings` defines the validated types. This module
 //! runs at the start, and again for each reload.
-//!
-//! An *invitation* is a line that begins with `warren:`, and can stand for a room in the options. A *contact*
-//! is a peer that this node has paired with, and whose name can stand for its peer ID.
 
 pub(super) mod file;
 mod jobs;
@@ -165,7 +162,7 @@ fn put_given_rooms_first(
 }
 
 /// Warns of each invitation with nothing after the room's name, which may have been cut short. That is no
-/// error, since released versions print such an invitation for a node without an address.
+/// error, since it is also a valid invitation to a public room, without an address.
 fn warn_of_truncated_invitations(rooms: &[String]) {
     for room in rooms {
         if Invitation::begins(room) && !room.contains(['?', '#', '%']) {

@@ -2,10 +2,6 @@
 //!
 //! The generator of the man page also reads the list of subcommands from here. This module is not an
 //! interface for other programs, and may change in any release.
-//!
-//! Each subcommand has a `Grammar`, the table of its options and operands. `Given` is a command line that was
-//! parsed by it, and `Given::own` has the subcommand's own arguments. `Fault` is the error with which the
-//! program exits.
 
 use std::{
     io::{self, ErrorKind::Unsupported},

@@ -109,8 +109,7 @@ pub(crate) const HAS_BACKUPS: bool = CONTROL.is_built;
 /// Whether a part of this build needs tunnels, which are byte streams to a port or a service of a peer.
 pub(crate) const HAS_TUNNELS: bool = CONTROL.is_built;
 
-/// Whether a part of this build needs *leases*, which keep the node connected to a single peer, as opposed to
-/// the members of a room.
+/// Whether a part of this build needs leases, to stay connected to a single peer.
 pub(crate) const HAS_LEASES: bool =
     HAS_TUNNELS || HAS_LARGE || MAIL.is_built || PAIRING.is_built || TRANSFERS.is_built;
 

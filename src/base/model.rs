@@ -1,5 +1,5 @@
-//! The data types that all layers share: names of rooms and peers, message contents, invitations, timestamps,
-//! and cursors, which record how far a program has read a room. These modules do no I/O.
+//! The data types that all layers share: names of rooms and peers, message contents, invitations, timestamps
+//! and cursors. These modules do no I/O.
 
 pub(crate) mod batch;
 pub(crate) mod code;

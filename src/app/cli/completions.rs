@@ -1,7 +1,7 @@
 //! Implements `warren completions`.
 //!
 //! The scripts for the shells contain no commands or options. They call `warren completions --after WORDS`,
-//! and [`proposals`] answers from the *grammar*, the table of a command's options, operands and subcommands.
+//! and [`proposals`] answers from the [`Grammar`].
 
 use super::{
     grammar::Grammar,

@@ -2,8 +2,6 @@
 //!
 //! `reader.rs` parses a command line by a [`Grammar`], and `help.rs` and `completions.rs` describe it to the
 //! user. The macro `arguments!` declares a grammar together with the struct that holds the parsed values.
-//!
-//! A *row* is one `Spec`, which describes one option or operand (a positional argument); see `spec.rs`.
 
 use super::{
     parser::{NO_OPTIONS, Parser},

@@ -3,9 +3,6 @@
 //!
 //! `--help` always fits one screen. If the whole help is longer, `--help` shows only the everyday commands or
 //! options, and points to `--help-all`.
-//!
-//! A grammar lists a command's options, operands (positional arguments) and subcommands, with one `Spec` for
-//! each argument. `Grammar::missing_feature` is set if this build lacks the command.
 
 use argh::{CommandInfoWithArgs, FlagInfo, FlagInfoKind, Optionality, PositionalInfo, SubCommandInfo};
 

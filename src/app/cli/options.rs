@@ -3,8 +3,7 @@
 //! They parse the options, merge the command line over a configuration file, find the changes that a reload
 //! can apply, and reject options whose feature this build lacks.
 //!
-//! `TABLE` has one `Spec` for each field of `NodeOptions`, in the same order as `fields()`. `Mode` says
-//! whether the options are those of `warren run` or of `warren relay`.
+//! `TABLE` has one `Spec` for each field of `NodeOptions`, in the same order as `fields()`.
 
 use super::{
     grammar::{Grammar, Values, fill, subcommand},

@@ -2,10 +2,6 @@
 //!
 //! The grammar's parser, which is built on the crate argh, splits the words into options and operands. This
 //! module descends into subcommands, checks the result against the grammar, and adds hints to the errors.
-//!
-//! A grammar lists a command's options, operands (positional arguments) and subcommands, with one `Spec` for
-//! each argument. Its `specs` are the command's own arguments, and `shared` are options that it has in common
-//! with other commands.
 
 use argh::EarlyExit;
 

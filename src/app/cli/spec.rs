@@ -2,9 +2,6 @@
 //!
 //! A row starts with [`switch`], [`value`] or [`operand`], and is refined by the `const` methods of [`Spec`].
 //! [`Field`] stores the parsed values in the fields of a struct.
-//!
-//! Some commands of `warren` are sent to a running node as a JSON object, the *JSON command*, and can also be
-//! typed in a chat as a *slash command*, such as `/join`.
 
 use super::path::path;
 use crate::base::{features::Feature, model::spelling};

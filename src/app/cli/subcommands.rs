@@ -2,11 +2,6 @@
 //!
 //! The doc comments inside `arguments!` are the help texts. The fields hold the words as the user gave them.
 //! The subcommands of `warren ctl` are declared in `frontend/commands/table.rs` instead.
-//!
-//! `arguments!` (in `grammar.rs`) declares a struct and its grammar. Each *row* has the form
-//! `field: Type = kind`, where the kind is `switch()`, `value(placeholder)` or `operand()`, refined by the
-//! methods in `spec.rs`. For example, `.everyday()` lists an option in the short help, and `.needs()` ties it
-//! to a feature of the build. `docs/start/glossary.md` explains the words of the help texts.
 
 use super::{
     grammar::{Group, arguments, subcommand},

@@ -2,11 +2,6 @@
 //!
 //! The doc comments are the help texts. `spec.rs` explains the methods in a row, and `options.rs` interprets
 //! the table.
-//!
-//! `options!` (in `parser.rs`) makes a field of `NodeOptions` from each row `field: Type = kind`, where the
-//! kind is `switch()` or `value(placeholder)`. `.only()` restricts an option to one of the two commands,
-//! `.reloads()` lets a running node apply a change, `.needs()` ties it to a feature of the build, and
-//! `.everyday()` lists it in the short help. `docs/start/glossary.md` explains the words of the help texts.
 
 use super::{
     parser::{options, parser},
@@ -113,8 +108,7 @@ options! {
     /// on a router's own flash, else always)
     sync: Option<String> = value("when").one_of("always lazy").needs(features::HISTORY);
 
-    /// room in which texts that are ready together share a signature, as data does; warren 0.1 and 0.2 cannot read
-    /// those; may be repeated
+    /// room in which texts that are ready together share a signature, as data does; may be repeated
     batch_texts: Vec<String> = value("name").only(Mode::Run);
 
     /// multiaddr with /p2p/PEER of your own node that holds direct messages while this one is away; see --mailbox-for
@@ -319,7 +313,7 @@ options! {
     /// do not listen on IPv6, except at addresses given with --listen
     no_ipv6: bool = switch();
 
-    // This option has no effect, but command lines and files written for 0.1 may contain it.
+    // This option has no effect, but the manual shows it.
     /// listen on IPv6, too (the default)
     ipv6: bool = switch().only(Mode::Relay).hidden();
 

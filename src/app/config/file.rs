@@ -1,8 +1,5 @@
 //! Reads the configuration file, which has the options of the command line, one per line, and the file of
 //! `--room-file`. Errors name the line that has caused them.
-//!
-//! An *invitation* is a line that begins with `warren:`, and lets its holder join a room. That of a private
-//! room contains a secret.
 
 use std::path::PathBuf;
 

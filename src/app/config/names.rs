@@ -1,7 +1,7 @@
 //! Resolves the names of contacts in options such as `--allow` and `--forward`.
 //!
-//! A contact is a peer that this node has paired with. Its name is replaced by its peer ID before the options
-//! are validated, and again when the contacts of a running node change.
+//! A name is replaced by its peer ID before the options are validated, and again when the contacts of a
+//! running node change.
 
 use libp2p::PeerId;
 
@@ -34,9 +34,9 @@ pub(super) fn resolve_with_stored_contacts(mut options: NodeOptions) -> Result<N
     let dir = options.state_dir.clone().map(crate::base::files::os_text::decode);
     let identity = identity_source(options.identity.clone(), options.secret_key_seed.clone(), dir.clone())?;
     let mut list = read_contacts(Kept::new(&identity, dir).as_ref());
-    // A *leaf* is a device that takes part in a room through one member, its *hub*, which becomes a contact
-    // at the leaf's first start. The configuration in a device's system image uses the hub's name before
-    // that. So the name is added as a former name: it is accepted, but grants no permission.
+    // A hub becomes a contact at its leaf's first start. The configuration in a device's system image uses
+    // the hub's name before that. So the name is added as a former name: it is accepted, but grants no
+    // permission.
     let hub = if features::LEAVES.is_built {
         options.room.iter().find_map(|room| hub_of(&room.parse().ok()?))
     } else {

@@ -107,8 +107,8 @@ fn the_public_stun_servers_have_one_name() {
     assert_eq!(names, ["stun.l.google.com:19302", "global.stun.twilio.com:3478", "public:1"]);
 }
 
-/// 0.2 prints `warren:den` as the invitation of a node without an address, and a private one that is cut short looks
-/// the same. Neither must lead to a public room that has the whole value as its name.
+/// `warren:den` is an invitation without an address, and a private one that is cut short looks the same.
+/// Neither must lead to a public room that has the whole value as its name.
 #[test]
 fn a_room_whose_name_begins_like_an_invitation_is_named_by_an_invitation() {
     let room = ["warren:den", "warren:warren:x"].map(String::from).to_vec();

@@ -30,7 +30,7 @@ fn all(path: &str, grammar: Grammar) -> Vec<(String, Grammar)> {
 }
 
 #[test]
-fn an_error_names_the_word_the_nearest_permission_one_and_the_help() {
+fn an_error_names_the_word_the_nearest_valid_one_and_the_help() {
     for (line, part) in [
         ("run --rom den", "'--room'"),
         ("relay --max-reservation 3", "'--max-reservations'"),

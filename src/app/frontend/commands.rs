@@ -4,9 +4,9 @@
 //! and a text template for its answer (`View::fill` in `display.rs` defines the syntax). This module
 //! interprets the rows.
 //!
-//! The words from a shell or from a chat's *slash command*, such as `/join den`, are first converted to the
-//! command's JSON fields, so that one function validates the command for all frontends. In the other
-//! direction, the JSON of an answer fills the row's template.
+//! The words from a shell or from a slash command, such as `/join den`, are first converted to the command's
+//! JSON fields, so that one function validates the command for all frontends. In the other direction, the
+//! JSON of an answer fills the row's template.
 
 pub(super) mod chat;
 mod contacts;

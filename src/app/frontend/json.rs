@@ -5,9 +5,6 @@
 //! forms `send TEXT` and `connect ADDR`. Each is answered by exactly one `ok` or `error` event with its `id`.
 //!
 //! Match arms that test a feature keep the encoders of absent features out of the binary.
-//!
-//! Objects are built with `Object` (see `json/object.rs`). Each of its methods adds one field: `text` a
-//! string, `show` any value as a string, `maybe` an optional value, and `flag_if` a flag only if it is true.
 
 mod contacts;
 mod devices;
@@ -76,14 +73,8 @@ impl BadLine {
 /// Encodes an event as one line, or as one for each of its messages. An event that has no JSON form gives an
 /// empty string.
 ///
-/// `Event::Gap` reports messages that are missing and could not be fetched. The *leaf* in its `is_of_leaf` is
-/// a small device that takes part in a room through one member, its *hub*.
-///
-/// `Event::At` wraps an event for a client that *follows* a room. Such a client keeps a *cursor*, a record of
-/// how far it has read, and advances it by the *position* that comes with each event. The lines of a batch
-/// each need a position of their own, which [`push_with_positions`] adds.
-///
-/// The "line" of `Event::Line` is a chat message in the outbox, where it waits until another member has it.
+/// The messages of a batch in an `Event::At` each need a position of their own, which [`push_with_positions`]
+/// adds.
 pub(crate) fn event_line(event: &Event) -> String {
     match event {
         Event::Started(me) => who_am_i(Object::event("started"), me).text("version", VERSION).line(),

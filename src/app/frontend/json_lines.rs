@@ -3,9 +3,6 @@
 //!
 //! A reader passes each command to the node and queues a slot for its answer. A writer, which runs
 //! concurrently, writes the answers in that order, interleaved with the node's events.
-//!
-//! With the command `follow`, a client reads a room from a *cursor*, a record of how far it has read. Each
-//! event of that room then has a *position*, by which the client advances the cursor.
 
 mod encoding;
 mod parts;
@@ -57,8 +54,7 @@ struct ClientState {
     /// Whether events are paused while the client reads a large payload. The pause ends with an answer, which
     /// wakes the writer.
     is_paused: AtomicBool,
-    /// Whether the latest `follow` asked to get each *batch* joined into one event. A batch is several lines
-    /// of text or data that were sent as one message.
+    /// Whether the latest `follow` asked to get each batch joined into one event.
     joins_batches: AtomicBool,
 }
 
@@ -132,8 +128,7 @@ pub(crate) enum Carrier {
     Stdio,
     /// One of several sockets: when its input ends, earlier commands are answered, and then the connection is closed.
     Socket,
-    /// Like `Socket`, for the web page and for operators (peers that control this node remotely). They lack
-    /// the permissions of the node's local user.
+    /// Like `Socket`, for the web page and for operators. They lack the permissions of the node's local user.
     Remote,
 }
 

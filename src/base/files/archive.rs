@@ -12,8 +12,7 @@
 //! space and a name.
 //!
 //! An entry whose kind is 128 plus a [`Reason`] has no contents, and names a file that the sender omits. With
-//! 192 instead of 128, the entry retracts the preceding file. warren 0.3 rejects an archive that has either
-//! kind.
+//! 192 instead of 128, the entry retracts the preceding file.
 
 use std::{
     fs,

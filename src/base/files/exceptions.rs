@@ -1,5 +1,4 @@
-//! Collects the *exceptions* of a folder transfer, which are the files that were omitted or renamed, into a
-//! text for the user.
+//! Collects the files that a folder transfer has omitted or renamed into a text for the user.
 
 use std::fmt::{self, Display};
 

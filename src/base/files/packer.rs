@@ -22,7 +22,7 @@ use super::{
     walk::{Walk, reason_of},
 };
 
-/// Reads a folder or a *bundle*, which is several separate files, as an archive.
+/// Reads a folder or a bundle as an archive.
 pub(crate) struct Packer {
     /// The folder. It is empty for a bundle.
     root: PathBuf,

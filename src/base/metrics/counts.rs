@@ -1,9 +1,9 @@
 //! The counters in a build with the feature `metrics`. They are plain 64-bit numbers, since only the node's
 //! event loop writes them.
 //!
-//! A *punch* is an attempt at NAT hole punching. A *recall* is an event in the exchange of earlier messages
-//! with peers: this node asked a peer, answered one, or recovered a message that gossip had missed. The
-//! getters `dials`, `punches`, `recalls` and `queries` return each count with its Prometheus label values.
+//! A *recall* is an event in the exchange of earlier messages with peers: this node asked a peer, answered
+//! one, or recovered a message that gossip had missed. The getters `dials`, `punches`, `recalls` and
+//! `queries` return each count with its Prometheus label values.
 
 use std::time::Duration;
 

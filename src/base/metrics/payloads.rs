@@ -1,5 +1,4 @@
-//! Counters of lost large payloads, which are the payloads that are too large for one message. The counters
-//! are global to the process, and wrap around.
+//! Counters of lost large payloads. They are global to the process, and wrap around.
 
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 

@@ -1,9 +1,7 @@
 //! Batches: validated messages on their way from the network or the history to a room's readers.
 //!
-//! One batch comes from one signed envelope, which can carry a batch of messages, called *messages* here. An
-//! author numbers its messages from 0 within a *run*, which begins when the author starts. Batches are put in
-//! order, and then appended as [`Appended`] to the room's *log*: its messages in the order in which this node
-//! delivers them. An *offset* is a position in the log.
+//! A [`Batch`] comes from one signed envelope. Batches are put in order, and then appended as [`Appended`] to
+//! the room's log: its messages in the order in which this node delivers them.
 
 use libp2p::PeerId;
 
@@ -45,7 +43,7 @@ pub(crate) struct Batch {
 }
 
 /// How a retained message ranks against the others of its subject at the time when a reader gets it. As in
-/// MQTT, one retained message *wins*, and is kept as the subject's current value.
+/// MQTT, one retained message wins, and is kept as the subject's current one.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Standing {
     /// Increases with each message that wins the subject at this node. A message that has lost ranks just
@@ -62,8 +60,7 @@ impl Default for Standing {
     }
 }
 
-/// How a batch reached this node. A *history* is the earlier messages that a node keeps and passes to its
-/// *neighbours*, the members to which it is connected.
+/// How a batch reached this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
     Gossip,
@@ -91,7 +88,7 @@ pub(crate) struct Appended {
     /// Whether the missing messages of the run were written while this node was in the room.
     pub(crate) was_listening: bool,
     /// Set if this is the node's first batch of a run that began before the node listened. The messages
-    /// before the batch are the run's **unseen start**, and may have been written until this time.
+    /// before the batch, the unseen start of the run, may have been written until this time.
     pub(crate) unseen_until: Option<Steady>,
     /// Offset of the batch's first message in the log, or `None` if the batch is not in the history.
     pub(crate) offset: Option<u64>,
@@ -100,7 +97,7 @@ pub(crate) struct Appended {
 }
 
 impl Batch {
-    /// Creates a **head**: a batch without messages, which announces that the author has counted up to
+    /// Creates a head: a batch without messages, which announces that the author has counted up to
     /// `place`.
     pub(crate) fn head(author: PeerId, nick: Option<Nick>, time: Timestamp, place: SequenceNumber) -> Self {
         Batch {
@@ -142,7 +139,7 @@ impl Batch {
         self.standing.winner_offset.is_some_and(|winner| winner <= offset)
     }
 
-    /// Whether the batch is one of the numbered messages that an MQTT server sends, which form a *series*.
+    /// Whether the batch belongs to the series of an MQTT server.
     pub(crate) fn is_of_series(&self) -> bool {
         self.message.as_ref().is_some_and(|message| message.content.is_of_series())
     }

@@ -1,5 +1,4 @@
 //! Pairing codes such as `K7QD-M2XW-9HTF-4BNR`: 75 random bits and a check character, in Crockford's base32.
-//! One user gives such a code to another, and their two nodes use it once to become each other's contacts.
 //!
 //! The characters are the coefficients of a polynomial over GF(32), whose value at a generator is
 //! [`VALID_CHECKSUM`]. Each position is weighted with a different power of the generator, so one wrong

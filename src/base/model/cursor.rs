@@ -1,21 +1,17 @@
 //! Cursors, which record how far a reader has read a room, so that it can resume without losses or repeats.
 //!
-//! Each author numbers its messages from 0 within a *run*, which begins when the author starts. A node
-//! delivers a room's messages in an order of its own, its *log*. A reader *follows* a node to get them, and
-//! is told of a *gap* where messages are missing and could not be fetched.
-//!
-//! A cursor records progress in two ways. Its *marks* count the messages that a node has delivered from its
-//! log, which works for any number of authors. Its *positions* name the latest message read of each author,
+//! A cursor records progress in two ways. Its [`Mark`]s count the messages that a node has delivered from its
+//! log, which works for any number of authors. Its [`Position`]s name the latest message read of each author,
 //! which also works at another member, and at a node that has restarted without a disk.
 //!
-//! The text form is a list of *words*. Each word after the start has four numbers. The lowest two bits of the
+//! The text form is a list of words. Each word after the start has four numbers. The lowest two bits of the
 //! first number are a tag: 0 for a position or a floor, 1 for a mark, 2 for a beginning and 3 for a range:
 //!
 //! ```text
 //! cursor    = start (position | floor | mark | beginning | range)*   separated by white space; all numbers are hexadecimal
 //! position  = author.time.run.next                     of two positions in one run the later one counts
 //! floor     = author.0.run+2^63.next                   the reader has read at least this far in a run without a position
-//! mark      = log+1.0.offset.0                         warren 0.3 reads marks and beginnings as positions of authors that never speak
+//! mark      = log+1.0.offset.0
 //! beginning = log+2.start.steady.partial               1 if runs that were read may have no position, or else 0
 //! range     = author+3.2*first+gap.run.end             skipped messages; a position ends the earlier ranges of its author
 //! ```
@@ -60,7 +56,7 @@ pub(crate) type Author = u64;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Position {
     pub(crate) author: Author,
-    /// The timestamp of the message's envelope: the signed unit in which one or more messages travel.
+    /// The timestamp of the message's envelope.
     pub(crate) time: Timestamp,
     /// The sequence number of the author's next message.
     pub(crate) next: SequenceNumber,
@@ -116,7 +112,7 @@ pub(crate) struct Cursor {
     pub(crate) beginning: Option<Beginning>,
     /// Whether a position has been evicted because the cursor was full.
     pub(crate) has_forgotten: bool,
-    /// Whether the client has kept only the last position of each author, as clients of warren 0.3 do.
+    /// Whether the client has kept only the last position of each author.
     pub(crate) is_partial: bool,
     /// Whether the reader gets messages that arrive after it has passed them. The client requests this each
     /// time that it follows.

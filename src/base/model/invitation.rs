@@ -4,11 +4,11 @@
 //! ROOM is percent-encoded. ADDR is a binary multiaddr that ends with the peer ID, in base64url without
 //! padding. Unknown parameters are ignored. What follows a `#` is a secret, and never part of an error.
 //!
-//! A node that can be found in the mainline DHT (BitTorrent's public DHT) puts its *mark* first: `m=ADDR`,
-//! whose address is the peer ID alone.
+//! A node that can be found in the mainline DHT puts a mark first: `m=ADDR`, whose address is the peer ID
+//! alone.
 //!
 //! A private invitation with a chosen lifetime has `t=SECONDS` after its `p`. This only tells the holder when
-//! to give up. Members enforce the expiry from the room's notice, the state that an owner has signed.
+//! to give up. Members enforce the expiry from the room's notice.
 //!
 //! An invitation whose holder an owner has to admit has [`NEEDS_OWNER`] before its addresses.
 
@@ -70,8 +70,8 @@ pub enum InvitationError {
 }
 
 impl Invitation {
-    /// Whether a text seems intended as an invitation, possibly quoted or *wrapped* (broken into several
-    /// lines). A message to a member called warren, such as `warren: come here`, does not count.
+    /// Whether a text seems intended as an invitation, possibly quoted or broken into several lines. A
+    /// message to a member called warren, such as `warren: come here`, does not count.
     pub fn is_meant(line: &str) -> bool {
         Self::begins(&unframed(line)) || wrapped::find(line).is_some()
     }

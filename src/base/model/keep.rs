@@ -1,7 +1,4 @@
 //! The retention settings for the histories of rooms, and a summary of what one history holds.
-//!
-//! A room's *history* is the earlier messages that a node keeps, and passes to members that missed them. A
-//! *retained* message is kept as the current value of its subject, however old it gets, as in MQTT.
 
 use std::time::Duration;
 
@@ -28,7 +25,7 @@ pub(crate) struct DiskKeep {
     pub(crate) age: Option<Duration>,
     /// The maximum size on disk (`--keep-disk`), or `None` to reuse the value of the previous start.
     pub(crate) bytes: Option<u64>,
-    /// The maximum size in memory (`--keep-bytes`), which also limited the history files in 0.2 and 0.3.
+    /// The maximum size in memory (`--keep-bytes`).
     pub(crate) memory_bytes: u64,
     /// Messages are acknowledged before they are stored, to spare flash memory.
     pub(crate) is_lazy: bool,

@@ -1,5 +1,5 @@
-//! References to large payloads. A payload that does not fit into a message is transferred separately as a
-//! *large payload*, and the message carries a reference instead.
+//! References to large payloads. A payload that does not fit into a message is transferred separately, and
+//! the message carries a reference instead.
 //!
 //! ```text
 //! reference = size u32 (big-endian), hash (32 bytes), key, media type, name      (the last three behind a length u8)

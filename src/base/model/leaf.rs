@@ -1,8 +1,6 @@
 //! The rules for names and subjects in a room that has leaves.
 //!
-//! A *leaf* is a small device that reaches a room only through one member, its *hub*. A leaf publishes under
-//! its own name, and receives the *downward* subjects, under `all/` and `to/NAME/`.
-//! A *subject* is the topic of a message: levels separated by slashes, as in MQTT.
+//! A leaf publishes under its own name, and receives the *downward* subjects, under `all/` and `to/NAME/`.
 
 use std::time::Duration;
 
@@ -15,8 +13,8 @@ pub(crate) const ALL: &str = "all";
 /// The first level of the subjects that go down to the leaf whose name is the second level.
 pub(crate) const TO: &str = "to";
 
-/// The last level of the subject of a *loss report*, which says that messages were lost between a leaf and
-/// its hub. The payload is the number of lost messages, or 0 if unknown.
+/// The last level of the subject of a loss report, which says that messages were lost between a leaf and its
+/// hub. The payload is the number of lost messages, or 0 if unknown.
 pub(crate) const GAP: &str = "$gap";
 
 /// The name under which a leaf has its hub among its contacts, the peers that it knows by a name.

@@ -1,8 +1,4 @@
 //! Limits of names, messages, invitations and cursors.
-//!
-//! A *cursor* records how far a program has read a room. It holds *positions* (the latest message read of an
-//! author), *marks* (how far it has got in one node's order of delivery), and ranges of skipped messages. The
-//! module `cursor` describes its text form, in which each of these is one word.
 
 use std::time::Duration;
 

@@ -1,7 +1,4 @@
 //! A room's message in the decoded form that readers and frontends receive.
-//!
-//! A *plain room* is a public room in a simpler format, which other libp2p programs can join. A *leaf* is a
-//! device that takes part in a room only through one member, its *hub*.
 
 pub(crate) mod links;
 

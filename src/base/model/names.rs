@@ -117,7 +117,7 @@ impl PeerName {
 }
 
 /// A member's recent nicknames, each with its position among all nickname changes in the room when the member
-/// first used it. A name thus stays *taken* after the member has changed it: others who adopt it are shown as
+/// first used it. A name thus stays taken after the member has changed it: others who adopt it are shown as
 /// not the first.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct UsedNames(Vec<(Look, u32)>);
@@ -163,7 +163,7 @@ pub(crate) fn look_of(nick: &Nick) -> Look {
 /// the same table.
 const CONFUSABLES: &str = "аaвbеeкkмmнhоoрpсcтtуyхxіlѕsјjԁdһhӏlαaβbεeηhιlκkμmνvοoρpτtυuχxılil1l|l0oøołl5s";
 
-/// Returns the *look* of a nickname: a normal form that is equal for names which are easily confused.
+/// Returns the look of a nickname: a normal form that is equal for names which are easily confused.
 pub(crate) fn look(nick: &str) -> String {
     let mut look = String::with_capacity(nick.len());
     for c in nick.chars().map(plain_form).flat_map(char::to_lowercase).filter(|c| !is_ignored(*c)) {

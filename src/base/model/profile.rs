@@ -1,7 +1,7 @@
-//! The *profile* that a node announces to its private rooms and to its hub: its tags, whether it runs the jobs
+//! The profile that a node announces to its private rooms and to its hub: its tags, whether it runs the jobs
 //! of `warren exec`, and for whom it runs one.
 //!
-//! A *tag* is a label by which callers select devices. Any node can claim any tag, so a tag grants nothing.
+//! Callers select devices by their tags. Any node can claim any tag, so a tag grants nothing.
 
 use libp2p::PeerId;
 use prost::Message;

@@ -1,7 +1,7 @@
 //! Relations: secrets that two sides share, and with which they find each other when no peer connects them.
 //!
-//! One side writes a record to BitTorrent's mainline DHT, in a *slot* whose key is derived from the secret,
-//! and the other side reads it there.
+//! One side writes a record to a slot of the mainline DHT whose key is derived from the secret, and the other
+//! side reads it there.
 
 use libp2p::PeerId;
 

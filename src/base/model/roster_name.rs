@@ -1,5 +1,5 @@
-//! The names that owners assign to the members of a private room, in its *roster*, the list of all members.
-//! Unlike nicknames, members do not choose these themselves. Names that look alike count as equal.
+//! The names that owners assign to the members of a private room in its roster. Unlike nicknames, members do
+//! not choose these themselves. Names that look alike count as equal.
 
 use std::{fmt, str::FromStr};
 

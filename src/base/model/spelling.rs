@@ -2,9 +2,6 @@
 //!
 //! Options, configuration files, OpenWrt's UCI, the terminal and JSON all use these parsers. The wire format
 //! and state files have one exact form, and do not.
-//!
-//! Two helpers come from `warren_base::spelling`: `bare` strips white space, quotes, brackets and final
-//! punctuation around a value, and `keyword` also converts it to lower case.
 
 use std::{net::SocketAddr, time::Duration};
 

@@ -1,7 +1,6 @@
 //! Parses slash commands, such as `/join den`, for the terminal and the node's web page.
 //!
-//! Each command has a *row* in `table.rs`, which lists its names and arguments. The typed words are matched
-//! to the row's operands (positional arguments), and become the fields of the command's JSON form.
+//! The typed words are matched to the operands of the command's [`Row`], and become its JSON fields.
 
 use super::{
     AnswerContext, Row, TABLE, UserCommand,

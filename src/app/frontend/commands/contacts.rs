@@ -1,13 +1,6 @@
 //! Defines the commands `contacts`, `allow` and `disallow`.
 //!
-//! A *contact* is a peer that this node has paired with, and knows by a name. A `Permission` is a permission
-//! that a peer has at this node. A peer can also be named as a device in a *roster*, the list of a private
-//! room's members, or as a *leaf*, a device that takes part in a room only through this node.
-//!
-//! Each command is a `Row` of the table in `table.rs`, built with the methods in `row.rs`. `.takes` lists its
-//! arguments, and `.json_field` names the JSON field of each. `.shell` and `.chat` add the subcommand and the
-//! slash command. The answer is shown by the function of `.answer_lines` and by the templates of
-//! `.answer_template` and, in a chat, `.chat_answer_template`; `View::fill` defines their syntax.
+//! A peer is named as a contact, as a device in a roster, or as a leaf of this node.
 
 use std::time::Duration;
 

@@ -1,13 +1,7 @@
 //! The command `devices` with the table that it prints, and the command `drain`.
 //!
-//! `devices` lists the members of rooms and the *leaves*, which are devices that take part in a room through one
-//! member. A *fault* is a current problem that a device reports, and its *backlog* is the number of messages
-//! that it had yet to deliver at its last report. A leaf is *overdue* after more than 15 minutes offline.
-//!
-//! Each command is a `Row` of the table in `table.rs`, built with the methods in `row.rs`. `.takes` lists its
-//! arguments, and `.json_field` names the JSON field of each. `.shell` and `.chat` add the subcommand and the
-//! slash command. The answer is shown by the function of `.answer_lines` and by the templates of
-//! `.answer_template` and, in a chat, `.chat_answer_template`; `View::fill` defines their syntax.
+//! A device's backlog is the number of messages that it had yet to deliver at its last report. A leaf is
+//! overdue after more than 15 minutes offline.
 
 use tinyjson::JsonValue;
 

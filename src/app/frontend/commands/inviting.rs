@@ -1,14 +1,4 @@
 //! Parses the commands that create invitations to a room, and defines the commands that revoke one.
-//!
-//! The `Terms` of an invitation say how often and for how long it admits, and which kind of device. A *leaf*
-//! takes part in a room through one member, without being a member itself. An *ephemeral* device has a new
-//! key at each start, and is a member only while it runs. A *keeper* stores a private room's history, but
-//! cannot read it.
-//!
-//! Each command is a `Row` of the table in `table.rs`, built with the methods in `row.rs`. `.takes` lists its
-//! arguments, and `.json_field` names the JSON field of each. `.shell` and `.chat` add the subcommand and the
-//! slash command. The answer is shown by the function of `.answer_lines` and by the templates of
-//! `.answer_template` and, in a chat, `.chat_answer_template`; `View::fill` defines their syntax.
 
 use super::{
     roster,
@@ -39,8 +29,7 @@ use crate::{
 pub(super) const ONCE_OPTION: Spec = switch("once", "").json_field("once").in_chat();
 pub(super) const VALID_FOR_OPTION: Spec = option("for", "time", "").json_field("validFor").in_chat();
 
-/// Revokes one invitation. This is a separate command, because an older node would ignore a new field of
-/// `revoke`, and revoke all invitations.
+/// Revokes one invitation, whereas `revoke` revokes all.
 pub(super) const REVOKE_ONE: Row = command("revoke_invitation", revoke_one)
     .takes(&[
         option("room", "name", "name of the room (default: the one that has the invitation)")

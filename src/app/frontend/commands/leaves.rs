@@ -1,13 +1,4 @@
 //! Defines the commands that manage leaves, and formats their answers.
-//!
-//! A *leaf* is a device that takes part in a room through one member, its *hub*, without being a member
-//! itself. A *retained message* is the one that is kept as the current value of its subject, a label such as
-//! `all/config`.
-//!
-//! Each command is a `Row` of the table in `table.rs`, built with the methods in `row.rs`. `.takes` lists its
-//! arguments, and `.json_field` names the JSON field of each. `.shell` and `.chat` add the subcommand and the
-//! slash command. The answer is shown by the function of `.answer_lines` and by the templates of
-//! `.answer_template` and, in a chat, `.chat_answer_template`; `View::fill` defines their syntax.
 
 use tinyjson::JsonValue;
 

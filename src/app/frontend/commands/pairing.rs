@@ -1,9 +1,5 @@
 //! Builds the command `pair` from JSON, from `/pair` and from `warren pair`, and formats its answer for a chat.
 //!
-//! In a *pairing*, one machine shows a short code and the user types it on the other, after which each knows
-//! the other by a name. It can also grant *permissions* (permissions at this node), and admit the other
-//! machine to a private room under a *roster name*, such as `ada/phone`.
-//!
 //! `/pair` accepts options of `warren pair`. Both are converted to JSON, so [`command()`] validates all three
 //! forms.
 

@@ -1,13 +1,7 @@
-//! Defines the commands that reply to, edit and delete a chat message, which is also called a *line*.
+//! Defines the commands that reply to, edit and delete a chat message.
 //!
 //! In a shell, an operand selects the message. In a chat, a first word that begins with `^` selects it, and the
-//! default is the latest message.
-//!
-//! Each command is a `Row` of the table in `table.rs`, built with the methods in `row.rs`. `.takes` lists its
-//! arguments, and `.json_field` names the JSON field of each. `.shell` and `.chat` add the subcommand and the
-//! slash command. The answer is shown by the function of `.answer_lines` and by the templates of
-//! `.answer_template` and, in a chat, `.chat_answer_template`; `View::fill` defines their syntax. The
-//! `TYPED_` rows are the forms for a chat.
+//! default is the latest message. The `TYPED_` rows are the forms for a chat.
 
 use super::{
     row::{Row, command, operand, option, variant_of},

@@ -1,14 +1,4 @@
 //! Defines the commands that list or change a roster, and formats their answers.
-//!
-//! The *roster* of a private room lists its members with their names and roles, and its open invitations. An
-//! *owner* is a member that may change it, and the *recovery code* is a secret that makes any node an owner.
-//! A *keeper* stores the room's history without being able to read it. A *leaf* is a device that takes part
-//! through one member, its *hub*.
-//!
-//! Each command is a `Row` of the table in `table.rs`, built with the methods in `row.rs`. `.takes` lists its
-//! arguments, and `.json_field` names the JSON field of each. `.shell` and `.chat` add the subcommand and the
-//! slash command. The answer is shown by the function of `.answer_lines` and by the templates of
-//! `.answer_template` and, in a chat, `.chat_answer_template`; `View::fill` defines their syntax.
 
 use tinyjson::JsonValue;
 

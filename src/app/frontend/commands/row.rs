@@ -1,11 +1,6 @@
 //! Defines [`Row`], an entry in the table of commands, and the `const` methods that build one.
 //!
 //! The methods drop the texts and functions that this build cannot use, to keep small builds small.
-//!
-//! A command can have three forms: a JSON object from a program, a subcommand of `warren` in a shell, and a
-//! slash command in a chat. Its answer is shown to people through a *template*: `{field}` inserts a field of
-//! the answer, `{@lines}` inserts the lines of `Row::lines`, and `|` separates alternatives, of which the
-//! first with a value for every placeholder is used.
 
 use crate::{
     app::{

@@ -1,9 +1,4 @@
 //! Defines the commands `search` and `export`. Both read the history of a room.
-//!
-//! Each command is a `Row` of the table in `table.rs`, built with the methods in `row.rs`. `.takes` lists its
-//! arguments, and `.json_field` names the JSON field of each. `.shell` and `.chat` add the subcommand and the
-//! slash command. The answer is shown by the function of `.answer_lines` and by the templates of
-//! `.answer_template` and, in a chat, `.chat_answer_template`; `View::fill` defines their syntax.
 
 use super::row::{Row, command, operand, option, variant_of};
 use crate::{

@@ -1,19 +1,7 @@
 //! The table of the commands that frontends can give to a node.
 //!
-//! A *row* has the command's names in JSON, in a shell and in a chat, its arguments, the function that builds
-//! a [`Command`] from them, and the templates for its answer. `row.rs` defines the methods in a row.
-//!
-//! `command` starts the row of a JSON command, whose function gets the JSON fields as `f`. `variant_of` gives
-//! such a command another form. `.shell` and `.chat` add the subcommand and the slash command. `.takes` lists
-//! the arguments, and `.json_field` or `.json_number_field` names the JSON field of each. `.needs` and
-//! `.only_with` tie a row to a feature of the build.
-//!
-//! `.answer_template` is the template of the answer, and `.chat_answer_template` replaces it in a chat. In a
-//! template, `{field}` inserts a field of the answer, and `{@lines}` inserts what the function of
-//! `.answer_lines` returns. `|` separates alternatives, of which the first with a value for every placeholder
-//! is used (see `View::fill`).
-//!
-//! `docs/start/glossary.md` explains the words of the help texts.
+//! `row.rs` defines the methods that build a [`Row`], and `View::fill` the syntax of its templates. A row's
+//! function gets the command's JSON fields as `f`.
 
 use super::{
     inviting, leaves, revising, roster,
@@ -233,7 +221,7 @@ pub(super) static TABLE: &[Row] = &[
         let room = f.room()?;
         Ok(Command::Follow { room, start, wants_retained, joins_batches: f.flag("joined")?, filter: f.filter()? })
     }),
-    // `send_messages` sends several messages. `chained` sends nothing unless the client's previous batch was
+    // `send_lines` sends several messages. `chained` sends nothing unless the client's previous batch was
     // sent completely, and `brief` asks for a count instead of the message IDs.
     command("send_lines", |f| {
         let mut mode = f.mode()?;

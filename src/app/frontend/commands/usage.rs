@@ -1,7 +1,4 @@
 //! Formats the usage of a slash command, for `/help` and for error messages.
-//!
-//! A `Row` is the command's entry in the table of commands. Its field `chat_names` has the command's names,
-//! separated by spaces, and its operands are its positional arguments.
 
 use super::Row;
 use crate::app::cli::{Spec, Times};

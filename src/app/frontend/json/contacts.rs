@@ -1,5 +1,4 @@
-//! Encodes contacts, which are peers that the user has paired with, and their permissions as JSON. The schema
-//! calls permissions `rights`.
+//! Encodes contacts and their permissions as JSON. The schema calls permissions `rights`.
 
 use std::time::Duration;
 

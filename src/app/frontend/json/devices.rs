@@ -1,5 +1,4 @@
-//! Encodes the state of a room's devices as JSON. A device is a member or a leaf: a small device that takes
-//! part in the room through one member, its hub.
+//! Encodes the state of a room's members and leaves as JSON.
 
 use super::{Object, path, string};
 use crate::{

@@ -4,9 +4,6 @@
 //! fields. The table of commands (`commands/table.rs`) builds a [`Command`] with the accessors here. Each
 //! accessor reports an invalid field as a [`BadLine`]. A field of the wrong type is never ignored, because the
 //! command would then run without the limit that the field was meant to set. `null` counts as a missing field.
-//!
-//! A message is either *chat*, or *data*, which has a *subject*: a label such as `kitchen/temp`. A *retained*
-//! data message is kept as the current one of its subject.
 
 use libp2p::{Multiaddr, PeerId};
 use tinyjson::JsonValue;
@@ -131,7 +128,7 @@ impl Fields {
 
     /// Returns the filter of `follow`. With `"resume":false`, the client keeps no cursor.
     pub(in crate::app::frontend) fn filter(&self) -> Result<Option<SubjectFilter>, BadLine> {
-        // A build without the control socket ignores the field, as earlier versions do.
+        // A build without the control socket ignores the field.
         if !features::CONTROL.is_built {
             return Ok(None);
         }

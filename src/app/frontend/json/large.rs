@@ -1,6 +1,5 @@
-//! Encodes messages with a large payload. Such a message carries only a reference to its bytes, which are
-//! fetched separately. These messages have their own event and their own list in answers, so that no program
-//! mistakes one for an ordinary data message (a payload with a subject) that has no bytes.
+//! Encodes messages with a large payload. They have their own event and their own list in answers, so that no
+//! program mistakes one for an ordinary data message that has no bytes.
 
 use super::{Object, message};
 use crate::{

@@ -1,10 +1,7 @@
 //! Encodes the events for messages.
 //!
-//! A message can be a *batch* of several *lines* (texts or payloads) that were signed and sent together. Each
-//! line normally becomes an event of its own. The fields that the lines share are encoded once, and copied.
-//!
-//! A client that reads a room with `follow` gets a *position* with each event, by which it records how far it
-//! has read. A *correction* is a message that edits or deletes an earlier one.
+//! Each message of a batch normally becomes an event of its own. The fields that the messages share are
+//! encoded once, and copied.
 
 use std::{cell::RefCell, fmt::Write};
 
@@ -34,8 +31,8 @@ pub(in crate::app::frontend) fn messages_of(event: &Event) -> &[Message] {
     }
 }
 
-/// Encodes the messages of an event as lines of JSON, one for each line of a batch. If `joins_batches`, a
-/// batch becomes a single line of JSON where possible.
+/// Encodes the messages of an event, each as one line of JSON. If `joins_batches`, a batch becomes a single
+/// line where possible.
 pub(in crate::app::frontend) fn encode_messages(event: &Event, joins_batches: bool) -> String {
     let chat_name = if matches!(event, Event::Said(_)) { "said" } else { "message" };
     let mut output = String::new();
@@ -57,8 +54,8 @@ pub(in crate::app::frontend) fn encode_messages(event: &Event, joins_batches: bo
     output
 }
 
-/// Appends the lines that [`encode_messages`] has made of one message to `output`, each with its position.
-/// `end` is the position after the message, which uses `line_count` line numbers.
+/// Appends the lines that [`encode_messages`] has made of one batch to `output`, each with its position.
+/// `end` is the position after the batch's `message_count` messages.
 pub(in crate::app::frontend) fn push_with_positions(
     output: &mut String,
     encoded: &str,
@@ -69,7 +66,7 @@ pub(in crate::app::frontend) fn push_with_positions(
     let mut lines = encoded.split('\n').peekable();
     let mut messages_after = message_count;
     while let Some(line) = lines.next() {
-        // The last line stands for the rest of its batch, if the batch is joined or has invalid lines.
+        // The last line stands for the rest of its batch, if the batch is joined or has invalid messages.
         messages_after = if lines.peek().is_some() { messages_after.saturating_sub(1) } else { 0 };
         *output += line.strip_suffix('}').unwrap_or(line);
         // A position has nothing to escape, and writing to a string cannot fail.
@@ -78,7 +75,7 @@ pub(in crate::app::frontend) fn push_with_positions(
     }
 }
 
-/// Adds the fields that all lines of a batch share: the room and the author.
+/// Adds the fields that all messages of a batch share: the room and the author.
 pub(super) fn shared_fields(object: Object, message: &Message) -> Object {
     thread_local! {
         /// Caches the latest author in base 58, which takes longer to encode than the rest of a line.
@@ -97,13 +94,13 @@ pub(super) fn shared_fields(object: Object, message: &Message) -> Object {
     nicknamed(object, message.nick.as_ref())
 }
 
-/// Adds the fields of a single line: its content, time and ID, and its links to other messages.
+/// Adds the fields of a single message: its content, time and ID, and its links to other messages.
 pub(super) fn line_fields(shared: Object, message: &Message) -> Object {
     let line = content(shared, &message.content)
         .number("timeMs", message.time_ms)
         .text("messageId", &hex(&message.id));
-    // `taken_ms` is set if the message has crossed the link between a small device (a leaf) and the member
-    // that serves it. It says when the line was first published.
+    // `taken_ms` is set if the message has crossed the link between a leaf and its hub. It says when the
+    // message was first published.
     let line = match message.taken_ms.as_deref() {
         Some([ms, ..]) if features::LEAVES.is_built => {
             line.maybe("device", message.device().as_ref()).number("takenMs", *ms)
@@ -116,7 +113,7 @@ pub(super) fn line_fields(shared: Object, message: &Message) -> Object {
     }
 }
 
-/// Adds the IDs of the lines that a command has sent, or only their number if `is_brief`.
+/// Adds the IDs of the messages that a command has sent, or only their number if `is_brief`.
 pub(super) fn add_sent_ids(answer: Object, ids: &[MessageId], is_brief: bool) -> Object {
     if is_brief {
         return answer.number("sent", ids.len());
@@ -149,7 +146,7 @@ fn add_link_fields(object: Object, message: &Message, links: &Links) -> Object {
     object.raw("quote", &author.text("text", quote.content.text().0).line())
 }
 
-/// Joins the lines of a batch into one text. Returns `None` unless they all have the same subject and are
+/// Joins the messages of a batch into one text. Returns `None` unless they all have the same subject and are
 /// UTF-8 without line breaks.
 fn join(content: &Content) -> Option<Content> {
     let batch = content.batch()?;

@@ -1,4 +1,4 @@
-//! Encodes direct messages, which go to one peer instead of a room, and their events as JSON.
+//! Encodes direct messages and their events as JSON.
 
 use super::{Object, hex, nicknamed};
 use crate::engine::api::{Direct, MailEvent};

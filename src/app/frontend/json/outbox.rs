@@ -1,5 +1,4 @@
-//! Encodes the outbox as JSON. The outbox holds the user's own messages ("lines") until they are delivered or
-//! dropped.
+//! Encodes the outbox as JSON. The schema calls its messages `lines`.
 
 use super::{Object, content, hex};
 use crate::{

@@ -1,11 +1,4 @@
-//! Encodes the roster of a private room as JSON: its devices and its open invitations. The devices include
-//! leaves, which are small devices that take part in the room through one member, their hub.
-//!
-//! A private room's *owners* invite, name and remove its members. Its *recovery code* is a secret that makes
-//! any node an owner. *Notes* are sentences for the user about the side effects of a command.
-//!
-//! `IfPrivate` wraps a value that exists only in a build with private rooms; elsewhere its `get` returns
-//! `None`.
+//! Encodes the roster of a private room as JSON: its devices, which include leaves, and its open invitations.
 
 use libp2p::PeerId;
 
@@ -49,7 +42,7 @@ pub(super) fn answer(ok: Object, answer: &IfPrivate<RosterAnswer>) -> Object {
         }
         RosterChange::None => ok,
         RosterChange::Revoked(id) => ok.show("invitationId", id),
-        // The devices that a recovery would remove and keep. `is_old_code` marks a code from warren 0.4.
+        // The devices that a recovery would remove and keep.
         RosterChange::Planned { remove, keep, is_old_code } => {
             peers(peers(ok, "remove", remove), "keep", keep).flag_if("oldCode", *is_old_code)
         }

@@ -1,5 +1,5 @@
 //! Encodes the answer to `status` as JSON: the node's identity, statistics, memory use, connectivity and
-//! *faults*, which are the problems that it currently has.
+//! faults.
 
 use super::{Object, string, uplinks, who_am_i};
 use crate::{

@@ -1,9 +1,6 @@
 //! Upgrade requests on the control socket, and their answers. As in HTTP, an upgrade changes what the
 //! connection carries: after the answer, it no longer carries ordinary JSON commands. Tunnels and the
 //! commands for a fleet of nodes use upgrades.
-//!
-//! A *tunnel* carries byte streams, called *channels*, between this node and a *service* of a peer, such as a
-//! TCP port. The *fleet* is the set of nodes that this node controls remotely.
 
 use tinyjson::JsonValue;
 

@@ -1,8 +1,7 @@
 //! Encodes the events for a client of the JSON lines protocol.
 //!
 //! All clients that get a message share its event. The first of them encodes the message, and the others copy
-//! that text from a cache. Only the *position*, by which a client records how far it has read, is written for
-//! each client.
+//! that text from a cache. Only the position is written for each client.
 
 use std::{
     cell::RefCell,

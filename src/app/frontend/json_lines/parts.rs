@@ -1,6 +1,4 @@
-//! Handles the large payloads of one JSON lines client, which uploads and reads them in parts. Such a payload
-//! does not fit into a message. The node stores it separately as a *large payload*, to which the message
-//! refers.
+//! Handles the large payloads of one JSON lines client, which uploads and reads them in parts.
 //!
 //! A `read` is answered when the node has the payload, and not in the order of the commands, so that a slow
 //! `read` does not hold up the client's other commands. The same applies to a `search`.

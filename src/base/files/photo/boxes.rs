@@ -1,7 +1,7 @@
 //! Overwrites the metadata of HEIC and AVIF photos, and of MP4 and QuickTime videos.
 //!
-//! Such a file consists of nested *boxes* (ISO/IEC 14496-12), which refer to data by its offset. So nothing
-//! may move. The orientation has its own boxes, which stay.
+//! Such a file consists of nested boxes (ISO/IEC 14496-12), which refer to data by its offset. So nothing may
+//! move. The orientation has its own boxes, which stay.
 
 mod tracks;
 

@@ -1,16 +1,14 @@
-//! A cursor's *floors*: lower bounds of how far a reader has read, for runs in which its exact position is
-//! unknown. A *cursor* records a reader's progress in a room, and its text form is a list of *words*. A *run*
-//! is the sequence of messages that an author has numbered since one start.
+//! A cursor's floors: lower bounds of how far a reader has read, for runs in which its exact position is
+//! unknown.
 //!
 //! A node can lose messages in a crash after a reader has got them, and fetch them again much later. They
-//! then lie beyond the cursor's *mark*, which is its place in the node's order of delivery, and so look new.
-//! Only their sequence numbers show that the reader has them.
+//! then lie beyond the cursor's mark, and so look new. Only their sequence numbers show that the reader has
+//! them.
 
 use super::{Position, SequenceNumber};
 use crate::base::model::{Timestamp, limits};
 
-/// The bit that is set in the run ID of a floor in a cursor's text. Older versions read such a word as a
-/// position in a run that never begins.
+/// The bit that is set in the run ID of a floor in a cursor's text, and in that of no real run.
 const FLOOR_BIT: u64 = 1 << 63;
 
 /// Positions that a reader has reached, and may have passed. The oldest comes first.

@@ -1,8 +1,5 @@
 //! Tracks the messages that a cursor has passed without reading them, as ranges of sequence numbers. A reader
 //! that wants late messages still receives them if they arrive.
-//!
-//! A *cursor* records how far a reader has read a room. A `Position` is the point just after one message of
-//! an author, and a *gap* is a report to the reader that messages are missing and could not be fetched.
 
 use std::{fmt, ops::Range};
 

@@ -8,9 +8,6 @@
 //!   14  the beginning of the SHA-256 of the owners' public key, or for a leaf of the hub's peer ID
 //!   3   the beginning of the SHA-256 of all before it
 //! ```
-//!
-//! An *owner* is a member that may invite and remove others. A *keeper* stores the room's messages but cannot
-//! read them. A *leaf* is no member: it takes part in the room only through one member, its *hub*.
 
 use std::{fmt, str::FromStr};
 
@@ -38,7 +35,7 @@ pub struct Secret {
     /// The fingerprint of the owners' public key, or for a leaf of the hub's peer ID.
     owner: [u8; OWNER_BYTES],
     /// How long the invitation is valid, or `None` for the default. It is carried in a parameter of the
-    /// invitation, since older nodes reject a longer secret.
+    /// invitation, since the secret has a fixed length.
     pub(crate) lifetime: Option<Lifetime>,
     /// Whether an owner has to admit the holder. This is carried in a parameter too, and only informs: the
     /// room's notice has no key for such an invitation.

@@ -50,7 +50,7 @@ impl Terms {
         self != Terms::default()
     }
 
-    /// Whether the invitation lasts longer than the default, which is the most that warren before 0.5 allows.
+    /// Whether the invitation lasts longer than the default.
     pub(crate) fn exceed_default_lifetime(self) -> bool {
         self.lifetime.unwrap_or_default().0 > Lifetime::default().0
     }

@@ -2,8 +2,7 @@
 //! other text. This serves both to join with such an invitation, and to keep its secret out of messages and
 //! logs.
 //!
-//! An invitation has the form `warren:ROOM?a=ADDR&a=ADDR`, or `warren:ROOM?p&a=ADDR#SECRET` for a private
-//! room. The secret is in base64url. Its first byte is a role from 0 to 3, so it always begins with `A`.
+//! The secret is in base64url. Its first byte is a role from 0 to 3, so it always begins with `A`.
 //!
 //! An invitation contains neither white space nor `>`, so a text is first *squeezed* by removing those. A
 //! secret has exactly [`SECRET_CHARS`] characters and a checksum, so the text that follows is never mistaken

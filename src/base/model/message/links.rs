@@ -1,7 +1,7 @@
 //! References between chat messages, for replies, edits and deletions.
 //!
-//! A **replacement** is a later version of a message, with the same author, timestamp and sequence number. It
-//! replaces the message in the history. A **correction** is a new message that carries replacements to the
+//! A *replacement* is a later version of a message, with the same author, timestamp and sequence number. It
+//! replaces the message in the history. A *correction* is a new message that carries replacements to the
 //! members, and describes the change in words.
 
 use super::{Message, MessageId};

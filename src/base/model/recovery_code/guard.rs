@@ -2,9 +2,6 @@
 //!
 //! [`CodeGuard`] checks outgoing messages for a code, including one that is wrapped over several messages. It
 //! uses a [`Scanner`] for each channel, does no I/O, and takes the time as an argument.
-//!
-//! A recovery code is a secret that makes any node an owner of the room. It has 56 base32 *digits*, written
-//! in groups of four. Its first digits, the *head*, are the same for all codes of one room.
 
 use std::time::Instant;
 
@@ -14,8 +11,8 @@ use crate::base::model::{Room, limits};
 /// Maximum number of tracked channels: two for each room, and one for direct messages.
 const CHANNELS: usize = 2 * limits::ROOMS + 1;
 
-/// Maximum size of a *note*: a short text that may hold a code and a few words, and gets a more thorough
-/// check. The batches of a fast pipe are longer, and only go through the [`Scanner`].
+/// Maximum size of a note: a short text that may hold a code and a few words, and gets a more thorough check.
+/// The batches of a fast pipe are longer, and only go through the [`Scanner`].
 const NOTE_BYTES: usize = 512;
 
 /// A sequence of messages that may continue each other. Chat and data are separate, so that a mistake in the

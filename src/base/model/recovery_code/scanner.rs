@@ -1,8 +1,7 @@
 //! Finds the recovery codes of private rooms in a stream of text, however it is split into lines and chunks.
 //!
-//! A recovery code is a secret that makes any node an owner of the room, through `warren recover`. It has 56
-//! *digits* of Crockford's base32, which may be numerals or letters, in groups of four. A *passage* is any 56
-//! consecutive digits of the stream.
+//! A code has 56 digits of Crockford's base32, which may be numerals or letters, in groups of four. A
+//! *passage* is any 56 consecutive digits of the stream.
 //!
 //! A code begins with the ID of its room. So the code of a known room is found by its [`Head`], in any
 //! spelling and before its secret part begins. Other data matches a given head at one position in 2^60.
@@ -22,7 +21,7 @@ use super::{ALPHABET, DIGITS, GROUP, GROUP_LENGTHS, RecoveryCode};
 /// Number of digits in a [`Head`]: as many as fit into 64 bits.
 const HEAD_DIGITS: usize = 12;
 
-/// Minimum number of letters after F in a *candidate*, a passage whose checksum is tested. A code has 28 on
+/// Minimum number of letters after F in a candidate, a passage whose checksum is tested. A code has 28 on
 /// average, and one in 7 million has fewer than this. Numbers and hashes have none.
 const MIN_NON_HEX_LETTERS: u32 = 10;
 
@@ -31,7 +30,7 @@ const MIN_NON_HEX_LETTERS: u32 = 10;
 const MIN_DISTINCT_DIGITS: u32 = 18;
 
 /// In a candidate whose words differ in length, at least one in this many pairs of adjacent digits must be
-/// *mixed*: a letter and a numeral. In a code every third pair is, whereas logs keep words and numbers apart.
+/// mixed: a letter and a numeral. In a code every third pair is, whereas logs keep words and numbers apart.
 const PAIRS_PER_MIXED: usize = 16;
 
 /// Length from which a word may be base32 or base64. People copy a code in shorter groups, or as it is

@@ -1,8 +1,8 @@
 //! Erases the tracks of an MP4 or QuickTime video that have neither pictures nor sound. Phones, drones and action
 //! cameras record their route in such tracks.
 //!
-//! The data of all tracks is interleaved in the box `mdat`, in *chunks*. A track lists the offsets of its chunks,
-//! so a chunk ends at the latest where the next one of any track begins.
+//! The data of all tracks is interleaved in the box `mdat`, in chunks. A track lists the offsets of its
+//! chunks, so a chunk ends at the latest where the next one of any track begins.
 
 use std::ops::Range;
 
