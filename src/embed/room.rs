@@ -196,7 +196,7 @@ impl Room {
     /// [`Start::Retained`] continues after such a gap.
     pub async fn retained(&self, pattern: impl AsRef<str>) -> Result<Vec<Message>> {
         let pattern = pattern.as_ref().parse().map_err(Error::invalid)?;
-        let wanted = Earlier::Last(pattern);
+        let wanted = Earlier::Retained(pattern);
         let (_, values) =
             self.handle().history(Some(self.id()), usize::MAX, wanted, Paging::default()).await?;
         let mut messages = Vec::new();

@@ -49,8 +49,8 @@ pub(crate) enum Earlier {
     Conversation,
     /// Data under these subjects.
     Data(Pattern),
-    /// The retained message, that is the current value, of each of these subjects.
-    Last(Pattern),
+    /// The retained message of each of these subjects.
+    Retained(Pattern),
 }
 
 impl Earlier {
@@ -59,7 +59,7 @@ impl Earlier {
             (Earlier::Conversation, data) => data.is_none(),
             (Earlier::Data(pattern), Some(data)) => pattern.matches(data.subject.as_str()),
             // An empty payload deletes the retained message.
-            (Earlier::Last(pattern), Some(data)) => {
+            (Earlier::Retained(pattern), Some(data)) => {
                 !data.bytes.is_empty() && pattern.matches(data.subject.as_str())
             }
             (_, None) => false,

@@ -438,7 +438,7 @@ fn history(fields: &Fields, max_messages: usize) -> Result<Command, BadLine> {
     let wanted = fields.earlier()?;
     // A retained message is the current value of its subject. A list of those is limited only by its size,
     // and not by their number.
-    let max_messages = if matches!(wanted, Earlier::Last(_)) { usize::MAX } else { max_messages };
+    let max_messages = if matches!(wanted, Earlier::Retained(_)) { usize::MAX } else { max_messages };
     let limit = limit.min(max_messages as u64) as usize;
     Ok(Command::History { room, limit, before, wanted, page: fields.paging()? })
 }

@@ -211,10 +211,10 @@ impl Fields {
         let pattern = self.optional("subject")?.map(|word| value("subject", word)).transpose()?;
         Ok(match (pattern, self.flag("retained")?) {
             (Some(pattern), false) => Earlier::Data(pattern),
-            (Some(pattern), true) => Earlier::Last(pattern),
+            (Some(pattern), true) => Earlier::Retained(pattern),
             (None, false) => Earlier::Conversation,
             // `retained` needs a subject, so this fails with the error for a missing field.
-            (None, true) => Earlier::Last(value("subject", self.text("subject")?)?),
+            (None, true) => Earlier::Retained(value("subject", self.text("subject")?)?),
         })
     }
 

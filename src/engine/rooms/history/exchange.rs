@@ -147,8 +147,7 @@ pub(super) async fn ask(
 ) -> io::Result<()> {
     let sweep = ended.sweep.unwrap_or(Sweep::ALL);
     let mut window = own.window;
-    // `has_last` means that retained values are compared.
-    let mut has_retained = own.has_last;
+    let mut has_retained = own.has_retained;
     // The IDs of the retained values that were sent by numbers. `Some` once that comparison is over.
     let mut sent_retained_ids: Option<Vec<MessageId>> = None;
     let mut keys = Vec::new();
@@ -225,7 +224,7 @@ fn entries_to_compare(mut own: Remembered, hello: &Hello, answer: &Hello, ended:
     own.end_at(ended.window.until);
     own.leave_out_evicted(&answer.evicted);
     let kept_by_both_since = hello.common(answer);
-    let both_want_retained = hello.wants_last(answer);
+    let both_want_retained = hello.both_want_retained(answer);
     let selected_since = own.window.terms.map(|terms| terms.since).unwrap_or_default();
     let earlier_since = ended.sweep.and_then(|sweep| sweep.compared_since);
     ended.compared_since = earlier_since.or(Some(kept_by_both_since.max(selected_since)));
@@ -277,7 +276,7 @@ pub(super) async fn respond(
     ended: &mut Ended,
 ) -> io::Result<()> {
     let mut hello = hello.clone();
-    let has_retained = own.has_last;
+    let has_retained = own.has_retained;
     ended.window = hello.window();
     ended.wants_retained = hello.wants_retained;
     let mut keys = Vec::new();
@@ -326,7 +325,7 @@ pub(super) async fn respond(
         spans_all_time && own.window.terms.is_none_or(|terms| ended.window.bytes < terms.budget / 2);
     ended.until = if ended.covers_everything { Timestamp::END } else { Timestamp::default() };
     own.leave_out_evicted(&hello.evicted);
-    let entries = own.since(kept_by_both_since, hello.wants_last(&answer));
+    let entries = own.since(kept_by_both_since, hello.both_want_retained(&answer));
     let mut side = Responder::new(&mut answer, hello, entries)?;
     write(&mut stream, answer).await?;
     // The initiator ends the exchange by closing the stream.

@@ -147,7 +147,7 @@ impl Hello {
     }
 
     /// Whether both sides want retained values.
-    pub fn wants_last(&self, other: &Hello) -> bool {
+    pub fn both_want_retained(&self, other: &Hello) -> bool {
         self.wants_retained && other.wants_retained
     }
 

@@ -60,7 +60,7 @@ pub(super) fn list_stored(
 ) {
     shared.want_history(room);
     let listing = Box::new(new_listing(before, limit, wanted, shared));
-    if matches!(listing.wanted, Earlier::Last(_)) {
+    if matches!(listing.wanted, Earlier::Retained(_)) {
         return list_retained(room, listing, &[], answer, shared);
     }
     shared.log.query(room, listing.query(), Requester::Listing(listing, answer));
@@ -74,7 +74,7 @@ pub(super) fn on_listing_page(
     answer: Sender<Result<Answer, Refusal>>,
     shared: &mut Shared,
 ) {
-    if matches!(listing.wanted, Earlier::Last(_)) {
+    if matches!(listing.wanted, Earlier::Retained(_)) {
         return list_retained(room, listing, &found.entries, answer, shared);
     }
     match add_entries(room, &mut listing, found, shared) {
@@ -141,7 +141,7 @@ pub(super) fn latest_in_memory(
     let mut listing = new_listing(before, limit, wanted, shared);
     loop {
         let found = match wanted.0 {
-            Earlier::Last(_) => history.retained_page(room, listing.before),
+            Earlier::Retained(_) => history.retained_page(room, listing.before),
             _ => history.answer(room, &listing.query(), Steady::MIN),
         };
         if let Some(messages) = add_entries(room, &mut listing, &found, shared) {
@@ -156,8 +156,10 @@ fn add_entries(room: &Room, listing: &mut Listing, found: &Found, shared: &Share
     'entries: for entry in &found.entries {
         listing.before = entry.page_key();
         let messages = messages_of(room, entry, &listing.wanted, listing.has_attachments, shared);
-        // `Earlier::Last` asks for retained values, which are listed even if their entry has expired.
-        if !matches!(listing.wanted, Earlier::Last(_)) && shared.log.is_expired(room, entry, &shared.clocks) {
+        // Retained values are listed even if their entry has expired.
+        if !matches!(listing.wanted, Earlier::Retained(_))
+            && shared.log.is_expired(room, entry, &shared.clocks)
+        {
             continue;
         }
         for message in messages.into_iter().rev() {

@@ -119,7 +119,7 @@ impl Shared {
         wanted: &Earlier,
     ) -> Result<Room, Refusal> {
         match room {
-            Some(room) if self.log.has_left(&room) && !matches!(wanted, Earlier::Last(_)) => Ok(room),
+            Some(room) if self.log.has_left(&room) && !matches!(wanted, Earlier::Retained(_)) => Ok(room),
             room => self.membership.resolve_room(room),
         }
     }

@@ -33,7 +33,7 @@ pub(crate) struct Remembered {
     /// timestamp of its latest evicted value. Both are big-endian numbers of 8 bytes.
     pub(crate) evicted: Vec<u8>,
     /// Whether retained values are compared.
-    pub has_last: bool,
+    pub has_retained: bool,
     pub(crate) window: Window,
     /// Bytes of the budget that the whole room takes. A peer with a smaller budget would not compare the same
     /// messages.
@@ -203,7 +203,7 @@ impl History {
             messages,
             retained,
             evicted,
-            has_last: with_retained,
+            has_retained: with_retained,
             window,
             cost: log.cost(),
             matches_v0_2,
@@ -244,7 +244,7 @@ impl Log {
 impl Remembered {
     /// Creates a selection that has a window but no entries yet. The exchange reads the entries later.
     pub(crate) fn with_window_only(window: Window, with_retained: bool) -> Self {
-        Remembered { window, has_last: with_retained, ..Remembered::default() }
+        Remembered { window, has_retained: with_retained, ..Remembered::default() }
     }
 
     /// Returns the sorted entries that both members compare, if the other one keeps messages since `time`.
