@@ -144,6 +144,16 @@ report_skips() {
     return "$status"
 }
 
+# with_older COMMAND...: builds the previous release, and gives it to the command as --older.
+with_older() {
+    local older
+    older=$(tests/system/interop/older)
+    case $older in
+        skipped*) echo "$older" ;;
+        *) "$@" --older "$older" ;;
+    esac
+}
+
 # check_features FEATURE...: clippy for a build that has only that feature, in which a forgotten gate shows.
 check_features() {
     local feature

@@ -34,7 +34,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # tests/system/interop/older builds version 0.1 from its commit.
+          # tests/system/interop/older builds the previous release from its commit.
           fetch-depth: 0
           persist-credentials: false
       - uses: actions/setup-node@v5

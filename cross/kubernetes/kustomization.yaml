@@ -1,5 +1,5 @@
 # warren in a cluster: kubectl apply --kustomize cross/kubernetes
-# docs/guides/cluster.md says how to make the room and its Secret. docs/start/upgrading.md covers the manifests of 0.4.
+# docs/guides/cluster.md says how to make the room and its Secret.
 #
 # To change it, write a kustomization.yaml of your own with this folder in `resources`, and there `images`, `replicas`,
 # `namespace`, and a `configMapGenerator` that merges another warren.conf into this one; bench/cluster does so. Its pods

@@ -1,4 +1,4 @@
-"""Programs that were written against a release keep working: every fact that it showed in the scenes still holds."""
+"""Programs that were written against the last release keep working: each fact that it showed in the scenes holds."""
 
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -39,74 +39,73 @@ from scenes import (
 
 RECORDS = Path(__file__).resolve().with_name("surface")
 
-# Each scene with the first release that can play it.
-SCENES: dict[Callable[[Warren, Facts], None], str] = {
-    networks.nat: "0.1",
-    networks.relayed: "0.1",
-    json_lines.slow_reader: "0.1",
-    command_line.flags: "0.1",
-    command_line.configuration: "0.1",
-    command_line.exit_codes: "0.1",
-    command_line.clients: "0.1",
-    json_lines.chat: "0.1",
-    json_lines.refusals: "0.1",
-    json_lines.loose_lines: "0.1",
-    servers.web: "0.1",
-    servers.metrics: "0.1",
-    json_lines.data_and_history: "0.2",
-    json_lines.private_rooms: "0.2",
-    json_lines.mail: "0.2",
-    json_lines.files: "0.2",
-    mqtt.broker: "0.2",
-    tunnels.ports_and_requests: "0.2",
-    contacts.pairing: "0.3",
-    contacts.mainline: "0.3",
-    delivery.following: "0.3",
-    delivery.gaps: "0.3",
-    delivery.large_values: "0.3",
-    delivery.folders: "0.3",
-    delivery.short_commands: "0.3",
-    mqtt_sessions.mqtt_clients: "0.3",
-    mqtt_sessions.mqtt_tls: "0.3",
-    delivery.unconfirmed: "0.4",
-    mqtt_wire.mqtt_wire: "0.4",
-    conversation.editing: "0.4",
-    conversation.outbox: "0.4",
-    conversation.search: "0.4",
-    members.roster: "0.4",
-    servers.web_hosts: "0.4",
-    storage.queue: "0.4",
-    storage.backups: "0.4",
-    storage.faults: "0.4",
-    leaves.fleet: "0.5",
-    members.limited_access: "0.5",
-    services.up_and_down: "0.5",
-    services.private_service: "0.5",
-    jobs.programs: "0.6",
-    jobs.boards: "0.6",
-    jobs.runner: "0.6",
-    free_devices.any_device: "0.6",
-    named_callers.named_caller: "0.6",
-    hubs.devices: "0.6",
-    hubs.renaming: "0.6",
-    hubs.replacement: "0.6",
-    hubs.leaf_refusals: "0.6",
-    mqtt_leaves.mqtt_site: "0.6",
-    filters.filters: "0.6",
-    filters.layout_of_positions: "0.6",
-    home_network.subnets: "0.6",
-    home_network.expiry: "0.6",
-    paths.ping: "0.6",
-    paths.progress: "0.6",
-    paths.family_relay: "0.6",
-    paths.throttling: "0.6",
-    systemd.restart_and_logs: "0.6",
-    storage.left_rooms: "0.6",
-    contacts.pairing_options: "0.6",
-    exit_codes.unreached_results: "0.6",
-    exit_codes.late_response: "0.6",
-    crowds.too_many_clients: "0.6",
-}
+SCENES: list[Callable[[Warren, Facts], None]] = [
+    networks.nat,
+    networks.relayed,
+    json_lines.slow_reader,
+    command_line.flags,
+    command_line.configuration,
+    command_line.exit_codes,
+    command_line.clients,
+    json_lines.chat,
+    json_lines.refusals,
+    json_lines.loose_lines,
+    servers.web,
+    servers.metrics,
+    json_lines.data_and_history,
+    json_lines.private_rooms,
+    json_lines.mail,
+    json_lines.files,
+    mqtt.broker,
+    tunnels.ports_and_requests,
+    contacts.pairing,
+    contacts.mainline,
+    delivery.following,
+    delivery.gaps,
+    delivery.large_values,
+    delivery.folders,
+    delivery.short_commands,
+    mqtt_sessions.mqtt_clients,
+    mqtt_sessions.mqtt_tls,
+    delivery.unconfirmed,
+    mqtt_wire.mqtt_wire,
+    conversation.editing,
+    conversation.outbox,
+    conversation.search,
+    members.roster,
+    servers.web_hosts,
+    storage.queue,
+    storage.backups,
+    storage.faults,
+    leaves.fleet,
+    members.limited_access,
+    services.up_and_down,
+    services.private_service,
+    jobs.programs,
+    jobs.boards,
+    jobs.runner,
+    free_devices.any_device,
+    named_callers.named_caller,
+    hubs.devices,
+    hubs.renaming,
+    hubs.replacement,
+    hubs.leaf_refusals,
+    mqtt_leaves.mqtt_site,
+    filters.filters,
+    filters.layout_of_positions,
+    home_network.subnets,
+    home_network.expiry,
+    paths.ping,
+    paths.progress,
+    paths.family_relay,
+    paths.throttling,
+    systemd.restart_and_logs,
+    storage.left_rooms,
+    contacts.pairing_options,
+    exit_codes.unreached_results,
+    exit_codes.late_response,
+    crowds.too_many_clients,
+]
 
 # Scenes mostly wait for their nodes.
 AT_ONCE = 4
@@ -126,7 +125,7 @@ def play(warren: Warren, name: str) -> None:
 
 def observe(program: str, release: str) -> tuple[Facts, list[str]]:
     """The facts of all scenes, and the reports of those that did not get to their end."""
-    names = [scene.__name__ for scene, since in SCENES.items() if sandbox.order(since) <= sandbox.order(release)]
+    names = [scene.__name__ for scene in SCENES]
     with ThreadPoolExecutor(AT_ONCE) as pool:
         results = list(pool.map(lambda name: sandbox.start("play", program, release, name), names))
     failures = [f"scene {done.args[-1]} failed:\n{done.stderr}" for done in results if done.returncode]
@@ -148,14 +147,13 @@ def record(program: str, release: str) -> list[str]:
 
 
 def check(program: str) -> list[str]:
-    releases = sorted((file.stem for file in RECORDS.glob("[0-9]*.txt")), key=sandbox.order)
-    facts, failures = observe(program, releases[-1])
+    release = max((file.stem for file in RECORDS.glob("[0-9]*.txt")), key=sandbox.order)
+    facts, failures = observe(program, release)
     withdrawn = fact_files.read(RECORDS / "withdrawn.txt")
-    for release in releases:
-        promised = fact_files.read(RECORDS / f"{release}.txt") - withdrawn
-        print(f"surface of {release}: {len(promised & facts)} of {len(promised)} facts hold")
-        if broken := Facts(promised - facts):
-            failures.append(f"programs written against {release} rely on this, which is no longer so:\n{broken}")
+    promised = fact_files.read(RECORDS / f"{release}.txt") - withdrawn
+    print(f"surface of {release}: {len(promised & facts)} of {len(promised)} facts hold")
+    if broken := Facts(promised - facts):
+        failures.append(f"programs written against {release} rely on this, which is no longer so:\n{broken}")
     if restored := Facts(withdrawn & facts):
         failures.append(f"this holds again; remove it from surface/withdrawn.txt:\n{restored}")
     return failures

@@ -30,7 +30,7 @@ const SIZE: usize = 128;
 #[derive(FromArgs)]
 #[argh(subcommand, name = "compare")]
 pub(crate) struct Args {
-    /// an older warren: `tests/system/interop/older --print` names 0.1
+    /// an older warren: `tests/system/interop/older` builds the previous release
     #[argh(option)]
     older: PathBuf,
     /// the program nebula, with nebula-cert beside it (default /usr/bin/nebula)

@@ -134,8 +134,7 @@ def clients(warren: Warren, facts: Facts) -> None:
     ctl = ["ctl", "--control", "ada.sock"]
     asked = ["status", "peers", "rooms", "nat", "reload", "send hello", "join attic", "leave attic", "leave nowhere"]
     asked += ["nick ada", "connect nowhere"]
-    if warren.release >= (0, 2):
-        asked += ["overview", "history den", "inbox", "files", "mute", "mute nobody", "msg --wait 50 bob hello"]
+    asked += ["overview", "history den", "inbox", "files", "mute", "mute nobody", "msg --wait 50 bob hello"]
     for words in asked:
         facts.note(f"exit after ctl {words}", warren.run(*ctl, *words.split()).returncode)
     facts.fields("ctl --json rooms", json.loads(warren.run(*ctl, "--json", "rooms").stdout))
@@ -146,8 +145,7 @@ def clients(warren: Warren, facts: Facts) -> None:
         warren.spawn(*ctl, "listen", stdout=heard, stdin=subprocess.DEVNULL)
     until("ctl listen", lambda: bob.ok("send", text="plain text") and "\n" in Path("heard").read_text())
     facts.note("ctl listen, into a pipe", Path("heard").read_text().splitlines()[0])
-    if warren.release >= (0, 2):
-        pipes(warren, facts)
+    pipes(warren, facts)
 
 
 def pipes(warren: Warren, facts: Facts) -> None:

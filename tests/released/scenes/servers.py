@@ -66,11 +66,9 @@ def web(warren: Warren, facts: Facts) -> None:
         "without an upgrade": origin | bearer,
     }.items():
         facts.note(f"web GET /ws {case}", request(WEB, "/ws", headers)[0])
-    if warren.release >= (0, 2):
-        facts.note("web GET /ws without an origin", request(WEB, "/ws", UPGRADE | bearer)[0])
-    if warren.release >= (0, 3):
-        facts.note("web GET /hosts", request(WEB, "/hosts", bearer)[0])
-        facts.note("web GET /hosts without the token", request(WEB, "/hosts")[0])
+    facts.note("web GET /ws without an origin", request(WEB, "/ws", UPGRADE | bearer)[0])
+    facts.note("web GET /hosts", request(WEB, "/hosts", bearer)[0])
+    facts.note("web GET /hosts without the token", request(WEB, "/hosts")[0])
     facts.fields("command stats() at /ws", over_websocket(UPGRADE | origin | bearer, b'{"cmd":"stats"}'))
     Node(warren, "bob", "--web", f"127.0.0.1:{WEB + 1}")
     without_token = UPGRADE | {"Origin": f"http://127.0.0.1:{WEB + 1}"}
@@ -115,9 +113,8 @@ def failed(status: Json) -> Json | None:
 
 def metrics(warren: Warren, facts: Facts) -> None:
     ada, bob = pair(warren, ada=["--metrics", f"127.0.0.1:{METRICS}", "--bootstrap", at(9)])
-    if warren.release >= (0, 2):
-        status = until("a failed dial", lambda: failed(ada.ok("status")))
-        facts.fields("command status() with a peer that is down", {"named": status["named"]}, "state")
+    status = until("a failed dial", lambda: failed(ada.ok("status")))
+    facts.fields("command status() with a peer that is down", {"named": status["named"]}, "state")
     for sender, receiver in (ada, bob), (bob, ada):
         sender.ok("send", text="hello")
         receiver.event("message")

@@ -1,8 +1,8 @@
 """Three homes go through upgrades, visitors, pulled plugs and wrong clocks. Nothing acknowledged is lost.
 
   home    NAT                    nodes                             beside them
-  flat    port-restricted        ada, nas (first 0.2)              Home Assistant, the member page, two leaves of ada
-  cabin   random ports           pi (first 0.4), shed (first 0.3)  zigbee2mqtt
+  flat    port-restricted        ada, nas (first 0.6)              Home Assistant, the member page, two leaves of ada
+  cabin   random ports           pi (first 0.6), shed (first 0.6)  zigbee2mqtt
   office  the router in qemu     router, desk
 
 They have no relay, and meet in the lab's mainline DHT. README.md beside this file says what happens to them, what is
@@ -42,7 +42,6 @@ from visit import Visit
 
 NEEDED = ["npm", "micromamba", "chromedriver", "chromium", "mosquitto_pub", "ssh", "sshd", "systemd-nspawn"]
 DEVICES = 20
-RELEASES = {"v02": "ade20ac", "v03": "05a555ea", "v04": "54124ebf"}
 # In seconds. The last one counts as a clock that is not set.
 OFFSETS = [3 * HOUR, -3 * HOUR, 400 * DAY, -20 * DAY, -3650 * DAY]
 # The least and the most seconds for which a plug is out, a clock is wrong, and nothing happens.
@@ -72,7 +71,7 @@ class Homes(Town):
         self.reported: set[str] = set()
 
     def move_in(self) -> None:
-        """0.2 founds the room `family`."""
+        """The previous release founds the room `family`."""
         arguments, dht = self.arguments, self.dht.options(False)
         flat, cabin = (self.dht.home(kind, is_recorded=False) for kind in ("port-restricted", "random"))
         office, line = box.online(self, arguments, "full", self.dht.internet)
@@ -89,9 +88,9 @@ class Homes(Town):
         broker = [*dht, *mqtt.broker("homes")]
         # Its ports are fixed, because leaves dial the addresses in their invitation.
         self.ada = ada = computer("ada", flat.host, None, *broker, *LISTEN, "--web", f"0.0.0.0:{WEB_PORT}")
-        self.nas = nas = computer("nas", flat.lan.host(), arguments.v02)
-        self.pi = pi = computer("pi", cabin.host, arguments.v04, *broker)
-        self.shed = shed = computer("shed", cabin.lan.host(), arguments.v03, *dht)
+        self.nas = nas = computer("nas", flat.lan.host(), arguments.older, *dht)
+        self.pi = pi = computer("pi", cabin.host, arguments.older, *broker)
+        self.shed = shed = computer("shed", cabin.lan.host(), arguments.older, *dht)
         self.desk = desk = computer("desk", office.pc.space, None, *broker)
         self.router = router = Router(self, office)
         self.residents: list[Resident] = [ada, nas, pi, shed, desk, router]
@@ -261,15 +260,14 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--seed", type=int, default=1, help="of the mishaps and the visitors (default: 1)")
     parser.add_argument("--patience", type=float, default=300, help="seconds for all to arrive (default: 300)")
     parser.add_argument("--machine", choices=BOARDS, default="arm", help="the router (default: arm)")
-    programs = {"full": "the router's bundle `full`", "v02": "warren 0.2", "v03": "warren 0.3", "v04": "warren 0.4"}
+    programs = {"full": "the router's bundle `full`", "older": "the previous release"}
     programs["static"] = "a static `full` for x86_64, for the packages and the crowd"
     for name, text in programs.items():
         parser.add_argument(f"--{name}", type=script.program, metavar="PATH", help=f"{text} (default: it is built)")
 
 
-def release(commit: str) -> str:
-    older = [str(script.ROOT / "tests/system/interop/older"), "--print"]
-    said = subprocess.check_output(older, env=os.environ | {"WARREN_OLDER": commit}, text=True).strip()
+def release() -> str:
+    said = subprocess.check_output([script.ROOT / "tests/system/interop/older"], text=True).strip()
     if said.startswith("skipped: "):
         raise script.Skipped(said.removeprefix("skipped: "))
     return said
@@ -286,9 +284,9 @@ def run(arguments: argparse.Namespace, folder: Path) -> list[str]:
     drives.keep_mounts_private()
     # The service's user has to read the firmware.
     os.umask(0o022)
-    for name in "warren", "static", *RELEASES:
+    for name in "warren", "static", "older":
         # A copy, which no other build replaces during the run.
-        setattr(arguments, name, shutil.copy(getattr(arguments, name) or release(RELEASES[name]), f"{folder}/{name}"))
+        setattr(arguments, name, shutil.copy(getattr(arguments, name) or release(), f"{folder}/{name}"))
     supplies.packages["today"] = packages.of_today(Path(arguments.static), folder / "packages", list(supplies.roots))
     lab = Homes(folder, arguments, supplies)
     lab.play(lab.story)

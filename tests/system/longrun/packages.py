@@ -10,7 +10,6 @@ from typing import NamedTuple
 from pylab.script import ROOT, Skipped
 
 TARGET = "x86_64-unknown-linux-musl"
-RELEASES = {"0.1": "4240648", "0.2": "ade20ac"}
 # For each package manager: the script that makes its package, and where that leaves it.
 SCRIPTS = {
     "apt": ("cross/deb", "cross/packages/warren_*_amd64.deb"),
@@ -22,22 +21,17 @@ SCRIPTS = {
 class Supplies(NamedTuple):
     # By package manager.
     roots: dict[str, Path]
-    # By version or "today", and by package manager.
+    # By "older" or "today", and by package manager.
     packages: dict[str, dict[str, Path]]
 
 
 def supplies() -> Supplies:
-    """The systems, and the packages of the releases."""
+    """The systems, and the packages of the previous release."""
     if platform.machine() != "x86_64" or "apt" not in (found := roots()):
         raise Skipped("the homes, which need x86_64 and a Debian to boot")
     if "opkg" not in found:
         print("skipped: the upgrades by opkg and apk, which need OpenWrt's file systems", flush=True)
-    made = {}
-    for version, commit in RELEASES.items():
-        if not (packed := of_release(commit, list(found))):
-            raise Skipped(f"the homes, which need the commit {commit} of {version}")
-        made[version] = packed
-    return Supplies(found, made)
+    return Supplies(found, {"older": of_release(list(found))})
 
 
 def build() -> Path:
@@ -54,13 +48,12 @@ def pack(source: Path, target: Path, managers: list[str], **variables: str) -> d
     return {manager: next(target.glob(SCRIPTS[manager][1])) for manager in managers}
 
 
-def of_release(commit: str, managers: list[str]) -> dict[str, Path] | None:
-    """None if this clone does not reach back to it."""
-    older = [str(ROOT / "tests/system/interop/older"), "--source"]
-    said = subprocess.check_output(older, env=os.environ | {"WARREN_OLDER": commit}, text=True).strip()
-    if said.startswith("skipped"):
-        return None
-    date = subprocess.check_output(["git", "-C", ROOT, "log", "-1", "--format=%ct", commit], text=True).strip()
+def of_release(managers: list[str]) -> dict[str, Path]:
+    said = subprocess.check_output([ROOT / "tests/system/interop/older", "--source"], text=True).strip()
+    if said.startswith("skipped: "):
+        raise Skipped(said.removeprefix("skipped: "))
+    # The files have the time of their commit.
+    date = str(int(Path(said, "Cargo.toml").stat().st_mtime))
     return pack(Path(said), Path(said).with_name("target"), managers, SOURCE_DATE_EPOCH=date)
 
 

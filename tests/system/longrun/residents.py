@@ -114,8 +114,6 @@ class Computer(Resident):
         code = self.program.wait(checks.patience)
         self.lab.check(code == 0, f"{self.name} has stopped with {code}")
         self.machine.warren, self.is_old = self.lab.warren, False
-        # 0.2 does not know these.
-        self.options += [] if "--mainline-node" in self.options else self.lab.dht.options(False)
         self.reader = self.lab.ledger.reader(self.name, CHANNELS)
         self.move_in("family")
 

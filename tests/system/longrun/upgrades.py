@@ -18,7 +18,7 @@ ABSENT = "12D3KooWDpJ7As7BWAwRMfu1VU2WCqNjvq387JEYKDBj4kx6nXTN"
 
 
 class Packaged:
-    """A service of 0.1, which has a key, a configuration and public rooms. It finds its neighbour by mDNS."""
+    """A service that has a key, a configuration and public rooms. It finds its neighbour by mDNS."""
 
     def __init__(self, lab: Town, system: System, neighbour: Follower, package: Path) -> None:
         self.lab, self.system, self.name, self.neighbour = lab, system, system.name, neighbour
@@ -26,7 +26,7 @@ class Packaged:
         system.install(package)
         self.configure()
         system.run(system.START)
-        # A release numbers no lines and promises no order, so its losses are only shown.
+        # Only this version is judged, so the losses of the release are only shown.
         reader = lab.ledger.reader(f"{self.name} {system.version()}", self.rooms, judged=())
         self.node = lab.attach(system.machine, system.control, reader)
         self.node.followed = None
@@ -89,12 +89,12 @@ class Packaged:
             for what, had in before.items():
                 self.compare(what, had, after[what])
             self.node.follow(*self.rooms)
-            # 0.1 stores no lines. If the node spoke before it had fetched its earlier ones, they would be `unordered`.
+            # A node without a disk that spoke before it had fetched its earlier lines would make them `unordered`.
             lab.settle([reader], 60)
 
 
 class WithState(Packaged):
-    """A service of 0.2. It is in `family`, owns an attic, stores histories and a retained value, and has mail."""
+    """A service that is in `family`, owns an attic, stores histories and a retained value, and has mail."""
 
     @property
     def attic(self) -> str:
@@ -165,7 +165,7 @@ class WithState(Packaged):
             self.system.machine.space.mend()
 
     def admit(self, lan: Lan) -> None:
-        """An invitation of 0.2 lets a newcomer into the room that the upgraded node owns."""
+        """An invitation from before the upgrade lets a newcomer into the room that the upgraded node owns."""
         lab = self.lab
         lab.check(self.node.rooms()[self.attic].get("role") == "owner", f"{self.name} no longer owns its room")
         name = f"{self.name}-newcomer"

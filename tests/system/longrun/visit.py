@@ -12,14 +12,14 @@ from systems import Debian, OpenWrt
 from town import Town
 from upgrades import Packaged, WithState
 
-# Name, home, package manager and version. Each of 0.2 needs a neighbour of its own to write letters to.
+# Name, home, package manager and kind. Each with state needs a neighbour of its own to write letters to.
 SERVICES = [
-    ("well", "cabin", "apt", "0.1"),
-    ("till", "office", "apt", "0.2"),
-    ("gate", "office", "opkg", "0.1"),
-    ("hall", "flat", "opkg", "0.2"),
-    ("porch", "flat", "apk", "0.1"),
-    ("barn", "cabin", "apk", "0.2"),
+    ("well", "cabin", "apt", Packaged),
+    ("till", "office", "apt", WithState),
+    ("gate", "office", "opkg", Packaged),
+    ("hall", "flat", "opkg", WithState),
+    ("porch", "flat", "apk", Packaged),
+    ("barn", "cabin", "apk", WithState),
 ]
 
 
@@ -41,7 +41,7 @@ class Visit(Town):
             node.takes_unordered = False
             self.callback(setattr, node, "takes_unordered", True)
         self.install(supplies, dict(zip(self.lans, (ada, pi, desk), strict=True)))
-        self.say("the services of 0.1 and 0.2 run")
+        self.say("the services of the previous release run")
         uses.sensors(self, flat, cabin)
         uses.ssh(self, flat, cabin, pi)
         uses.files(self, flat, cabin.folder / "inbox", pi)
@@ -55,12 +55,11 @@ class Visit(Town):
         self.open()
 
     def install(self, supplies: Supplies, neighbours: dict[str, Follower]) -> None:
-        for name, home, manager, version in SERVICES:
+        for name, home, manager, kind in SERVICES:
             if root := supplies.roots.get(manager):
                 machine = self.machine(name, self.lans[home].host())
                 system = Debian(machine, root) if manager == "apt" else OpenWrt(machine, manager, root)
-                kind = Packaged if version == "0.1" else WithState
-                service = kind(self, system, neighbours[home], supplies.packages[version][manager])
+                service = kind(self, system, neighbours[home], supplies.packages["older"][manager])
                 if isinstance(service, WithState):
                     service.furnish(neighbours["flat"].invite("family"))
                 self.services[service] = home
