@@ -125,7 +125,7 @@ test("a lost neighbour is asked for, and is gone unless it answers", (t) => {
   assert.deepEqual([told("member_joined"), told("member_left")], [["ada", "cyd", "ada"], ["ada", "ada"]]);
 });
 
-test("another's question drops a member that can answer, but no neighbour and none of 0.2", (t) => {
+test("another's question drops a member that can answer, but no neighbour and none without a run", (t) => {
   const { hear, pass, told } = page(t, cyd);
   hear(cyd, here);
   for (const fields of [{ kind: HERE }, here]) {

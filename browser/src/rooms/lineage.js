@@ -186,7 +186,7 @@ export class Lineage {
     return this.#ofKind(CODE).slice(this.settled).some(({ to }) => to === code);
   }
 
-  /** The latest recovery in which the present code has signed its own X25519 key. Recoveries by 0.4 lack that key. */
+  /** The latest recovery in which the present code has signed its own X25519 key. A stored recovery may lack that key. */
   #selfSignedSeal() {
     const signed = this.#ofKind(RECOVERY).filter(({ from, seal }) => from === this.code && seal.length);
     return signed.sort((a, b) => a.number - b.number).at(-1);

@@ -13,7 +13,7 @@ import { runOf } from "./order.js";
  * @property {bigint} time Of its latest message.
  * @property {number} heard When that arrived.
  * @property {boolean} isGone
- * @property {string} [run] Of its latest announcement. A member with a run answers when it is asked for; 0.1 and 0.2 do not.
+ * @property {string} [run] Of its latest announcement. Only a member with a run answers when it is asked for.
  * @property {bigint} [announced] The time of that announcement.
  * @property {number} [askAt] It is a suspect, and is asked for then.
  * @property {number} [goneAt] It is doubted until then.

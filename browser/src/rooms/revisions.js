@@ -1,7 +1,7 @@
 // Replies, edits and deletions: docs/use/editing.md. Pure.
 //
 // An author changes a line by signing a replacement, which has the line's time and place. The replacement travels inside a
-// correction, which is a new line that only older versions show.
+// correction, which is a new message that is not shown.
 import { EMPTY, bigEndian, chunks, compare, concat, equal, fromHex, hex, number, utf8 } from "../bytes.js";
 import * as limits from "../limits.js";
 import { bytes, message, repeated, uint } from "../protobuf.js";
@@ -89,7 +89,7 @@ export function changeable(entries, author, messageId, text) {
   refuseUnless(named.length, "no_such_message", `this page does not have the message '${messageId}'`);
   const [line] = named.filter((entry) => entry.author === author);
   refuseUnless(line, "not_author", "only the device that wrote a message can change it");
-  refuseUnless(line.place?.length, "not_changeable", "a message of a plain room, or from warren 0.2, cannot be changed");
+  refuseUnless(line.place?.length, "not_changeable", "a message without a number, as in a plain room, cannot be changed");
   refuseUnless(line.revision < DELETED, "not_changeable", "the message was deleted; write a new one");
   if (text === undefined) return line;
   const size = utf8(text).length;

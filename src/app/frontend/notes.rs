@@ -1,5 +1,5 @@
 //! Builds the `notes` of a JSON answer: sentences about the side effects and limits of a command that changes
-//! a private room's roster (its list of devices and invitations). All frontends show them unchanged.
+//! a private room's roster. All frontends show them unchanged.
 
 use super::text;
 use crate::{
@@ -14,27 +14,9 @@ use crate::{
 /// The note for an ephemeral invitation.
 const EPHEMERAL: &str = "all holders of an ephemeral invitation are shut out when it expires or is closed";
 
-/// Returns the notes for a new invitation, mainly on older versions that cannot honour its terms.
-pub(super) fn for_new_invitation(
-    IssuedInvitation { role, terms, older_owners, .. }: &IssuedInvitation,
-) -> Vec<String> {
+/// Returns the notes for a new invitation.
+pub(super) fn for_new_invitation(IssuedInvitation { role, terms, .. }: &IssuedInvitation) -> Vec<String> {
     let mut notes = Vec::new();
-    for (applies, effect) in [
-        (terms.is_ephemeral, "makes permanent members of the holders of this invitation"),
-        // The invitation is valid for longer than older versions allow.
-        (terms.exceed_default_lifetime(), "shortens this invitation to 7 days"),
-    ] {
-        if applies && !older_owners.is_empty() {
-            notes.push(format!(
-                "an owner with warren 0.4 or older {effect}; upgrade these, which were not seen with a newer one: {}",
-                labels(older_owners)
-            ));
-        }
-    }
-    if terms.exceed_default_lifetime() && !terms.is_leaf {
-        notes
-            .push("a guest with warren 0.4 or older can use this invitation only in its first 7 days".into());
-    }
     if terms.is_ephemeral {
         notes.push(EPHEMERAL.into());
     }
@@ -218,8 +200,7 @@ pub(super) fn other_room_note(OtherRoom { room, devices, has_permissions }: &Oth
     )
 }
 
-/// Lists invitations, as in `3fa2c01b for bob, 77d0e5a9 for anybody`. Invitations for keepers, which store
-/// messages but cannot read them, are left out.
+/// Lists invitations, as in `3fa2c01b for bob, 77d0e5a9 for anybody`. Invitations for keepers are left out.
 fn invitations(all: &[OpenInvitation]) -> String {
     let label = |open: &OpenInvitation| {
         format!(

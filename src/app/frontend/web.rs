@@ -30,7 +30,6 @@ use sha1::{Digest, Sha1};
 use smol::Executor;
 
 // For `tests/fuzz`.
-#[doc(hidden)]
 pub use self::socket::{Frames, Next};
 use self::{compact::include_compact, sites::Sites, token::Token};
 use super::{

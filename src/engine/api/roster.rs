@@ -48,10 +48,9 @@ pub(crate) struct Device {
     pub(crate) is_online: bool,
     /// When this node last heard from the device, in seconds since 1970.
     pub(crate) last_seen: Option<u32>,
-    /// Whether the device ran version 0.2 or 0.3 when it was last connected, and so cannot follow a change of
-    /// the owners' key.
+    /// Whether the device ran a warren that is too old for private rooms when it was last connected.
     pub(crate) is_old: bool,
-    /// The device's version of warren. A version before 0.5 is known only while the device is connected.
+    /// The device's version of warren.
     pub(crate) version: Option<String>,
     /// The number of the device's messages that no other member had, as of its latest announcement.
     pub(crate) backlog: Option<u64>,
@@ -181,8 +180,6 @@ pub(crate) struct IssuedInvitation {
     pub(crate) id: InvitationId,
     pub(crate) role: Role,
     pub(crate) terms: Terms,
-    /// The other owners that may run a release before 0.5.
-    pub(crate) older_owners: Vec<Device>,
 }
 
 /// Wraps a part of a command or an answer, so that a build without private rooms has no code for it.
@@ -400,8 +397,8 @@ pub(crate) enum RosterChange {
     Planned {
         remove: Vec<PeerId>,
         keep: Vec<PeerId>,
-        /// Whether the recovery code is from warren 0.4. Such a code is not tied to the first key of the
-        /// room's owners, so a new machine cannot use it to verify the roster.
+        /// Whether the recovery code is of the first kind, which is not tied to the first key of the room's
+        /// owners, so a new machine cannot use it to verify the roster.
         is_old_code: bool,
     },
     /// A recovery code was created. Members learn of it even if this node cannot store the change, so the code

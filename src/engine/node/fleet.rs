@@ -501,9 +501,9 @@ impl Node {
         let (leaves, rooms) = self.leaves_and_rooms()?;
         let secret = leaves.hub.invite(&room, group, terms, rooms)?;
         rooms.bridge().ok_or(NOT_BUILT)?.track_prefixes(&room);
-        let issue = invitation_id(&secret).ok().map(|id| {
-            if_private(IssuedInvitation { id, role: secret.role, terms, older_owners: Vec::new() })
-        });
+        let issue = invitation_id(&secret)
+            .ok()
+            .map(|id| if_private(IssuedInvitation { id, role: secret.role, terms }));
         Ok(Answer::Invitation {
             invitation: Invitation { room, addrs, secret: Some(secret) },
             is_local: self.connectivity().is_local_only(&self.meeting),

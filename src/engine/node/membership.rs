@@ -215,7 +215,7 @@ impl Node {
             Command::Invite { room, role, name: guest, terms } => {
                 let invited = self.invite(room, role, guest.as_ref(), terms, client);
                 invited.map(|(invitation, room_existed)| Answer::Invitation {
-                    issue: describe_invitation(&self.rooms, &invitation, terms).map(if_private),
+                    issue: describe_invitation(&invitation, terms).map(if_private),
                     invitation,
                     is_local: self.connectivity().is_local_only(&self.meeting),
                     room_existed,
@@ -468,17 +468,12 @@ impl Node {
 }
 
 /// Describes a new invitation to a private room for the owner that has made it.
-pub(super) fn describe_invitation(
-    rooms: &Rooms,
-    invitation: &Invitation,
-    terms: Terms,
-) -> Option<IssuedInvitation> {
+pub(super) fn describe_invitation(invitation: &Invitation, terms: Terms) -> Option<IssuedInvitation> {
     if !features::PRIVATE.is_built {
         return None;
     }
     let secret = invitation.secret.as_ref()?;
-    let older_owners = rooms.membership().private().owners_without_terms(&invitation.room);
     // An invitation that names a device is for one use, too.
     let terms = Terms { is_once: terms.is_once || secret.needs_owner, ..terms };
-    Some(IssuedInvitation { id: invitation_id(secret).ok()?, role: secret.role, terms, older_owners })
+    Some(IssuedInvitation { id: invitation_id(secret).ok()?, role: secret.role, terms })
 }

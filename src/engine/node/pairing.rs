@@ -213,7 +213,7 @@ impl Node {
         // The invitation's ID, by which it is revoked if the pairing ends without using it.
         let unused_invitation = invitation
             .as_ref()
-            .and_then(|invitation| describe_invitation(&self.rooms, invitation, Terms::PAIRED))
+            .and_then(|invitation| describe_invitation(invitation, Terms::PAIRED))
             .map(|issue| issue.id);
         let greeting = Greeting::compose(&name, &request.permissions, invitation.as_ref());
         let wait = request.wait;

@@ -86,8 +86,7 @@ impl Node {
     /// Removes members from a room.
     ///
     /// A command that `is_remote`, from the web page or from a peer that controls this node, must not remove
-    /// another owner. With `is_forced`, an owner is removed even if devices with warren 0.3 or earlier would
-    /// stay behind with that owner.
+    /// another owner. With `is_forced`, an owner is removed even if some devices are too old to follow.
     pub(super) fn remove_members(
         &mut self,
         room: &Room,

@@ -3,7 +3,7 @@
 //!
 //! - In memory, `log` holds the messages, and `ledger` records which messages of each author have arrived.
 //! - On disk, `database` is the SQLite file, and `archive` runs it on a thread of its own. `disk` reads the
-//!   files that warren 0.2 and 0.3 wrote.
+//!   files that preceded the database.
 //! - On the network, `service` and `schedule` start an exchange, in which two neighbours compare their
 //!   histories. `exchange` runs the protocols of `numbers` and `sync` on its stream.
 

@@ -1,10 +1,5 @@
 //! Invitations for one use or for a chosen time, and revoking a single one.
 
-use std::{
-    io::{BufRead, BufReader, Write},
-    os::unix::net::UnixListener,
-};
-
 use super::*;
 
 fn open(node: &mut Node) -> Vec<String> {
@@ -58,9 +53,9 @@ fn an_invitation_ends_after_its_time_whatever_its_text_says() {
     assert!(guest.ask("join", &[("room", &line)]).text("message").contains("expired"));
     guest.done("join", &[("room", &line.replace("&t=1", ""))]);
     until_shut_out(&guest);
-    assert!(run(&pi, "invite --for 1y family").stderr.contains("first 7 days"));
+    output(&pi, "invite --for 1y family");
     assert!(output(&pi, "members").contains("until 20"), "the date has its year");
-    assert!(typed(&mut pi, "/invite --once --for 1y --as bob").contains("first 7 days"));
+    assert!(typed(&mut pi, "/invite --once --for 1y --as bob").contains("an owner has to be online"));
 }
 
 #[test]
@@ -148,21 +143,4 @@ fn a_room_that_a_script_creates_has_a_recovery_code() {
     }
     output(&pi, "invite --private --no-recovery-code e");
     assert!(output(&pi, "members --json e").contains(r#""hasRecoveryCode":false"#));
-}
-
-#[test]
-fn an_older_node_is_not_asked_for_what_it_would_get_wrong() {
-    let dir = Dir::new();
-    let listener = UnixListener::bind(dir.path("old")).expect("binds");
-    std::thread::spawn(move || {
-        for mut stream in listener.incoming().flatten() {
-            BufReader::new(&stream).read_line(&mut String::new()).expect("a command");
-            writeln!(stream, r#"{{"event":"error","id":1,"error":"bad_command","message":"unknown"}}"#)
-                .expect("sent");
-        }
-    });
-    for [command, word] in [["invite", "--once"], ["revoke", "0123abcd"]] {
-        let ended = finish(&dir, &[command, "--control", &dir.path("old"), word]);
-        assert!(ended.code == Some(1) && ended.stderr.contains("0.5 or later"), "{ended:?}");
-    }
 }

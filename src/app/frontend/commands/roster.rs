@@ -26,9 +26,8 @@ use crate::{
 };
 
 pub(super) const ROSTER_NAME_OPTION: Spec = option("as", "name", "").json_field("as").in_chat();
-pub(super) const FORCE: Spec = switch("force", "act although members with warren 0.2 or 0.3 cannot follow")
-    .json_field("force")
-    .in_chat();
+pub(super) const FORCE: Spec =
+    switch("force", "act although some members run a warren that is too old").json_field("force").in_chat();
 pub(super) const MEMBER: Spec =
     operand("peer", "name in the room, contact, nickname or peer ID").json_field("nick");
 
@@ -282,7 +281,7 @@ pub(super) fn entry(item: &JsonValue) -> String {
     } else {
         date_with_prefix("lastSeenMs", "last seen ").unwrap_or("not seen here".into())
     };
-    let old = if item.has("old") { ", before 0.4" } else { "" };
+    let old = if item.has("old") { ", needs an upgrade" } else { "" };
     let kind = ["once", "ephemeral"]
         .into_iter()
         .find(|kind| item.has(kind))

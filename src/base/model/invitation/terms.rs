@@ -49,11 +49,6 @@ impl Terms {
     pub(crate) fn differ_from_default(self) -> bool {
         self != Terms::default()
     }
-
-    /// Whether the invitation lasts longer than the default.
-    pub(crate) fn exceed_default_lifetime(self) -> bool {
-        self.lifetime.unwrap_or_default().0 > Lifetime::default().0
-    }
 }
 
 impl Lifetime {

@@ -44,6 +44,9 @@ use crate::base::{
     model::{DiskKeep, Room, dating::Steady},
 };
 
+/// Bytes of waiting messages beyond which they are written at once.
+const HISTORY_SAVE_BYTES: usize = 256 * 1024;
+
 /// How long a message for which nobody waits stays uncommitted, so that the next messages share its commit.
 const COMMIT_DELAY: Duration = Duration::from_secs(1);
 
@@ -247,7 +250,7 @@ impl<A, W> Archive<A, W> {
             return false;
         }
         // The limit shrinks when memory is short.
-        let limit_by_memory = limits::HISTORY_SAVE_BYTES.saturating_add(memory::window());
+        let limit_by_memory = HISTORY_SAVE_BYTES.saturating_add(memory::window());
         self.unwritten_bytes > self.max_unwritten_bytes.min(limit_by_memory)
     }
 
@@ -295,7 +298,7 @@ impl<A, W> Archive<A, W> {
             writes.pending_bytes += bytes;
             self.unwritten_bytes += bytes;
             self.uncommitted_bytes += size;
-            let due = if self.uncommitted_bytes > limits::HISTORY_SAVE_BYTES || self.is_behind() {
+            let due = if self.uncommitted_bytes > HISTORY_SAVE_BYTES || self.is_behind() {
                 now
             } else if self.keep.is_lazy && is_retained {
                 (now + RETAINED_COMMIT_DELAY).max(self.last_commit_or_failure + RETAINED_COMMIT_INTERVAL)

@@ -173,8 +173,7 @@ impl Database {
         self.space.max_retained_bytes()
     }
 
-    /// Commits the open transaction, together with `steady`: this node's count of the milliseconds for which
-    /// it has been running. An error discards the transaction.
+    /// Commits the open transaction, together with the steady time. An error discards the transaction.
     pub(crate) fn commit(&mut self, steady: Steady) -> io::Result<()> {
         self.commit_transaction(steady)?;
         // The transaction is stored whatever becomes of these steps, which are repeated later.

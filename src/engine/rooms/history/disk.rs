@@ -1,8 +1,7 @@
 //! Reads the files in which 0.2 and 0.3 stored a history, so that a node can import them into its database.
-//! The writer is in `compat/v0_2/history_files.rs`.
 //!
-//! The directory may contain other files. A file counts as warren's only if both its name and its first
-//! message match. Damaged messages are skipped and reported.
+//! The directory may contain other files. A file counts as warren's only if both its name and its first line
+//! match. Damaged messages are skipped and reported.
 //!
 //! ```text
 //!   00000007.log     "warren history 1\n", then each message:
@@ -58,7 +57,7 @@ pub(crate) fn own_files(dir: &Path, faults: &FaultList) -> io::Result<Vec<u32>> 
     for number in numbers {
         let path = path(dir, number);
         let name = path.display();
-        // Only the first message is read, since a user's file may be large.
+        // Only the first line is read, since a user's file may be large.
         let first_message = store::read(&path, MAGIC.len() as u64);
         if !first_message.as_ref().is_ok_and(|first_message| first_message == MAGIC) {
             if let Err(e) = first_message

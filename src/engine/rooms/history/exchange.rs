@@ -133,8 +133,7 @@ impl Ended {
 }
 
 /// Runs the initiator's side of an exchange. What the peer sends is added to `ended`, even if the exchange
-/// fails later. A `link` is a channel through which this task reads the history from the node's loop. With
-/// one, the offer only names the window, and its messages are read when they are needed.
+/// fails later. The offer only names the window, whose messages are read through `link` when they are needed.
 ///
 /// Each round of the loop is one pair of greetings. The sides greet once if they compare only by time. If a
 /// comparison by numbers follows the first greeting, they greet a second time, and then compare only the rest
@@ -142,7 +141,7 @@ impl Ended {
 pub(super) async fn ask(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     Offer { topic, since, mut own, pass }: Offer,
-    link: Option<Link>,
+    link: Link,
     ended: &mut Ended,
 ) -> io::Result<()> {
     let sweep = ended.sweep.unwrap_or(Sweep::ALL);
@@ -155,17 +154,16 @@ pub(super) async fn ask(
         let only_unnumbered = sent_retained_ids.is_some();
         // The window's messages are not needed for a greeting that is known to lead to a comparison by
         // numbers.
-        if let Some(link) = &link
-            && (only_unnumbered || !link.has_compared_by_numbers)
-        {
+        if only_unnumbered || !link.has_compared_by_numbers {
             let max_window_bytes = link.max_window_bytes;
             let need = Need::Window { window, max_window_bytes, has_retained, only_unnumbered };
             DataResponse { selection: own, keys, .. } = link.get(&ended.room, ended.peer, need).await?;
         }
         let mut hello = Hello::new(&topic, since, has_retained, &pass).with_selection(&own);
         // Only the first greeting requests a comparison by numbers.
-        let numbers_link = if only_unnumbered { None } else { link.as_ref() };
-        hello.request = numbers_link.map(|link| link.request.clone()).unwrap_or_default();
+        if !only_unnumbered {
+            hello.request.clone_from(&link.request);
+        }
         write(&mut stream, hello.clone()).await?;
         let answer: Hello = read_with_timeout(&mut stream).await?;
         if !pass.accepts(&answer.proof) {
@@ -173,32 +171,30 @@ pub(super) async fn ask(
         }
         ended.window = answer.window();
         ended.wants_retained = answer.wants_retained;
-        match numbers_link {
-            Some(link) if !hello.request.is_empty() && !answer.request.is_empty() => {
-                own = Remembered::default();
-                sent_retained_ids =
-                    Some(by_numbers::compare(&mut stream, link, (answer.request, window), ended).await?);
-                if ended.has_more_by_numbers() {
-                    if !sweep.is_first_exchange() {
-                        return stream.close().await;
-                    }
-                    // The first exchange of a sweep fetches the unnumbered messages too, since an author
-                    // wrote those before its numbered ones. Retained values wait for the last exchange, or
-                    // they would overtake the messages.
-                    window.only_fetches = true;
-                    has_retained = false;
-                }
+        if hello.request.is_empty() || answer.request.is_empty() {
+            if !only_unnumbered && link.has_compared_by_numbers {
+                // One side no longer compares by numbers, as after a member has become a keeper. So the greeting
+                // wrongly lacked the window's messages. The next exchange greets the peer with them.
+                return Err(io::ErrorKind::InvalidInput.into());
             }
-            // The peer has compared by numbers before, but has gone back to an older version. So the greeting
-            // wrongly lacked the window's messages. The next exchange greets it with them.
-            Some(link) if link.has_compared_by_numbers => return Err(io::ErrorKind::InvalidInput.into()),
-            _ => break (hello, answer),
+            break (hello, answer);
+        }
+        own = Remembered::default();
+        sent_retained_ids =
+            Some(by_numbers::compare(&mut stream, &link, answer.request, window, ended).await?);
+        if ended.has_more_by_numbers() {
+            if !sweep.is_first_exchange() {
+                return stream.close().await;
+            }
+            // The first exchange of a sweep fetches the unnumbered messages too, since an author wrote those
+            // before its numbered ones. Retained values wait for the last exchange, or they would overtake the
+            // messages.
+            window.only_fetches = true;
+            has_retained = false;
         }
     };
     let hello = &hello;
-    if let Some(sent_retained_ids) = sent_retained_ids
-        && let Some(link) = link
-    {
+    if let Some(sent_retained_ids) = sent_retained_ids {
         own.leave_out_sent(&sent_retained_ids, link.began);
     }
     if sweep.is_first_exchange()
@@ -241,8 +237,8 @@ fn would_select_differently(own: &Remembered, since: Timestamp, peer_window: &Wi
         return true;
     }
     match peer_window.terms {
-        // A peer without terms runs warren 0.2, and compares all its messages at once.
-        None => !own.matches_v0_2,
+        // A peer without terms compares all its messages at once.
+        None => !own.matches_without_terms,
         // The peer selects fewer messages if its budget is below the bytes that the room takes here.
         Some(terms) => terms.budget < own.cost,
     }
@@ -270,46 +266,42 @@ async fn run_steps(
 /// sides request it, they compare by numbers and greet again, before they compare by time.
 pub(super) async fn respond(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
-    hello: &Hello,
-    Offer { topic, since, mut own, pass }: Offer,
-    link: Option<Link>,
+    mut hello: Hello,
+    Offer { topic, since, own, pass }: Offer,
+    link: Link,
     ended: &mut Ended,
 ) -> io::Result<()> {
-    let mut hello = hello.clone();
     let has_retained = own.has_retained;
     ended.window = hello.window();
     ended.wants_retained = hello.wants_retained;
-    let mut keys = Vec::new();
-    if let Some(link) = link {
-        let compares_by_numbers = !hello.request.is_empty() && !link.request.is_empty();
-        let mut sent_retained_ids = Vec::new();
-        if compares_by_numbers {
-            let mut answer = Hello::new(&topic, since, has_retained, &pass).with_selection(&own);
-            answer.request.clone_from(&link.request);
-            write(&mut stream, answer).await?;
-            sent_retained_ids =
-                by_numbers::compare(&mut stream, &link, (hello.request, ended.window), ended).await?;
-            hello = match read_with_timeout(&mut stream).await {
-                // The peer fetches the rest of the messages in another exchange.
-                Err(_) if ended.has_reached_send_limit => return stream.close().await,
-                read => read?,
-            };
-        }
-        // The messages are selected on the peer's terms, but the answer states this node's own terms.
-        let peer_window = hello.window();
-        let own_terms = own.window.terms;
-        let need = Need::Window {
-            window: Window { until: peer_window.until, terms: peer_window.terms, ..own.window },
-            max_window_bytes: peer_window.bytes + peer_window.max_surplus_bytes(),
-            // Retained values that the peer does not want would only shorten the window.
-            has_retained: has_retained && hello.wants_retained,
-            only_unnumbered: compares_by_numbers,
+    let compares_by_numbers = !hello.request.is_empty() && !link.request.is_empty();
+    let mut sent_retained_ids = Vec::new();
+    if compares_by_numbers {
+        let mut answer = Hello::new(&topic, since, has_retained, &pass).with_selection(&own);
+        answer.request.clone_from(&link.request);
+        write(&mut stream, answer).await?;
+        sent_retained_ids =
+            by_numbers::compare(&mut stream, &link, hello.request, ended.window, ended).await?;
+        hello = match read_with_timeout(&mut stream).await {
+            // The peer fetches the rest of the messages in another exchange.
+            Err(_) if ended.has_reached_send_limit => return stream.close().await,
+            read => read?,
         };
-        DataResponse { selection: own, keys, .. } = link.get(&ended.room, ended.peer, need).await?;
-        own.window.terms = own_terms;
-        if compares_by_numbers {
-            own.leave_out_sent(&sent_retained_ids, link.began);
-        }
+    }
+    // The messages are selected on the peer's terms, but the answer states this node's own terms.
+    let peer_window = hello.window();
+    let own_terms = own.window.terms;
+    let need = Need::Window {
+        window: Window { until: peer_window.until, terms: peer_window.terms, ..own.window },
+        max_window_bytes: peer_window.bytes + peer_window.max_surplus_bytes(),
+        // Retained values that the peer does not want would only shorten the window.
+        has_retained: has_retained && hello.wants_retained,
+        only_unnumbered: compares_by_numbers,
+    };
+    let DataResponse { selection: mut own, mut keys, .. } = link.get(&ended.room, ended.peer, need).await?;
+    own.window.terms = own_terms;
+    if compares_by_numbers {
+        own.leave_out_sent(&sent_retained_ids, link.began);
     }
     let hello = &hello;
     let mut answer = Hello::new(&topic, since, has_retained, &pass).with_selection(&own);

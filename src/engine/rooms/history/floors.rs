@@ -1,7 +1,7 @@
 //! A summary of the runs that a history has forgotten. The room's ledger consults the summary so that the
 //! messages of those runs are not delivered a second time.
 //!
-//! A message is below its author's **floor** if its run's ID is at most the greatest forgotten ID, and the
+//! A message is below its author's floor if its run's ID is at most the greatest forgotten ID, and the
 //! message was written no later than the last forgotten message. Neither test is enough alone: a clock that
 //! is set back gives new runs lower IDs, and the steady time stands still while the node is off. A floor may
 //! cover too much: it also covers older messages that never arrived.

@@ -1,4 +1,4 @@
-//! The fuzz targets of `tests/fuzz` for exchanges, and for the history files of 0.2 and 0.3.
+//! The fuzz targets of `tests/fuzz` for exchanges, and for the history files that are imported.
 
 pub(crate) mod numbered;
 
@@ -11,7 +11,8 @@ use super::{
     Key, disk,
     exchange::{self, Ended, Offer},
     limits,
-    log::{Entry, History},
+    link::{DataRequest, DataResponse, Link, Need},
+    log::{Entry, History, Remembered},
     pass::Pass,
     sync::{Hello, Initiator, Responder, Step},
     window::{Terms, Window},
@@ -87,14 +88,37 @@ pub(crate) fn stream(input: &[u8]) -> bool {
     let history = history(&room, 4 * MESSAGES);
     let [mut asked, mut answered] = [(); 2].map(|()| Ended::new(peer(2), room.clone(), None, now));
     // An exchange may end with an error.
-    let _ = block_on(exchange::ask(script(input), offer(&history, whole(), usize::MAX), None, &mut asked));
+    let _ = with_link(&history, |link| exchange::ask(script(input), offer(whole()), link, &mut asked));
     let mut stream = script(input);
     let Ok(hello) = block_on(exchange::read::<Hello>(&mut stream)) else { return false };
     let window = hello.window();
-    let offer = offer(&history, window, window.bytes + window.max_surplus_bytes());
-    let result = block_on(exchange::respond(&mut stream, &hello, offer, None, &mut answered));
+    let is_valid = hello.room().is_some() && window.terms.is_some();
+    let result =
+        with_link(&history, |link| exchange::respond(stream, hello, offer(window), link, &mut answered));
     assert!([asked, answered].iter().all(|ended| ended.envelopes.concat().len() < input.len()));
-    result.is_ok() && hello.room().is_some() && window.terms.is_some()
+    result.is_ok() && is_valid
+}
+
+/// Runs one side of an exchange by time, and answers its requests from `history`.
+fn with_link<F: Future>(history: &History, side: impl FnOnce(Link) -> F) -> F::Output {
+    let (requests, receiver) = async_channel::unbounded();
+    let link = Link {
+        requests,
+        request: Vec::new(),
+        has_compared_by_numbers: false,
+        max_window_bytes: usize::MAX,
+        began: 0,
+    };
+    let supply = async {
+        while let Ok(DataRequest { room, need, answer, .. }) = receiver.recv().await {
+            if let Need::Window { window, max_window_bytes, has_retained, .. } = need {
+                let selection = history.window(&room, window, max_window_bytes, has_retained);
+                // The exchange may have ended.
+                let _ = answer.send(DataResponse { selection, ..DataResponse::default() });
+            }
+        }
+    };
+    block_on(futures::future::join(side(link), supply)).0
 }
 
 /// Returns the first messages of an initiator that has fewer messages than the responder, and of one that has
@@ -102,7 +126,7 @@ pub(crate) fn stream(input: &[u8]) -> bool {
 pub(crate) fn samples() -> Vec<Vec<u8>> {
     let sample = |count| {
         let room: Room = parsed("den");
-        let mut own = offer(&history(&room, count), whole(), usize::MAX).own;
+        let mut own = history(&room, count).window(&room, whole(), usize::MAX, true);
         own.evicted = vec![1; 16];
         let hello = Hello::new(&room, Timestamp::default(), true, &Pass::default()).with_selection(&own);
         let side = Initiator::new(&hello, &hello, own.since(Timestamp::default(), true));
@@ -114,13 +138,12 @@ pub(crate) fn samples() -> Vec<Vec<u8>> {
 
 fn whole() -> Window {
     let terms = Terms { budget: HISTORY_BYTES, is_keeper: false, since: Timestamp::default() };
-    Window { terms: Some(terms), ..Window::decode(&[], terms.since) }
+    Window { terms: Some(terms), ..Window::unlimited() }
 }
 
-fn offer(history: &History, window: Window, most: usize) -> Offer {
-    let topic = parsed("den");
-    let own = history.window(&topic, window, most, true);
-    Offer { topic, since: Timestamp::default(), own, pass: Pass::default() }
+fn offer(window: Window) -> Offer {
+    let own = Remembered::with_window_only(window, true);
+    Offer { topic: parsed("den"), since: Timestamp::default(), own, pass: Pass::default() }
 }
 
 fn entries(room: &Room, count: u64) -> Vec<Entry> {
@@ -135,12 +158,12 @@ fn history(room: &Room, count: u64) -> History {
         let data = number.to_be_bytes();
         // Some messages have the same timestamp.
         let time = Timestamp::from_ms(now.ms() + number / 3);
-        history.insert(
-            room,
-            Key { subject: number % 7, ..Key::new(&author, time, message_id(&data)) },
-            &data,
-            now,
-        );
+        let key = Key { subject: number % 7, ..Key::new(&author, time, message_id(&data)) };
+        let entry = Entry::new(key, Some(data.into()));
+        if entry.subject != 0 {
+            history.retain(room, entry.clone());
+        }
+        history.put(room, entry);
     }
     history
 }

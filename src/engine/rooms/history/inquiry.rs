@@ -21,7 +21,7 @@ use libp2p::{PeerId, Stream, StreamProtocol};
 
 use super::{limits, version::Version};
 use crate::{
-    base::{mutex::Mutex, timeout::io_timeout},
+    base::timeout::io_timeout,
     net::protocols::{Caller, Protocol, StreamEvent, Streams, frame},
 };
 
@@ -37,9 +37,8 @@ const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/version/1.0.0");
 /// Sends questions to peers, and serves theirs.
 pub(crate) struct Inquiries {
     protocol: Protocol<Option<Step>>,
-    /// The event that [`Self::wait`] has received, until the caller takes it. The mutex only keeps `Rooms`
-    /// `Sync`.
-    pub(crate) step: Mutex<Option<Step>>,
+    /// The event that [`Self::wait`] has received, until the caller takes it.
+    pub(crate) step: Option<Step>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -63,17 +62,14 @@ pub(crate) enum Step {
 impl Inquiries {
     /// `is_offered`: whether this node keeps retained values, and so answers questions.
     pub(crate) fn new(streams: &Streams, is_offered: bool) -> Self {
-        Inquiries {
-            protocol: Protocol::new(streams, PROTOCOL, MAX_SERVED_QUESTIONS, is_offered),
-            step: Mutex::default(),
-        }
+        Inquiries { protocol: Protocol::new(streams, PROTOCOL, MAX_SERVED_QUESTIONS, is_offered), step: None }
     }
 
     /// Waits until [`Self::step`] holds an event.
     pub(crate) async fn wait(&mut self) {
-        while self.step.get_mut().is_none() {
+        while self.step.is_none() {
             match self.protocol.next().await {
-                StreamEvent::Done(step) => *self.step.get_mut() = step,
+                StreamEvent::Done(step) => self.step = step,
                 StreamEvent::Inbound(caller, mut stream) => {
                     let read = async move {
                         let question = frame::read(&mut *stream, INQUIRY_BYTES);

@@ -3,14 +3,11 @@
 use std::time::Duration;
 
 use crate::{
-    base::model::limits::ROOMS,
     engine::rooms::limits::{ENVELOPE_BYTES, HISTORY_SYNC_BYTES},
-    net::{
-        connections::limits::CONNECTION_YOUNG, gossip::limits::PUBLISH_PATIENCE, limits::STREAMS_PER_PEER,
-    },
+    net::{gossip::limits::PUBLISH_PATIENCE, limits::STREAMS_PER_PEER},
 };
 
-/// Maximum number of messages that 0.2 keeps of a room, and so the most that one exchange compares.
+/// Maximum number of messages that one exchange compares. Both sides must use the same number.
 pub(crate) const HISTORY_ENTRIES: usize = 5000;
 
 /// Maximum number of messages and retained values in one window.
@@ -40,8 +37,7 @@ pub(crate) const EVICTION_DIVISOR: usize = 32;
 /// 40 bytes each.
 pub(crate) const HISTORY_FORMER_AUTHORS: usize = 2048;
 
-/// Maximum number of retained values that 0.2 keeps of a room, and so the most that are compared with it.
-/// Later versions limit only their bytes.
+/// Maximum number of retained values that are compared with a peer without terms.
 pub(crate) const RETAINED_SUBJECTS: usize = 1000;
 
 /// Maximum number of neighbours that a node asks for a subject's version before it writes a retained value.
@@ -55,8 +51,8 @@ pub(crate) const INQUIRY_PATIENCE: Duration = Duration::from_secs(3);
 /// How long the value waits for the other answers after the first one.
 pub(crate) const INQUIRY_GRACE: Duration = Duration::from_millis(500);
 
-/// How long the answers also apply to further values of the subject, so that values which are piped in
-/// message by message do not each wait for answers.
+/// How long the answers also apply to further values of the subject, so that values which are piped in line
+/// by line do not each wait for answers.
 pub(crate) const INQUIRY_VALID: Duration = INQUIRY_PATIENCE.saturating_add(INQUIRY_GRACE);
 
 /// How long a neighbour that gave no answer is not asked again, so that it does not delay each value.
@@ -75,10 +71,6 @@ pub(crate) const LONE_RECENT: Duration = Duration::from_secs(60);
 
 /// Minimum interval between two warnings that retained values were evicted.
 pub(crate) const RETAINED_REPORT: Duration = Duration::from_secs(10);
-
-/// Bytes of the random nonce of each side of an exchange. It keeps a peer from crafting a message that fits a
-/// fingerprint.
-pub(crate) const HISTORY_NONCE_BYTES: usize = 16;
 
 /// Maximum bytes of the ranges in one step of an exchange. `negentropy` demands at least 4096.
 pub(crate) const HISTORY_RANGE_BYTES: u64 = 32 * 1024;
@@ -101,15 +93,11 @@ pub(crate) const HISTORY_PUSH_BYTES: usize = 256 * 1024;
 /// sending them all takes 20.
 pub(crate) const HISTORY_STEPS: usize = 64;
 
-/// How long a message may wait before it is written to disk with `--sync lazy`, or to the files of 0.2. That
-/// makes at most six small writes an hour, and none in a silent room.
+/// How long a message may wait before it is written to disk with `--sync lazy`. That makes at most six small
+/// writes an hour, and none in a silent room.
 pub(crate) const HISTORY_SAVE: Duration = Duration::from_secs(10 * 60);
 
-/// Bytes of waiting messages beyond which they are written at once.
-pub(crate) const HISTORY_SAVE_BYTES: usize = 256 * 1024;
-
-/// The number of history files in the format of 0.2 at which they are compacted. For a large history, the
-/// limit is instead four times the number of files that the history would fill.
+/// The number of files from which on the writers of the format that `disk.rs` imports compacted them.
 pub const HISTORY_FILES: usize = 32;
 
 /// Maximum number of messages by which a page may exceed its limit in order to include all messages of its
@@ -121,23 +109,12 @@ pub(crate) const HISTORY_PAGE_SURPLUS: usize = 16 * 1024;
 /// / HISTORY_PAGE_MESSAGE_BYTES)` messages, with the value of `--keep-bytes`.
 pub(crate) const HISTORY_PAGE_MESSAGE_BYTES: usize = 256;
 
-/// Maximum number of concurrent exchanges that this node begins. Each has a stream and a task, and takes up
-/// to 2 MB: the IDs of a room, and [`HISTORY_SYNC_BYTES`].
-pub(crate) const HISTORY_OWN: usize = 2;
-
 /// Maximum number of concurrent exchanges that peers begin. Each takes up to 1 MB: the IDs, and
 /// [`HISTORY_PUSH_BYTES`].
 pub const HISTORY_EXCHANGES: usize = 4;
 
 /// One peer cannot take all slots.
 const _: () = assert!(HISTORY_EXCHANGES > STREAMS_PER_PEER);
-
-/// Maximum number of exchanges whose messages wait to be validated. At this number, no other exchange begins.
-pub(crate) const HISTORY_RECEIVED: usize = 2;
-
-/// How long an exchange that a peer has begun keeps its slot, if all slots are taken and another peer needs
-/// one.
-pub(crate) const HISTORY_SLOT: Duration = Duration::from_secs(5);
 
 /// Maximum duration of an exchange: enough for 1 MB at 128 kbit/s.
 pub(crate) const HISTORY_TIMEOUT: Duration = Duration::from_secs(64);
@@ -149,9 +126,6 @@ pub(crate) const HISTORY_PATIENCE: Duration = Duration::from_secs(15);
 /// 32 kB, and twice that passes in time at 64 kbit/s.
 pub(crate) const HISTORY_HALVINGS: u8 = 5;
 
-/// How many times a window's size in bytes is halved while memory is short. It then has 128 kB.
-pub(crate) const LOW_MEMORY_HALVINGS: u8 = 3;
-
 const _: () = assert!((HISTORY_SYNC_BYTES - 2 * HISTORY_ENTRIES) >> HISTORY_HALVINGS > ENVELOPE_BYTES);
 
 /// How long a node that has nothing of a room yet fetches from one neighbour only. Others would send it the
@@ -161,28 +135,6 @@ pub(crate) const HISTORY_FIRST: Duration = Duration::from_secs(10);
 /// Maximum random delay before histories are compared with a new neighbour.
 pub(crate) const HISTORY_DELAY: Duration = Duration::from_secs(1);
 
-/// Of two new neighbours, the one with the greater peer ID begins the exchange. The other one waits this long
-/// and then begins one itself, since the first may be flooded with requests.
-pub(crate) const HISTORY_SECOND: Duration = Duration::from_secs(5);
-
-/// The additional delay of a node with more than `ROOM_LINKS` neighbours. By then most such connections are
-/// pruned.
-pub(crate) const SURPLUS_NEIGHBOUR_DELAY: Duration = CONNECTION_YOUNG.saturating_add(HISTORY_SECOND);
-
-/// The approximate pause before a failed exchange is repeated. It is twice as long after further failures.
-pub(crate) const HISTORY_RETRY: Duration = Duration::from_secs(2);
-
-/// The number of failures in a row after which a comparison with a neighbour is given up.
-pub(crate) const HISTORY_TRIES: u32 = 12;
-
-/// Interval between comparisons of a room's history with a random neighbour's. One costs 2 to 4 kB if the
-/// histories are equal.
-pub(crate) const HISTORY_INTERVAL: Duration = Duration::from_secs(10 * 60);
-
-/// While no message and no neighbour arrives, only one in so many of the regular comparisons is made. A
-/// missed message still shows in the number that its author's next announcement carries.
-pub(crate) const HISTORY_IDLE_ROUNDS: u8 = 18;
-
 /// How far behind the node's time may be if it was taken from a neighbour's message. Such a message can wait
 /// so long for this node after it got its timestamp.
 pub(crate) const BORROWED_TIME_LAG: Duration = PUBLISH_PATIENCE;
@@ -190,16 +142,6 @@ pub(crate) const BORROWED_TIME_LAG: Duration = PUBLISH_PATIENCE;
 /// Maximum number of fetched messages that are validated before other events get their turn. Each costs a
 /// check of a signature.
 pub(crate) const HISTORY_PER_TURN: usize = 8;
-
-/// The burst of exchanges that one peer may begin: one for each room that two nodes share. Each sorts up to
-/// [`HISTORY_ENTRIES`] IDs.
-pub(crate) const HISTORY_BURST: u32 = ROOMS as u32;
-
-/// The burst of exchanges that all peers together may begin. The peers' networks share it.
-pub(crate) const HISTORY_BURST_ALL: u32 = 2 * HISTORY_BURST;
-
-/// Interval at which [`HISTORY_BURST_ALL`] refills by one exchange.
-pub(crate) const HISTORY_PACE_ALL: Duration = Duration::from_secs(2);
 
 /// How long an exchange counts against the share of its peer's network.
 pub(crate) const HISTORY_PACE_PER_OWNER: Duration = Duration::from_secs(10);

@@ -22,8 +22,7 @@ pub(crate) enum Need {
     /// The messages for the peer's encoded wants, up to a number of bytes.
     Messages(Vec<u8>, usize),
     /// The stored messages in the exchange's window, as for [`Query::Window`](super::query::Query::Window).
-    /// `has_retained` adds the retained values, the current value of each subject. `only_unnumbered` selects
-    /// only the messages without a number.
+    /// `has_retained` adds the retained values. `only_unnumbered` selects only the messages without a number.
     Window { window: Window, max_window_bytes: usize, has_retained: bool, only_unnumbered: bool },
 }
 

@@ -12,8 +12,6 @@ mod comparing;
 mod last;
 mod queues;
 mod replacing;
-#[cfg(any(test, feature = "fuzzing"))]
-mod seeding;
 mod shares;
 mod shedding;
 
@@ -43,10 +41,10 @@ use crate::{
     engine::api::walk::Bookmark,
 };
 
-/// Memory that an entry takes beyond [`limits::HISTORY_ENTRY_BYTES`]. That constant has to keep its value
-/// from 0.3, because two neighbours that compare their histories use it to leave out the same messages. The
-/// real size is the sum of an `Entry` with an eighth of spare capacity, the two counters of its `Arc`, and 16
-/// bytes in `Log::offsets`.
+/// Memory that an entry takes beyond [`limits::HISTORY_ENTRY_BYTES`]. That constant must not change, because
+/// two neighbours that compare their histories use it to leave out the same messages. The real size is the
+/// sum of an `Entry` with an eighth of spare capacity, the two counters of its `Arc`, and 16 bytes in
+/// `Log::offsets`.
 const UNCOUNTED_BYTES: usize =
     size_of::<Entry>() / 8 * 9 + size_of::<[usize; 2]>() + 16 - limits::HISTORY_ENTRY_BYTES;
 
@@ -318,9 +316,7 @@ impl History {
                 log.evicted = Timestamp::default();
             }
         }
-        // Every room counts as joined here, so no retained value expires. But if there is space again, the
-        // call lets evicted values come back.
-        self.expire_retained(Timestamp::default(), &|_| true);
+        self.readmit_evicted_values();
     }
 
     /// Removes the messages and retained values of a room that this node has left.
@@ -395,27 +391,6 @@ impl Log {
             self.offsets = offsets;
         }
         self.offsets.push_back((offset, time));
-    }
-
-    /// Removes the messages with a timestamp before `since`.
-    fn expire(&mut self, since: Timestamp) {
-        let count = self.count_before(since);
-        for entry in self.entries.drain(..count) {
-            let size = entry.size();
-            self.bytes -= size;
-            if let Some(share) = self.authors.get_mut(&entry.author) {
-                share.entries -= 1;
-                share.bytes -= size;
-            }
-        }
-        if self.evicted < since {
-            self.evicted = Timestamp::default();
-        }
-        // This scans all authors, so it is done rarely.
-        if count > 0 && (self.entries.is_empty() || self.authors.len() > self.entries.len()) {
-            self.authors.retain(|_, share| share.entries > 0 || share.evicted_until >= since);
-            self.entries.shrink_to(2 * self.entries.len());
-        }
     }
 
     /// Drops the envelope of the entry at an index, and keeps its ID.

@@ -1,5 +1,5 @@
-//! Compares two members' histories by the numbers of their messages, as members do since release 0.4. This
-//! module has the encodings and chooses what to ask for, and `exchange/by_numbers.rs` does the I/O.
+//! Compares two members' histories by the numbers of their messages. This module has the encodings and
+//! chooses what to ask for, and `exchange/by_numbers.rs` does the I/O.
 //!
 //! Each side lists the numbers that it has of each run, and the other side answers with the ranges that it
 //! wants. This needs no clock, and its cost depends on what has changed since the two last compared, not on
@@ -16,10 +16,10 @@
 //! ```text
 //! request = id, changes, age           the checkpoint in the other's ledger; runs whose last message is older are not wanted
 //! runs    = id, changes, more, run*    in `ranges`: the checkpoint behind them, and 1 if more runs follow. Empty: no offer
-//! run     = author, run, age, bytes of chat, other bytes, count, (first number, messages) * count
+//! run     = author, run, age, bytes of chat, other bytes, count, (first number, length) * count
 //! wants   = after, want*               in `ranges`: nothing up to the timestamp `after` is wanted
-//! want    = author, run, first number, messages, 1 for chat only, age
-//! messages   = (age * 4 + 1 if exact + 2 if dated)*      in `ranges`, one for each of the step's `envelopes`
+//! want    = author, run, first number, length, 1 for chat only, age
+//! ages    = (age * 4 + 1 if exact + 2 if dated)*       in `ranges`, one for each of the step's `envelopes`
 //! ```
 //! Ages are milliseconds: see [`Dating`]. In a step with messages, `handled` is 1 if another one follows, and
 //! 2 if the rest is left for the next exchange.
@@ -138,9 +138,9 @@ pub(crate) fn decode_runs(mut bytes: &[u8], now: Steady) -> Vec<Offered> {
         let id = (author, run);
         let mut received_messages = Spans::default();
         received_messages.set_run(run);
-        for [number, messages] in (0..span_count).map_while(|_| varints(bytes)) {
+        for [number, count] in (0..span_count).map_while(|_| varints(bytes)) {
             received_messages.cover(
-                Span { first: SequenceNumber { run, number: number as u32 }, messages: messages as u32 },
+                Span { first: SequenceNumber { run, number: number as u32 }, messages: count as u32 },
                 u32::MAX,
             );
         }
@@ -159,10 +159,8 @@ pub(crate) fn decode_runs(mut bytes: &[u8], now: Steady) -> Vec<Offered> {
 pub(crate) fn decode_receipts(bytes: &[u8], author: Author, now: Steady) -> Vec<Offered> {
     let mut runs = decode_runs(bytes, now);
     runs.retain(|run| run.id.0 == author);
-    // A member with release 0.4 may have merged spans, and so list messages that never arrived. That is
-    // possible if the list has the maximum number of spans. Its first span is then no receipt.
+    // Decoding closes the holes of a list that has too many spans.
     for run in &mut runs {
-        run.received_messages.mark_inexact_if_full();
         run.received_messages.remove_inexact();
     }
     runs
@@ -238,8 +236,8 @@ pub(crate) fn encode_wants(wants: &[Want], after: Timestamp, now: Steady) -> Vec
     write_varints(&mut bytes, &[after.bits()]);
     for Want { run, numbers, only_chat, since } in wants.iter().take(MAX_WANTS) {
         let first = numbers.start.into();
-        let messages = numbers.len() as u64;
-        write_varints(&mut bytes, &[run.0, run.1, first, messages, (*only_chat).into(), age(*since, now)]);
+        let count = numbers.len() as u64;
+        write_varints(&mut bytes, &[run.0, run.1, first, count, (*only_chat).into(), age(*since, now)]);
     }
     bytes
 }
@@ -249,11 +247,11 @@ pub(crate) fn encode_wants(wants: &[Want], after: Timestamp, now: Steady) -> Vec
 pub(crate) fn decode_wants(mut bytes: &[u8], max_bytes: usize, now: Steady) -> Option<Query> {
     let [after] = varints(&mut bytes)?;
     let mut wants = Vec::<Want>::new();
-    while let Some([author, run, first, messages, only_chat, age]) = varints(&mut bytes)
+    while let Some([author, run, first, count, only_chat, age]) = varints(&mut bytes)
         && wants.last().is_none_or(|last| (last.run, last.numbers.end) <= ((author, run), first as u32))
         && wants.len() < MAX_WANTS
     {
-        let numbers = first as u32..(first as u32).saturating_add(messages as u32);
+        let numbers = first as u32..(first as u32).saturating_add(count as u32);
         wants.push(Want { run: (author, run), numbers, only_chat: only_chat != 0, since: time_of(age, now) });
     }
     Some(Query::Messages { wants, after: Timestamp::from_bits(after), max_bytes })
@@ -282,8 +280,8 @@ impl Offered {
             return 0;
         }
         // All messages are assumed to have the same size.
-        let fitting_messages = u64::from(message_count).saturating_mul(share_cap).div_ceil(bytes);
-        end.saturating_sub(fitting_messages as u32)
+        let fitting_count = u64::from(message_count).saturating_mul(share_cap).div_ceil(bytes);
+        end.saturating_sub(fitting_count as u32)
     }
 }
 

@@ -42,7 +42,7 @@ pub(crate) enum Write {
     Forget,
 }
 
-/// The node's decision about a message in a history file of warren 0.2 or 0.3.
+/// The node's decision about a message in a history file that is imported.
 #[derive(Debug)]
 #[allow(clippy::large_enum_variant, reason = "nearly all are messages, and none is kept")]
 pub(crate) enum Import {

@@ -42,8 +42,7 @@ pub(crate) struct RunOrder {
     has_changed: bool,
 }
 
-/// The evidence about when one run took place. A `Steady` time counts the milliseconds for which this node
-/// has been running.
+/// The evidence about when one run took place.
 #[derive(Clone, Copy, Debug)]
 struct RunTimes {
     author: Author,

@@ -1,6 +1,6 @@
-//! The record of a **run**: the messages that an author numbers from 0 after a start. It notes which messages
-//! have arrived and which were appended to the room's log. The ledger holds these records, and the database
-//! stores them. A record outlasts its messages, so that an expired message is not accepted again.
+//! The record of a [`Run`]. It notes which messages have arrived and which were appended to the room's log.
+//! The ledger holds these records, and the database stores them. A record outlasts its messages, so that an
+//! expired message is not accepted again.
 
 use std::time::Duration;
 
@@ -27,8 +27,7 @@ pub(crate) struct Run {
     /// Bytes of the history's memory budget that the run's messages have taken: first for chat, then for all
     /// other messages.
     pub(crate) bytes: [u64; 2],
-    /// When the run's first message was written. `Steady` is a time by this node's count of the milliseconds
-    /// for which it has been running.
+    /// When the run's first message was written.
     pub(crate) began: Steady,
     /// When the run's latest message was written.
     pub(crate) last_written_at: Steady,
@@ -68,7 +67,7 @@ pub(crate) struct UnseenStart {
     /// The number of those messages.
     #[prost(uint32, tag = "2")]
     pub(crate) messages: u32,
-    /// Those messages may have been written until this time. See [`Appended::unseen_until`].
+    /// The unseen messages may have been written until this time. See [`Appended::unseen_until`].
     #[prost(sint64, tag = "3")]
     pub(crate) until: i64,
 }

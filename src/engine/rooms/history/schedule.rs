@@ -26,6 +26,16 @@ use crate::{
     engine::rooms::limits::ORDER_TICK,
 };
 
+/// Maximum number of concurrent exchanges that this node begins. Each has a stream and a task, and takes up
+/// to 2 MB: the IDs of a room, and `HISTORY_SYNC_BYTES`.
+const HISTORY_OWN: usize = 2;
+
+/// The approximate pause before a failed exchange is repeated. It is twice as long after further failures.
+const HISTORY_RETRY: Duration = Duration::from_secs(2);
+
+/// The number of failures in a row after which a comparison with a neighbour is given up.
+const HISTORY_TRIES: u32 = 12;
+
 /// After an exchange that took less than this, a halved window is doubled again.
 const QUICK_EXCHANGE_TIME: Duration = Duration::from_secs(4);
 
@@ -76,7 +86,7 @@ impl Schedule {
     /// Returns when to call [`Self::next_due`].
     pub(super) fn next_timeout(&self) -> Option<Instant> {
         // If all slots are taken, an exchange in another room has to wait until one of them may be aborted.
-        let is_full = self.running.len() >= limits::HISTORY_OWN;
+        let is_full = self.running.len() >= HISTORY_OWN;
         let slot_free_at =
             if is_full { self.running.values().map(RunningExchange::preemptible_at).min() } else { None };
         let start_times =
@@ -170,7 +180,7 @@ impl Schedule {
         // Removing an exchange from `running` aborts it. If the room has none and all slots are taken, a slow
         // exchange in another room gives way. Without a slow one, nothing can begin.
         let has_freed_slot = self.running.remove(room).is_some();
-        if !has_freed_slot && self.running.len() >= limits::HISTORY_OWN {
+        if !has_freed_slot && self.running.len() >= HISTORY_OWN {
             let slow_room = self.running.iter().find(|(_, running)| is_slow(running))?.0.clone();
             self.running.remove(&slow_room);
         }
@@ -225,8 +235,7 @@ impl Schedule {
             self.running.remove(room);
         }
         let first_began = self.first_exchanges.get(room).copied().flatten();
-        let has_ended_at_once =
-            is_own && first_began.is_some_and(|began| now < began + limits::HISTORY_RETRY);
+        let has_ended_at_once = is_own && first_began.is_some_and(|began| now < began + HISTORY_RETRY);
         if ended.result.is_err() && has_ended_at_once {
             // A busy neighbour refuses at once. The next exchange then counts as the first.
             self.on_alone(room);
@@ -344,12 +353,12 @@ fn plan_retry(
     now: Instant,
 ) -> Option<PlannedExchange> {
     let failures = if has_new_messages { 1 } else { sweep.failures + 1 };
-    if failures >= limits::HISTORY_TRIES || error.kind() == io::ErrorKind::Unsupported {
+    if failures >= HISTORY_TRIES || error.kind() == io::ErrorKind::Unsupported {
         return None;
     }
     // The neighbour may have been busy with another exchange. The pause is random, from half to one and a
     // half times its nominal length.
-    let mut pause = (limits::HISTORY_RETRY * failures.min(2)).mul_f64(0.5 + fastrand::f64());
+    let mut pause = (HISTORY_RETRY * failures.min(2)).mul_f64(0.5 + fastrand::f64());
     // When a room forms, each node is briefly busy with its first exchange. Readers are waiting, so the retry
     // comes sooner.
     if sweep.is_awaited && failures <= HISTORY_QUICK_TRIES {

@@ -6,7 +6,10 @@
 
 mod rates;
 
-use std::{io, time::Instant};
+use std::{
+    io,
+    time::{Duration, Instant},
+};
 
 use libp2p::{PeerId, Stream, StreamProtocol};
 use smol::future;
@@ -29,6 +32,10 @@ use crate::{
     base::{model::Room, timeout::io_timeout},
     net::protocols::{Caller, Protocol, StreamEvent, Streams},
 };
+
+/// How long an exchange that a peer has begun keeps its slot, if all slots are taken and another peer needs
+/// one.
+const HISTORY_SLOT: Duration = Duration::from_secs(5);
 
 /// The protocol of exchanges. A peer offers it if its history is enabled.
 pub(crate) const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/history/1.0.0");
@@ -53,13 +60,12 @@ pub(crate) enum ExchangeResult {
 }
 
 impl Exchanges {
-    /// `is_history_enabled`: whether this node's history is enabled.
     pub(crate) fn new(streams: &Streams, is_history_enabled: bool) -> Self {
         let protocol = Protocol::new(streams, PROTOCOL, limits::HISTORY_EXCHANGES, is_history_enabled);
         Exchanges { protocol, schedule: Schedule::default(), is_history_enabled, rates: SyncRates::default() }
     }
 
-    /// Waits for the next event. Pass it to [`Self::on_event`].
+    /// Waits for the next event. Pass it to [`Self::handle`].
     pub(crate) async fn next(&mut self) -> StreamEvent<ExchangeResult> {
         self.protocol.next().await
     }
@@ -109,15 +115,8 @@ impl Exchanges {
         self.schedule.next_due(now)
     }
 
-    /// Like [`Self::begin`], but with the present time as an argument, and optionally a channel on which the
-    /// task asks the node's loop for parts of the history.
-    pub(crate) fn begin_at(
-        &mut self,
-        room: Room,
-        peer: PeerId,
-        (offer, link): (Offer, Option<Link>),
-        now: Instant,
-    ) {
+    /// Begins an exchange with a neighbour.
+    pub(crate) fn begin(&mut self, room: Room, peer: PeerId, offer: Offer, link: Link, now: Instant) {
         let (mut ended, aborted) = self.schedule.begin(room, peer, now);
         let stream = self.protocol.open(peer);
         self.protocol.spawn(async move {
@@ -134,13 +133,13 @@ impl Exchanges {
         });
     }
 
-    /// Like [`Self::on_event`], but optionally with a link through which the task reads the history.
+    /// Handles an event, and returns the exchange if it has ended. `offer` is this node's side for a peer
+    /// that has greeted. Without one, the peer is refused.
     pub(crate) fn handle(
         &mut self,
         event: StreamEvent<ExchangeResult>,
         now: Instant,
-        link: Option<Link>,
-        offer: impl FnOnce(&PeerId, &Room, &[u8]) -> Option<(Room, Offer)>,
+        offer: Option<(Room, Offer, Link)>,
     ) -> Option<Ended> {
         match event {
             StreamEvent::Inbound(caller, mut stream) => {
@@ -159,24 +158,19 @@ impl Exchanges {
             }
             StreamEvent::Done(ExchangeResult::Greeted(caller, hello, stream)) => {
                 let peer = caller.peer;
-                let topic = hello.room()?;
                 if !self.protocol.has_slot(caller) {
                     return None;
                 }
-                let (room, offer) = offer(&peer, &topic, &hello.proof)?;
+                let (room, offer, link) = offer?;
                 // The task's result if it loses its slot to another peer.
                 let displaced = ExchangeResult::Ended(Ended::new(peer, room.clone(), None, now));
                 let mut ended = self.schedule.answer(room, peer, now)?;
-                // With a link, the window is recorded later, when the node supplies it to the task.
-                if link.is_none() {
-                    self.on_served(peer, &offer.own.window);
-                }
                 let respond = async move {
-                    let exchange = respond(stream, &hello, offer, link, &mut ended);
+                    let exchange = respond(stream, hello, offer, link, &mut ended);
                     ended.result = io_timeout(limits::HISTORY_TIMEOUT, exchange).await;
                     ExchangeResult::Ended(ended)
                 };
-                self.protocol.serve_for(limits::HISTORY_SLOT, caller, respond, displaced);
+                self.protocol.serve_for(HISTORY_SLOT, caller, respond, displaced);
             }
             StreamEvent::Done(ExchangeResult::Ended(ended)) => return Some(ended),
             StreamEvent::Done(ExchangeResult::Nothing) => {}

@@ -16,7 +16,7 @@ pub(crate) struct Sweep {
     /// [`Window::needed_after`](super::window::Window::needed_after).
     pub(crate) needed_after: Timestamp,
     /// The neighbour's terms, which say how much history it can keep. `None` until it has answered, and
-    /// `Some(None)` if it runs warren 0.2, which has no terms.
+    /// `Some(None)` if it is a member page, which sends no terms.
     pub(crate) terms: Option<Option<Terms>>,
     /// The timestamp from which on the earlier exchanges have compared the messages by time, if any has.
     pub(super) compared_since: Option<Timestamp>,

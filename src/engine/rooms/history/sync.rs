@@ -49,6 +49,10 @@ use crate::{
     engine::rooms::limits::HISTORY_SYNC_BYTES,
 };
 
+/// Bytes of the random nonce of each side of an exchange. It keeps a peer from crafting a message that fits a
+/// fingerprint.
+const HISTORY_NONCE_BYTES: usize = 16;
+
 /// The greeting, which is the first step of each side.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Hello {
@@ -68,7 +72,7 @@ pub struct Hello {
     /// The proof of access to a private room: see [`Pass`].
     #[prost(bytes = "vec", tag = "6")]
     pub(crate) proof: Vec<u8>,
-    /// An encoded [`Window`]. Empty from a peer with 0.2.
+    /// An encoded [`Window`]. A member page sends one only when it confirms its outbox.
     #[prost(bytes = "vec", tag = "7")]
     window: Vec<u8>,
     /// See [`Remembered::evicted`].
@@ -111,7 +115,7 @@ impl Hello {
     /// Creates a greeting with a random nonce. `since`: the earliest timestamp of the messages that this side
     /// keeps. `wants_retained`: whether it wants retained values, however old.
     pub fn new(room: &Room, since: Timestamp, wants_retained: bool, pass: &Pass) -> Self {
-        let mut nonce = vec![0; limits::HISTORY_NONCE_BYTES];
+        let mut nonce = vec![0; HISTORY_NONCE_BYTES];
         nonce.fill_with(|| fastrand::u8(..));
         Hello {
             room: room.as_str().to_owned(),
@@ -127,7 +131,7 @@ impl Hello {
     }
 
     /// Adds the window and the list of evicted values. It also raises `since` to the start of the window,
-    /// because a peer with 0.2 reads only that field.
+    /// because a member page reads only that field.
     pub(super) fn with_selection(self, Remembered { window, evicted, .. }: &Remembered) -> Self {
         let since = self.since.max(window.from.ms());
         Hello { since, window: window.encode(), evicted: evicted.clone(), ..self }
@@ -140,7 +144,7 @@ impl Hello {
 
     /// Returns the room, or `None` if the greeting is invalid.
     pub fn room(&self) -> Option<Room> {
-        if self.nonce.len() != limits::HISTORY_NONCE_BYTES {
+        if self.nonce.len() != HISTORY_NONCE_BYTES {
             return None;
         }
         self.room.parse().ok()

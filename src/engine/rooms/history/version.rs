@@ -1,17 +1,16 @@
 //! The versions of retained values, which decide between two values of a subject. `rivals.rs` applies these
 //! rules.
 //!
-//! A value's **version** is the time at which it was written, or just above the version of the value that its
+//! A value's version is the time at which it was written, or just above the version of the value that its
 //! writer had seen, if that is greater. So each subject has a hybrid logical clock. The greater version wins,
 //! then the later timestamp, then the greater ID. Among honest writers of versions that is a total order,
 //! which does not depend on the reader's clock. That clock matters in two cases:
 //!
 //! - A fixed range of versions would have a greatest one, which nobody could replace. So the range ends at
-//!   [`CEILING`] plus the present time. A value beyond that is **void**, and loses against any other. No
-//!   clock, however wrong, produces such a version.
-//! - warren 0.2 and 0.3 write no version, so the timestamp counts instead. As in those releases, such a value
-//!   is void if it is far in the future. A timestamp cannot exceed a version that is ahead of the time, so a
-//!   later value from those releases **inherits** the version of the value that it replaces.
+//!   [`CEILING`] plus the present time. A value beyond that is *void*, and loses against any other. No clock,
+//!   however wrong, produces such a version.
+//! - For a value that was stored without a version, the timestamp counts instead. Such a value is void if it
+//!   is far in the future.
 
 use crate::base::model::Timestamp;
 
@@ -23,7 +22,7 @@ pub(super) const LATEST: u64 = 1 << 62;
 pub(super) const CEILING: u64 = 1 << 63;
 
 /// The version of a retained value. It counts two steps for each step of a [`Timestamp`]. It is even if the
-/// value's envelope states it, and odd if it was derived from the timestamp or inherited. 0 means no version.
+/// value's envelope states it, and odd if it was derived from the timestamp. 0 means no version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Version(pub(crate) u64);
 

@@ -37,7 +37,7 @@ pub(crate) struct Window {
     pub(crate) until: Timestamp,
     /// Messages after this timestamp are compared even if they do not fit into the budget.
     pub(crate) needed_after: Timestamp,
-    /// `None` if the side runs warren 0.2, which compares all of its messages at once.
+    /// `None` if the side is a member page, which compares all of its messages at once.
     pub(crate) terms: Option<Terms>,
     /// Bytes of the initiator's messages in the window. The responder shortens the window until its own
     /// messages in it take at most `bytes + max_surplus_bytes()` bytes.
@@ -64,8 +64,7 @@ pub(crate) struct Window {
 pub(crate) struct Terms {
     /// Bytes of the room's messages that the member would keep.
     pub(crate) budget: usize,
-    /// Whether the side is a keeper, which stores a private room but cannot read it, and so cannot tell the
-    /// authors apart.
+    /// Whether the side is a keeper, which cannot tell the authors apart.
     pub(crate) is_keeper: bool,
     /// The earliest timestamp that the member keeps, from its greeting. Retained values may be older.
     pub(crate) since: Timestamp,
@@ -81,6 +80,11 @@ impl Terms {
 }
 
 impl Window {
+    /// Returns the window of a greeting without terms, which covers all time.
+    pub(super) fn unlimited() -> Window {
+        Window { until: Timestamp::END, needed_after: Timestamp::END, ..Window::default() }
+    }
+
     /// Returns by how many bytes the responder's messages in the window may exceed the initiator's. That
     /// many bytes fit into one exchange, after 2 bytes are set aside for each message's length prefix.
     pub(crate) fn max_surplus_bytes(&self) -> usize {
@@ -105,11 +109,11 @@ impl Window {
         words.into_iter().chain(self.waiting_from.map(Timestamp::bits)).flat_map(u64::to_be_bytes).collect()
     }
 
-    /// Decodes a window, and ignores words that later versions may add. Too few bytes give the unlimited
-    /// window of 0.2.
+    /// Decodes a window, and ignores words that later versions may add. Too few bytes give
+    /// [`Self::unlimited`].
     pub(super) fn decode(bytes: &[u8], since: Timestamp) -> Window {
         let Some((words, optional_words)) = bytes.as_chunks().0.split_first_chunk() else {
-            return Window { until: Timestamp::END, needed_after: Timestamp::END, ..Window::default() };
+            return Window::unlimited();
         };
         let [from, until, needed_after, budget, bytes, flags, run, numbers] = words.map(u64::from_be_bytes);
         let has = |flag: Flag| flags & flag as u64 != 0;

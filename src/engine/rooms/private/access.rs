@@ -78,7 +78,7 @@ enum View {
     Keeper(Box<KeeperView>),
 }
 
-/// The keys of a node that stores the room's messages without reading them.
+/// The keys of a keeper.
 struct KeeperView {
     topic: Room,
     /// The topics of earlier epochs, latest first.
@@ -114,9 +114,8 @@ struct MemberView {
     hold: Option<Hold>,
     /// The `person/device` name of each member that has one.
     names: FlatMap<PeerId, RosterName>,
-    /// The X25519 key of the room's recovery code (a secret that makes any node an owner), as verified under
-    /// the current owners' key, or empty. It is kept when a notice lacks that key, as the notices of an owner
-    /// who runs warren 0.3 do.
+    /// The X25519 key of the room's recovery code, as verified under the current owners' key, or empty. It is
+    /// kept when a notice lacks that key.
     verified_code_key: Vec<u8>,
 }
 
@@ -498,7 +497,6 @@ impl Access {
     }
 
     /// Like [`Self::seal`], without the proof that this node was invited. For tests.
-    #[doc(hidden)]
     pub fn seal_plainly(&self, time: Timestamp, envelope: Vec<u8>) -> Result<Vec<u8>, FrameError> {
         let view = self.member_view().ok_or(FrameError::Keeper)?;
         view.ring.current().seal(time, true, &FramePlaintext { envelope, admission: None }.encode_to_vec())

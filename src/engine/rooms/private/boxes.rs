@@ -27,7 +27,7 @@ pub(super) fn is_recipient(key: &Recipient) -> bool {
 pub(super) enum BoxContent {
     /// The secret of an epoch.
     Epoch,
-    /// The topic, for a keeper, which stores the room's messages without reading them.
+    /// The topic, for a keeper.
     Topic,
     /// The secret of the owners' key.
     Owner,

@@ -151,8 +151,8 @@ pub(super) struct CodeKeys {
 }
 
 impl CodeKeys {
-    /// Derives the keys as warren 0.4 does: they depend only on the code. [`Self::bind`] makes them depend on
-    /// the room's first key, too.
+    /// Derives the keys of an unbound code, which depend only on the code. [`Self::bind`] makes them depend
+    /// on the room's first key, too.
     pub(super) fn new(code: &RecoveryCode) -> Result<Self, FrameError> {
         let keys = Derivation::new(b"warren-recovery", &Zeroizing::new([code.room, *code.seed].concat()));
         let signer = keys.signer()?;

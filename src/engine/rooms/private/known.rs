@@ -50,7 +50,7 @@ pub(super) struct KnownRoom {
     /// Set while a peer has proved the same key, but this node still waits for others that may know a later
     /// one.
     pub(super) proven: Option<Proven>,
-    /// What this node has seen of each device: its nickname, its version, and when it was last there.
+    /// The nickname and the version of each device, and when it was last seen.
     pub(super) sightings: Sightings,
     /// The invitation with which the user has chosen a side in a dispute over the recovery code. It is kept
     /// until a notice from that side arrives.

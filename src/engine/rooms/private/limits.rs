@@ -8,8 +8,7 @@ use crate::{base::model::limits::ROOMS, engine::limits::PRIVATE_INVITATIONS};
 /// change 2 ms of an owner's time on a slow router.
 pub const PRIVATE_MEMBERS: usize = 256;
 
-/// Maximum number of removed members that a notice also lists, at about 100 bytes each. 0.2 and 0.3 keep as
-/// many.
+/// Maximum number of removed members that a notice also lists, at about 100 bytes each.
 pub(crate) const PRIVATE_REMOVED: usize = PRIVATE_MEMBERS / 2;
 
 /// Maximum bytes of a notice: enough for the maximum numbers of members, invitations and epochs.
@@ -29,15 +28,8 @@ pub(crate) const PAIRED_WAIT: Duration = Duration::from_secs(2 * 60);
 /// Maximum number of private rooms that a node knows, including those that it is not in now.
 pub(crate) const PRIVATE_ROOMS: usize = 2 * ROOMS;
 
-/// How long an owner waits for more newcomers before it lists them as members in a new notice.
-pub(crate) const ADMISSION_DELAY: Duration = Duration::from_secs(2);
-
 /// How long members still receive messages under the former key, from those that do not have the new one yet.
 pub(crate) const EPOCH_OVERLAP: Duration = Duration::from_secs(30);
-
-/// Maximum number of concurrent exchanges of notices that this node begins, and likewise of those that peers
-/// begin.
-pub(crate) const NOTICE_EXCHANGES: usize = 16;
 
 /// Timeout of one exchange of notices.
 pub(crate) const NOTICE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -47,31 +39,14 @@ pub(crate) const NOTICE_TIMEOUT: Duration = Duration::from_secs(10);
 /// unknown peers. For connected members, the node waits [`NOTICE_TIMEOUT`].
 pub(crate) const NOTICE_SETTLE: Duration = Duration::from_secs(1);
 
-/// Maximum burst of requests for notices that this node accepts from one peer.
-pub(crate) const NOTICE_BURST: u32 = 2 * PRIVATE_ROOMS as u32;
-
-/// Interval between the accepted requests of one peer, once its burst is spent.
-pub(crate) const NOTICE_PACE: Duration = Duration::from_secs(1);
-
 /// Initial interval at which peers are asked again for a room that this node cannot open yet.
 pub(crate) const NOTICE_RETRY: Duration = Duration::from_secs(10);
 
-/// Maximum interval to which [`NOTICE_RETRY`] backs off.
-pub(crate) const NOTICE_RETRY_MOST: Duration = Duration::from_secs(5 * 60);
-
-/// How long a room remembers a closed invitation. 0.2 and 0.3 forget a removed member after that time, too.
-pub(crate) const REMOVED_AGE: Duration = Duration::from_secs(90 * 24 * 60 * 60);
-
-/// Maximum number of forks (notices that have lost against a concurrent one) that a member keeps: one for
-/// each owner that has acted without contact to the others.
+/// Maximum number of forks that a member keeps: one for each owner that has acted without contact to the
+/// others.
 pub(crate) const FORKS: usize = 8;
 
-/// Maximum number of keys that a merged notice takes from one fork. So at least half of the notice's earlier
-/// keys are still those of the notice that has won.
-pub(crate) const FORK_EPOCHS: usize = PRIVATE_EPOCHS / 2;
-
-/// Maximum number of successions (changes of the owners' key) in a lineage. A newcomer checks a signature for
-/// each.
+/// Maximum number of successions in a lineage. A newcomer checks a signature for each.
 pub(crate) const SUCCESSIONS: usize = 64;
 
 /// Maximum number of recoveries in a lineage, and likewise of recovery codes: one of each per year for 32
@@ -84,9 +59,6 @@ pub(crate) const LINKS: usize = SUCCESSIONS + 2 * RECOVERIES;
 /// Maximum bytes of a lineage. A link has at most 180.
 pub(crate) const LINEAGE_BYTES: usize = (LINKS + 1) * 180;
 
-/// Bytes of the digest by which two nodes detect that their lineages or forks differ. It is in every request.
-pub(crate) const DIGEST_BYTES: usize = 16;
-
 /// Maximum number of devices per room whose last-seen time a node records, at up to 100 bytes each. It is as
 /// many as a notice can list: members, removed members and invitations.
 pub(crate) const SIGHTINGS: usize = PRIVATE_MEMBERS + PRIVATE_REMOVED + PRIVATE_INVITATIONS;
@@ -94,9 +66,6 @@ pub(crate) const SIGHTINGS: usize = PRIVATE_MEMBERS + PRIVATE_REMOVED + PRIVATE_
 /// Maximum number of connected peers per room whose wish to be admitted a member passes on to the owners. An
 /// owner checks a signature for each. Further ones get their turn when they ask again.
 pub(crate) const APPLICANTS: usize = 16;
-
-/// Maximum bytes of a request for a notice.
-pub(crate) const NOTICE_ASK_BYTES: usize = 512;
 
 const _: () = assert!(
     NOTICE_BYTES

@@ -166,8 +166,8 @@ impl Lineage {
         }
     }
 
-    /// Whether the code's X25519 key rests on a link by a key that never was the owners'. Nodes with 0.4
-    /// store such links.
+    /// Whether the code's X25519 key rests on a link by a key that never was the owners'. A stored lineage
+    /// may have such links.
     pub(super) fn has_foreign_code(&self) -> bool {
         let is_foreign = |first: &Link| !self.has_owners_key(&first.from);
         self.self_signed_seal_link().is_none() && self.of_kind(CODE).next().is_some_and(is_foreign)
@@ -176,7 +176,7 @@ impl Lineage {
     /// Returns the key of this lineage to which the current code is bound. A code's X25519 key is derived
     /// from `reader_seed`, a seed that the code yields, and from the room's first key as the code's maker
     /// knew it. The result is later than the root if the maker did not know the room's past. Returns `None`
-    /// if 0.4 has made the code, or if the links give a wrong X25519 key for it.
+    /// if the code is not bound, or if the links give a wrong X25519 key for it.
     pub(super) fn bound_root(&self, reader_seed: &Seed) -> Option<&Vec<u8>> {
         let seal_key = self.claimed_seal_key()?;
         self.keys().find(|key| {
@@ -408,8 +408,8 @@ impl Lineage {
         self.of_kind(CODE).skip(self.settled as usize).any(|link| link.to == code)
     }
 
-    /// Returns the latest recovery in which the current code has signed its own X25519 key. Recoveries by 0.4
-    /// lack that key.
+    /// Returns the latest recovery in which the current code has signed its own X25519 key. The recoveries in
+    /// a stored lineage may lack that key.
     fn self_signed_seal_link(&self) -> Option<&Link> {
         let code = &self.code()?.to;
         let signed = self.of_kind(RECOVERY).filter(|link| link.from == *code && !link.seal_key.is_empty());

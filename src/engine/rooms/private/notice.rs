@@ -105,8 +105,8 @@ pub(super) struct State {
     /// The X25519 public key of the recovery code, or empty. The code may read the notice.
     #[prost(bytes = "vec", tag = "8")]
     pub(super) code_key: Vec<u8>,
-    /// The encoded chain of the owners' keys, up to the one that has signed the notice. Owners with a version
-    /// before 0.5 leave it out.
+    /// The encoded chain of the owners' keys, up to the one that has signed the notice. A stored notice may
+    /// lack it.
     #[prost(bytes = "vec", tag = "9")]
     pub(super) lineage: Vec<u8>,
     /// The owners' signature of [`Self::keeper_list`], or empty if the room has no keeper.
@@ -167,8 +167,7 @@ pub(super) struct InvitationEntry {
     /// The person or the one device that it is for, or empty.
     #[prost(string, tag = "7")]
     pub(super) name: String,
-    /// Whether it admits only one device. An owner with a version before 0.5 drops this field and the next
-    /// two.
+    /// Whether it admits only one device.
     #[prost(bool, tag = "8")]
     pub(super) is_once: bool,
     /// The lifetime that it was made with, in seconds, or 0 for the default.
@@ -367,7 +366,7 @@ impl State {
     }
 
     /// Returns the members that lack the name that their invitation gives, each with that name. That happens
-    /// when an owner who runs warren 0.2 or 0.3 has listed them.
+    /// when an owner has listed a device before it knew the device's nickname.
     pub(super) fn members_lacking_names(&self) -> impl Iterator<Item = (&Member, &String)> {
         self.current_members().filter(|member| member.name.is_empty()).filter_map(|member| {
             let invitation =

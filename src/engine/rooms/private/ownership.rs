@@ -1,5 +1,5 @@
 //! A snapshot of who owns a private room. `KnownRoom::update` compares the snapshots before and after it
-//! applies a notice (the room's signed state), so that the user can be notified of the changes.
+//! applies a notice, so that the user can be notified of the changes.
 //!
 //! A recovery code can name its own successor. If it names two, one of them is a thief's, and the code is
 //! *disputed* until this node knows which. The `Lineage` records all this.

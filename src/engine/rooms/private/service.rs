@@ -61,8 +61,14 @@ use crate::{
     net::protocols::{StreamEvent, Streams},
 };
 
+/// How long an owner waits for more newcomers before it lists them as members in a new notice.
+const ADMISSION_DELAY: Duration = Duration::from_secs(2);
+
+/// Maximum interval to which [`limits::NOTICE_RETRY`] backs off.
+const NOTICE_RETRY_MOST: Duration = Duration::from_secs(5 * 60);
+
 /// Back-off for the questions about a room whose key stays unconfirmed.
-const RETRY: Backoff = Backoff { first: limits::NOTICE_RETRY, most: limits::NOTICE_RETRY_MOST };
+const RETRY: Backoff = Backoff { first: limits::NOTICE_RETRY, most: NOTICE_RETRY_MOST };
 
 /// The keys and members of all private rooms that this node knows.
 pub(crate) struct PrivateRooms {
@@ -618,7 +624,7 @@ impl PrivateRooms {
         }
         if std::mem::take(&mut self.needs_amendment) {
             // The delay is random, so that several owners seldom issue concurrent notices.
-            let delay = limits::ADMISSION_DELAY.mul_f64(0.5 + fastrand::f64());
+            let delay = ADMISSION_DELAY.mul_f64(0.5 + fastrand::f64());
             self.amend_at.get_or_insert(now + delay);
         }
         while self.exchanges.has_capacity()

@@ -26,17 +26,14 @@ pub(super) struct Sighting {
     /// When the device was last seen, in seconds since 1970, or 0.
     #[prost(fixed32, tag = "3")]
     last_seen: u32,
-    /// Whether the device runs warren 0.2 or 0.3. See [`Device::is_old`].
+    /// Whether the device is too old for the room. See [`Device::is_old`].
     #[prost(bool, tag = "4")]
     is_old: bool,
     /// The number of the device's invitation if the device is a keeper, or else 0.
     #[prost(fixed32, tag = "5")]
     keeper_invitation: u32,
-    /// Whether the device ran 0.5 or later when it was last connected, and so honours the terms of
-    /// invitations, which are the conditions that an owner has put on their use.
-    #[prost(bool, tag = "6")]
-    knows_terms: bool,
-    /// The version of warren that the device has announced last. It is empty for releases before 0.5.
+    // Stored files may have a field 6, which is not read.
+    /// The version of warren that the device has announced last. It may be empty.
     #[prost(string, tag = "7")]
     version: String,
     /// How many of the device's messages no other member had at its latest announcement. See
@@ -46,15 +43,6 @@ pub(super) struct Sighting {
     /// Whether another device had a similar nickname first.
     #[prost(bool, tag = "9")]
     is_namesake: bool,
-}
-
-/// The version of a peer, as far as an exchange of notices (the room's signed states) reveals it.
-#[derive(Clone, Copy)]
-pub(super) struct Release {
-    /// Whether the peer runs 0.2 or 0.3.
-    pub(super) is_old: bool,
-    /// Whether the peer runs 0.5 or later.
-    pub(super) knows_terms: bool,
 }
 
 impl Sightings {
@@ -138,18 +126,15 @@ impl Sightings {
 
     /// Records an exchange of notices with a device. `keeper_invitation` is the number of a keeper's
     /// invitation, and 0 for a member.
-    pub(super) fn on_exchange(
-        &mut self,
-        peer: &PeerId,
-        keeper_invitation: u32,
-        release: Release,
-        seconds: u32,
-    ) {
+    pub(super) fn on_exchange(&mut self, peer: &PeerId, keeper_invitation: u32, seconds: u32) {
         let entry = self.entry_mut(peer);
         entry.keeper_invitation = keeper_invitation;
         entry.last_seen = seconds;
-        entry.is_old = release.is_old;
-        entry.knows_terms = release.knows_terms;
+    }
+
+    /// Records whether a device is too old for the room. Returns whether it was known to be so before.
+    pub(super) fn replace_is_old(&mut self, peer: &PeerId, is_old: bool) -> bool {
+        std::mem::replace(&mut self.entry_mut(peer).is_old, is_old)
     }
 
     pub(super) fn forget(&mut self, peer: &PeerId) {
@@ -162,10 +147,6 @@ impl Sightings {
 
     pub(super) fn has(&self, peer: &PeerId) -> bool {
         self.0.contains_key(peer)
-    }
-
-    pub(super) fn knows_terms(&self, peer: &PeerId) -> bool {
-        self.0.get(peer).is_some_and(|sighting| sighting.knows_terms)
     }
 
     /// Returns the keepers that use the invitation with this number.

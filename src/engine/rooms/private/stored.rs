@@ -28,8 +28,8 @@ use crate::base::{
 const MAGIC: &[u8] = b"warren private rooms 1\n";
 
 /// Maximum size of the file, in bytes. A room's record has up to `2 + FORKS` notices: the current one, one
-/// that has shut this node out, and the forks. It also has the chain of the owners' keys (the lineage), what
-/// this node has seen of each device (the sightings), the secrets of earlier epochs, and some small fields.
+/// that has shut this node out, and the forks. It also has the lineage, the sightings, the secrets of earlier
+/// epochs, and some small fields.
 pub(super) const FILE_BYTES: u64 = (limits::PRIVATE_ROOMS
     * ((2 + limits::FORKS) * (limits::NOTICE_BYTES + 64)
         + limits::LINEAGE_BYTES

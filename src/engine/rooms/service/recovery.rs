@@ -22,7 +22,6 @@ use crate::{
         logs,
         metrics::Recall,
         model::{Room, Timestamp},
-        mutex::Mutex,
     },
     engine::{
         api::Stats,
@@ -30,10 +29,7 @@ use crate::{
         rooms::{
             history::{
                 Pass,
-                limits::{
-                    HISTORY_FIRST, HISTORY_IDLE_ROUNDS, HISTORY_INTERVAL, HISTORY_RECEIVED, HISTORY_SECOND,
-                    LOW_MEMORY_HALVINGS, RETAINED_SUBJECTS, SURPLUS_NEIGHBOUR_DELAY,
-                },
+                limits::{HISTORY_FIRST, RETAINED_SUBJECTS},
                 link::{DataRequest, Link},
                 log::Remembered,
                 service::{Ended, ExchangeResult, Offer, delay},
@@ -45,8 +41,34 @@ use crate::{
             order::{Neighbours, Order, Question},
         },
     },
-    net::{connections::limits::ROOM_LINKS, gossip::Router, protocols::StreamEvent},
+    net::{
+        connections::limits::{CONNECTION_YOUNG, ROOM_LINKS},
+        gossip::Router,
+        protocols::StreamEvent,
+    },
 };
+
+/// Maximum number of exchanges whose messages wait to be validated. At this number, no other exchange begins.
+const HISTORY_RECEIVED: usize = 2;
+
+/// How many times a window's size in bytes is halved while memory is short. It then has 128 kB.
+const LOW_MEMORY_HALVINGS: u8 = 3;
+
+/// Of two new neighbours, the one with the greater peer ID begins the exchange. The other one waits this long
+/// and then begins one itself, since the first may be flooded with requests.
+const HISTORY_SECOND: Duration = Duration::from_secs(5);
+
+/// The additional delay of a node with more than `ROOM_LINKS` neighbours. By then most such connections are
+/// pruned.
+const SURPLUS_NEIGHBOUR_DELAY: Duration = CONNECTION_YOUNG.saturating_add(HISTORY_SECOND);
+
+/// Interval between comparisons of a room's history with a random neighbour's. One costs 2 to 4 kB if the
+/// histories are equal.
+const HISTORY_INTERVAL: Duration = Duration::from_secs(10 * 60);
+
+/// While no message and no neighbour arrives, only one in so many of the regular comparisons is made. A
+/// missed message still shows in the number that its author's next announcement carries.
+const HISTORY_IDLE_ROUNDS: u8 = 18;
 
 /// How long this node puts off an exchange of its own while [`is_withheld`] holds. A key is confirmed within
 /// a few round trips.
@@ -60,9 +82,8 @@ const MAX_WITHHELD_EXCHANGES: usize = 16;
 struct WithheldExchange {
     room: Room,
     peer: PeerId,
-    /// The peer's opening message and its stream. The mutex is never locked. It keeps the public type `Rooms`
-    /// `Sync`, which a stream is not.
-    greeting: Mutex<StreamEvent<ExchangeResult>>,
+    /// The peer's greeting and its stream.
+    greeting: StreamEvent<ExchangeResult>,
 }
 
 /// The exchanges that wait for an answer, for data or for validation, and the timer of regular comparisons.
@@ -196,10 +217,11 @@ impl Recovery {
     }
 
     /// Counts a round of the regular comparison, and returns whether to make it. An idle node skips most
-    /// rounds. `messages` counts the messages sent and delivered so far.
-    fn count_round_and_decide(&mut self, messages: u32, now: Instant) -> bool {
-        let is_idle = self.last_message_count == messages && now > self.last_neighbour_at + HISTORY_INTERVAL;
-        self.last_message_count = messages;
+    /// rounds. `message_count` counts the messages sent and delivered so far.
+    fn count_round_and_decide(&mut self, message_count: u32, now: Instant) -> bool {
+        let is_idle =
+            self.last_message_count == message_count && now > self.last_neighbour_at + HISTORY_INTERVAL;
+        self.last_message_count = message_count;
         self.idle_rounds = if is_idle { (self.idle_rounds + 1) % HISTORY_IDLE_ROUNDS } else { 0 };
         self.idle_rounds == 0
     }
@@ -215,7 +237,7 @@ impl Recovery {
         {
             let exchange = self.withheld.remove(index);
             // The peer is still connected, or `on_lost` would have dropped its exchange.
-            self.on_exchange(exchange.greeting.into_inner(), |_| true, shared, cx);
+            self.on_exchange(exchange.greeting, |_| true, shared, cx);
         }
         while self.unvalidated.len() < HISTORY_RECEIVED
             && let Some((room, peer)) = shared.exchanges.next_due(shared.clocks.now())
@@ -250,7 +272,7 @@ impl Recovery {
             {
                 cx.metrics.recalled(Recall::Asked);
                 let link = self.link(&room, &peer, max_bytes, shared);
-                shared.exchanges.begin_at(room, peer, (offer, Some(link)), shared.clocks.now());
+                shared.exchanges.begin(room, peer, offer, link, shared.clocks.now());
                 continue;
             }
             shared.exchanges.on_gone(&room, &peer);
@@ -275,7 +297,7 @@ impl Recovery {
         {
             if is_withheld(&room, shared) {
                 let peer = caller.peer;
-                self.withhold(WithheldExchange { room, peer, greeting: Mutex::new(event) }, shared);
+                self.withhold(WithheldExchange { room, peer, greeting: event }, shared);
                 return None;
             }
             if hello.request.is_empty() || shared.membership.privacy().is_keeper_of(&room) {
@@ -283,8 +305,7 @@ impl Recovery {
             }
             offer = self.offer_for(&caller.peer, hello, room, pass, shared, cx);
         }
-        let (offer, link) = offer.map(|(room, offer, link)| ((room, offer), link)).unzip();
-        shared.exchanges.handle(event, shared.clocks.now(), link, |_, _, _| offer)
+        shared.exchanges.handle(event, shared.clocks.now(), offer)
     }
 
     /// Keeps a peer's exchange unanswered until [`is_withheld`] no longer holds.
@@ -319,8 +340,8 @@ impl Recovery {
         let window = hello.window();
         let mut offer = self.offer(&room, peer, window, pass, shared)?;
         offer.own.window.terms = window.terms.map(|_| own_terms(&room, shared));
-        // A browser that is a member (a member page) sends no terms, and compares by time alone. After a long
-        // absence it needs old chat, so a room that keeps its chat for ever offers all of it.
+        // A member page sends no terms, and compares by time alone. After a long absence it needs old chat,
+        // so a room that keeps its chat for ever offers all of it.
         let is_chat = true;
         if features::HISTORY.is_built
             && window.terms.is_none()
@@ -348,9 +369,8 @@ impl Recovery {
             .log
             .compared_since(room, &shared.clocks)
             .max(state.wanted_since(time, shared.clocks.now()));
-        // Members with warren 0.4 ignore budgets when they compare unnumbered messages. The offer leaves out
-        // the period that this history has dropped for lack of space, or they would send those messages
-        // again.
+        // Members ignore budgets when they compare unnumbered messages. The offer leaves out the period that
+        // this history has dropped for lack of space, or they would send those messages again.
         if state.order.ledger.checkpoint(peer).is_some()
             && let Some(ms) = shared.log.extent(room).whole_since_ms
         {
@@ -377,11 +397,11 @@ impl Recovery {
         })
     }
 
-    /// Whether retained values, the current ones of their subjects, are compared in a window.
+    /// Whether retained values are compared in a window.
     ///
-    /// A peer with 0.2 sends no terms, and compares all values at once. If there are many values, it keeps an
-    /// unknown subset. The values are then compared only just after a neighbour has arrived, or each exchange
-    /// would send the difference again.
+    /// A peer without terms compares all values at once. If there are many values, it keeps an unknown
+    /// subset. The values are then compared only just after a neighbour has arrived, or each exchange would
+    /// send the difference again.
     fn compares_retained(&self, room: &Room, window: &Window, now: Instant, shared: &Shared) -> bool {
         if window.terms.is_some() {
             return true;
@@ -480,7 +500,7 @@ fn next_window(room: &Room, sweep: &Sweep, shared: &Shared) -> Window {
     let terms = match sweep.terms {
         // The neighbour has not answered yet.
         None => Some(own),
-        // The neighbour runs warren 0.2, which has no terms.
+        // The neighbour is a member page, which sends no terms.
         Some(None) => None,
         Some(Some(theirs)) => Some(theirs.common_with(own)),
     };

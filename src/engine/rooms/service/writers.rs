@@ -132,7 +132,7 @@ impl VersionLookups {
     /// Handles a neighbour's question or answer, if one has come. `waiting` is the room of the messages that
     /// this node is trying to send. Returns whether an answer has come, so that sending is worth another try.
     pub(super) fn handle_inquiry_event(&mut self, waiting: Option<&Room>, shared: &Shared) -> bool {
-        match self.inquiries.step.get_mut().take() {
+        match self.inquiries.step.take() {
             Some(Step::Asked(caller, Question { room: topic, subject, proof }, stream)) => {
                 let room = shared.membership.room_names().iter().find(|room| {
                     shared.membership.wire_name(room).is_some_and(|name| name.as_str() == topic)

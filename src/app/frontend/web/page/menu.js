@@ -19,7 +19,7 @@ let isTouch = false;
 async function remove(room, item) {
   const { messageId, outboxId } = item;
   const question = messageId
-    ? "Delete this message for all members? Keepers and older versions of warren still hold a copy."
+    ? "Delete this message for all members? Keepers still hold a copy."
     : "Delete this message? It has not been sent.";
   if (!(await isSure(question, "Delete"))) return;
   if (room.target?.item === item) setTarget(room);

@@ -38,12 +38,7 @@ async function remove(room, devices, whom) {
   const ending = devices.some(({ role }) => role === "owner") ? "all open invitations end" : "their invitation ends";
   if (!(await isSure(`Remove ${namesOf(devices)} from ${room.name}? They can read nothing new, and ${ending}.`, "Remove"))) return;
   const roster = room.roster?.devices || [];
-  let answer = await ask("remove", { ...whom, room: room.name });
-  if (answer.why?.includes("--force")) {
-    const old = namesOf(roster.filter(({ old, peerId }) => old && devices.every((device) => device.peerId !== peerId)));
-    if (!(await isSure(`These run an older warren, and stay with the removed owner until they are upgraded: ${old}.`, "Remove anyway"))) return;
-    answer = await ask("remove", { ...whom, room: room.name, force: true });
-  }
+  const answer = await ask("remove", { ...whom, room: room.name });
   const { why, removed, others = [], owners = [], hasRights, notes = [] } = answer;
   if (why) return why;
   const stay = namesOf(others.map((peerId) => roster.find((device) => device.peerId === peerId) || { peerId }));

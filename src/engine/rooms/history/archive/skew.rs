@@ -8,7 +8,7 @@
 //! The converted times are in:
 //!
 //! - entries, which are stored messages;
-//! - the records of runs, the series of messages that an author numbers from 0 after a start;
+//! - the records of runs;
 //! - the floors, which summarise forgotten runs;
 //! - the encoded state of a room's ledger, which records the messages that have arrived.
 

@@ -69,7 +69,7 @@ struct Budget {
     room: RoomId,
     /// The budget, in bytes or in messages.
     capacity: i64,
-    /// Whether the budget counts messages, as 0.2 does, and not bytes.
+    /// Whether the budget counts messages, as for a peer without terms, and not bytes.
     counts_messages: bool,
     /// Whether each share gets a cutoff of its own.
     is_by_share: bool,

@@ -97,8 +97,7 @@ impl Writer<'_> {
             if has_evicted || (self.metadata.has_waiting() && self.space.raise_ceiling_for_accepted()) {
                 continue;
             }
-            // Only retained values (the current value of each subject) may be left, which are never evicted.
-            // They may take some more of the disk.
+            // Only retained values may be left, which are never evicted. They may take some more of the disk.
             if !self.space.raise_ceiling_for_retained() {
                 return Err(if self.space.is_disk_short { Failure::DiskFull } else { Failure::BoundReached });
             }

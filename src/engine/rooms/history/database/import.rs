@@ -7,8 +7,6 @@
 //! skipped. So the import may be interrupted at any point. A file stays if some of its messages cannot be
 //! decrypted yet. The database then records which of its messages are done, so that those are not imported
 //! again after they have expired.
-//!
-//! 0.2 and 0.3 are earlier releases of warren.
 
 use std::{cmp::Reverse, fs, io, path::Path};
 

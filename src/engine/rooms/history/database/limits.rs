@@ -10,10 +10,9 @@ pub(super) const PAGE_BYTES: u64 = 4096;
 /// A file system below this size is assumed to be a router's flash.
 pub(super) const SMALL_DISK_BYTES: u64 = 256 * 1024 * 1024;
 
-/// Bytes of a page on such a small file system, and on a leaf (a device that reaches a room only through
-/// another node). A commit then writes a quarter as much.
+/// Bytes of a page on such a small file system, and on a leaf. A commit then writes a quarter as much.
 pub(super) const SMALL_PAGE_BYTES: u64 = 1024;
 
-/// Maximum bytes of messages that one query returns, even if it asks for more. That is the size of the
-/// history that warren 0.2 keeps by default.
+/// Maximum bytes of messages that one query returns, even if it asks for more. A member page, which gets all
+/// in one window, keeps no more.
 pub(super) const ANSWER_BYTES: usize = 4 * 1024 * 1024;

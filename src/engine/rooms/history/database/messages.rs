@@ -1,4 +1,4 @@
-//! Answers `Query::Lines`: finds the messages that a member has asked for by run and number.
+//! Answers `Query::Messages`: finds the messages that a member has asked for by run and number.
 //!
 //! One entry can carry several messages of a run. A [`Want`] corresponds to stretches of the index
 //! `by_number`, and `walk.rs` merges the stretches by timestamp.

@@ -1,5 +1,5 @@
 //! Reads the database: the contents that a node loads at its start, and the results of queries. The queries
-//! for pages of messages are answered here, and the others in `runs.rs`, `lines.rs`, `values.rs` and
+//! for pages of messages are answered here, and the others in `runs.rs`, `messages.rs`, `values.rs` and
 //! `windows.rs`.
 //!
 //! The column `turn` is the offset in the room's log.
@@ -100,7 +100,7 @@ impl View<'_, '_> {
     /// Answers [`Query::FromOffset`].
     fn page_at_offset(&self, room: RoomId, from: u64) -> Result<Found> {
         let from = signed(from);
-        // An entry with several messages takes `lines` offsets. If `from` is among them, start at that entry.
+        // An entry takes one offset for each message (the column `lines`). If `from` is among them, start at that entry.
         let text = "SELECT CASE WHEN turn + lines > ?2 THEN turn ELSE ?2 END FROM messages INDEXED BY by_turn \
                     WHERE room = ?1 AND turn <= ?2 ORDER BY turn DESC";
         let first = self.sql.number(text, &[&room, &from])?.unwrap_or(from);

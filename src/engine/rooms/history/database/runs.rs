@@ -63,7 +63,7 @@ struct Record {
     /// How the run has ended: 0 not yet, 1 after an unknown number of messages, 2 after a known number.
     #[prost(uint32, tag = "12")]
     end: u32,
-    /// The number from which on `received_lines` lists only messages that have really arrived. warren 0.4
+    /// The number from which on `received_messages` lists only messages that have really arrived. warren 0.4
     /// does not write it.
     #[prost(uint32, optional, tag = "13")]
     exact_from: Option<u32>,
@@ -298,10 +298,10 @@ fn decode(run: u64, record: &Record) -> Option<Run> {
         unseen: record.unseen,
         ..Run::new(PeerId::from_bytes(&record.author).ok()?, run, last_written_at)
     };
-    for &[number, messages] in record.received_messages.as_chunks().0 {
+    for &[number, count] in record.received_messages.as_chunks().0 {
         decoded
             .received_messages
-            .cover(Span { first: SequenceNumber { run, number }, messages }, next_number);
+            .cover(Span { first: SequenceNumber { run, number }, messages: count }, next_number);
     }
     match record.exact_from {
         Some(number) => decoded.received_messages.mark_inexact_below(number),

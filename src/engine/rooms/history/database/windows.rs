@@ -34,7 +34,7 @@ impl View<'_, '_> {
         let since = window.terms.map_or(window.from, |terms| terms.since.max(window.from));
         let [from, since, until, needed_after] =
             [window.from, since, window.until, window.needed_after].map(time_column);
-        // warren 0.2 has no terms, and compares all its messages in one window.
+        // A peer without terms compares all its messages in one window.
         let (max_count, mut bytes_left) = match window.terms {
             Some(_) => (HISTORY_WINDOW, max_bytes.min(limits::ANSWER_BYTES) as i64),
             None => (HISTORY_ENTRIES, i64::MAX),
@@ -100,8 +100,8 @@ impl View<'_, '_> {
         })
     }
 
-    /// Reads the messages of those `keys` that are before `until`. The single window of 0.2 may have more
-    /// data than an answer holds. Only its latest messages get their envelopes then.
+    /// Reads the messages of those `keys` that are before `until`. A window without terms may have more data
+    /// than an answer holds. Only its latest messages get their envelopes then.
     fn read_selected(&self, room: RoomId, keys: &[IndexKey], until: i64) -> Result<Vec<Entry>> {
         let mut entries = Vec::with_capacity(keys.len());
         let mut bytes_left = limits::ANSWER_BYTES as i64;

@@ -1,5 +1,5 @@
-//! The I/O of the first part of an exchange, in which members with 0.4 or later compare the numbers of their
-//! messages. Both sides run [`compare`]. [`numbers`] describes the protocol.
+//! The I/O of the first part of an exchange, in which members compare the numbers of their messages. Both
+//! sides run [`compare`]. [`numbers`] describes the protocol.
 //!
 //! Each side lists the numbers that it has of each run, and the other answers with the ranges that it lacks.
 
@@ -61,12 +61,13 @@ pub(crate) struct ByNumbers {
 pub(super) async fn compare(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     link: &Link,
-    (request, window): (Vec<u8>, Window),
+    request: Vec<u8>,
+    window: Window,
     ended: &mut Ended,
 ) -> io::Result<Vec<MessageId>> {
     let room = &ended.room;
     let peer = ended.peer;
-    // An exchange belongs to a sweep (a series of exchanges) only at the side that began it.
+    // An exchange belongs to a sweep only at the side that began it.
     let is_initiator = ended.sweep.is_some();
     // A node that only visits the room wants no retained values.
     let is_peer_staying = ended.wants_retained;
@@ -109,7 +110,7 @@ pub(super) async fn compare(
     let was_cut_short = own_runs.found.continues_at.is_some() || messages.found.continues_at.is_some();
     ended.has_reached_send_limit = was_cut_short;
     outcome.has_sent_all_wanted = offers_runs && !was_cut_short;
-    // Only a retained value, the current message of its subject, has a `subject` other than 0.
+    // Only a retained value has a `subject` other than 0.
     Ok(messages.found.entries.iter().filter(|entry| entry.subject != 0).map(|entry| entry.id).collect())
 }
 

@@ -22,8 +22,7 @@ pub(crate) struct LeafLinkStates {
     /// The state for each leaf, or for the hub, sorted by peer.
     #[prost(message, repeated, tag = "1")]
     pub(crate) links: Vec<LinkProgress>,
-    /// Signed messages with received messages that are not in the log yet. After a crash, the next start
-    /// publishes them.
+    /// Envelopes whose messages are not in the log yet. After a crash, the next start publishes them.
     #[prost(bytes = "vec", repeated, tag = "2")]
     pub(crate) staged: Vec<Vec<u8>>,
     /// At a hub: the subject prefixes that members use. `None`: the hub has not begun to track them.

@@ -14,8 +14,7 @@ use crate::{
 const PAGE_LIMITS: (usize, usize) = (limits::QUERY_ENTRIES, limits::QUERY_BYTES);
 
 impl History {
-    /// Like [`Query::Page`], but for retained values: the messages that members keep as the current one of a
-    /// subject such as `kitchen/temp`.
+    /// Like [`Query::Page`], but for retained values.
     pub(crate) fn retained_page(&self, room: &Room, before: (u64, Timestamp, MessageId)) -> Found {
         self.retained
             .get(room)

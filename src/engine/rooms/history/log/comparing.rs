@@ -38,9 +38,9 @@ pub(crate) struct Remembered {
     /// Bytes of the budget that the whole room takes. A peer with a smaller budget would not compare the same
     /// messages.
     pub(crate) cost: usize,
-    /// Whether a peer with warren 0.2 would select the same messages. Such a peer has no windows and compares
+    /// Whether a peer without terms would select the same messages. Such a peer has no windows and compares
     /// all its messages at once, so this is false if a limit has left anything out.
-    pub(crate) matches_v0_2: bool,
+    pub(crate) matches_without_terms: bool,
 }
 
 /// Which messages and retained values a window may have, by its terms.
@@ -56,7 +56,7 @@ struct SelectionRules {
 impl SelectionRules {
     fn new(log: &Log, retained_log: &Log, window: &Window) -> Self {
         match window.terms {
-            // warren 0.2 limits numbers and not bytes, and compares retained values of any age.
+            // Without terms, numbers are limited and not bytes, and retained values of any age are compared.
             None => SelectionRules {
                 messages_from: window.from,
                 retained_from: Timestamp::default(),
@@ -78,13 +78,6 @@ impl SelectionRules {
 }
 
 impl History {
-    /// Returns the messages to compare with a member that runs 0.2.
-    #[cfg(test)]
-    pub(crate) fn remembered(&self, room: &Room, since: Timestamp, with_retained: bool) -> Remembered {
-        // Decoding no bytes gives the unlimited window of 0.2.
-        self.window(room, Window { from: since, ..Window::decode(&[], since) }, usize::MAX, with_retained)
-    }
-
     /// Returns the messages of a window. The window is shortened if they are too many, or have more than
     /// `max_bytes` bytes.
     pub(crate) fn window(
@@ -124,7 +117,9 @@ impl History {
         let log = Log { entries: found.entries.into(), ..Log::default() };
         let selection = self.select_window(room, &log, window, max_bytes, with_retained);
         Remembered {
-            matches_v0_2: selection.matches_v0_2 && found.continues_at.is_none() && !found.has_omissions,
+            matches_without_terms: selection.matches_without_terms
+                && found.continues_at.is_none()
+                && !found.has_omissions,
             ..selection
         }
     }
@@ -132,7 +127,7 @@ impl History {
     /// Selects the messages of a window from `log`, and with `with_retained` also the room's retained values.
     /// It merges the messages and the retained values by timestamp, until the window is full.
     ///
-    /// Messages after `window.needed` are compared even if they do not fit into the budget.
+    /// Messages after `window.needed_after` are compared even if they do not fit into the budget.
     fn select_window(
         &self,
         room: &Room,
@@ -146,7 +141,7 @@ impl History {
         let rules = SelectionRules::new(log, retained_log, &window);
         let mut messages_left = log.since(rules.messages_from);
         let mut retained_left = retained_log.since(rules.retained_from);
-        let mut matches_v0_2 = retained_left.len() == retained_log.entries.len()
+        let mut matches_without_terms = retained_left.len() == retained_log.entries.len()
             && retained_left.len() <= limits::RETAINED_SUBJECTS;
         // The vector gets its full capacity at once. If it grew by doubling, each freed buffer would leave a
         // large hole in the heap.
@@ -177,7 +172,7 @@ impl History {
                 rules.message_cutoffs.of(entry.author).min(window.needed_after)
             };
             if entry.time <= cutoff {
-                matches_v0_2 = false;
+                matches_without_terms = false;
                 continue;
             }
             // A retained value that was just added as a message counts only once.
@@ -189,7 +184,7 @@ impl History {
                     // The window ends before this timestamp, so that messages with equal timestamps stay
                     // together. It covers at least one timestamp, though.
                     window.until = entry.time.max(Timestamp::from_bits(window.from.bits() + 1));
-                    matches_v0_2 = false;
+                    matches_without_terms = false;
                     break;
                 }
                 count += 1;
@@ -206,7 +201,7 @@ impl History {
             has_retained: with_retained,
             window,
             cost: log.cost(),
-            matches_v0_2,
+            matches_without_terms,
         };
         selection.end_at(window.until);
         selection

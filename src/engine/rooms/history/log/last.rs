@@ -75,7 +75,7 @@ impl History {
         entry.first_serial = self.serial;
         let current_index = log.subjects.get(&subject).and_then(|time| log.find_subject(subject, *time));
         if let Some(at) = current_index {
-            if !rivals::replaces(&mut entry, &mut log.entries[at], self.now) {
+            if !rivals::replaces(&entry, &log.entries[at], self.now) {
                 return false;
             }
             entry.first_serial = log.entries[at].first_serial;
@@ -90,7 +90,7 @@ impl History {
         let is_far_before_evicted = time.ahead(CLOCK_FOLLOWED) < evicted_until;
         let is_time_credible = entry.said.is_exact || time.is_near(self.now, CLOCK_FOLLOWED);
         let has_gone_back = is_far_before_evicted && is_time_credible;
-        // Messages of warren 0.2 and 0.3 state no version, so for them only the timestamp decides.
+        // For a value that was stored without a version, only the timestamp decides.
         let is_new = entry.version.is_stated() && (current_index.is_some() || has_gone_back);
         let shed_bytes = entry.shed_bytes as usize;
         let large_bytes = entry.large_bytes();
@@ -122,21 +122,16 @@ impl History {
         }
     }
 
-    /// Expires the retained values of the rooms that this node has not joined.
-    pub(super) fn expire_retained(&mut self, since: Timestamp, is_joined: &dyn Fn(&Room) -> bool) {
+    /// Lets evicted values come back if there is space again.
+    pub(super) fn readmit_evicted_values(&mut self) {
         let has_space = self.is_half_empty(Cost::default());
         self.has_evicted_values &= !has_space;
-        self.retained.retain(|room, log| {
+        self.retained.retain(|_, log| {
             if has_space {
-                // There is space again, so evicted values may come back.
                 log.dropped_values = DroppedValues::default();
                 for share in log.authors.values_mut() {
                     share.evicted_until = Timestamp::default();
                 }
-            }
-            if !is_joined(room) {
-                log.expire(since);
-                log.prune_subjects(room, &mut self.released);
             }
             !log.entries.is_empty() || log.dropped_values.has_any
         });

@@ -26,7 +26,7 @@ pub(super) enum Measure {
     /// Bytes of memory, but only deletions are selected for eviction. A deletion is an empty message that
     /// removes the retained value of a subject.
     Deletions,
-    /// The number of messages, which is what warren 0.2 limits.
+    /// The number of messages, which is what is limited for a peer without terms.
     Count,
 }
 

@@ -35,6 +35,22 @@ fn key(author: &PeerId, n: usize) -> Key<'_> {
     Key::new(author, at(n as u64), id(n))
 }
 
+impl History {
+    /// Retains a message if it has a subject, and stores it unless it is too old. Returns whether it is new.
+    fn insert(&mut self, room: &Room, key: Key<'_>, data: &[u8], now: Timestamp) -> bool {
+        self.now = now;
+        let entry = Entry::new(key, Some(data.into()));
+        let is_retained = entry.subject != 0 && self.retain(room, entry.clone());
+        let is_added = entry.time >= self.since(now) && self.put(room, entry);
+        is_added || is_retained
+    }
+}
+
+/// Selects the messages and retained values for a peer without terms.
+fn selection(history: &History) -> Remembered {
+    history.window(&room(), Window::unlimited(), usize::MAX, true)
+}
+
 fn add(history: &mut History, author: &PeerId, n: usize, bytes: usize) -> bool {
     history.insert(&room(), key(author, n), &vec![0; bytes], at(100_000))
 }
@@ -57,16 +73,6 @@ fn messages_are_kept_in_order_and_once() {
     assert!(history.has(&room(), at(5), &id(5)) && !history.has(&room(), at(5), &id(6)));
     history.forget(&room());
     assert!(ids(&history).is_empty() && bytes(&history) == 0);
-}
-
-#[test]
-fn old_messages_are_forgotten_and_do_not_come_back() {
-    let (mut history, ada) = (History::new(KEEP), PeerId::random());
-    add(&mut history, &ada, 1, 10);
-    let later = at(0).ahead(KEEP.age * 2);
-    assert!(!history.insert(&room(), key(&ada, 2), b"late", later));
-    assert!(history.insert(&room(), Key { time: later, ..key(&ada, 3) }, b"new", later));
-    assert_eq!(ids(&history), [id(3)]);
 }
 
 #[test]
@@ -106,7 +112,7 @@ fn what_does_not_fit_is_dropped_for_good_and_a_quiet_author_keeps_all() {
 fn a_confirmed_clock_keeps_the_time_since_which_a_history_is_whole_out_of_the_future() {
     let (mut history, ada) = (History::new(KEEP), PeerId::random());
     (1..100).for_each(|n| _ = add(&mut history, &ada, n, 1000));
-    let dated = history.reach(&room()).whole_since_ms.expect("lines were dropped");
+    let dated = history.reach(&room()).whole_since_ms.expect("messages were dropped");
     let early = NOON - 60_000;
     for (confirmed_ms, expected) in [(None, dated), (Some(early), early), (Some(NOON), early)] {
         history.expire_arrived(Steady::MIN, confirmed_ms.map(Timestamp::from_ms), &|_, _| false);
@@ -136,7 +142,7 @@ fn swept(history: &History, terms: Option<Terms>) -> (Vec<MessageId>, usize) {
     swept_with(history, terms, None)
 }
 
-/// `evicted`: what a peer that wants the last values has dropped of them.
+/// `evicted`: what a peer that wants retained values has dropped of them.
 fn swept_with(history: &History, terms: Option<Terms>, evicted: Option<&[u8]>) -> (Vec<MessageId>, usize) {
     let (mut ids, mut windows, mut from) = (Vec::new(), 0, Timestamp::default());
     while from != Timestamp::END {
@@ -151,7 +157,7 @@ fn swept_with(history: &History, terms: Option<Terms>, evicted: Option<&[u8]>) -
 }
 
 #[test]
-fn a_sweep_has_each_message_once_and_0_2_gets_those_that_it_would_keep() {
+fn a_sweep_has_each_message_once_and_a_peer_without_terms_gets_those_that_it_would_keep() {
     let (mut history, ada, bob) =
         (History::new(Keep { bytes: 4 << 20, ..KEEP }), PeerId::random(), PeerId::random());
     (0..10_000).for_each(|n| _ = add(&mut history, if n < 10 { &bob } else { &ada }, n, 8));
@@ -173,17 +179,15 @@ fn a_sweep_gets_past_more_messages_of_one_time_than_a_window_has() {
 #[test]
 fn an_unwanted_message_leaves_its_id() {
     let (mut history, ada, eve) = (History::new(KEEP), PeerId::random(), PeerId::random());
-    history.insert_id(&room(), key(&eve, 1), at(100));
+    history.put(&room(), Entry::new(key(&eve, 1), None));
     assert!(!add(&mut history, &eve, 1, 10), "it is known");
     history.insert(&room(), Key { subject: 7, ..key(&eve, 2) }, b"eve", at(100));
     history.insert(&room(), key(&ada, 3), b"ada", at(100));
     history.drop_data(|_, data| data == b"eve");
     assert_eq!(ids(&history), [1, 2, 3].map(id));
-    let stored: Vec<_> = history.stored().map(|(_, data)| data).collect();
-    assert_eq!(stored, [b"ada".as_slice().into()]);
+    let entries = history.entries(&room(), at(0)).chain(history.retained(&room()));
+    assert!(entries.filter_map(|entry| entry.data.as_deref()).eq([b"ada".as_slice()]));
     assert_eq!(bytes(&history), 3);
-    history.insert_id(&room(), key(&eve, 4), at(0).ahead(KEEP.age * 2));
-    assert_eq!(ids(&history).len(), 3, "too old");
 }
 
 #[test]
@@ -221,13 +225,6 @@ fn rooms_share_the_bytes() {
 }
 
 #[test]
-fn nothing_is_kept_if_that_is_wanted() {
-    let (mut history, ada) = (History::new(Keep { bytes: 0, ..KEEP }), PeerId::random());
-    assert!(!add(&mut history, &ada, 1, 10));
-    assert!(ids(&history).is_empty());
-}
-
-#[test]
 fn the_last_value_of_a_subject_stays_however_old() {
     let (mut history, ada, bob) = (History::new(KEEP), PeerId::random(), PeerId::random());
     let set = |history: &mut History, author, n, subject, now| {
@@ -241,15 +238,12 @@ fn the_last_value_of_a_subject_stays_however_old() {
     }
     assert_eq!(values(&history), [2, 5], "the later one counts, in whatever order they arrive");
     let month = at(0).ahead(KEEP.age * 1000);
-    history.expire(month, |_| true);
+    history.expire_arrived(Steady::MAX, None, &|_, _| false);
     assert_eq!((ids(&history).len(), values(&history)), (0, vec![2, 5]));
-    let compared = history.remembered(&room(), history.since(month), true).since(month, true);
+    let compared = selection(&history).since(month, true);
     assert_eq!(compared.len(), 2, "who was away for a month gets them, too");
-    assert_eq!(history.stored().count(), 2);
     assert!(!set(&mut history, &ada, 4, 7, month) && set(&mut history, &ada, 6, 7, month));
     assert_eq!(values(&history), [2, 6]);
-    history.expire(month, |_| false);
-    assert_eq!(values(&history), [0; 0], "nobody asks for them any more");
 }
 
 #[test]
@@ -259,7 +253,7 @@ fn what_is_compared_has_no_message_twice() {
         let subject = n as u64 % 2 * n as u64;
         history.insert(&room(), Key { subject, ..key(&ada, n) }, b"x", at(100));
     }
-    let compared = history.remembered(&room(), Timestamp::default(), true).since(at(4), true);
+    let compared = selection(&history).since(at(4), true);
     let ids: Vec<MessageId> = compared.iter().map(|entry| entry.id).collect();
     assert_eq!(ids, [1, 3, 4, 5, 6, 7, 8, 9].map(id));
 }
@@ -270,9 +264,8 @@ fn a_retained_value_outlasts_the_data_that_follows_it() {
     history.insert(&room(), Key { subject: 1, ..key(&ada, 0) }, b"x", at(100_000));
     (1..100).for_each(|n| _ = add(&mut history, &ada, n, 1000));
     assert!(!ids(&history).contains(&id(0)));
-    let compared = history.remembered(&room(), at(0), true).since(at(0), true);
+    let compared = selection(&history).since(at(0), true);
     assert_eq!(compared[0].data.as_deref(), Some(&b"x"[..]));
-    assert!(history.stored().any(|(_, data)| *data == *b"x"));
 }
 
 #[test]
@@ -352,7 +345,7 @@ fn with_values(bytes: usize, count: usize, author: &PeerId) -> History {
 }
 
 #[test]
-fn only_bytes_limit_the_retained_values_and_0_2_gets_those_that_it_would_keep() {
+fn only_bytes_limit_the_retained_values_and_a_peer_without_terms_gets_those_that_it_would_keep() {
     let history = with_values(4 << 20, 10_000, &PeerId::random());
     let terms = Terms { budget: history.budget(&room()), is_keeper: false, since: at(0) };
     assert_eq!(swept_with(&history, Some(terms), Some(&[])), ((1..=10_000).map(id).collect(), 3));
@@ -368,7 +361,7 @@ fn a_member_is_offered_no_value_that_it_has_dropped() {
         history.insert(&room(), Key { subject: 9999, ..key(&bob, 0) }, b"x", at(0).ahead(KEEP.age * 2));
     }
     let terms = Some(Terms { budget: small.budget(&room()), is_keeper: false, since: at(0) });
-    let evicted = small.remembered(&room(), at(0), true).evicted;
+    let evicted = selection(&small).evicted;
     let kept: Vec<_> = small.retained(&room()).map(|entry| entry.id).collect();
     assert!(kept.len() < 200 && kept[0] == id(0));
     assert_eq!(swept_with(&small, terms, Some(&[])).0, kept);

@@ -93,9 +93,8 @@ fn holes_that_a_list_has_closed_are_no_receipts() {
     let even = Vec::from_iter((0..61).step_by(2).map(|number| (number, number + 1)));
     let run = Run { received_messages: spans(&even), ..Run::new(libp2p::PeerId::random(), RUN, 0) };
     let author = run.id().0;
-    // 0.4 gives the author the same list as any other peer.
-    let list = encode_runs(&Found { runs: vec![run], ..Found::default() }, Checkpoint::default(), 0, 0);
+    let list = encode_runs(&Found { runs: vec![run], ..Found::default() }, Checkpoint::default(), author, 0);
     let confirmed =
         Vec::from_iter(decode_receipts(&list, author, 0)[0].received_messages.iter().flat_map(Span::numbers));
-    assert_eq!(confirmed, Vec::from_iter((32..61).step_by(2)));
+    assert_eq!(confirmed, Vec::from_iter((30..61).step_by(2)));
 }

@@ -4,7 +4,7 @@ use libp2p::PeerId;
 
 use super::*;
 use crate::{
-    base::model::{Keep, MessageId, Room, dating::Dating},
+    base::model::{Keep, MessageId, Room},
     engine::rooms::history::{
         History, Key,
         version::{CEILING, LATEST},
@@ -32,14 +32,14 @@ fn member(now: Timestamp) -> History {
     history
 }
 
-/// A value as 0.3 writes it.
-fn older(time: Timestamp) -> Entry {
+/// A value that was stored without a version.
+fn unversioned(time: Timestamp) -> Entry {
     let key = Key::new(&AUTHOR, time, std::array::from_fn(|_| fastrand::u8(..)));
     Entry::new(Key { subject: 1, ..key }, Some([0; 100].into()))
 }
 
 fn write(history: &mut History, time: Timestamp) -> Entry {
-    let value = Entry { version: history.version(&room(), 1).next(time), ..older(time) };
+    let value = Entry { version: history.version(&room(), 1).next(time), ..unversioned(time) };
     assert!(history.retain(&room(), value.clone()), "its own writer refuses {value:?}");
     value
 }
@@ -101,7 +101,7 @@ fn no_version_and_no_stamp_freezes_a_subject() {
     let edge = CEILING + Version::at(at(0)).0;
     for named in [0, 1, LATEST, CEILING, edge - 2, edge, edge + 2, u64::MAX - 3, u64::MAX] {
         for stamp in [at(0), at(YEAR), Timestamp::END] {
-            let mut before = Entry { version: Version::of(stamp, Version(named)), ..older(stamp) };
+            let mut before = Entry { version: Version::of(stamp, Version(named)), ..unversioned(stamp) };
             let history = &mut member(at(0));
             history.retain(&room(), before.clone());
             for second in 1..4 {
@@ -115,41 +115,23 @@ fn no_version_and_no_stamp_freezes_a_subject() {
 }
 
 #[test]
-fn an_older_node_wins_with_the_very_next_stamp() {
+fn a_value_without_a_version_wins_with_the_very_next_stamp() {
     let (history, stamp) = (&mut member(at(0)), |count| Timestamp::from_bits(at(30).bits() + count));
     for count in 0..4 {
-        assert_beats(&older(stamp(count + 1)), &write(history, stamp(count)), at(0));
+        assert_beats(&unversioned(stamp(count + 1)), &write(history, stamp(count)), at(0));
     }
 }
 
 #[test]
-fn a_later_value_of_an_older_node_wins_after_a_clock_was_ahead() {
-    let history = &mut member(at(100));
-    let (ahead, right, old) = (write(history, at(YEAR)), write(history, at(0)), older(at(50)));
-    assert_beats(&old, &right, at(100));
-    let aged = |value: &Entry, at| Entry {
-        said: Dating { at, is_exact: true, is_shown_time_trusted: false },
-        ..value.clone()
-    };
-    assert_beats(&aged(&old, 50_000), &aged(&right, 0), at(YEAR));
-    assert_beats(&aged(&old, 50_000), &aged(&ahead, 0), at(100));
-    assert_beats(&right, &older(at(-50)), at(100));
-    assert!(winner(history, [&old, &ahead, &right, &older(at(40))]) == old.id);
-    let next = older(at(60));
-    assert!(winner(history, [&next, &old]) == next.id);
-    let last = write(history, at(70));
-    [&ahead, &right, &next].into_iter().for_each(|earlier| assert_beats(&last, earlier, at(100)));
-
-    let (history, newcomer) = (&mut member(at(50)), &mut member(at(50)));
-    assert!(winner(history, [&ahead, &old]) == old.id && winner(newcomer, [&old]) == old.id);
-    let unaware = write(newcomer, at(51));
-    assert!(winner(history, [&unaware]) == unaware.id);
+fn a_version_that_only_the_database_holds_keeps_no_later_value_out() {
+    let stored = Entry { version: Version::of(at(YEAR), Version::default()), ..unversioned(at(0)) };
+    assert_beats(&write(&mut member(at(50)), at(50)), &stored, at(50));
 }
 
 #[test]
-fn a_value_beats_one_of_an_older_node_that_its_writer_had_seen() {
+fn a_value_beats_one_without_a_version_that_its_writer_had_seen() {
     for (stamp, skew) in SKEWS.into_iter().flat_map(|stamp| SKEWS.map(|skew| (stamp, skew))) {
-        let (old, history) = (older(at(stamp)), &mut member(at(skew + 30)));
+        let (old, history) = (unversioned(at(stamp)), &mut member(at(skew + 30)));
         history.retain(&room(), old.clone());
         assert_beats(&write(history, at(skew + 30)), &old, at(30));
     }
@@ -158,7 +140,7 @@ fn a_value_beats_one_of_an_older_node_that_its_writer_had_seen() {
 #[test]
 fn what_is_evicted_is_released_and_its_author_may_set_its_clock_back() {
     let history = &mut member(at(0));
-    let value = |subject, time| Entry { subject, version: Version(0).next(time), ..older(time) };
+    let value = |subject, time| Entry { subject, version: Version(0).next(time), ..unversioned(time) };
     (1..=300).for_each(|n| _ = history.retain(&room(), value(n, at(YEAR + n as i64))));
     let released = history.released.iter().map(|(_, subject)| *subject);
     assert!(history.evicted > 0 && released.chain(history.subjects(&room())).eq(1..=300));

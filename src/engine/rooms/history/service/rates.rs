@@ -3,8 +3,6 @@
 //!
 //! There are token buckets for each peer, for each network (the owner of a range of addresses), and for all
 //! peers together.
-//!
-//! Each exchange takes one of the few slots for concurrent exchanges.
 
 use std::time::{Duration, Instant};
 
@@ -13,7 +11,7 @@ use libp2p::PeerId;
 use crate::{
     base::{
         flat::FlatMap,
-        model::Timestamp,
+        model::{Timestamp, limits::ROOMS},
         rate_limit::{self, Bucket, Rate},
     },
     engine::rooms::{
@@ -23,25 +21,34 @@ use crate::{
     net::{protocols::Caller, relay::limits::CONNECTIONS, scope::Prefix},
 };
 
+/// The burst of exchanges that one peer may begin: one for each room that two nodes share. Each sorts up to
+/// [`limits::HISTORY_ENTRIES`] IDs.
+const HISTORY_BURST: u32 = ROOMS as u32;
+
+/// The burst of exchanges that all peers together may begin. The peers' networks share it.
+const HISTORY_BURST_ALL: u32 = 2 * HISTORY_BURST;
+
+/// Interval at which [`HISTORY_BURST_ALL`] refills by one exchange.
+const HISTORY_PACE_ALL: Duration = Duration::from_secs(2);
+
 /// The burst of exchanges that a network may begin out of the reserve: a second pool of tokens, as large as
 /// the usual one, for networks that get no token there.
 const RESERVE_BURST: u32 = 12;
 
 /// Interval at which [`RESERVE_BURST`] refills by one exchange. It is so long that the networks of all
 /// connections together cannot drain the second pool.
-const RESERVE_INTERVAL: Duration = limits::HISTORY_PACE_ALL.saturating_mul(CONNECTIONS + 20);
+const RESERVE_INTERVAL: Duration = HISTORY_PACE_ALL.saturating_mul(CONNECTIONS + 20);
 
 /// Maximum number of peers whose next exchange is exempt from the limits of networks. See `OngoingSweep`.
 const MAX_EXEMPT_SWEEPS: usize = 16;
 
 /// The rate of exchanges that one peer may begin.
-const PEER_RATE: Rate = Rate { burst: limits::HISTORY_BURST, interval: HISTORY_PACE };
+const PEER_RATE: Rate = Rate { burst: HISTORY_BURST, interval: HISTORY_PACE };
 
 /// The rate of exchanges that the peers of one network may begin.
-const NETWORK_RATE: Rate =
-    Rate { burst: limits::HISTORY_BURST_ALL, interval: limits::HISTORY_PACE_PER_OWNER };
+const NETWORK_RATE: Rate = Rate { burst: HISTORY_BURST_ALL, interval: limits::HISTORY_PACE_PER_OWNER };
 /// The rate of exchanges that all peers together may begin.
-const TOTAL_RATE: Rate = Rate { burst: limits::HISTORY_BURST_ALL, interval: limits::HISTORY_PACE_ALL };
+const TOTAL_RATE: Rate = Rate { burst: HISTORY_BURST_ALL, interval: HISTORY_PACE_ALL };
 
 /// A network's rate in the reserve pool. The usual pool refills five times as fast as one network's bucket,
 /// so more than five networks that keep asking leave it empty. This rate is so slow that the reserve is left

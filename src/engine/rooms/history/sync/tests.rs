@@ -28,7 +28,7 @@ fn log(numbers: impl IntoIterator<Item = usize>, bytes: usize) -> (History, Peer
         // Several messages have the same time.
         let time = Timestamp::from_ms(NOON + n as u64 / 3);
         let id: MessageId = sha256(&data);
-        history.insert(&den(), Key::new(&author, time, id), &data, Timestamp::from_ms(NOON));
+        history.put(&den(), Entry::new(Key::new(&author, time, id), Some(data.into())));
     }
     (history, author)
 }
@@ -51,9 +51,8 @@ fn exchange(initiator: &History, responder: &History) -> Exchange {
     let hello = Hello::new(&den(), initiator.since(now), true, &Pass::default());
     let mut answer = Hello::new(&den(), responder.since(now), true, &Pass::default());
     let common = hello.common(&answer);
-    let mut right =
-        Responder::new(&mut answer, &hello, responder.remembered(&den(), common, true).since(common, true))
-            .expect("valid");
+    let mut right = Responder::new(&mut answer, &hello, responder.entries(&den(), common).cloned().collect())
+        .expect("valid");
     let mut cost = Exchange {
         round_trips: 1,
         bytes: hello.encoded_len() + answer.encoded_len(),
@@ -67,8 +66,7 @@ fn exchange(initiator: &History, responder: &History) -> Exchange {
     };
     let mut received = [const { Vec::new() }; 2];
     if let Some(mut left) =
-        Initiator::new(&hello, &answer, initiator.remembered(&den(), common, true).since(common, true))
-            .expect("valid")
+        Initiator::new(&hello, &answer, initiator.entries(&den(), common).cloned().collect()).expect("valid")
     {
         while let Some(step) = left.next_step() {
             cost.round_trips += 1;
@@ -134,7 +132,7 @@ fn a_message_without_data_is_neither_sent_nor_waited_for() {
         let data = data(n, 100);
         let id = sha256(&data);
         let time = Timestamp::from_ms(NOON + n as u64 / 3);
-        small.insert(&den(), Key::new(&author, time, id), &data, Timestamp::from_ms(NOON));
+        small.put(&den(), Entry::new(Key::new(&author, time, id), Some(data.into())));
     }
     small.drop_data(|_, data| data[7] < 90);
     assert_eq!(exchange(&log(0..0, 0).0, &small).received[0], (90..100).collect::<Vec<_>>());

@@ -57,7 +57,7 @@ pub(super) fn reading(number: u32, value: &[u8]) -> Body {
     Body::Said(Content::Data(Data { subject, bytes: value.to_vec(), is_retained: false, series }))
 }
 
-/// The envelope of an author's line with this number.
+/// The envelope of an author's message with this number.
 pub(super) fn signed(author: &Keypair, number: u32, body: &Body) -> Vec<u8> {
     let header = Header { place: SequenceNumber { run: time(0).bits(), number }, ..Header::default() };
     envelope::seal_with_header(author, EPOCH.topic(), &parsed("ada"), (time(number), &header), body)

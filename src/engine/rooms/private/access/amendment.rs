@@ -6,6 +6,8 @@
 //!
 //! A member's name has the form `person/device`, and an invitation can prescribe it.
 
+use std::time::Duration;
+
 use libp2p::PeerId;
 use prost::Message as _;
 use zeroize::Zeroizing;
@@ -34,6 +36,9 @@ use crate::{
         },
     },
 };
+
+/// How long a room remembers a closed invitation.
+const REMOVED_AGE: Duration = Duration::from_secs(90 * 24 * 60 * 60);
 
 /// Timestamps from this one on are about 4,000 years ahead. Only a thief writes them: a later change would
 /// need an even greater timestamp.
@@ -428,7 +433,7 @@ impl Amendment<'_> {
         let owners_secret =
             new_owners_secret.as_ref().or(view.owners_secret.as_ref()).ok_or(Denied::NotInvited)?;
         let is_succession = new_owners_secret.is_some();
-        state.drop_old_entries(now.back(limits::REMOVED_AGE).bits());
+        state.drop_old_entries(now.back(REMOVED_AGE).bits());
         if lineage.code().is_some() {
             state.code_key = lineage
                 .verified_seal_key(&access.owners_key, &[&view.verified_code_key])
@@ -494,8 +499,8 @@ impl Amendment<'_> {
     }
 
     /// Closes the single-use invitations that have admitted a device. Owners that were disconnected from each
-    /// other, or that run an older version, may have listed several devices for one invitation. The first
-    /// device stays, and so do owners, since only a user may start a succession.
+    /// other may have listed several devices for one invitation. The first device stays, and so do owners,
+    /// since only a user may start a succession.
     fn close_used_invitations(&mut self) {
         let single_use = self.state.invitations.iter().filter(|invitation| invitation.is_once);
         for invitation_number in single_use.map(InvitationEntry::number).collect::<Vec<_>>() {

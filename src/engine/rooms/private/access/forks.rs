@@ -27,6 +27,9 @@ use crate::{
     },
 };
 
+/// Bytes of the digest by which two nodes detect that their lineages or forks differ. It is in every request.
+const DIGEST_BYTES: usize = 16;
+
 /// A notice that has lost against the current one, but has something that the current one lacks.
 pub(super) struct Fork {
     pub(super) notice: Arc<[u8]>,
@@ -36,7 +39,7 @@ pub(super) struct Fork {
     pub(super) owners_secret: Option<Zeroizing<KeyBytes>>,
     /// The secret of the fork's epoch.
     pub(super) secret: Zeroizing<KeyBytes>,
-    /// Its decrypted members and invitations.
+    /// The fork's decrypted members and invitations.
     pub(super) state: State,
 }
 
@@ -83,15 +86,8 @@ impl Access {
         !view.ring.iter().any(|epoch| epoch.is_claimed_by(&frame))
     }
 
-    /// Returns the notice of a fork that the current owners' key has signed, to pass to an owner for merging.
-    /// The name means that the notice has lost against the current one. `None` if this node is an owner.
-    pub fn lost(&self) -> Option<&Arc<[u8]>> {
-        let forks = &self.member_view().filter(|view| view.owners_secret.is_none())?.forks;
-        forks.iter().find(|fork| fork.signer == self.owners_key).map(|fork| &fork.notice)
-    }
-
     /// Adds a notice that has lost against the current one as a fork.
-    pub fn merge_lost(&mut self, data: &[u8], own: &Identity) {
+    pub(in crate::engine::rooms::private) fn add_offered_fork(&mut self, data: &[u8], own: &Identity) {
         if let Some(fork) = self.open_fork(data, None, own).filter(|fork| fork.signer == self.owners_key) {
             self.add_fork(fork);
         }
@@ -203,7 +199,7 @@ impl Access {
     pub(in crate::engine::rooms::private) fn digest(&self) -> Vec<u8> {
         // Each notice has a one-time key, `sender`, which therefore identifies a fork.
         let forks = self.forks().iter().map(|fork| &fork.state.sender);
-        let mut digest = vec![0; limits::DIGEST_BYTES];
+        let mut digest = vec![0; DIGEST_BYTES];
         // The hashes are combined by XOR, since the order of the parts differs between nodes.
         for part in self.lineage.signatures().chain(forks).chain([&self.owners_key]) {
             for (sum, byte) in digest.iter_mut().zip(sha256(part)) {
@@ -369,7 +365,7 @@ impl MemberView {
         self.names = names;
     }
 
-    /// Whether the notice lacks the room's code, since its writer did not know the code or runs 0.3.
+    /// Whether the notice lacks the room's code, since its writer did not know the code.
     pub(super) fn lacks_code(&self, lineage: &Lineage) -> bool {
         if lineage.code().is_none() {
             return false;

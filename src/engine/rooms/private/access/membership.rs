@@ -166,11 +166,9 @@ impl Access {
         view.roster().invitations.iter().any(|invitation| invitation.is_closed && invitation.number() == id.0)
     }
 
-    /// Returns how many members the state lists as present, and how many as removed.
-    pub(crate) fn entry_counts(&self) -> (usize, usize) {
-        let Some(MemberView { state, .. }) = self.member_view() else { return (0, 0) };
-        let present = state.current_members().count();
-        (present, state.members.len() - present)
+    /// Whether the notice lists as many members as a room may have.
+    pub(crate) fn lists_maximum(&self) -> bool {
+        self.member_view().is_some_and(|view| view.state.current_members().count() >= limits::PRIVATE_MEMBERS)
     }
 
     /// Whether this node owns a room that has open invitations, but is too full to list their holders.

@@ -38,8 +38,8 @@ impl Access {
         match self.name_of(peer) {
             _ if is_removed => Validity::Ended,
             Some(name) if naming.fits(name) && self.grants(peer) => Validity::Holds,
-            // Only a different device name invalidates the record. A missing one does not, since an owner
-            // that runs warren 0.2 or 0.3 drops names, and a newcomer may have only the name of its person.
+            // Only a different device name invalidates the record. A missing one does not, since a stored
+            // notice may lack names, and a newcomer may have only the name of its person.
             Some(name) if !naming.fits(name) && name.device().is_some() => Validity::Ended,
             _ => Validity::Unknown,
         }

@@ -267,14 +267,14 @@ fn a_removal_by_an_owner_that_left_counts_although_another_one_was_away() {
     change(&owner, &mut access, &Change::Invite(secret));
     change(&owner, &mut access, &Change::Revoke { keepers: false });
     assert_eq!(third.update(&access.notice().clone(), &member), Ok(Update::Key));
-    let lost = third.lost().expect("it lacks the removal").clone();
+    assert!(third.has_forks(), "the notice lacks the removal");
     assert!(access.lists(&guest.peer));
-    access.merge_lost(&lost, &owner);
+    access.add_offered_fork(&removal, &owner);
     assert!(access.is_untidy(0));
     let merged = change(&owner, &mut access, &Change::Tidy);
     assert!(!access.lists(&guest.peer) && access.lists(&member.peer));
     assert_eq!(third.update(&merged, &member), Ok(Update::Key));
-    assert!(third.lost().is_none(), "all is merged");
+    assert!(!third.has_forks(), "all is merged");
 }
 
 #[test]
@@ -308,9 +308,11 @@ fn a_place_that_is_taken_again_undoes_no_removal_and_the_notice_stays_readable()
     let stale = access.notice().clone();
     opened.update(&change(&owner, &mut access, &Change::Remove(gone.peer)), &guest).expect("valid");
     assert_eq!(say(&opened, &guest, &mut access), Ok(true));
-    access.merge_lost(&stale, &owner);
+    access.add_offered_fork(&stale, &owner);
     change(&owner, &mut access, &Change::Tidy);
-    assert_eq!(access.entry_counts(), (limits::PRIVATE_MEMBERS, limits::PRIVATE_REMOVED));
+    assert!(access.lists_maximum());
+    let entries = access.member_view().expect("an owner").state.members.len();
+    assert_eq!(entries, limits::PRIVATE_MEMBERS + limits::PRIVATE_REMOVED);
     assert!(access.lists(&guest.peer) && !access.lists(&gone.peer));
 }
 

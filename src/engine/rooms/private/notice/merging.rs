@@ -7,6 +7,10 @@
 use super::{InvitationEntry, Member, State};
 use crate::engine::rooms::private::limits;
 
+/// Maximum number of keys that a merged notice takes from one fork. So at least half of the notice's earlier
+/// keys are still those of the notice that has won.
+const FORK_EPOCHS: usize = limits::PRIVATE_EPOCHS / 2;
+
 impl State {
     /// Merges all changes of a fork that the same owners' key has signed.
     pub(in crate::engine::rooms::private) fn merge(&mut self, fork: &State) {
@@ -98,14 +102,12 @@ impl State {
         fork_key: &[u8],
     ) {
         let is_known = |key: &[u8]| key == current_key || self.past_secrets.iter().any(|known| known == key);
-        let keys = [fork_key]
-            .into_iter()
-            .chain(fork.past_secrets.iter().map(Vec::as_slice))
-            .take(limits::FORK_EPOCHS);
+        let keys =
+            [fork_key].into_iter().chain(fork.past_secrets.iter().map(Vec::as_slice)).take(FORK_EPOCHS);
         // A full list has dropped its oldest keys. The fork lists its keys latest first, so those after the
         // first key that both have are the dropped ones, and must not come back.
         let count = if self.past_secrets.len() < limits::PRIVATE_EPOCHS {
-            limits::FORK_EPOCHS
+            FORK_EPOCHS
         } else {
             keys.clone().position(is_known).unwrap_or(0)
         };
@@ -135,8 +137,8 @@ impl State {
 }
 
 impl Member {
-    /// Marks the member as removed. The removal is dated after the entry, since owners with 0.2 or 0.3 keep
-    /// the later of the two.
+    /// Marks the member as removed. The removal is dated after the entry, since a merge keeps the later of
+    /// the two.
     pub(in crate::engine::rooms::private) fn remove(&mut self, time: u64) {
         if !self.is_removed {
             self.is_removed = true;

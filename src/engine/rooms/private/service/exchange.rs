@@ -20,7 +20,11 @@
 //! [`Exchanges`] does the I/O, [`Question`] and [`Reply`] build the messages, and `notices.rs` acts on those
 //! that arrive.
 
-use std::{io, sync::Arc, time::Instant};
+use std::{
+    io,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use futures::{AsyncReadExt, AsyncWriteExt};
 use libp2p::{PeerId, Stream, StreamProtocol};
@@ -40,13 +44,25 @@ use crate::{
         known::KnownRoom,
         limits,
         notice::Revision,
-        sightings::Release,
     },
     net::{
         protocols::{Caller, Protocol, StreamEvent, Streams, frame},
         relay::limits::CONNECTIONS,
     },
 };
+
+/// Maximum number of concurrent exchanges of notices that this node begins, and likewise of those that peers
+/// begin.
+const NOTICE_EXCHANGES: usize = 16;
+
+/// Maximum burst of requests for notices that this node accepts from one peer.
+const NOTICE_BURST: u32 = 2 * limits::PRIVATE_ROOMS as u32;
+
+/// Interval between the accepted requests of one peer, once its burst is spent.
+const NOTICE_PACE: Duration = Duration::from_secs(1);
+
+/// Maximum bytes of a request for a notice.
+const NOTICE_ASK_BYTES: usize = 512;
 
 pub(crate) const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/notice/1.0.0");
 
@@ -55,7 +71,7 @@ const MAX_ANSWER_BYTES: usize =
     2 * limits::NOTICE_BYTES + limits::LINEAGE_BYTES + 256 * (limits::APPLICANTS + 1) + 512;
 
 /// Rate at which one peer may send requests.
-const REQUEST_RATE: Rate = Rate { burst: limits::NOTICE_BURST, interval: limits::NOTICE_PACE };
+const REQUEST_RATE: Rate = Rate { burst: NOTICE_BURST, interval: NOTICE_PACE };
 
 /// An event of the protocol.
 pub(crate) type Incoming = StreamEvent<Exchanged>;
@@ -132,14 +148,13 @@ pub(crate) struct Message {
     /// [`Access::pass`].
     #[prost(bytes = "vec", tag = "7")]
     pub(super) proof: Vec<u8>,
-    /// Whether the caller has a fork. An owner that runs warren 0.2 or 0.3 then sends a request of its own,
-    /// and gets the fork in the answer's `lost`.
+    /// Whether the caller is a member page with a fork. See [`Self::offers_fork`].
     #[prost(bool, tag = "8")]
-    has_lost: bool,
-    /// One fork, in an answer to an owner with 0.2 or 0.3.
+    has_fork: bool,
+    /// The notice of one fork, in the answer of a member page that no owner has listed.
     #[prost(bytes = "vec", tag = "9")]
-    pub(super) lost: Vec<u8>,
-    /// Digest of the sender's lineage and forks. Nodes with 0.2 or 0.3 send none.
+    pub(super) offered_fork: Vec<u8>,
+    /// Digest of the sender's lineage and forks.
     #[prost(bytes = "vec", tag = "10")]
     digest: Vec<u8>,
     /// The sender's lineage, if the digests differ.
@@ -149,7 +164,7 @@ pub(crate) struct Message {
     #[prost(bytes = "vec", repeated, tag = "12")]
     forks: Vec<Vec<u8>>,
     /// Whether the sender, as an owner, honours the terms of invitations, such as a chosen lifetime or single
-    /// use. Nodes before warren 0.5 do not.
+    /// use. Every node sets it.
     #[prost(bool, tag = "13")]
     knows_terms: bool,
     /// In a request, whether the caller has admissions to show. In an answer, whether it is to push them.
@@ -186,7 +201,7 @@ impl Message {
         (!notice.is_empty()).then_some(NoticeBundle { notice, lineage, forks, from: Some(from), settled: 0 })
     }
 
-    /// Whether both senders know of lineages, and differ in theirs or in their forks.
+    /// Whether both messages have a digest, and their senders differ in their lineages or forks.
     fn has_other_digest_than(&self, other: &Message) -> bool {
         !self.digest.is_empty() && !other.digest.is_empty() && self.digest != other.digest
     }
@@ -201,14 +216,16 @@ impl Message {
         self.room_hash == hash(b"ask", &self.salt, room)
     }
 
-    /// Whether the caller has a fork and runs 0.2 or 0.3, which send a fork only in an answer.
-    pub(super) fn offers_legacy_fork(&self) -> bool {
-        self.has_lost && self.release().is_old
+    /// Whether the caller wants to be asked for a fork. A member page that no owner has listed sends its fork
+    /// only in an answer, and asks for that by a request without a digest.
+    pub(super) fn offers_fork(&self) -> bool {
+        self.has_fork && self.digest.is_empty()
     }
 
-    /// Returns what the message reveals about its sender's version of warren.
-    pub(super) fn release(&self) -> Release {
-        Release { is_old: self.digest.is_empty(), knows_terms: self.knows_terms }
+    /// Whether the sender is too old for private rooms: it knows no successions, or it `is_owner` and would
+    /// ignore the terms of invitations.
+    pub(super) fn is_outdated(&self, is_owner: bool) -> bool {
+        self.digest.is_empty() || (is_owner && !self.knows_terms)
     }
 
     pub(super) fn revision(&self) -> Revision {
@@ -254,7 +271,7 @@ impl Exchanges {
     /// Creates the protocol handler. Peers may open streams to this node only if `is_offered`.
     pub(super) fn new(streams: &Streams, is_offered: bool) -> Self {
         Exchanges {
-            protocol: Protocol::new(streams, PROTOCOL, limits::NOTICE_EXCHANGES, is_offered),
+            protocol: Protocol::new(streams, PROTOCOL, NOTICE_EXCHANGES, is_offered),
             request_buckets: FlatMap::default(),
             #[cfg(test)]
             undelivered_questions: None,
@@ -290,7 +307,7 @@ impl Exchanges {
             return;
         }
         let read = async move {
-            let request = frame::read(&mut stream, limits::NOTICE_ASK_BYTES);
+            let request = frame::read(&mut stream, NOTICE_ASK_BYTES);
             match io_timeout(limits::NOTICE_TIMEOUT, request).await {
                 Ok(request) => Exchanged::Asked(caller, request, *stream),
                 Err(_) => Exchanged::Nothing,
@@ -363,12 +380,6 @@ impl Reply {
             answer.lineage = access.encode_lineage();
             answer.forks = pick_forks_for(access, peer);
         }
-        if let Some(lost) = access.lost()
-            && request.release().is_old
-            && access.is_other_owner(peer)
-        {
-            answer.lost = lost.to_vec();
-        }
         Some(Reply { room, answer })
     }
 }
@@ -386,8 +397,7 @@ impl Question {
             salt: salt.to_vec(),
             pushes_admissions: !admissions.is_empty(),
             lacks_keeper_list: access.is_some_and(Access::lacks_keeper_list),
-            has_lost: access.is_some_and(|access| access.lost().is_some()),
-            // An empty digest would make this node look like 0.2 or 0.3.
+            // Without a digest, this node would count as too old.
             digest: known.last_access().map_or(vec![0], Access::digest),
             ..Message::new(known.revision().clone(), room_hash, proof.unwrap_or_default())
         };

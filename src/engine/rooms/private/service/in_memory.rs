@@ -68,7 +68,9 @@ mod tests {
         for room in &rooms {
             owner.create_room(room, time).expect("a new room");
             owner.on_joined(room, start);
-            let secret = owner.invite_to(room, Role::Member, time).expect("it is the owner");
+            let secret = owner
+                .invite_with_terms(room, Role::Member, None, Default::default(), time)
+                .expect("it is the owner");
             guest.redeem(room, &secret, time).expect("a new invitation");
             guest.on_joined(room, start);
         }

@@ -15,7 +15,7 @@ use crate::{
         },
     },
     engine::{
-        api::{Refusal, roster::Device},
+        api::Refusal,
         rooms::private::{
             Change, ClockReading,
             access::NoticeBundle,
@@ -27,12 +27,6 @@ use crate::{
 use libp2p::PeerId;
 
 impl PrivateRooms {
-    /// Creates an invitation that gives its holders no name, with the default terms.
-    #[cfg(any(test, feature = "fuzzing"))]
-    pub(crate) fn invite_to(&mut self, name: &Room, role: Role, time: Timestamp) -> Result<Secret, Refusal> {
-        self.invite_with_terms(name, role, None, Terms::default(), time)
-    }
-
     /// Makes an invitation. `guest` is the `person` or `person/device` name that its holders get.
     ///
     /// If a node with the nickname `ada` invites `ada/phone`, and has no name in the room yet, it also names
@@ -127,21 +121,6 @@ impl PrivateRooms {
             self.next_expiry = self.next_expiry.into_iter().chain(expires_at).min();
         }
         revived_rooms
-    }
-
-    /// Returns the other owners that may ignore the terms of invitations, because this node has not seen them
-    /// run a release of warren that knows terms.
-    pub(crate) fn owners_without_terms(&self, name: &Room) -> Vec<Device> {
-        let (Some(known), Some(mut roster)) = (self.known(name), self.roster(name)) else {
-            return Vec::new();
-        };
-        roster.devices.retain(|device| {
-            device.role == Role::Owner
-                && !device.is_removed
-                && !device.is_local
-                && !known.sightings.knows_terms(&device.peer)
-        });
-        roster.devices
     }
 
     /// Shortens the invitations that an owner has made while its clock was ahead, which could otherwise stay

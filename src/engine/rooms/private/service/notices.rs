@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     base::{
-        features,
+        features, logs,
         model::{Room, invitation::secret::RoomId},
     },
     engine::rooms::private::{
@@ -60,7 +60,7 @@ impl PrivateRooms {
         let access = known.access()?;
         let reply = Reply::new(&self.own, peer, request, known)?;
         // The member page sends its fork only in an answer, so an owner has to ask for it.
-        let asks_back = request.offers_legacy_fork() && access.is_owner();
+        let asks_back = request.offers_fork() && access.is_owner();
         self.on_proof(peer, &name, &request.proof, now);
         self.record_exchange_sighting(&name, peer, request);
         if asks_back {
@@ -97,9 +97,9 @@ impl PrivateRooms {
             self.on_admissions(peer, name, &answer.admissions);
             self.record_exchange_sighting(name, peer, &answer);
             if let Some(KnownRoom { status: RoomStatus::Open(access), .. }) = self.rooms.get_mut(name)
-                && !answer.lost.is_empty()
+                && !answer.offered_fork.is_empty()
             {
-                access.merge_lost(&answer.lost, &self.own);
+                access.add_offered_fork(&answer.offered_fork, &self.own);
                 // As an owner, this node now has to merge the fork into a new notice.
                 self.needs_amendment |= access.has_changes_to_issue();
             }
@@ -209,7 +209,8 @@ impl PrivateRooms {
         self.rooms.get_mut(name)?.update(name, bundle, &self.own, report)
     }
 
-    /// Records the sender of a request or an answer as seen, if it is a member or a keeper.
+    /// Records the sender of a request or an answer as seen, if it is a member or a keeper, and warns once if
+    /// it is too old.
     pub(super) fn record_exchange_sighting(&mut self, name: &Room, peer: &PeerId, message: &Message) {
         let Some(known) = self.rooms.get_mut(name) else { return };
         let Some(access) = known.access() else { return };
@@ -219,10 +220,19 @@ impl PrivateRooms {
         } else {
             access.keeper_invitation_of(&self.own.peer, peer, &message.proof)
         };
-        if let Some(keeper_invitation) = keeper_invitation {
-            known.sightings.on_exchange(peer, keeper_invitation, message.release(), self.polled_at_seconds);
-            self.has_audience_changed |= keeper_invitation != 0;
-            self.file.on_activity();
+        let Some(keeper_invitation) = keeper_invitation else { return };
+        let is_old = message.is_outdated(access.is_other_owner(peer));
+        known.sightings.on_exchange(peer, keeper_invitation, self.polled_at_seconds);
+        // An offer of a fork lacks the digest on purpose.
+        if !message.offers_fork() {
+            let was_old = known.sightings.replace_is_old(peer, is_old);
+            if is_old && !was_old {
+                logs::warn!(
+                    "{peer} in '{name}' runs a warren that is too old for private rooms; upgrade or remove it"
+                );
+            }
         }
+        self.has_audience_changed |= keeper_invitation != 0;
+        self.file.on_activity();
     }
 }

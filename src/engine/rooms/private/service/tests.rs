@@ -135,7 +135,9 @@ fn a_removed_node_is_told_so_again_when_it_restarts_with_its_first_invitation() 
         let why = family.nodes[guest].why_refused(&room()).expect("a refusal");
         assert!(why.contains("'warren recover'"), "{role:?}, {by_code}: {why}");
         let time = family.time(PI);
-        let new = family.nodes[PI].invite_to(&room(), Role::Member, time).expect("an owner");
+        let new = family.nodes[PI]
+            .invite_with_terms(&room(), Role::Member, None, Default::default(), time)
+            .expect("an owner");
         family.nodes[guest].redeem(&room(), &new, time).expect("a known room");
         family.settle();
         family.assert_together(&[PI, BOB, EVE, KEEPER, guest]);
@@ -226,7 +228,9 @@ fn a_removed_owner_returns_as_a_member_by_a_new_invitation() {
     family.remove(PI, LAPTOP);
     family.settle();
     let time = family.time(PI);
-    let secret = family.nodes[PI].invite_to(&room(), Role::Member, time).expect("an owner");
+    let secret = family.nodes[PI]
+        .invite_with_terms(&room(), Role::Member, None, Default::default(), time)
+        .expect("an owner");
     family.nodes[LAPTOP].redeem(&room(), &secret, time).expect("a new invitation");
     family.settle();
     family.assert_together(&[LAPTOP, PI, BOB, EVE, KEEPER]);

@@ -31,9 +31,6 @@ pub(crate) enum Exclusion {
     EphemeralExpired,
     /// The roster has no free entry.
     Full,
-    /// Only the entries of removed members are free. Members that run warren 0.2 or 0.3 count those entries
-    /// as used, so this node waits until an owner gives it one.
-    AwaitsOwner,
     /// The room is on hold: writing is unsafe for now, as during a dispute between owners.
     Held(Hold),
 }
@@ -71,10 +68,6 @@ impl Exclusion {
                 "the private room '{room}' is full with {} members, and does not admit this node; ask an owner to \
                  remove a member",
                 limits::PRIVATE_MEMBERS
-            ),
-            Exclusion::AwaitsOwner => format!(
-                "the private room '{room}' was full, and this node waits for the place of a removed member; an owner \
-                 with warren 0.4 or later has to be online"
             ),
         }
     }
@@ -128,23 +121,17 @@ impl Membership {
             return Some(Exclusion::Held(hold));
         }
         let access = self.privacy.private_rooms.get(room).filter(|access| access.awaits_listing())?;
-        let (present, removed) = access.entry_counts();
         if access.has_invitation_expired(self.admissions.time_as_guest(access.id(), clocks)) {
             Some(if access.is_ephemeral() { Exclusion::EphemeralExpired } else { Exclusion::Expired })
-        } else if access.is_ephemeral() {
-            None
-        } else if present >= limits::PRIVATE_MEMBERS {
-            Some(Exclusion::Full)
         } else {
-            (present + removed >= limits::PRIVATE_MEMBERS).then_some(Exclusion::AwaitsOwner)
+            (!access.is_ephemeral() && access.lists_maximum()).then_some(Exclusion::Full)
         }
     }
 
     /// Whether an online owner may lift an exclusion in a moment. Only then does an outgoing message wait
     /// instead of being refused, since a waiting message blocks sending in all rooms.
-    pub(crate) fn may_end_soon(&self, room: &Room, exclusion: Exclusion, clocks: &Clocks) -> bool {
-        exclusion == Exclusion::AwaitsOwner
-            || self.joined.get(room).is_some_and(|state| state.own_status.has_recent_hold(clocks.now()))
+    pub(crate) fn may_end_soon(&self, room: &Room, _exclusion: Exclusion, clocks: &Clocks) -> bool {
+        self.joined.get(room).is_some_and(|state| state.own_status.has_recent_hold(clocks.now()))
     }
 
     /// Acts on changes of this node's own status in a private room. The user is notified when a hold begins.
@@ -186,7 +173,7 @@ impl Membership {
             } else if let Some(exclusion) = self.exclusion(room, clocks) {
                 let list = match exclusion {
                     Exclusion::Expired | Exclusion::EphemeralExpired | Exclusion::Held(_) => &mut closed,
-                    Exclusion::Full | Exclusion::AwaitsOwner => &mut full,
+                    Exclusion::Full => &mut full,
                 };
                 list.push((room.to_string(), exclusion.why(room)));
             } else if self

@@ -75,8 +75,8 @@ impl<'a> RosterEditor<'a> {
     }
 
     /// Removes devices from a room. The answer names the first of `peers`, and the companions: the other
-    /// devices that joined with the same invitations. With `is_forced`, an owner is removed even if devices
-    /// with warren 0.3 or earlier would stay behind with that owner.
+    /// devices that joined with the same invitations. With `is_forced`, an owner is removed even if some
+    /// devices are too old to follow.
     pub(crate) fn remove_devices(
         &mut self,
         room: &Room,
@@ -243,21 +243,15 @@ fn check_none_ephemeral(roster: &Roster, kept: &[PeerId]) -> Result<(), Refusal>
 /// Fails if some remaining devices are too old to follow a new key of the owners, unless the change
 /// `is_forced`.
 fn check_versions(roster: &Roster, removed: &[PeerId], is_forced: bool) -> Result<(), Refusal> {
-    let mut outdated_devices = Vec::new();
-    for device in &roster.devices {
-        let remains = !device.is_removed && !removed.contains(&device.peer);
-        if !device.is_old || !remains {
-            continue;
-        }
-        let name = device.name.as_ref().map(RosterName::whole).or(device.nick.as_ref());
-        outdated_devices.push(name.map_or_else(|| device.peer.to_string(), ToString::to_string));
-    }
+    let remains = |device: &&Device| !device.is_removed && !removed.contains(&device.peer);
+    let outdated_devices: Vec<_> =
+        roster.devices.iter().filter(remains).filter(|device| device.is_old).map(Device::label).collect();
     if is_forced || outdated_devices.is_empty() {
         return Ok(());
     }
     Err(Refusal::Private(format!(
-        "these devices run warren 0.3 or earlier, and would stay in a room with the removed owner until they are upgraded: {}; \
-         upgrade them first, or give --force",
+        "these devices run a warren that is too old, and could stay in a room with the removed owner: {}; \
+         upgrade or remove them first, or give --force",
         outdated_devices.join(", ")
     )))
 }

@@ -31,10 +31,7 @@ fn filled(dir: &TestDir, rng: &mut Rng, count: u32) -> (Database, Vec<Entry>, Hi
         );
         let key = Key { author: &peer(author), time: stamp(nth), id: plain.id, subject: 0, class };
         let data = plain.data.filter(|_| rng.u8(..20) > 0);
-        match &data {
-            Some(data) => _ = history.insert(&den(), key, data, stamp(0)),
-            None => history.insert_id(&den(), key, stamp(0)),
-        }
+        history.put(&den(), Entry::new(key, data.clone()));
         let number = &mut numbers[author as usize];
         entries.push(Entry {
             place: if author == 2 {
@@ -152,7 +149,7 @@ fn windows_are_those_of_the_log_in_memory() {
             assert_eq!(found.continues_at.unwrap_or(window.until), expected.window.until, "{window:?}");
             assert_eq!(
                 found.continues_at.is_none() && !found.has_omissions,
-                expected.matches_v0_2,
+                expected.matches_without_terms,
                 "{window:?}"
             );
             let expected = expected.since(Timestamp::default(), false);
@@ -165,7 +162,7 @@ fn windows_are_those_of_the_log_in_memory() {
 }
 
 #[test]
-fn the_one_window_of_0_2_has_data_for_its_latest_messages_only() {
+fn a_window_without_terms_has_data_for_its_latest_messages_only() {
     let dir = TestDir::new();
     let mut database = open(&dir).0;
     database.put(&den(), (0..300).map(|number| Write::Add(message(0, number, 16 * 1024))));

@@ -62,7 +62,7 @@ fn a_deleted_message_leaves_no_copy_in_the_pages_or_the_log() {
             assert_eq!(
                 all.contains(&message),
                 !deleted.contains(&message),
-                "line {message}, FAT: {is_on_fat}"
+                "message {message}, FAT: {is_on_fat}"
             );
         }
         drop(database);

@@ -130,7 +130,9 @@ fn two_links_from_one_code_are_a_dispute_that_an_invitation_or_the_latest_code_e
     family.recover(LAPTOP, &[], &[]);
     assert_eq!(changes(&mut family, LAPTOP).pop(), Some(OwnershipChange::DisputeEnded));
     family.settle();
-    let secret = family.nodes[PI].invite_to(&room(), Role::Member, time).expect("an owner");
+    let secret = family.nodes[PI]
+        .invite_with_terms(&room(), Role::Member, None, Default::default(), time)
+        .expect("an owner");
     for at in [BOB, EVE] {
         family.nodes[at].redeem(&room(), &secret, time).expect("a new invitation");
     }

@@ -67,12 +67,18 @@ fn an_invitation_for_a_year_is_not_taken_for_one_of_a_fast_clock() {
 }
 
 #[test]
-fn an_owner_counts_as_older_until_it_has_shown_that_it_knows_terms() {
+fn a_device_counts_as_old_until_it_has_been_upgraded() {
     let mut family = Family::new(&[Role::Owner]);
     let pi = family.peer(PI);
-    assert!(family.nodes[LAPTOP].owners_without_terms(&room()).is_empty());
+    let old_devices = |family: &Family| -> Vec<_> {
+        let devices = family.nodes[LAPTOP].roster(&room()).expect("a member").devices;
+        devices.iter().filter(|device| device.is_old).map(|device| device.peer).collect()
+    };
+    assert!(old_devices(&family).is_empty());
     family.nodes[LAPTOP].record_exchange_sighting(&room(), &pi, &Message::default());
-    assert_eq!(family.nodes[LAPTOP].owners_without_terms(&room())[0].peer, pi);
+    assert_eq!(old_devices(&family), [pi]);
+    invite(&mut family, Terms::default());
+    assert!(old_devices(&family).is_empty());
 }
 
 #[test]
@@ -96,5 +102,5 @@ fn a_member_remembers_over_a_restart_that_an_ephemeral_invitation_has_expired() 
     assert!(!is_admitted_at(&mut family, valid));
     let access = family.access(BOB).expect("a member");
     let is_fetched = |time| access.admitted(&peer, admission.as_ref(), time);
-    assert!(is_fetched(valid) && !is_fetched(late), "only its earlier lines are taken from a history");
+    assert!(is_fetched(valid) && !is_fetched(late), "only its earlier messages are taken from a history");
 }
