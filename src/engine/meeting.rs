@@ -218,12 +218,8 @@ impl Meeting {
         let Some(mainline) = self.mainline() else { return (None, None) };
         let seen_ipv4 = mainline.external_address(false);
         let seen_ipv6 = mainline.external_address(true);
-        // `knows_blocks` says whether a node understands a peer's NAT that takes its ports from a small
-        // block. Only nodes of version 0.1 do not, and this describes our own node.
         let nat = seen_ipv4.and_then(|seen| match seen.addr {
-            SocketAddr::V4(addr) if seen.is_stable => {
-                Some(Nat::EndpointIndependent { addr, knows_blocks: true })
-            }
+            SocketAddr::V4(addr) if seen.is_stable => Some(Nat::EndpointIndependent { addr }),
             SocketAddr::V4(addr) => Some(Nat::Random { ip: *addr.ip() }),
             SocketAddr::V6(_) => None,
         });

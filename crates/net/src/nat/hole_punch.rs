@@ -12,6 +12,7 @@
 
 pub mod dcutr;
 pub mod limits;
+mod relay_home;
 #[cfg_attr(not(feature = "stun"), path = "inert/udp.rs")]
 pub mod udp;
 
@@ -29,8 +30,8 @@ use libp2p::{
 use smol::future;
 use warren_base::{flat::FlatMap, logs};
 
-use self::udp::UdpPunch;
 pub use self::udp::approach::*;
+use self::{relay_home::RelayHome, udp::UdpPunch};
 use super::{Action, View};
 use crate::{
     outcomes::{PunchCounter, PunchMethod, PunchOutcome},
@@ -270,7 +271,7 @@ impl HolePunch {
             let own_addrs = self.own_addresses(view);
             let stream = self.dcutr.open(peer);
             let number = self.begin_agreement(peer, DcutrRole::Initiator);
-            let open_nat = self.udp.opener(view);
+            let open_nat = self.udp.opener(&peer, view);
             self.dcutr.spawn(async move {
                 let addrs = async { dcutr::initiate_with(stream.await?, &own_addrs, open_nat).await };
                 Agreement { peer, number, role: DcutrRole::Initiator, addrs: addrs.await }
@@ -337,6 +338,7 @@ impl HolePunch {
                 // These dials get at least `DCUTR_RETRY` to succeed before the next attempt starts.
                 attempts.due = attempts.due.map(|due| due.max(view.now + limits::DCUTR_RETRY));
                 let is_retry = attempts.count > 1;
+                let addrs = RelayHome::of(&peer, view.connections).complete(&addrs);
                 let new_dials = dials_for_role(peer, role, addrs, is_retry, view);
                 if new_dials.is_empty() {
                     metrics.punched(PunchMethod::Dcutr, PunchOutcome::Failed);
@@ -382,7 +384,7 @@ impl HolePunch {
         let own_addrs = self.own_addresses(view);
         let peer = caller.peer;
         let number = self.begin_agreement(peer, DcutrRole::Responder);
-        let open_nat = self.udp.opener(view);
+        let open_nat = self.udp.opener(&peer, view);
         let agreement = move |addrs| Agreement { peer, number, role: DcutrRole::Responder, addrs };
         let respond = async move { agreement(dcutr::respond_with(stream, &own_addrs, open_nat).await) };
         self.dcutr.serve(caller, respond, agreement(Err(dcutr::Error::Timeout)));

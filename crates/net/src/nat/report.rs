@@ -71,7 +71,8 @@ pub struct NatSummary {
     pub mapping: &'static str,
     /// From which sources the NAT admits packets, such as `address-dependent`.
     pub filtering: &'static str,
-    /// How the NAT assigns ports: `single`, `sequential`, `random`, or `block` (random within a few thousand).
+    /// How the NAT assigns ports: `single`, `sequential`, `random`, `block` (random within a few thousand),
+    /// or `unknown`.
     pub ports: &'static str,
     /// The external addresses of this node.
     pub external: Vec<SocketAddr>,

@@ -9,7 +9,7 @@
 //! ```text
 //!   client                                    relay
 //!     1: the peer's ID, 2: an IP address ──▶
-//!     ◀──────────────────────────── 1: seen
+//!     ◀─────────────── 1: seen, 2: neighbour
 //! ```
 //! Each message is a protobuf, prefixed with its length as a varint. The numbers above are its field tags.
 
@@ -23,6 +23,7 @@ use super::limits;
 use crate::{
     ip_from_bytes,
     protocols::{Caller, Protocol, StreamEvent, Streams, frame},
+    scope,
 };
 
 pub const PROTOCOL: StreamProtocol = StreamProtocol::new("/warren/witness/1.0.0");
@@ -40,6 +41,17 @@ struct AttestationRequest {
 struct AttestationResponse {
     #[prost(bool, required, tag = "1")]
     seen: bool,
+    #[prost(bool, tag = "2")]
+    neighbour: bool,
+}
+
+/// A relay's response about a peer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Attestation {
+    /// Whether the relay sees the peer at the IP address in question.
+    pub is_seen: bool,
+    /// Whether the relay sees the peer at a private IPv4 address, so that both are behind the same NAT.
+    pub is_neighbour: bool,
 }
 
 /// Asks the relay at the other end of `stream` whether it sees `peer` at `ip`.
@@ -50,7 +62,7 @@ pub async fn request(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     peer: PeerId,
     ip: IpAddr,
-) -> io::Result<bool> {
+) -> io::Result<Attestation> {
     let ip = match ip {
         IpAddr::V4(ip) => ip.octets().to_vec(),
         IpAddr::V6(ip) => ip.octets().to_vec(),
@@ -58,26 +70,32 @@ pub async fn request(
     let exchange = async {
         frame::write(&mut stream, &AttestationRequest { peer: peer.to_bytes(), ip }).await?;
         let response: AttestationResponse = frame::read(&mut stream, limits::ATTESTATION_BYTES).await?;
-        Ok(response.seen)
+        Ok(Attestation { is_seen: response.seen, is_neighbour: response.neighbour })
     };
     io_timeout(limits::ATTESTATION_TIMEOUT, exchange).await
 }
 
-/// Responds to a request with the result of `sees`, and returns that. A malformed peer ID or address results in
-/// `Ok(false)`.
+/// Responds to a request, and returns the response. `seen` lists the peers about which the caller may ask,
+/// each with an IP address of its connections. A malformed peer ID is not among them.
 ///
 /// # Errors
 /// As for [`request`].
 pub async fn respond(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
-    sees: impl FnOnce(PeerId, IpAddr) -> bool,
-) -> io::Result<bool> {
+    seen: &[(PeerId, IpAddr)],
+) -> io::Result<Attestation> {
     let exchange = async {
         let request: AttestationRequest = frame::read(&mut stream, limits::ATTESTATION_BYTES).await?;
         let peer = PeerId::from_bytes(&request.peer).ok();
-        let seen = peer.zip(ip_from_bytes(&request.ip)).is_some_and(|(peer, ip)| sees(peer, ip));
-        frame::write(&mut stream, &AttestationResponse { seen }).await?;
-        Ok(seen)
+        let stated = ip_from_bytes(&request.ip).map(|ip| ip.to_canonical());
+        let mut attestation = Attestation::default();
+        for (_, ip) in seen.iter().filter(|(other, _)| Some(*other) == peer) {
+            attestation.is_seen |= Some(*ip) == stated;
+            attestation.is_neighbour |= ip.is_ipv4() && scope::is_local(*ip);
+        }
+        let response = AttestationResponse { seen: attestation.is_seen, neighbour: attestation.is_neighbour };
+        frame::write(&mut stream, &response).await?;
+        Ok(attestation)
     };
     io_timeout(limits::ATTESTATION_TIMEOUT, exchange).await
 }
@@ -104,8 +122,7 @@ impl Attestor {
     /// of its connection.
     pub fn answer(&mut self, caller: Caller, stream: Stream, seen: Vec<(PeerId, IpAddr)>) {
         let answer = async move {
-            let sees = |peer, ip: IpAddr| seen.contains(&(peer, ip.to_canonical()));
-            if let Err(e) = respond(stream, sees).await {
+            if let Err(e) = respond(stream, &seen).await {
                 logs::debug!("no attestation for {}: {e}", caller.peer);
             }
         };
@@ -122,27 +139,29 @@ mod tests {
     use crate::tests::{Loop, duplex};
 
     #[test]
-    fn the_request_arrives_and_the_response_comes_back() {
-        let peer = PeerId::random();
-        for ip in ["203.0.113.7", "2001:db8::7"] {
-            let ip: IpAddr = ip.parse().expect("valid");
-            for seen in [true, false] {
-                let (a, b) = duplex();
-                let sees = |of, at| {
-                    assert_eq!((of, at), (peer, ip));
-                    seen
-                };
-                let (requested, responded) =
-                    smol::block_on(future::join(request(a, peer, ip), respond(b, sees)));
-                assert_eq!((requested.expect("a response"), responded.expect("a request")), (seen, seen));
-            }
+    fn a_relay_attests_only_what_it_sees_of_that_peer() {
+        let ip = |text: &str| text.parse::<IpAddr>().expect("valid");
+        let [far, near, stranger] = [(); 3].map(|()| PeerId::random());
+        let seen = [(far, ip("203.0.113.7")), (far, ip("2001:db8::7")), (near, ip("192.168.1.2"))];
+        for (peer, stated, is_seen, is_neighbour) in [
+            (far, "203.0.113.7", true, false),
+            (far, "2001:db8::7", true, false),
+            (far, "192.168.1.2", false, false),
+            (near, "192.168.1.2", true, true),
+            (near, "203.0.113.7", false, true),
+            (stranger, "192.168.1.2", false, false),
+        ] {
+            let (a, b) = duplex();
+            let (requested, _) =
+                smol::block_on(future::join(request(a, peer, ip(stated)), respond(b, &seen)));
+            assert_eq!(requested.expect("a response"), Attestation { is_seen, is_neighbour }, "{stated}");
         }
     }
 
     proptest! {
         #[test]
         fn any_bytes_are_a_request_or_an_error(bytes: Vec<u8>) {
-            let _ = smol::block_on(respond(Loop(Cursor::new(bytes)), |_, _| true));
+            let _ = smol::block_on(respond(Loop(Cursor::new(bytes)), &[]));
         }
     }
 }

@@ -44,7 +44,7 @@ struct Node {
 
 fn address_info(host: u8) -> AddressInfo {
     let addr = std::net::SocketAddrV4::new([203, 0, 113, host].into(), 4001);
-    AddressInfo { nat: Some(Nat::EndpointIndependent { addr, knows_blocks: true }), ..AddressInfo::default() }
+    AddressInfo { nat: Some(Nat::EndpointIndependent { addr }), ..AddressInfo::default() }
 }
 
 fn target(secret: u8, with: With, want: Want) -> MeetingTarget {

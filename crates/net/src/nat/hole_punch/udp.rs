@@ -83,6 +83,8 @@ pub enum Error {
     NoPlan,
     #[error("both NATs have a port for each destination, and there are too many pairs of ports to guess")]
     TooManyPorts,
+    #[error("both peers are behind the same NAT")]
+    SameNat,
     #[error("no probe arrived")]
     Missed,
     #[error("no relay that the operator named attests the peer's IP address")]
@@ -122,12 +124,12 @@ struct EarlyStart {
 /// Negotiates a punch as the initiator. Returns at the moment when the plan should be executed.
 ///
 /// `admits` decides whether to punch towards the peer's NAT; if not, the stream closes before either peer
-/// sends a probe. `attest` verifies that the peer's IP address is its own. Otherwise a peer could make this
-/// node send a thousand packets to a victim.
+/// sends a probe. `attest` takes the IP address that the peer states, and returns the verified one, if any.
+/// Otherwise a peer could make this node send a thousand packets to a victim.
 ///
 /// # Errors
 /// See [`Error`].
-pub async fn initiate<S: Future<Output = bool>>(
+pub async fn initiate<S: Future<Output = Option<Ipv4Addr>>>(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     own: Nat,
     token: PunchToken,
@@ -145,8 +147,8 @@ pub async fn initiate<S: Future<Output = bool>>(
         }
         wire::write_go(&mut stream).await?;
         // The go message takes about half a round trip to reach the peer.
-        let ((), is_attested) = future::join(Delay::new(round_trip / 2), attest(other.nat.ip())).await;
-        agreement(own, other.nat, token, is_attested)
+        let ((), attested_ip) = future::join(Delay::new(round_trip / 2), attest(other.nat.ip())).await;
+        agreement(own, other.nat, token, attested_ip)
     };
     timeout(limits::DCUTR_TIMEOUT, exchange).await.unwrap_or(Err(Error::Timeout))
 }
@@ -156,7 +158,7 @@ pub async fn initiate<S: Future<Output = bool>>(
 ///
 /// # Errors
 /// See [`Error`].
-pub async fn respond<S: Future<Output = bool>>(
+pub async fn respond<S: Future<Output = Option<Ipv4Addr>>>(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     own: Nat,
     admits: impl FnOnce(Nat) -> bool,
@@ -169,27 +171,32 @@ pub async fn respond<S: Future<Output = bool>>(
             return Err(Error::Busy);
         }
         wire::write(&mut stream, &PunchHello { nat: own, token }).await?;
-        let (go, is_attested) = future::join(wire::read_go(&mut stream), attest(other.ip())).await;
+        let (go, attested_ip) = future::join(wire::read_go(&mut stream), attest(other.ip())).await;
         go?;
-        agreement(own, other, token, is_attested)
+        agreement(own, other, token, attested_ip)
     };
     timeout(limits::PUNCH_PATIENCE, exchange).await.unwrap_or(Err(Error::Timeout))
 }
 
 /// Derives the plan from the two NATs. Fails if no relay has confirmed the peer's IP address, or if there is
 /// no plan.
-fn agreement(own: Nat, other: Nat, token: PunchToken, is_attested: bool) -> Result<Agreement, Error> {
-    if !is_attested {
-        return Err(Error::NotAttested);
-    }
+fn agreement(
+    own: Nat,
+    other: Nat,
+    token: PunchToken,
+    attested_ip: Option<Ipv4Addr>,
+) -> Result<Agreement, Error> {
+    let other = other.with_ip(attested_ip.ok_or(Error::NotAttested)?);
     let seed = u64::from_le_bytes(std::array::from_fn(|i| token[i]));
     if let Some(plan) = plan::plan(own, other, seed) {
         return Ok(Agreement { plan, token });
     }
-    // No punch applies behind one NAT, or between two NATs that are endpoint-independent. Otherwise a plan is
-    // missing because there are too many ports to guess.
-    let is_punch_pointless = own.ip() == other.ip() || matches!(own, Nat::EndpointIndependent { .. });
-    Err(if is_punch_pointless { Error::NoPlan } else { Error::TooManyPorts })
+    Err(match own {
+        _ if own.is_shared_with(other) => Error::SameNat,
+        // DCUtR should have sufficed.
+        Nat::EndpointIndependent { .. } => Error::NoPlan,
+        _ => Error::TooManyPorts,
+    })
 }
 
 /// Executes this node's part of the plan.
@@ -213,16 +220,20 @@ pub async fn execute(
         Delay::new(limits::PUNCH_PATIENCE).await;
         Err(Error::Missed)
     };
+    let early_start = EarlyStart { opener_ttl: limits::OPENER_HOPS, round_interval: PUNCH_PROBING };
     let part = async {
         match plan.part {
             Part::Probe { ip, ports } => probe(ip, &ports, token, datagrams).await,
             Part::Open { sockets, to } => {
                 let sockets = sockets.min(*spare_mappings).max(1);
                 *spare_mappings = spare_mappings.saturating_sub(sockets);
-                let early_start =
-                    EarlyStart { opener_ttl: limits::OPENER_HOPS, round_interval: PUNCH_PROBING };
                 let early = (plan.kind == PlanKind::Birthday).then_some(early_start);
                 open_sockets(sockets, to, token, early, datagrams.uplinks()).await
+            }
+            Part::ProbeAndOpen { ports, to } => {
+                let uplinks = datagrams.uplinks();
+                let open = open_sockets(limits::PUNCH_SOCKETS, to.into(), token, Some(early_start), uplinks);
+                smol::future::or(open, probe(*to.ip(), &ports, token, datagrams)).await
             }
             Part::Search { ip, ports, is_dialer } => {
                 search::search(ip, &ports, is_dialer, token, spare_mappings, datagrams.uplinks()).await
@@ -397,15 +408,12 @@ mod tests {
     use super::*;
     use crate::tests::duplex;
 
-    async fn attest(_: Ipv4Addr) -> bool {
-        true
+    async fn attest(ip: Ipv4Addr) -> Option<Ipv4Addr> {
+        Some(ip)
     }
 
     fn independent(port: u16) -> Nat {
-        Nat::EndpointIndependent {
-            addr: SocketAddrV4::new(Ipv4Addr::new(203, 0, 113, 1), port),
-            knows_blocks: true,
-        }
+        Nat::EndpointIndependent { addr: SocketAddrV4::new(Ipv4Addr::new(203, 0, 113, 1), port) }
     }
 
     fn random() -> Nat {
@@ -438,7 +446,7 @@ mod tests {
     #[test]
     fn a_peer_without_an_attestation_receives_no_probes() {
         let (a, b) = duplex();
-        let not_attested = async |ip: Ipv4Addr| ip != Ipv4Addr::new(203, 0, 113, 2);
+        let not_attested = async |_: Ipv4Addr| None;
         let both = future::join(
             initiate(b, independent(7), [3; 16], |_| true, not_attested),
             respond(a, random(), |_| true, attest),

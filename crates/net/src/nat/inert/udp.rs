@@ -67,7 +67,7 @@ impl UdpPunch {
         std::future::pending().await
     }
 
-    pub(crate) fn opener(&self, _: &View<'_>) -> impl Fn(&[Multiaddr]) + Send + Sync + use<> {
+    pub(crate) fn opener(&self, _: &PeerId, _: &View<'_>) -> impl Fn(&[Multiaddr]) + Send + Sync + use<> {
         |_| {}
     }
 

@@ -36,6 +36,10 @@ use crate::{
     scope::{Prefix, is_public},
 };
 
+/// Number of transmissions after which the verdict no longer waits for a mapping test. Its server has just
+/// responded, so silence most likely means that the alternate port is closed, as at most relays.
+const MAPPING_SETTLED_SENDS: u32 = 2;
+
 /// A server to query, and the local address of requests to it: the socket's port and the route's source IP
 /// address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -242,10 +246,14 @@ impl Client {
         self.counters
     }
 
+    /// Returns the alternate address of the latest check's server, if that check was a full one.
+    pub(super) fn alternate(&self, family: Family) -> Option<SocketAddr> {
+        self.checks[family as usize].alternate.map(|(_, other)| other)
+    }
+
     /// Returns the alternate address for which the latest check withheld its mapping test, if any.
     pub(super) fn withheld(&self, family: Family) -> Option<SocketAddr> {
-        let check = &self.checks[family as usize];
-        if check.withholds_port_test { check.alternate.map(|(_, other)| other) } else { None }
+        if self.checks[family as usize].withholds_port_test { self.alternate(family) } else { None }
     }
 
     /// Handles a decoded response. If the response is dropped, returns the counter to increment.
@@ -309,18 +317,20 @@ impl Client {
         other: Option<SocketAddr>,
         now: Instant,
     ) {
-        self.emit(Event::Observed(Observation {
+        let observation = Observation {
             local: transaction.target.local,
             server: transaction.to,
             mapped,
             at: now,
             number: transaction.number,
-        }));
+        };
+        self.emit(Event::Observed(observation));
         let check = &mut self.checks[transaction.family() as usize];
         check.has_response = true;
         if check.is_full
             && check.alternate.is_none()
             && transaction.purpose == Purpose::Server
+            && !observation.is_inside()
             && let Some(other) = other.filter(|other| may_contact_alternate(transaction.to, *other))
         {
             check.alternate = Some((transaction.target, other));
@@ -393,12 +403,14 @@ impl Client {
         let mut remaining = self.transactions.iter().filter(of_family);
         let is_done = remaining.clone().next().is_none();
         let check = &mut self.checks[family as usize];
-        // The check settles once a server has responded, and all that is left are requests of step 1 that
-        // have gone unanswered several times.
-        let is_overdue_server_request = |transaction: &Transaction| {
-            transaction.purpose == Purpose::Server && transaction.sends >= limits::STUN_SETTLED_SENDS
+        // The check settles once a server has responded, and all that is left are requests of steps 1 and 3
+        // that have been repeated in vain.
+        let is_overdue = |transaction: &Transaction| match transaction.purpose {
+            Purpose::Server => transaction.sends >= limits::STUN_SETTLED_SENDS,
+            Purpose::Mapping => transaction.sends >= MAPPING_SETTLED_SENDS,
+            Purpose::Filtering(_) => false,
         };
-        let can_settle = check.has_response && remaining.all(is_overdue_server_request);
+        let can_settle = check.has_response && remaining.all(is_overdue);
         if is_done {
             check.is_running = false;
             self.emit(Event::Done(family));

@@ -474,7 +474,7 @@ impl StunDriver {
     fn conclude(&mut self, family: Family, is_done: bool, now: Instant) {
         let is_requested = self.schedule.needs_fresh(now);
         let findings = &mut self.findings[family as usize];
-        findings.withheld_alternate = self.client.withheld(family);
+        findings.set_alternate(self.client.alternate(family), self.client.withheld(family).is_some());
         let conclusion = findings.conclude(is_done, is_requested, now);
         if conclusion.is_another_nat {
             // The machine is behind a new NAT, which has no state for the addresses contacted so far. So

@@ -24,6 +24,7 @@ impl NatSummary {
             Filtering::Unknown => "unknown",
         };
         let ports = match verdict.allocation {
+            Allocation::Single if has_one_destination(verdict) => "unknown",
             Allocation::Single => "single",
             Allocation::Sequential { .. } => "sequential",
             Allocation::Random { .. } => "random",
@@ -52,6 +53,7 @@ impl Verdict {
                 Mapping::Unknown(UnknownReason::NoResponse) => "; no server responds",
                 Mapping::Unknown(UnknownReason::OneServer) => "; only one server responds",
                 Mapping::Unknown(UnknownReason::OneAddress) => "; only one server address responds",
+                Mapping::Unknown(UnknownReason::InsideServer) => "; no server outside this network responds",
                 _ => "",
             })?;
             let Some(first) = self.observations.first() else { return Ok(()) };
@@ -62,6 +64,11 @@ impl Verdict {
     }
 }
 
+/// Whether at most one destination has seen the external port, which does not show whether others see it too.
+fn has_one_destination(verdict: &Verdict) -> bool {
+    matches!(verdict.mapping, Mapping::Unknown(why) if why != UnknownReason::OneAddress)
+}
+
 /// Describes for the user which peers can be reached directly from behind this NAT.
 fn reach(verdict: &Verdict) -> &'static str {
     if verdict.external.is_empty() {
@@ -69,10 +76,18 @@ fn reach(verdict: &Verdict) -> &'static str {
                 others";
     }
     match (verdict.mapping, verdict.filtering, verdict.allocation) {
-        (_, Filtering::EndpointIndependent, _) if !verdict.mapping.depends_on_destination() => {
+        (Mapping::Unknown(UnknownReason::InsideServer), ..) => {
+            "the NAT is unknown, since no server outside this network responds; through a relay in this network, \
+             most peers can still connect directly"
+        }
+        (Mapping::Unknown(_), _, Allocation::Single) => {
+            "the NAT is unknown, since only one server address responds; if it keeps one port, as most do, \
+             most peers can connect directly"
+        }
+        (Mapping::NoNat | Mapping::EndpointIndependent, Filtering::EndpointIndependent, _) => {
             "others can dial this node: direct to everybody"
         }
-        (mapping, ..) if !mapping.depends_on_destination() => {
+        (Mapping::NoNat | Mapping::EndpointIndependent, ..) => {
             "direct to everybody, also behind other NATs; to those with random ports by guessing, which takes seconds \
              and may fail"
         }
@@ -132,7 +147,15 @@ mod tests {
                 closed,
                 Allocation::Single,
                 "unknown",
-                "direct to everybody",
+                "the NAT is unknown",
+            ),
+            (Mapping::Unknown(UnknownReason::OneServer), closed, random, "unknown", "direct to peers"),
+            (
+                Mapping::Unknown(UnknownReason::InsideServer),
+                open,
+                Allocation::Single,
+                "unknown",
+                "the NAT is unknown",
             ),
             (
                 Mapping::AddressAndPortDependent,
@@ -168,7 +191,7 @@ mod tests {
             verdict(Mapping::Unknown(UnknownReason::NoResponse), Filtering::Unknown, Allocation::Single);
         assert_eq!(
             unseen.display(at).to_string(),
-            "IPv4: mapping unknown, filtering unknown, ports single; no server responds"
+            "IPv4: mapping unknown, filtering unknown, ports unknown; no server responds"
         );
     }
 }

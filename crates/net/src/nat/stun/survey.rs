@@ -5,6 +5,19 @@
 //! In each round, new sockets send a request to each of two servers. The first round is small, and ends the
 //! survey unless it shows a block. Later rounds continue until two sockets get the same external port, or
 //! until that has become unlikely.
+//!
+//! A survey also tests a mapping that is still unknown. Its second server is then the first one's alternate
+//! port, which the server's firewall usually keeps closed. So each socket also asks the first port to respond
+//! from the alternate one:
+//!
+//! ```text
+//!   socket ── external port P ──▶ first port
+//!   socket ── external port Q ──▶ ╳ alternate port
+//!          ◀─ external port P ─── alternate port
+//! ```
+//! The NAT passes that response to the socket whose Q equals P, which reveals Q. An endpoint-independent NAT
+//! passes each response to the socket that asked for it, and a NAT that reuses ports passes a few to other
+//! sockets. Without such responses the mapping stays unknown, and the ports P show how the NAT allocates.
 
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket},
@@ -14,9 +27,10 @@ use std::{
 use warren_base::{delay::Delay, logs, random};
 
 use super::{
+    ChangeRequest,
     block::Block,
     message::{self, TransactionId},
-    verdict::{Mapping, Observation, Verdict},
+    verdict::{Allocation, Mapping, Observation, Verdict},
 };
 use crate::{
     nat::limits,
@@ -35,6 +49,10 @@ pub(super) struct Survey {
     pub(super) block: Option<Block>,
     /// Whether each socket had the same external port for both servers.
     pub(super) is_independent: bool,
+    /// Whether the survey was started to test the mapping.
+    pub(super) tests_mapping: bool,
+    /// How the NAT assigns ports to new sockets, if that test has left the mapping unknown.
+    pub(super) allocation: Option<Allocation>,
     /// The most recent mapping. A sequential NAT continues from its port.
     pub(super) last: Observation,
 }
@@ -48,62 +66,66 @@ impl Survey {
     }
 }
 
+/// The two servers of a survey.
+#[derive(Clone, Copy)]
+pub(super) struct Servers {
+    first: Observation,
+    second: Observation,
+    /// Whether the second server is the first one's alternate address, which may be closed.
+    tests_mapping: bool,
+}
+
+impl Servers {
+    /// Whether more than half of the responses that `sockets` sockets can count on have arrived.
+    fn have_mostly_responded(&self, responses: usize, sockets: usize) -> bool {
+        if self.tests_mapping { 2 * responses > sockets } else { responses > sockets }
+    }
+}
+
 /// Chooses the two servers for a survey, or returns `None` if no survey is needed.
 ///
-/// These are two servers that saw different ports which could belong to one block.
-///
-/// If the STUN client has withheld its mapping test, `withheld` is the server's alternate address. While the
-/// mapping behaviour is unknown, it serves as the second server, so the survey makes the test from its own
-/// sockets.
-pub(super) fn servers(verdict: &Verdict, withheld: Option<SocketAddr>) -> Option<[Observation; 2]> {
+/// While the mapping is unknown, these are a server and its `alternate` address, if that is given. Otherwise
+/// they are two servers that saw different ports which could belong to one block.
+pub(super) fn servers(verdict: &Verdict, alternate: Option<SocketAddr>) -> Option<Servers> {
     let first = *verdict.observations.first().filter(|first| first.mapped.is_ipv4())?;
-    if let (Some(server), Mapping::Unknown(_)) = (withheld, verdict.mapping) {
+    if let (Some(server), Mapping::Unknown(_)) = (alternate, verdict.mapping) {
         // `number` orders observations by their requests, so `u32::MAX` sorts this one after all others.
-        return Some([first, Observation { server, number: u32::MAX, ..first }]);
+        let second = Observation { server, number: u32::MAX, ..first };
+        return Some(Servers { first, second, tests_mapping: true });
     }
     let second = *verdict.observations.iter().find(|seen| {
         seen.local == first.local && seen.mapped.ip() == first.mapped.ip() && seen.mapped != first.mapped
     })?;
-    Block::around(&[first.mapped.port(), second.mapped.port()]).map(|_| [first, second])
+    Block::around(&[first.mapped.port(), second.mapped.port()])?;
+    Some(Servers { first, second, tests_mapping: false })
 }
 
 /// Surveys the NAT. Returns `None` if too few requests were answered.
-pub(super) async fn run(servers: [Observation; 2], uplinks: UplinkTable) -> Option<Survey> {
+pub(super) async fn run(servers: Servers, uplinks: UplinkTable) -> Option<Survey> {
+    let mut requests =
+        Requests { servers, id: random::bytes().ok()?, sockets: Vec::new(), mapped: Vec::new() };
     let mut samples = Samples::default();
     while let count @ 1.. = samples.sockets_for_next_round() {
-        let mut round = Round::send(count, &servers, &uplinks)?;
-        while round.mapped.contains(&NO_RESPONSE) && Instant::now() < round.deadline {
-            Delay::new(limits::SURVEY_POLL).await;
-            round.receive(&servers);
-        }
-        let earlier_responses = samples.external.len();
-        samples.sent += round.mapped.len();
-        for (request, &external_port) in round.mapped.iter().enumerate() {
-            if external_port != NO_RESPONSE {
-                let local_port = round.sockets[request / 2].local_addr().ok()?.port();
-                let is_to_first_server = request % 2 == 0;
-                samples.add(local_port, is_to_first_server, external_port);
-            }
-        }
-        // Each socket has sent two requests. If at least half of them went unanswered, a server is
-        // rate-limiting, or the block is exhausted.
-        let new_responses = samples.external.len() - earlier_responses;
-        if new_responses <= count {
+        let responses = requests.run_round(count, &uplinks).await?;
+        samples = requests.samples()?;
+        // Otherwise a server is rate-limiting, or the block is exhausted.
+        if !servers.have_mostly_responded(responses, count) {
             break;
         }
     }
     logs::debug!("{} of {} requests of the survey had a response", samples.external.len(), samples.sent);
-    let mut last = servers[1];
-    // The first round has two requests for each socket, and more than half of them must have been answered.
-    if samples.external.len() <= limits::SURVEY_FIRST_SOCKETS {
+    if !servers.have_mostly_responded(samples.external.len(), limits::SURVEY_FIRST_SOCKETS) {
         return None;
     }
-    let latest_port = *samples.external.last()?;
+    let mut last = servers.second;
     let is_independent = samples.is_independent();
     if !is_independent {
-        last.mapped.set_port(latest_port);
+        last.mapped.set_port(*samples.external.last()?);
     }
-    Some(Survey { block: samples.block(), is_independent, last })
+    let Servers { tests_mapping, .. } = servers;
+    let is_mapping_unknown = tests_mapping && !is_independent && !samples.has_second_server();
+    let allocation = is_mapping_unknown.then(|| samples.allocation());
+    Some(Survey { block: samples.block(), is_independent, tests_mapping, allocation, last })
 }
 
 /// Creates a non-blocking socket, for which the NAT has no mapping yet.
@@ -158,14 +180,39 @@ impl Samples {
         self.external.push(external_port);
     }
 
-    /// Whether every socket that got both responses had the same external port for both. False if no socket
-    /// did.
+    /// Whether every socket that got both responses had the same external port for both. That takes two such
+    /// sockets, since one may have drawn the same port of a block twice.
     fn is_independent(&self) -> bool {
         // The two responses of one socket are next to each other.
         let is_second_of_socket = |n: &usize| self.requests[n - 1].local_port == self.requests[*n].local_port;
-        let mut second_responses = (1..self.requests.len()).filter(is_second_of_socket).peekable();
-        second_responses.peek().is_some()
+        let mut second_responses = (1..self.requests.len()).filter(is_second_of_socket);
+        second_responses.clone().count() >= 2
             && second_responses.all(|n| self.external[n - 1] == self.external[n])
+    }
+
+    /// Whether the second server has responded to most sockets, so that its port is open.
+    fn has_second_server(&self) -> bool {
+        let sockets = self.sent / 2;
+        2 * self.requests.iter().filter(|request| !request.is_to_first_server).count() > sockets
+    }
+
+    /// Returns how the NAT assigns ports, as far as the first server alone shows that.
+    fn allocation(&self) -> Allocation {
+        if self.requests.iter().zip(&self.external).all(|(request, port)| request.local_port == *port) {
+            return Allocation::Single;
+        }
+        if let Some(block) = self.block() {
+            return Allocation::Block(block);
+        }
+        let spread = self.external.iter().max().unwrap_or(&0) - self.external.iter().min().unwrap_or(&0);
+        if Block::around(&self.external).is_none() {
+            return Allocation::Random { spread };
+        }
+        // The unanswered request to the second server has taken a port between any two of these.
+        let least_gap = self.external.windows(2).map(|pair| pair[0].abs_diff(pair[1])).min().unwrap_or(0);
+        let step = i32::from(least_gap / 2).max(1);
+        let is_falling = self.external.last() < self.external.first();
+        Allocation::Sequential { step: if is_falling { -step } else { step }, spread }
     }
 
     /// Returns the block of the observed ports, unless they are endpoint-independent or sequential.
@@ -188,6 +235,12 @@ impl Samples {
         if self.sent == 0 {
             return limits::SURVEY_FIRST_SOCKETS;
         }
+        // If only one server responds, the first round has too few ports to tell a block from a sequence.
+        let first_round = 2 * limits::SURVEY_FIRST_SOCKETS;
+        let is_undecided = !self.has_second_server() && Block::around(&self.external).is_some();
+        if self.sent == first_round && is_undecided && !self.is_independent() {
+            return limits::SURVEY_FIRST_SOCKETS;
+        }
         let Some(block) = self.block() else { return 0 };
         if self.reuses_ports && self.sent >= 2 * limits::SURVEY_SOCKETS {
             return 0;
@@ -197,55 +250,93 @@ impl Samples {
     }
 }
 
-/// Requests that wait for their responses. Request `n` goes from socket `n / 2` to server `n % 2`.
-struct Round {
-    sockets: Vec<UdpSocket>,
-    /// The ID of all requests, except for the first byte, which is their number.
+/// The requests of a survey. Request `n` goes from socket `n / 2`, to the first server if `n` is even.
+struct Requests {
+    servers: Servers,
+    /// The ID of all requests, except for the first two bytes, which are their number.
     id: TransactionId,
+    /// The sockets of all rounds, since a response from the alternate port may arrive at any of them.
+    sockets: Vec<UdpSocket>,
     /// The external port for each request, or [`NO_RESPONSE`].
     mapped: Vec<u16>,
-    /// When the round stops waiting.
-    deadline: Instant,
 }
 
-impl Round {
-    fn send(count: usize, servers: &[Observation; 2], uplinks: &UplinkTable) -> Option<Round> {
-        let mut id: TransactionId = random::bytes().ok()?;
-        let mut sockets = Vec::new();
-        for n in 0..2 * count {
-            if n % 2 == 0 {
-                sockets.push(socket_by(servers[0].server.ip(), uplinks).ok()?);
+impl Requests {
+    /// Sends requests from `count` new sockets, and returns how many of them have had a response in time.
+    async fn run_round(&mut self, count: usize, uplinks: &UplinkTable) -> Option<usize> {
+        let start = self.mapped.len();
+        self.send(count, uplinks)?;
+        let mut deadline = Instant::now() + limits::SURVEY_PATIENCE;
+        let mut responses = 0;
+        while responses < 2 * count && Instant::now() < deadline {
+            Delay::new(limits::SURVEY_POLL).await;
+            self.receive();
+            responses = self.mapped[start..].iter().filter(|port| **port != NO_RESPONSE).count();
+            if self.servers.have_mostly_responded(responses, count) {
+                deadline = deadline.min(Instant::now() + limits::SURVEY_STRAGGLERS);
             }
-            id[0] = n as u8;
-            // A request that cannot be sent counts as lost.
-            let _ = sockets[n / 2].send_to(&message::request(id, None)?, servers[n % 2].server);
         }
-        let deadline = Instant::now() + limits::SURVEY_PATIENCE;
-        Some(Round { sockets, id, mapped: vec![NO_RESPONSE; 2 * count], deadline })
+        Some(responses)
     }
 
-    /// Reads the responses that have arrived, without blocking.
-    fn receive(&mut self, servers: &[Observation; 2]) {
+    fn send(&mut self, count: usize, uplinks: &UplinkTable) -> Option<()> {
+        let Servers { first, second, tests_mapping } = self.servers;
+        let start = self.mapped.len();
+        for _ in 0..count {
+            self.sockets.push(socket_by(first.server.ip(), uplinks).ok()?);
+            for server in [first.server, second.server] {
+                self.send_request(self.mapped.len(), server, None);
+                self.mapped.push(NO_RESPONSE);
+            }
+        }
+        // These come last, so that no response arrives at the NAT before its mapping exists.
+        if tests_mapping && first.server.ip() == second.server.ip() {
+            for number in (start..self.mapped.len()).step_by(2) {
+                self.send_request(number, first.server, Some(ChangeRequest::PORT));
+            }
+        }
+        Some(())
+    }
+
+    fn send_request(&self, number: usize, to: SocketAddr, change: Option<ChangeRequest>) {
+        let mut id = self.id;
+        // A request with another content needs another ID, so it gets a number that no other one has.
+        let wire_number = if change.is_some() { u16::MAX - number as u16 } else { number as u16 };
+        id[..2].copy_from_slice(&wire_number.to_be_bytes());
+        if let Some(request) = message::request(id, change) {
+            // A request that cannot be sent counts as lost.
+            let _ = self.sockets[number / 2].send_to(&request, to);
+        }
+    }
+
+    /// Reads the responses that have arrived, without blocking. Whichever request a response answers, it was
+    /// sent to the port that it reports, so that is the receiving socket's port towards its sender.
+    fn receive(&mut self) {
+        let Servers { first, second, .. } = self.servers;
         let mut buffer = [0; DATAGRAM_BYTES];
-        // Each socket is read twice, once for each of its requests. The responses may come in either order.
+        // Each socket is read twice, once for each server. The responses may come in either order.
         for turn in 0..self.mapped.len() {
             let socket_index = turn / 2;
             let Ok((len, from)) = self.sockets[socket_index].recv_from(&mut buffer) else { continue };
             let Ok(response) = message::decode(&buffer[..len]) else { continue };
             let Some(mapped) = response.mapped else { continue };
-            let request = usize::from(response.id[0]);
-            let answers_this_socket = request / 2 == socket_index && response.id[1..] == self.id[1..];
-            let is_from_server = from == servers[request % 2].server;
-            let has_same_external_ip = mapped.ip() == servers[0].mapped.ip();
-            if answers_this_socket && is_from_server && has_same_external_ip {
-                self.mapped[request] = mapped.port();
+            let Some(server) = [first, second].iter().position(|seen| seen.server == from) else { continue };
+            if response.id[2..] == self.id[2..] && mapped.ip() == first.mapped.ip() {
+                self.mapped[2 * socket_index + server] = mapped.port();
             }
         }
-        // With more than half of the responses, both servers have responded.
-        let responses = self.mapped.iter().filter(|port| **port != NO_RESPONSE).count();
-        if responses > self.sockets.len() {
-            self.deadline = self.deadline.min(Instant::now() + limits::SURVEY_STRAGGLERS);
+    }
+
+    fn samples(&self) -> Option<Samples> {
+        let mut samples = Samples { sent: self.mapped.len(), ..Samples::default() };
+        for (number, &external_port) in self.mapped.iter().enumerate() {
+            if external_port != NO_RESPONSE {
+                let local_port = self.sockets[number / 2].local_addr().ok()?.port();
+                let is_to_first_server = number % 2 == 0;
+                samples.add(local_port, is_to_first_server, external_port);
+            }
         }
+        Some(samples)
     }
 }
 
@@ -257,8 +348,12 @@ mod tests {
     fn survey(mut port: impl FnMut(usize) -> u16) -> Samples {
         let mut samples = Samples::default();
         while let count @ 1.. = samples.sockets_for_next_round() {
-            (samples.sent..samples.sent + 2 * count)
-                .for_each(|n| samples.add(n as u16 / 2, n % 2 == 0, port(n)));
+            for n in samples.sent..samples.sent + 2 * count {
+                let port = port(n);
+                if port != NO_RESPONSE {
+                    samples.add(n as u16 / 2, n % 2 == 0, port);
+                }
+            }
             samples.sent += 2 * count;
         }
         samples
@@ -301,5 +396,21 @@ mod tests {
             let block = exclusive.block().expect("a block");
             assert!(!block.reuses_ports && exclusive.sent <= block.samples());
         }
+    }
+
+    #[test]
+    fn the_first_server_alone_shows_how_ports_are_allocated() {
+        let allocation = |port: &mut dyn FnMut(usize) -> u16| {
+            let samples = survey(|n| if n % 2 == 0 { port(n) } else { NO_RESPONSE });
+            assert!(!samples.is_independent() && !samples.has_second_server());
+            samples.allocation()
+        };
+        assert_eq!(allocation(&mut |n| 5000 + n as u16), Allocation::Sequential { step: 1, spread: 14 });
+        assert_eq!(allocation(&mut |n| 5000 - 3 * n as u16), Allocation::Sequential { step: -3, spread: 42 });
+        let scattered = [40_000, 1500, 61_234, 22_222];
+        assert_eq!(allocation(&mut |n| scattered[n / 2]), Allocation::Random { spread: 59_734 });
+        // The first four of these ports look like a sequence.
+        let block = allocation(&mut |n| 9000 + (n as u16 * 31) % 241);
+        assert!(matches!(block, Allocation::Block(Block { size: 200.., .. })), "{block:?}");
     }
 }

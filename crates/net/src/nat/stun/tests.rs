@@ -20,7 +20,8 @@ use super::{
 };
 use crate::{nat::limits, tests::socket_addr as addr};
 
-const INSIDE: &str = "192.168.1.2:4001";
+/// A public address, since some of these NATs only filter.
+const INSIDE: &str = "192.0.2.2:4001";
 const OUTSIDE: &str = "203.0.113.7:4001";
 
 /// A server with two IP addresses and two ports, and one with neither.
@@ -334,6 +335,24 @@ fn a_server_that_is_down_delays_no_verdict() {
         world.client.handle_timeout(world.now);
     };
     assert_eq!(settled, Duration::from_millis(1500));
+}
+
+#[test]
+fn a_closed_alternate_port_hardly_delays_the_verdict() {
+    let mut world = World::new(Nat::new(DependsOn::AddressAndPort, DependsOn::AddressAndPort, Ports::Random));
+    let start = world.now;
+    let target = Target { server: addr(HELPER[0]), local: addr(INSIDE) };
+    world.client.check(Family::V4, &[target], Depth::Full, start);
+    while !std::iter::from_fn(|| world.client.poll_event()).any(|event| event == Event::Settled(Family::V4)) {
+        while let Some(transmit) = world.client.poll_transmit() {
+            if transmit.to == target.server {
+                world.deliver(transmit.to, &transmit.bytes);
+            }
+        }
+        world.now = world.client.poll_timeout().expect("a timeout is due");
+        world.client.handle_timeout(world.now);
+    }
+    assert_eq!(world.now - start, Duration::from_secs(3));
 }
 
 /// A client that has sent a request to one server, and the response to it.

@@ -11,7 +11,7 @@ use std::{
 };
 
 use super::{ChangeRequest, Family, block::Block};
-use crate::nat::limits;
+use crate::{nat::limits, scope};
 
 /// A server's report of this node's external address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +59,8 @@ pub enum UnknownReason {
     /// Two ports of one server IP address see the same external address. A second IP address is needed to
     /// decide.
     OneAddress,
+    /// The only servers that respond are on this side of the NAT, such as a relay in the same home.
+    InsideServer,
 }
 
 /// The sources from which a NAT admits packets to a mapped port (RFC 4787, section 5).
@@ -107,6 +109,27 @@ pub struct Verdict {
     pub mapping_at: Option<Instant>,
     /// When the filtering was last determined.
     pub filtering_at: Option<Instant>,
+}
+
+impl Observation {
+    /// Whether the request has stayed on this side of the NAT, so that the response says nothing about it.
+    /// The server sees the local address, or a private one that the router uses for hairpinning.
+    pub(super) fn is_inside(&self) -> bool {
+        scope::is_local(self.mapped.ip())
+            && (self.mapped.ip() == self.local.ip() || scope::is_public(self.server.ip()))
+    }
+
+    /// Ranks observations by how far the request has got: not through any NAT, into another private network,
+    /// or to the Internet.
+    fn distance(&self) -> u8 {
+        if self.is_inside() {
+            0
+        } else if scope::is_public(self.mapped.ip()) {
+            2
+        } else {
+            1
+        }
+    }
 }
 
 impl Mapping {
@@ -197,11 +220,14 @@ impl Evidence {
         *self = Evidence::new(self.family);
     }
 
-    /// Adds an observation, keeping them in the order of the requests.
+    /// Adds an observation, keeping them in the order of the requests. Only those of the farthest servers are
+    /// kept: a nearer server sees another address, although the NAT may have only one mapping.
     pub fn observe(&mut self, observation: Observation) {
         if self.observations.len() < limits::STUN_TRANSACTIONS
             && Family::of(observation.server) == self.family
+            && self.observations.iter().all(|other| other.distance() <= observation.distance())
         {
+            self.observations.retain(|other| other.distance() == observation.distance());
             let at = self.observations.partition_point(|other| other.number <= observation.number);
             self.observations.insert(at, observation);
         }
@@ -235,12 +261,15 @@ impl Evidence {
         let earlier = self.earlier.filter(|earlier| self.is_same_nat(earlier));
         let is_recent = |at: Instant| now.saturating_duration_since(at) < limits::STUN_BEHAVIOUR;
         let observed_at = self.observations.iter().map(|seen| seen.at).max();
-        let (mapping, mapping_at) = match (mapping(&self.observations), observed_at) {
-            (Mapping::Unknown(why), _) => {
-                let recent = earlier.and_then(|earlier| earlier.mapping).filter(|(_, at)| is_recent(*at));
-                recent.map_or((Mapping::Unknown(why), None), |(mapping, at)| (mapping, Some(at)))
+        let recent = earlier.and_then(|earlier| earlier.mapping).filter(|(_, at)| is_recent(*at));
+        let (mapping, mapping_at) = match (mapping(&self.observations), recent) {
+            // This is all that a server with one IP address can show, so it is remembered like a result.
+            (found @ Mapping::Unknown(UnknownReason::OneAddress), None | Some((Mapping::Unknown(_), _))) => {
+                (found, observed_at)
             }
-            (mapping, at) => (mapping, at),
+            (Mapping::Unknown(_), Some((remembered, at))) => (remembered, Some(at)),
+            (found @ Mapping::Unknown(_), None) => (found, None),
+            (found, _) => (found, observed_at),
         };
         let tested_at = self.tests.iter().map(|test| test.at).max();
         let (filtering, filtering_at) = match filtering(&self.tests) {
@@ -283,6 +312,9 @@ fn fresh_until(observations: &[Observation]) -> Option<Instant> {
 /// any NAT.
 fn mapping(observations: &[Observation]) -> Mapping {
     let Some(first) = observations.first() else { return Mapping::Unknown(UnknownReason::NoResponse) };
+    if first.is_inside() {
+        return Mapping::Unknown(UnknownReason::InsideServer);
+    }
     let comparable: Vec<&Observation> =
         observations.iter().filter(|seen| seen.local == first.local).collect();
     if comparable.iter().all(|seen| seen.mapped == seen.local) {
@@ -336,7 +368,8 @@ fn filtering(tests: &[FilterTest]) -> Filtering {
 
 /// Derives how the NAT assigns ports from the observations of one check.
 fn allocation(observations: &[Observation]) -> Allocation {
-    let mut ports: Vec<u16> = observations.iter().map(|seen| seen.mapped.port()).collect();
+    let outside = observations.iter().filter(|seen| !seen.is_inside());
+    let mut ports: Vec<u16> = outside.map(|seen| seen.mapped.port()).collect();
     ports.dedup();
     let (Some(low), Some(high)) = (ports.iter().min(), ports.iter().max()) else { return Allocation::Single };
     let spread = high - low;
@@ -369,7 +402,7 @@ mod tests {
     use super::*;
     use crate::tests::socket_addr as addr;
 
-    const LOCAL: &str = "192.168.1.2:4001";
+    const LOCAL: &str = "192.0.2.2:4001";
 
     /// The evidence of one check: servers, and the external address that each one saw.
     fn evidence(now: Instant, seen: &[(&str, &str)]) -> Evidence {
@@ -415,6 +448,45 @@ mod tests {
         for (seen, expected) in cases {
             assert_eq!(verdict(seen).mapping, *expected, "{seen:?}");
         }
+    }
+
+    #[test]
+    fn a_server_on_this_side_of_the_nat_says_nothing_about_it() {
+        let home = "192.168.1.2:4001";
+        let mapping_of = |seen: &[(&str, &str)]| {
+            let at = Instant::now();
+            let mut evidence = Evidence::new(Family::V4);
+            for (number, (server, mapped)) in (0..).zip(seen) {
+                let local = addr(home);
+                evidence.observe(Observation {
+                    local,
+                    server: addr(server),
+                    mapped: addr(mapped),
+                    at,
+                    number,
+                });
+            }
+            evidence.verdict(at).mapping
+        };
+        let neighbour = ("192.168.1.10:1", home);
+        let hairpinned = ("203.0.113.1:1", "192.168.1.1:9");
+        let router = ("203.0.113.1:1", home);
+        for seen in [&[neighbour][..], &[hairpinned], &[router], &[neighbour, hairpinned]] {
+            assert_eq!(mapping_of(seen), Mapping::Unknown(UnknownReason::InsideServer), "{seen:?}");
+        }
+        let [a, b] = ["198.51.100.10:1", "198.51.100.11:1"].map(|server| (server, "203.0.113.1:4001"));
+        assert_eq!(mapping_of(&[neighbour, a, hairpinned, b]), Mapping::EndpointIndependent);
+    }
+
+    #[test]
+    fn one_port_for_two_ports_of_a_server_is_remembered() {
+        let now = Instant::now();
+        let mapped = "203.0.113.1:1000";
+        let mut evidence = evidence(now, &[("198.51.100.10:1", mapped), ("198.51.100.10:2", mapped)]);
+        let first = evidence.observations[0];
+        evidence.begin(now);
+        evidence.observe(first);
+        assert_eq!(evidence.verdict(now).mapping, Mapping::Unknown(UnknownReason::OneAddress));
     }
 
     #[test]

@@ -25,14 +25,14 @@ use crate::{
     address::Endpoint,
     nat::{
         Action, View,
-        hole_punch::{HolePunch, PunchObstacle, limits},
+        hole_punch::{HolePunch, PunchObstacle, limits, relay_home::RelayHome},
         limits::{PUNCH_SEARCH, PUNCH_SEARCH_BACKOFF},
         report::quic_addr,
         stun::{self, verdict::Verdict},
     },
     outcomes::{PunchCounter, PunchMethod, PunchOutcome},
     protocols::{Protocol, StreamEvent, Streams},
-    relay::attestation,
+    relay::attestation::{self, Attestation},
     scope,
     transport::{Datagrams, egress::UplinkTable},
 };
@@ -98,6 +98,7 @@ impl Punched {
         match self.path {
             Err(Error::TooManyPorts) => Some((self.peer, PunchObstacle::RandomPorts)),
             Err(Error::NotAttested) => Some((self.peer, PunchObstacle::NotAttested)),
+            Err(Error::SameNat) => Some((self.peer, PunchObstacle::SameNat)),
             _ => None,
         }
     }
@@ -142,10 +143,16 @@ impl UdpPunch {
     }
 
     /// Returns a function that opens this node's NAT towards those of a peer's addresses that QUIC may dial.
-    pub(crate) fn opener(&self, view: &View<'_>) -> impl Fn(&[Multiaddr]) + Send + Sync + use<> {
+    pub(crate) fn opener(
+        &self,
+        peer: &PeerId,
+        view: &View<'_>,
+    ) -> impl Fn(&[Multiaddr]) + Send + Sync + use<> {
         let openers = self.openers.clone();
         let networks = view.networks.clone();
+        let home = RelayHome::of(peer, view.connections);
         move |addrs| {
+            let addrs = home.complete(addrs);
             for addr in addrs.iter().filter(|addr| networks.may_dial_peer(addr)).take(limits::DCUTR_ADDRESSES)
             {
                 if let (Some(openers), Some(to)) = (&openers, Endpoint::from_quic(addr)) {
@@ -168,7 +175,7 @@ impl UdpPunch {
         let (Some(nat), Some(token)) = (self.nat, token()) else { return false };
         let Some(datagrams) = self.try_begin_punch(peer, view.now) else { return false };
         let stream = self.protocol.open(peer);
-        let attested = self.attestation_of(peer, view);
+        let attested = self.attestation_of(peer, nat, view);
         let allowance = self.budget.allowance(self.nat, view.now);
         self.spawn_punch(peer, datagrams, view.now, async move {
             initiate(stream.await?, nat, token, |other| allowance.admits(other), attested).await
@@ -187,7 +194,7 @@ impl UdpPunch {
             return;
         };
         if let Some(datagrams) = self.try_begin_punch(peer, view.now) {
-            let attested = self.attestation_of(peer, view);
+            let attested = self.attestation_of(peer, nat, view);
             let allowance = self.budget.allowance(self.nat, view.now);
             self.spawn_punch(peer, datagrams, view.now, async move {
                 respond(stream, nat, |other| allowance.admits(other), attested).await
@@ -278,34 +285,33 @@ impl UdpPunch {
         Some(datagrams)
     }
 
-    /// Returns a function that asks the relay between the two peers whether `peer` really has an IP address.
-    /// Without this attestation, a peer could make this node send a thousand packets to a victim. Only relays
-    /// that the user configured are trusted.
+    /// Returns a function that asks the relay between the two peers whether `peer` really has an IP address,
+    /// and returns the address to probe. Without this attestation, a peer could make this node send a thousand
+    /// packets to a victim. Only relays that the user configured are trusted.
     fn attestation_of(
         &self,
         peer: PeerId,
+        own: Nat,
         view: &View<'_>,
-    ) -> impl FnOnce(Ipv4Addr) -> BoxFuture<'static, bool> + Send + use<> {
+    ) -> impl FnOnce(Ipv4Addr) -> BoxFuture<'static, Option<Ipv4Addr>> + Send + use<> {
         let relay = view.connections.relayed_at(&peer).and_then(scope::relay_of);
         let relay = relay.filter(|relay| (view.is_named)(relay));
         let streams = self.streams.clone();
         let networks = view.networks.clone();
+        let home = RelayHome::of(&peer, view.connections);
         move |ip| {
-            // The address must also be one that this node may dial, so that a peer cannot aim probes at
-            // private networks. `may_dial` needs a whole address, so TCP port 1 is added as a placeholder.
-            let may_send = networks.may_dial(&Multiaddr::from(ip).with(AddrPart::Tcp(1)));
             let attested = async move {
-                let Some(relay) = relay else { return false };
-                if !may_send {
-                    return false;
-                }
+                let relay = relay?;
                 let exchange = async {
                     let stream = streams.open(relay, attestation::PROTOCOL).await?;
                     attestation::request(stream, peer, ip.into()).await
                 };
-                let response: io::Result<bool> = exchange.await;
+                let response: io::Result<Attestation> = exchange.await;
                 logs::debug!("the relay {relay} attests that {peer} is at {ip}: {response:?}");
-                response.unwrap_or(false)
+                let target = home.target(own.ip(), ip, response.ok()?)?;
+                // The address must also be one that this node may dial, so that a peer cannot aim probes at
+                // private networks. `may_dial` needs a whole address, so TCP port 1 is added as a placeholder.
+                networks.may_dial(&Multiaddr::from(target).with(AddrPart::Tcp(1))).then_some(target)
             };
             attested.boxed()
         }

@@ -3,21 +3,26 @@
 
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 
-use crate::nat::{
-    hole_punch::limits,
-    limits::{PUNCH_BLOCK_SOCKETS, PUNCH_LEAST_PORT},
-    stun::{
-        block::Block,
-        verdict::{Allocation, Verdict},
+use crate::{
+    nat::{
+        hole_punch::limits,
+        limits::{PUNCH_BLOCK_SOCKETS, PUNCH_LEAST_PORT},
+        stun::{
+            block::Block,
+            verdict::{Allocation, Mapping, UnknownReason, Verdict},
+        },
     },
+    scope,
 };
 
 /// The properties of a NAT that a plan depends on. IPv4 only: IPv6 has firewalls, which do not change ports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Nat {
-    /// One external address for all destinations, or no NAT at all. `knows_blocks` is false for a node of
-    /// version 0.1, which probes the whole port range even if its peer has a block.
-    EndpointIndependent { addr: SocketAddrV4, knows_blocks: bool },
+    /// One external address for all destinations, or no NAT at all.
+    EndpointIndependent { addr: SocketAddrV4 },
+    /// Nothing shows whether other destinations see `addr` too. Its IP address is a private one if only a
+    /// relay in the same home has seen it.
+    Unknown { addr: SocketAddrV4 },
     /// A new port for each destination, in sequence. `last` is the latest mapping, and `step` the usual
     /// difference.
     Sequential { last: SocketAddrV4, step: i16 },
@@ -54,6 +59,8 @@ pub enum Part {
     Probe { ip: Ipv4Addr, ports: Vec<u16> },
     /// Send from this number of new sockets to this address.
     Open { sockets: usize, to: SocketAddr },
+    /// Do both: probe these ports of the IP address of `to`, and send to `to` from new sockets.
+    ProbeAndOpen { ports: Vec<u16>, to: SocketAddrV4 },
     /// Send from one new socket to these ports, in this order.
     Sweep { ip: Ipv4Addr, ports: Vec<u16> },
     /// Send to these ports from one new socket after the other. `is_dialer` is true for the one peer that
@@ -84,18 +91,24 @@ impl Nat {
         };
         let external: Vec<SocketAddrV4> = verdict.external.iter().copied().filter_map(v4).collect();
         let first = *external.first()?;
-        // This also applies if only one server has responded, which proves nothing about the mapping: most
-        // NATs are endpoint-independent.
-        if external.len() == 1 && !verdict.mapping.depends_on_destination() {
-            return Some(Nat::EndpointIndependent { addr: first, knows_blocks: true });
-        }
-        match verdict.allocation {
-            Allocation::Sequential { step, .. } => {
+        match (verdict.mapping, verdict.allocation) {
+            (Mapping::Unknown(UnknownReason::InsideServer), _) => {
+                // Most routers keep the local port, whatever they do when they hairpin.
+                let port = verdict.observations.first()?.local.port();
+                Some(Nat::Unknown { addr: SocketAddrV4::new(*first.ip(), port) })
+            }
+            (Mapping::Unknown(_), Allocation::Single) if external.len() == 1 => {
+                Some(Nat::Unknown { addr: first })
+            }
+            (Mapping::NoNat | Mapping::EndpointIndependent, _) if external.len() == 1 => {
+                Some(Nat::EndpointIndependent { addr: first })
+            }
+            (_, Allocation::Sequential { step, .. }) => {
                 let last = v4(verdict.observations.last()?.mapped)?;
                 Some(Nat::Sequential { last, step: i16::try_from(step).ok()? })
             }
-            Allocation::Block(block) => Some(Nat::Block { ip: *first.ip(), block }),
-            Allocation::Single | Allocation::Random { .. } => {
+            (_, Allocation::Block(block)) => Some(Nat::Block { ip: *first.ip(), block }),
+            (_, Allocation::Single | Allocation::Random { .. }) => {
                 Some(Nat::Random { ip: *external.last()?.ip() })
             }
         }
@@ -104,8 +117,40 @@ impl Nat {
     /// The external IP address.
     pub fn ip(self) -> Ipv4Addr {
         match self {
-            Nat::EndpointIndependent { addr: at, .. } | Nat::Sequential { last: at, .. } => *at.ip(),
+            Nat::EndpointIndependent { addr }
+            | Nat::Unknown { addr }
+            | Nat::Sequential { last: addr, .. } => *addr.ip(),
             Nat::Random { ip } | Nat::Block { ip, .. } => ip,
+        }
+    }
+
+    /// Whether two peers are behind the same NAT: they have one external IP address, or their relay sees both
+    /// at private addresses and no NAT between them.
+    pub(super) fn is_shared_with(self, other: Nat) -> bool {
+        let is_inside = |nat| matches!(nat, Nat::Unknown { addr } if scope::is_local((*addr.ip()).into()));
+        self.ip() == other.ip() || (is_inside(self) && is_inside(other))
+    }
+
+    /// Returns the same NAT with another external IP address.
+    pub(super) fn with_ip(mut self, external: Ipv4Addr) -> Self {
+        match &mut self {
+            Nat::EndpointIndependent { addr }
+            | Nat::Unknown { addr }
+            | Nat::Sequential { last: addr, .. } => {
+                addr.set_ip(external);
+            }
+            Nat::Random { ip } | Nat::Block { ip, .. } => *ip = external,
+        }
+        self
+    }
+
+    /// Replaces an unknown NAT by the only kind with which a punch to `other` is of use. If `other` keeps one
+    /// port, DCUtR has failed because this NAT does not. Otherwise a punch can succeed only if this one does.
+    fn assumed_against(self, other: Nat) -> Self {
+        match (self, other) {
+            (Nat::Unknown { addr }, Nat::EndpointIndependent { .. }) => Nat::Random { ip: *addr.ip() },
+            (Nat::Unknown { addr }, _) => Nat::EndpointIndependent { addr },
+            (known, _) => known,
         }
     }
 }
@@ -115,19 +160,31 @@ impl Nat {
 /// Two endpoint-independent NATs need no plan. Random ports can only be punched from a NAT whose port does
 /// not change, or from one block to another.
 pub fn plan(own: Nat, other: Nat, seed: u64) -> Option<Plan> {
-    if own.ip() == other.ip() {
-        // Both peers are behind the same NAT. A punch does not help there: the NAT has to support hairpinning.
+    if own.is_shared_with(other) {
+        // A punch does not help there: the NAT has to support hairpinning.
         return None;
     }
+    if let (Nat::Unknown { .. }, Nat::Unknown { addr: to }) = (own, other) {
+        // Either NAT may be the one with a port for each destination, so each peer takes both parts.
+        return Some(Plan {
+            kind: PlanKind::Birthday,
+            part: Part::ProbeAndOpen { ports: guesses(seed), to },
+        });
+    }
+    plan_for_known(own.assumed_against(other), other.assumed_against(own), seed)
+}
+
+/// Returns the plan for two different NATs, neither of which is unknown.
+fn plan_for_known(own: Nat, other: Nat, seed: u64) -> Option<Plan> {
     let part = match (own, other) {
         (Nat::EndpointIndependent { .. }, Nat::Random { ip }) => Part::Probe { ip, ports: guesses(seed) },
         (Nat::EndpointIndependent { .. }, Nat::Sequential { last, step }) => {
             Part::Probe { ip: *last.ip(), ports: predictions(last.port(), step) }
         }
-        (Nat::Random { .. }, Nat::EndpointIndependent { addr, .. }) => {
+        (Nat::Random { .. }, Nat::EndpointIndependent { addr }) => {
             Part::Open { sockets: limits::PUNCH_SOCKETS, to: addr.into() }
         }
-        (Nat::Sequential { .. }, Nat::EndpointIndependent { addr, .. }) => {
+        (Nat::Sequential { .. }, Nat::EndpointIndependent { addr }) => {
             Part::Open { sockets: limits::PUNCH_PREDICTED_SOCKETS, to: addr.into() }
         }
         (Nat::Sequential { last: own_last, .. }, Nat::Sequential { last, step }) => {
@@ -155,12 +212,8 @@ fn plan_with_block(own: Nat, other: Nat) -> Option<Plan> {
             ports.truncate(limits::PUNCH_PROBES);
             (PlanKind::Birthday, Part::Probe { ip, ports })
         }
-        (Nat::Block { block, .. }, Nat::EndpointIndependent { addr, knows_blocks }) => {
-            let sockets = if knows_blocks {
-                PUNCH_BLOCK_SOCKETS * usize::from(block.size).div_ceil(limits::PUNCH_PROBES)
-            } else {
-                limits::PUNCH_SOCKETS
-            };
+        (Nat::Block { block, .. }, Nat::EndpointIndependent { addr }) => {
+            let sockets = PUNCH_BLOCK_SOCKETS * usize::from(block.size).div_ceil(limits::PUNCH_PROBES);
             (PlanKind::Birthday, Part::Open { sockets, to: addr.into() })
         }
         (Nat::Block { .. }, Nat::Block { ip, block }) => {
@@ -267,10 +320,8 @@ mod tests {
 
     #[test]
     fn a_plan_has_two_matching_parts_or_none() {
-        let (independent, random) = (
-            Nat::EndpointIndependent { addr: addr(1, 7), knows_blocks: true },
-            Nat::Random { ip: *addr(2, 1).ip() },
-        );
+        let (independent, random) =
+            (Nat::EndpointIndependent { addr: addr(1, 7) }, Nat::Random { ip: *addr(2, 1).ip() });
         let sequential = Nat::Sequential { last: addr(3, 5000), step: 1 };
         for symmetric in [random, sequential] {
             let probe = plan(independent, symmetric, 1).expect("a plan");
@@ -323,24 +374,38 @@ mod tests {
     fn a_block_is_probed_within_its_bounds() {
         let block = Block::around(&[5000, 5239]).expect("a block");
         let [a, b] = [1, 2].map(|n| Nat::Block { ip: *addr(n, 1).ip(), block });
-        let [old, new] =
-            [false, true].map(|knows_blocks| Nat::EndpointIndependent { addr: addr(3, 7), knows_blocks });
+        let independent = Nat::EndpointIndependent { addr: addr(3, 7) };
         let part = |own, other| plan(own, other, 1).map(|plan| plan.part);
         let (ports, to) = (|| (5000..5240).collect(), addr(3, 7).into());
         assert_eq!(part(a, b), Some(Part::Search { ip: b.ip(), ports: ports(), is_dialer: true }));
         assert_eq!(part(b, a), Some(Part::Search { ip: a.ip(), ports: ports(), is_dialer: false }));
-        assert_eq!(part(new, a), Some(Part::Probe { ip: a.ip(), ports: ports() }));
-        assert_eq!(part(a, new), Some(Part::Open { sockets: 8, to }));
-        assert_eq!(part(a, old), Some(Part::Open { sockets: 256, to }));
+        assert_eq!(part(independent, a), Some(Part::Probe { ip: a.ip(), ports: ports() }));
+        assert_eq!(part(a, independent), Some(Part::Open { sockets: 8, to }));
         assert_eq!(part(a, Nat::Random { ip: b.ip() }), None);
     }
 
     #[test]
+    fn an_unknown_nat_takes_the_part_that_the_other_one_leaves() {
+        let unknown = Nat::Unknown { addr: addr(1, 7) };
+        let part = |own, other| plan(own, other, 1).map(|plan| plan.part);
+        let open = |to: SocketAddrV4| Some(Part::Open { sockets: limits::PUNCH_SOCKETS, to: to.into() });
+        let probe = |nat: Nat| Some(Part::Probe { ip: nat.ip(), ports: guesses(1) });
+        let independent = Nat::EndpointIndependent { addr: addr(2, 8) };
+        assert_eq!(part(unknown, independent), open(addr(2, 8)));
+        assert_eq!(part(independent, unknown), probe(unknown));
+        let random = Nat::Random { ip: *addr(2, 8).ip() };
+        assert_eq!(part(unknown, random), probe(random));
+        assert_eq!(part(random, unknown), open(addr(1, 7)));
+        let both = Part::ProbeAndOpen { ports: guesses(1), to: addr(2, 8) };
+        assert_eq!(part(unknown, Nat::Unknown { addr: addr(2, 8) }), Some(both));
+        let [near, next] = [2, 3].map(|host| unknown.with_ip(Ipv4Addr::new(192, 168, 1, host)));
+        assert_eq!(part(near, next), None);
+    }
+
+    #[test]
     fn two_peers_behind_one_nat_have_no_plan() {
-        let (own, other) = (
-            Nat::EndpointIndependent { addr: addr(1, 7), knows_blocks: true },
-            Nat::Random { ip: *addr(1, 1).ip() },
-        );
+        let (own, other) =
+            (Nat::EndpointIndependent { addr: addr(1, 7) }, Nat::Random { ip: *addr(1, 1).ip() });
         assert_eq!(plan(own, other, 1), None);
     }
 

@@ -9,8 +9,9 @@
 //!        step (2, big-endian, signed), token (16)
 //! go:    empty
 //! ```
-//! Blocks use these fields:
-//! - kind 1: step is 1 if the node can restrict its probes to the peer's block;
+//! Kinds 1 and 3 use `step` for other purposes:
+//! - kind 1: bit 0 is always set, and says that the node restricts its probes to the peer's block. Bit 1 says
+//!   that the mapping is unknown;
 //! - kind 3: a nonzero step holds the [`Block`]'s offset (high 4 bits) and its size minus one (low 12 bits),
 //!   and port is the block's first port. The offset is the number of bits by which ports are rotated left
 //!   before they are compared with the block.
@@ -32,7 +33,7 @@ pub(super) struct PunchHello {
 /// Length of an encoded hello: the sum of its fields.
 const HELLO_BYTES: usize = 1 + 4 + 2 + 2 + 16;
 
-/// The `kind` of [`Nat::EndpointIndependent`] in a hello.
+/// The `kind` of both [`Nat::EndpointIndependent`] and [`Nat::Unknown`] in a hello.
 const ENDPOINT_INDEPENDENT: u8 = 1;
 
 /// The `kind` of [`Nat::Sequential`] in a hello.
@@ -40,6 +41,12 @@ const SEQUENTIAL: u8 = 2;
 
 /// The `kind` of both [`Nat::Random`] and [`Nat::Block`] in a hello.
 const RANDOM: u8 = 3;
+
+/// The bit of `step` which says that the node restricts its probes to the peer's block.
+const PROBES_BLOCKS: i16 = 1;
+
+/// The bit of `step` that marks [`Nat::Unknown`].
+const IS_UNKNOWN: i16 = 2;
 
 /// Number of low bits of `step` that hold a block's size minus one. The bits above hold its offset.
 const SIZE_BITS: u32 = 12;
@@ -49,9 +56,8 @@ impl Nat {
     #[doc(hidden)]
     pub fn to_bytes(self) -> [u8; 9] {
         let (kind, port, step) = match self {
-            Nat::EndpointIndependent { addr, knows_blocks } => {
-                (ENDPOINT_INDEPENDENT, addr.port(), knows_blocks.into())
-            }
+            Nat::EndpointIndependent { addr } => (ENDPOINT_INDEPENDENT, addr.port(), PROBES_BLOCKS),
+            Nat::Unknown { addr } => (ENDPOINT_INDEPENDENT, addr.port(), PROBES_BLOCKS | IS_UNKNOWN),
             Nat::Sequential { last, step } => (SEQUENTIAL, last.port(), step),
             Nat::Random { .. } => (RANDOM, 0, 0),
             Nat::Block { block, .. } => {
@@ -74,9 +80,9 @@ impl Nat {
         let addr = SocketAddrV4::new(ip, port);
         let size_minus_one = step.cast_unsigned() & ((1 << SIZE_BITS) - 1);
         Some(match kind {
-            ENDPOINT_INDEPENDENT if port != 0 => {
-                Nat::EndpointIndependent { addr, knows_blocks: step & 1 == 1 }
-            }
+            ENDPOINT_INDEPENDENT if port == 0 => return None,
+            ENDPOINT_INDEPENDENT if step & IS_UNKNOWN != 0 => Nat::Unknown { addr },
+            ENDPOINT_INDEPENDENT => Nat::EndpointIndependent { addr },
             SEQUENTIAL => Nat::Sequential { last: addr, step },
             RANDOM if size_minus_one != 0 => {
                 let offset = (step.cast_unsigned() >> SIZE_BITS) as u8;
@@ -125,7 +131,8 @@ mod tests {
     fn a_message_survives_encoding_and_decoding() {
         let (ip, addr) = (Ipv4Addr::new(203, 0, 113, 9), "203.0.113.9:4001".parse().expect("valid"));
         for nat in [
-            Nat::EndpointIndependent { addr, knows_blocks: true },
+            Nat::EndpointIndependent { addr },
+            Nat::Unknown { addr },
             Nat::Sequential { last: addr, step: -3 },
             Nat::Random { ip },
         ] {
@@ -154,5 +161,8 @@ mod tests {
         smol::block_on(write(&mut wire, &PunchHello { nat, token: [5; 16] })).expect("writes");
         assert_eq!(wire[..10], [25, 2, 192, 0, 2, 1, 1, 2, 0, 2]);
         assert_eq!(wire[10..], [5; 16]);
+        let addr = "192.0.2.1:258".parse().expect("valid");
+        assert_eq!(Nat::EndpointIndependent { addr }.to_bytes(), [1, 192, 0, 2, 1, 1, 2, 0, 1]);
+        assert_eq!(Nat::Unknown { addr }.to_bytes(), [1, 192, 0, 2, 1, 1, 2, 0, 3]);
     }
 }

@@ -20,7 +20,9 @@ use crate::{
         stun::{
             Family,
             survey::{self, Survey},
-            verdict::{Allocation, Evidence, FilterTest, Filtering, Observation, Verdict},
+            verdict::{
+                Allocation, Evidence, FilterTest, Filtering, Mapping, Observation, UnknownReason, Verdict,
+            },
         },
     },
     transport::egress::UplinkTable,
@@ -41,9 +43,10 @@ pub(super) struct Findings {
     external: Option<SocketAddr>,
     /// The external address that was last reported.
     reported_external: Option<SocketAddr>,
-    /// A server's alternate address, if the client has withheld the mapping test. A survey makes the test
-    /// from its own sockets.
-    pub(super) withheld_alternate: Option<SocketAddr>,
+    /// The alternate address that a server has reported in the latest full check.
+    alternate: Option<SocketAddr>,
+    /// Whether the client has withheld the mapping test. A survey makes the test from its own sockets.
+    is_test_withheld: bool,
     /// The latest survey of this NAT.
     survey: Option<Survey>,
     /// When the latest survey started, unless it succeeded. This delays a retry.
@@ -75,7 +78,8 @@ impl Findings {
             is_verdict_unreported: false,
             external: None,
             reported_external: None,
-            withheld_alternate: None,
+            alternate: None,
+            is_test_withheld: false,
             survey: None,
             survey_started_at: None,
             running_survey: None,
@@ -100,12 +104,19 @@ impl Findings {
         self.evidence.test(test);
     }
 
+    /// Records the alternate address that the current check has found, and whether the check has withheld the
+    /// mapping test.
+    pub(super) fn set_alternate(&mut self, alternate: Option<SocketAddr>, is_test_withheld: bool) {
+        self.alternate = alternate.or(self.alternate);
+        self.is_test_withheld = is_test_withheld;
+    }
+
     /// Derives the verdict once a check has finished (`is_done`), or has settled. If `is_requested`, the
     /// verdict is reported even if unchanged.
     pub(super) fn conclude(&mut self, is_done: bool, is_requested: bool, now: Instant) -> Conclusion {
         self.is_done |= is_done;
         let mut verdict = self.evidence.verdict(now);
-        let has_left_block = self.apply_survey(&mut verdict, now);
+        let has_left_block = self.apply_survey(&mut verdict, is_requested, now);
         self.set_external(&verdict);
         // There is no verdict on a family that this machine does not have, unless it had that family before.
         let has_changed = match &self.latest_verdict {
@@ -131,9 +142,9 @@ impl Findings {
         conclusion
     }
 
-    /// Adds the known block to a verdict, and starts a survey if one is due. Returns whether the external
-    /// address has moved out of the known block.
-    fn apply_survey(&mut self, verdict: &mut Verdict, now: Instant) -> bool {
+    /// Adds the latest survey's result to a verdict, and starts a survey if one is due. Returns whether the
+    /// external address has moved out of the known block.
+    fn apply_survey(&mut self, verdict: &mut Verdict, is_requested: bool, now: Instant) -> bool {
         let outdated = match verdict.external.first() {
             Some(external) => self.survey.take_if(|survey| !survey.covers(*external)),
             None => None,
@@ -143,14 +154,35 @@ impl Findings {
         {
             verdict.allocation = Allocation::Block(block);
         }
+        let mut needs_result = self.survey.is_none_or(|survey| survey.last.at + limits::STUN_BEHAVIOUR < now);
+        if let Some(Survey { allocation: Some(allocation), last, .. }) = self.survey
+            && verdict.mapping == Mapping::Unknown(UnknownReason::OneServer)
+            && let Some(&Observation { at, .. }) = verdict.observations.first()
+        {
+            verdict.allocation = allocation;
+            if let Allocation::Sequential { .. } = allocation {
+                // Only new sockets show how far the NAT has counted, so a prediction needs a new survey.
+                verdict.observations.push(Observation { at, ..last });
+                needs_result |= is_requested && last.at < at;
+            }
+        }
         let may_retry = self.survey_started_at.is_none_or(|at| at + limits::SURVEY_RETRY < now);
-        let needs_result = self.survey.is_none_or(|survey| survey.last.at + limits::STUN_BEHAVIOUR < now);
         if self.running_survey.is_none() && may_retry && needs_result {
-            self.running_survey = survey::servers(verdict, self.withheld_alternate)
+            self.running_survey = survey::servers(verdict, self.untested_alternate(verdict))
                 .map(|servers| survey::run(servers, self.uplinks.clone()).boxed());
             self.survey_started_at = self.running_survey.is_some().then_some(now);
         }
         outdated.is_some_and(|survey| survey.block.is_some())
+    }
+
+    /// Returns the alternate address with which a survey should test the mapping, because the client has
+    /// withheld that test, or because the test has had no response and the NAT changes ports.
+    fn untested_alternate(&self, verdict: &Verdict) -> Option<SocketAddr> {
+        let alternate = self.alternate?;
+        let is_unanswered = verdict.mapping == Mapping::Unknown(UnknownReason::OneServer)
+            && verdict.preserves_port == Some(false)
+            && verdict.observations.first()?.server.ip() == alternate.ip();
+        (self.is_test_withheld || is_unanswered).then_some(alternate)
     }
 
     /// Drives the running survey. Ready when it has finished and its result is merged into the latest
@@ -163,10 +195,11 @@ impl Findings {
             self.survey = found;
             self.survey_started_at = None;
             self.is_verdict_unreported = true;
-            if self.withheld_alternate.is_some() {
-                // The survey has made the withheld mapping test, so derive the verdict again. That does not
-                // end the check.
-                self.evidence.observe(survey.last);
+            if survey.tests_mapping {
+                // Derive the verdict again with the survey's result. That does not end the check.
+                if survey.allocation.is_none() {
+                    self.evidence.observe(survey.last);
+                }
                 let is_done = false;
                 let is_requested = true;
                 self.conclude(is_done, is_requested, Instant::now());
@@ -183,7 +216,8 @@ impl Findings {
 
     /// Whether the NAT may use one port for all destinations. Such a port is worth keeping.
     pub(super) fn may_be_independent(&self) -> bool {
-        self.survey.is_none_or(|survey| survey.is_independent)
+        self.survey
+            .is_none_or(|survey| survey.is_independent || survey.allocation == Some(Allocation::Single))
     }
 
     /// Queues the latest verdict to be reported again, if it is still fresh.

@@ -9,7 +9,7 @@ use crate::{
 const HOME: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 
 fn independent(ip: Ipv4Addr, port: u16) -> Option<Nat> {
-    Some(Nat::EndpointIndependent { addr: SocketAddrV4::new(ip, port), knows_blocks: true })
+    Some(Nat::EndpointIndependent { addr: SocketAddrV4::new(ip, port) })
 }
 
 fn approach(own: Option<Nat>, other: Option<Nat>) -> Approach {
