@@ -7,7 +7,8 @@
         the Pi ─┤       └─ NAT ─ bob's PC
     the new PC ─┘
 
-ada's home is home.example.net, and its router forwards port 4001 to the Pi.
+ada's home is home.example.net, and its router forwards port 4001 to the Pi. The server's firewall admits only that
+port, too. Before a node is stopped, and at the end of a page, its connections to all peers must become direct.
 Each page gets a new lab, from which nothing leads out, and its `sh` blocks run in order, line by line. The server
 runs `warren relay` unless the page has commands for the server. The Pi runs sshd. In a page:
 
@@ -62,6 +63,13 @@ CLIENT_THAT_STAYS = re.compile(r"warren (sub(?!.* -n )|serve|forward)\b|mosquitt
 
 # When the first process in these namespaces ends, the kernel ends all others and removes the network.
 UNSHARE = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
+
+FIREWALL = f"""
+table ip server {{ chain incoming {{ type filter hook input priority 0
+    iifname "wan" meta l4proto {{ tcp, udp }} th dport != {machines.PORT} ct state new drop
+}}
+}}
+"""
 
 # Runs in the lab's folder.
 SETUP = r"""
@@ -163,6 +171,7 @@ class Lab(machines.Lab):
         spaces = {"ada": home.host(), "pi": home.host(), "bob": away.host(), "server": Host(self.internet)}
         spaces["new"] = home.host()
         forward_ports(home, spaces["pi"], machines.PORT)
+        spaces["server"].nft(FIREWALL)
         self.machines = {name: self.machine(name, space) for name, space in spaces.items()}
         self.terminals: list[Terminal] = []
         self.variables = {"PATH": f"{folder}/bin:/usr/sbin:/usr/bin:/sbin:/bin", "TERM": "xterm", "LANG": "C.UTF-8"}
@@ -221,10 +230,23 @@ class Lab(machines.Lab):
         nodes = [one for one in here if NODE.match(one.command.text)]
         for node in nodes:
             node.check()
+            self.expect_direct(node)
         self.finish(command)
         if not soon(lambda: all(node.process.poll() == 0 for node in nodes), pause=0.3):
             raise command.failed("did not end the node with 0", "".join(node.shown for node in nodes))
         self.terminals = [one for one in self.terminals if one not in nodes]
+
+    def expect_direct(self, node: Terminal) -> None:
+        """Waits until a node reaches none of its peers through a relay."""
+        peers = ""
+
+        def is_direct() -> bool:
+            nonlocal peers
+            has_answered, peers = self.call(node.command.machine, "warren peers")
+            return has_answered and "relayed" not in peers.split()
+
+        if not soon(is_direct, pause=0.3):
+            raise node.command.failed("did not connect directly to all its peers", peers)
 
     def pair(self, command: Command) -> None:
         """Nobody types, so it does not ask whether it may use the DHT."""
@@ -265,6 +287,9 @@ def run_page(page: Path, warren: Path) -> None:
                 lab.run(command)
             for terminal in lab.terminals:
                 terminal.check()
+        for terminal in lab.terminals:
+            if NODE.match(terminal.command.text):
+                lab.expect_direct(terminal)
     print(f"ok       {os.path.relpath(page, ROOT)}: {sum(map(len, examples))} commands")
 
 

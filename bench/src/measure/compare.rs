@@ -30,9 +30,10 @@ const SIZE: usize = 128;
 #[derive(FromArgs)]
 #[argh(subcommand, name = "compare")]
 pub(crate) struct Args {
-    /// an older warren: `tests/system/interop/older` builds the previous release
+    /// an older warren: `tests/system/interop/older` builds the previous release (default: no other
+    /// programs, and only the times to a direct connection)
     #[argh(option)]
-    older: PathBuf,
+    older: Option<PathBuf>,
     /// the program nebula, with nebula-cert beside it (default /usr/bin/nebula)
     #[argh(option, default = "\"/usr/bin/nebula\".into()")]
     nebula: PathBuf,
@@ -53,14 +54,16 @@ pub(crate) struct Args {
 pub(crate) fn run(args: Args) -> Result<()> {
     verdict::require(home::obstacle())?;
     ensure!(args.runs >= 1 && args.count >= 1, "--runs and --count must be 1 at least");
+    let warren = program::warren(args.warren, Data::Envelope, Profile::Measured)?;
+    let Some(older) = args.older else { return print_times_alone(&warren, args.runs) };
     ensure!(
         args.nebula.is_file(),
         "there is no {}; Debian's package is called nebula",
         args.nebula.display()
     );
     let programs = [
-        program::warren(args.warren, Data::Envelope, Profile::Measured)?,
-        program::warren(Some(args.older), Data::Envelope, Profile::Measured)?,
+        warren,
+        program::warren(Some(older), Data::Envelope, Profile::Measured)?,
         program::reference(args.reference, Profile::Measured)?,
     ];
     let scratch = Scratch::new()?;
@@ -95,6 +98,21 @@ pub(crate) fn run(args: Args) -> Result<()> {
     }
     table.print();
     ensure!(failures == 0, "{failures} runs failed: see above");
+    Ok(())
+}
+
+/// Prints warren's median times to a direct connection.
+fn print_times_alone(warren: &Program, runs: usize) -> Result<()> {
+    let mut table = Table::new(&["homes", "direct", "ms"]);
+    for homes in HOMES {
+        let mut times = Vec::new();
+        for _ in 0..runs {
+            times.extend(Site::new(homes)?.connect_libp2p(warren)?.map(|time| time.as_secs_f64() * 1e3));
+        }
+        let title = format!("{} to {}", homes[0], homes[1]);
+        table.row(&[title, format!("{} of {runs}", times.len()), format!("{:.0}", median(&times))]);
+    }
+    table.print();
     Ok(())
 }
 

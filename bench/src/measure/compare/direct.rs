@@ -14,6 +14,7 @@ use warren_lab::kind::Kind;
 use warren_lab::node::Event;
 use warren_lab::process::{self, Usage};
 use warren_lab::program::{Carrier, PORT, Program};
+use warren_lab::relay_site::{MANUAL_PORTS, open_only};
 use warren_lab::running::{Running, output};
 use warren_lab::{Lab, Scratch};
 
@@ -26,7 +27,7 @@ const SETTLE: Duration = Duration::from_secs(3);
 /// A connection that takes longer counts as none.
 const PATIENCE: Duration = Duration::from_secs(12);
 
-/// A public server, and two homes.
+/// A public server with one open port, and two homes.
 pub(super) struct Site {
     homes: [Home; 3],
     scratch: Scratch,
@@ -42,6 +43,7 @@ impl Site {
             Home::new(&lab, a, "a", 2)?,
             Home::new(&lab, b, "b", 3)?,
         ];
+        open_only(&lab, &homes[0].host, MANUAL_PORTS)?;
         Ok(Site { homes, scratch: Scratch::new()?, _lab: lab })
     }
 

@@ -16,6 +16,9 @@
 //! IPv6. Only `public`, `nat64` and the `ipv6-` kinds have IPv6. Before any experiment a plain UDP reflector,
 //! which has two addresses, checks that each NAT does what its name says.
 //!
+//! `--place` moves the relay into the first home or onto its gateway (`lab/src/relay_site.rs`). Wherever it is, only
+//! the port that the manual names is open, unless `--all-ports` is given.
+//!
 //! With `--names`, the relay has its DNS name as `--external`, and each host has that name in a hosts file of its own.
 //!
 //! Each meeting has its own networks and relay. Both nodes say ten lines a second, and each line must be heard once.
@@ -34,13 +37,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use argh::FromArgs;
-use warren_lab::kind::{self, KINDS, Kind};
+use warren_lab::kind::{self, Kind};
 use warren_lab::program::{self, Data, Profile};
+use warren_lab::relay_site::Place;
 use warren_lab::wait::at_once;
 use warren_lab::{World, home, reflector, verdict};
 
-use self::kinds::{Expected, QUICK, QUICK_BY_NAME, expected};
-use self::trial::Meetings;
+use self::kinds::{Expected, Pair};
+use self::trial::{Meetings, Outcome, Trial};
 
 /// Two nodes behind NATs of two kinds, or of each two kinds: do they hear each other, and connect directly?
 #[derive(FromArgs)]
@@ -48,16 +52,22 @@ use self::trial::Meetings;
 pub(crate) struct Args {
     /// kinds of two homes: public, full-cone, address-restricted, port-restricted, symmetric-sequential,
     /// symmetric-random, cgnat, udp-blocked, ipv6-firewall (default: each two of these), two-uplinks, nat64,
-    /// ipv6-pinhole
+    /// ipv6-pinhole, masquerade, remapping
     #[argh(positional)]
     kinds: Vec<Kind>,
+    /// where the relay is: outside (default), or in the first home: home, no-hairpin, router; may be repeated
+    #[argh(option)]
+    place: Vec<Place>,
+    /// open all ports of the relay, not only the one that the manual names
+    #[argh(switch)]
+    all_ports: bool,
     /// how often each pair meets (default 1)
     #[argh(option, default = "1")]
     trials: usize,
     /// one node of each kind, which asks the relay whether it can be dialled, instead of pairs
     #[argh(switch)]
     reachability: bool,
-    /// a few pairs only, one of them with --names
+    /// a few pairs only, with the relay in each place
     #[argh(switch)]
     quick: bool,
     /// the homes know the relay as in the guides, by /dns4/NAME/tcp/4001 alone
@@ -93,15 +103,35 @@ pub(crate) struct Args {
     warren: Option<PathBuf>,
 }
 
+impl Args {
+    /// Returns the pairs that are to meet.
+    fn pairs(&self) -> Result<Vec<Pair>> {
+        if self.quick && self.kinds.is_empty() {
+            ensure!(self.place.is_empty(), "--quick chooses the relay's places itself");
+        }
+        let places = if self.place.is_empty() { &[Place::Outside] } else { &self.place[..] };
+        let mut pairs = Vec::new();
+        for &place in places {
+            pairs.extend(match self.kinds[..] {
+                [] if self.quick => kinds::quick(),
+                [] if self.blocks => kinds::with_blocks(place),
+                [] => kinds::table(place),
+                [a, b] => vec![Pair::new(a, b, place)],
+                _ => anyhow::bail!("give two kinds of homes, or none for all pairs"),
+            });
+        }
+        for pair in &mut pairs {
+            ensure!(pair.is_possible(), "a home of the kind {} cannot have a relay", pair.a);
+            pair.has_all_ports |= self.all_ports;
+            pair.is_by_name |= self.names;
+        }
+        pairs.retain(|pair| !self.plain || pair.expected() == Expected::Direct);
+        Ok(pairs)
+    }
+}
+
 pub(crate) fn run(args: Args) -> Result<()> {
-    let mut pairs = match args.kinds[..] {
-        [] if args.quick => [&QUICK[..], &[QUICK_BY_NAME]].concat(),
-        [] if args.blocks => kinds::with_blocks(),
-        [] => KINDS.iter().flat_map(|a| KINDS.iter().filter(move |b| a <= b).map(|b| (*a, *b))).collect(),
-        [a, b] => vec![(a.min(b), a.max(b))],
-        _ => anyhow::bail!("give two kinds of homes, or none for all pairs"),
-    };
-    pairs.retain(|(a, b)| !args.plain || expected(*a, *b) == Expected::Direct);
+    let pairs = args.pairs()?;
     let meetings = pairs.len() * args.trials;
     ensure!(
         (1..=10_000).contains(&meetings),
@@ -115,7 +145,7 @@ pub(crate) fn run(args: Args) -> Result<()> {
         Err(e) => format!("without delay, as it cannot be made: {e:#}"),
     };
     println!("nat: {} pairs, {} meetings of each, {} at once; {delay}", pairs.len(), args.trials, args.jobs);
-    let used = kind::all().filter(|kind| pairs.iter().any(|(a, b)| a == kind || b == kind));
+    let used = kind::all().filter(|kind| pairs.iter().any(|pair| pair.a == *kind || pair.b == *kind));
     reflector::verify(&world.lab, &used.collect::<Vec<_>>(), false)?;
     let settle = Duration::from_secs(args.settle);
     let other =
@@ -126,13 +156,23 @@ pub(crate) fn run(args: Args) -> Result<()> {
     }
     let start = Instant::now();
     // By turns, so that whatever else the machine does hits all pairs alike.
-    let all: Vec<(Kind, Kind)> = (0..args.trials).flat_map(|_| pairs.iter().copied()).collect();
-    let trials = at_once(&all, args.jobs, |(a, b), number| {
-        let is_by_name = args.names || args.quick && (*a, *b) == QUICK_BY_NAME;
-        let trial = meetings.trial(*a, *b, number, is_by_name);
-        eprintln!("  {}", report::line(&trial));
-        trial
-    });
+    let all: Vec<Pair> = (0..args.trials).flat_map(|_| pairs.iter().copied()).collect();
+    let meet = |pairs: &[Pair], first_number: usize| {
+        at_once(pairs, args.jobs, |pair, number| {
+            let trial = meetings.trial(*pair, first_number + number);
+            eprintln!("  {}", report::line(&trial));
+            trial
+        })
+    };
+    let mut trials = meet(&all, 0);
+    if args.trials == 1 {
+        // One miss may be bad luck, but a second one fails the run.
+        let is_miss = |trial: &&Trial| {
+            matches!(trial.pair.expected(), Expected::Likely(_)) && trial.outcome == Outcome::Relayed
+        };
+        let missed: Vec<Pair> = trials.iter().filter(is_miss).map(|trial| trial.pair).collect();
+        trials.extend(meet(&missed, all.len()));
+    }
     println!("{} meetings in {:.0} s\n", trials.len(), start.elapsed().as_secs_f64());
     verdict::record(args.jsonl.as_deref(), &trials)?;
     let failures = report::print(&pairs, &trials);

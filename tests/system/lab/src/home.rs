@@ -115,6 +115,11 @@ impl Home {
         ip
     }
 
+    /// Its gateway, if it has exactly one.
+    pub fn gateway(&self) -> Option<&Host> {
+        if let [gateway] = &self.gateways[..] { Some(gateway) } else { None }
+    }
+
     /// Whether its firewall has a pinhole now.
     pub fn has_pinhole(&self, lab: &Lab) -> bool {
         let look = "nft list chain inet filter miniupnpd | grep -q accept";
@@ -270,6 +275,7 @@ const AWAIT_PCP: &str = "for _ in $(seq 200); do grep -q ':14E7 ' /proc/net/udp6
 fn rules(kind: Kind) -> String {
     let (parts, rest): (&[&str], &str) = match kind {
         Kind::Block(block) => return format!("table ip home {{{}{RESTRICTED}}}", block.rules()),
+        Kind::Remapping => return rules(Kind::PortRestricted).replace(STABLE, MOVED),
         Kind::Public => (&[], ""),
         Kind::FullCone => (&[FULL_CONE, FULL_FILTER], ""),
         Kind::AddressRestricted => (&[FULL_CONE, ADDRESS_FILTER], ""),

@@ -24,6 +24,8 @@ pub enum Kind {
     /// The same by `masquerade` alone, which gives a port away to a packet that arrives before the inside has sent
     /// there. A packet that leaves a gateway with a TTL of up to 6 dies on the way.
     Masquerade,
+    /// As [`Kind::PortRestricted`], but the outside port is not the inside one, as with many carriers.
+    Remapping,
     /// Address-and-port-dependent mapping and filtering; each mapping has the next port.
     SymmetricSequential,
     /// The same, with random ports.
@@ -75,7 +77,7 @@ pub const BLOCKS: [Kind; 8] = {
 
 /// All kinds that have a name.
 pub fn all() -> impl Iterator<Item = Kind> {
-    KINDS.into_iter().chain(BLOCKS).chain([Masquerade, TwoUplinks, Nat64, Ipv6Pinhole])
+    KINDS.into_iter().chain(BLOCKS).chain([Masquerade, Remapping, TwoUplinks, Nat64, Ipv6Pinhole])
 }
 
 impl fmt::Display for Kind {
@@ -87,6 +89,7 @@ impl fmt::Display for Kind {
             AddressRestricted => "address-restricted",
             PortRestricted => "port-restricted",
             Masquerade => "masquerade",
+            Remapping => "remapping",
             SymmetricSequential => "symmetric-sequential",
             SymmetricRandom => "symmetric-random",
             Cgnat => "cgnat",

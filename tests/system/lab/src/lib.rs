@@ -29,6 +29,7 @@ pub mod program;
 pub mod queue;
 pub mod reflector;
 pub mod relay_peers;
+pub mod relay_site;
 pub mod running;
 mod scratch;
 pub mod sites;

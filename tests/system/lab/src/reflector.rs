@@ -107,9 +107,12 @@ fn wanted(kind: Kind) -> Found {
         Kind::Public => (Mapping::None, Filtering::EndpointIndependent),
         Kind::FullCone => (Mapping::EndpointIndependent, Filtering::EndpointIndependent),
         Kind::AddressRestricted => (Mapping::EndpointIndependent, Filtering::AddressDependent),
-        Kind::PortRestricted | Kind::Masquerade | Kind::Cgnat | Kind::TwoUplinks | Kind::Nat64 => {
-            (Mapping::EndpointIndependent, Filtering::AddressAndPortDependent)
-        }
+        Kind::PortRestricted
+        | Kind::Masquerade
+        | Kind::Remapping
+        | Kind::Cgnat
+        | Kind::TwoUplinks
+        | Kind::Nat64 => (Mapping::EndpointIndependent, Filtering::AddressAndPortDependent),
         Kind::SymmetricSequential => (Mapping::Sequential, Filtering::AddressAndPortDependent),
         Kind::SymmetricRandom | Kind::Ipv6Firewall | Kind::Ipv6Pinhole => {
             (Mapping::Random, Filtering::AddressAndPortDependent)

@@ -8,6 +8,7 @@ use crate::home::Home;
 use crate::kind::Kind;
 use crate::node::Node;
 use crate::program::Program;
+use crate::relay_site::{MANUAL_PORTS, open_only};
 use crate::{Host, Lab, Launch, Scratch};
 
 /// A network, and what its nodes have in common. Drop it after the nodes.
@@ -49,10 +50,12 @@ impl World {
         self.place(host, self.warren.member(name, room, seed))
     }
 
-    /// Starts a relay on a new public host of this number. All later nodes know it.
+    /// Starts a relay on a new public host of this number, with only the manual's ports open. All later nodes
+    /// know it.
     pub fn add_relay(&mut self, number: u16, options: &[&str]) -> Result<Node> {
         let name = format!("relay{number}");
         let home = self.home(Kind::Public, &name, number)?;
+        open_only(&self.lab, &home.host, MANUAL_PORTS)?;
         let relay = self.warren.relay(&name, 999 + u64::from(number)).args(options);
         let (node, addrs) = self.place(&home.host, relay).start_public()?;
         self.known.extend(addrs);

@@ -44,6 +44,11 @@ impl Household {
         }))
     }
 
+    /// The port that has to be open at the server.
+    pub(super) fn port(&self) -> Result<u16> {
+        Ok(self.server.local_addr()?.port())
+    }
+
     /// Goes on until the meeting has ended. Fails at the first loss.
     pub(super) fn run(&self, has_ended: &AtomicBool) -> Result<()> {
         let (start, mut used) = (std::time::Instant::now(), 0);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use warren_lab::kind::{KINDS, Kind};
+use warren_lab::relay_site::{MANUAL_PORTS, Place, RelaySite};
 use warren_lab::table::Table;
 use warren_lab::wait::at_once;
 
@@ -41,7 +42,8 @@ impl Meetings {
 
     fn ask(&self, kind: Kind, number: usize, is_by_name: bool) -> Result<(String, f64, String)> {
         let (public, home) = (self.home(Kind::Public, number, 1)?, self.home(kind, number, 2)?);
-        let (relay, bootstrap) = self.start_relay(&public, &[&home], number, is_by_name)?;
+        let site = RelaySite::new(&self.world.lab, Place::Outside, &public, "", MANUAL_PORTS)?;
+        let (relay, bootstrap) = self.start_relay(&site, &[&home], number, is_by_name)?;
         let member = self.world.member(&home.host, &format!("{number}-{kind}"), "nat", 1);
         let mut node = member.with_portmap().bootstrap(bootstrap).start()?;
         let event = node.wait("whether others can dial it", PATIENCE, |event| event.is("reachability"))?;

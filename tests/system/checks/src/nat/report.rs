@@ -2,9 +2,10 @@
 
 use warren_lab::block::Block;
 use warren_lab::kind::{self, Kind};
+use warren_lab::relay_site::{PLACES, Place};
 use warren_lab::table::{Limit, Table, aim, median, number, percentile};
 
-use super::kinds::{Expected, LIKELY, expected};
+use super::kinds::{Expected, LIKELY, Pair};
 use super::trial::{Outcome, Trial};
 
 /// Aims for pairs that need no more than a punch. Unit: seconds from the first connection to the direct one.
@@ -18,35 +19,31 @@ const PROBES: u64 = 4000;
 pub(super) fn line(trial: &Trial) -> String {
     let [heard, direct] = [trial.to_message_s, trial.to_direct_s].map(|time| number(time, 2));
     let trouble = trial.trouble.as_ref().map(|trouble| format!("; {trouble}")).unwrap_or_default();
-    let Trial { number, a, b, outcome, packets, lost, said, repeated, .. } = trial;
-    let by_name = if trial.is_by_name { " by name" } else { "" };
+    let Trial { number, pair, outcome, packets, lost, said, repeated, .. } = trial;
     format!(
-        "{number:>4} {a} x {b}{by_name}: {outcome:?}, heard after {heard} s, direct after {direct} s, packets {packets:?}, \
+        "{number:>4} {pair}: {outcome:?}, heard after {heard} s, direct after {direct} s, packets {packets:?}, \
          {lost} of {said} lines lost, {repeated} twice{trouble}"
     )
 }
 
 /// Prints the tables. Returns what is worse than expected.
-pub(super) fn print(pairs: &[(Kind, Kind)], trials: &[Trial]) -> Vec<String> {
-    let of = |a: Kind, b: Kind| -> Vec<&Trial> {
-        trials.iter().filter(|trial| (trial.a, trial.b) == (a.min(b), a.max(b))).collect()
-    };
-    let used: Vec<Kind> =
-        kind::all().filter(|kind| pairs.iter().any(|(a, b)| a == kind || b == kind)).collect();
-    if pairs.len() > 1 {
-        matrix(&used, |a, b| summary(&of(a, b)));
+pub(super) fn print(pairs: &[Pair], trials: &[Trial]) -> Vec<String> {
+    for place in PLACES {
+        if pairs.iter().filter(|pair| pair.place == place).count() > 1 {
+            matrix(place, trials);
+        }
     }
     let mut cells = Table::default();
     let mut failures = Vec::new();
-    for (a, b) in pairs {
-        let of = of(*a, *b);
-        add_row(&mut cells, *a, *b, &of);
+    for pair in pairs {
+        let of: Vec<&Trial> = trials.iter().filter(|trial| trial.pair == *pair).collect();
+        add_row(&mut cells, *pair, &of);
         failures.extend(of.iter().filter_map(|trial| flaw(trial)));
-        failures.extend(shortfall(*a, *b, &of));
+        failures.extend(shortfall(*pair, &of));
     }
     failures.extend(bad_luck(trials));
     cells.print();
-    let plain = trials.iter().filter(|trial| expected(trial.a, trial.b) == Expected::Direct);
+    let plain = trials.iter().filter(|trial| trial.pair.expected() == Expected::Direct);
     let mut times: Vec<f64> = plain.filter_map(|trial| trial.to_direct_s).collect();
     times.sort_by(f64::total_cmp);
     if !times.is_empty() {
@@ -57,17 +54,24 @@ pub(super) fn print(pairs: &[(Kind, Kind)], trials: &[Trial]) -> Vec<String> {
     failures
 }
 
-fn matrix(kinds: &[Kind], cell: impl Fn(Kind, Kind) -> String) {
-    let names: Vec<String> = kinds.iter().map(Kind::to_string).collect();
-    let heading: Vec<&str> = std::iter::once("").chain(names.iter().map(String::as_str)).collect();
+/// Prints the meetings with a relay in this place. A relay that is not outside is in the home of the row.
+fn matrix(place: Place, trials: &[Trial]) {
+    let trials: Vec<&Trial> = trials.iter().filter(|trial| trial.pair.place == place).collect();
+    let rows = kind::all().filter(|kind| trials.iter().any(|trial| trial.pair.a == *kind));
+    let columns: Vec<Kind> =
+        kind::all().filter(|kind| trials.iter().any(|trial| trial.pair.b == *kind)).collect();
+    let mut names = vec![format!("relay: {place}")];
+    names.extend(columns.iter().map(Kind::to_string));
+    let heading: Vec<&str> = names.iter().map(String::as_str).collect();
     let mut table = Table::new(&heading);
-    for (row, a) in kinds.iter().enumerate() {
-        let cells = kinds.iter().enumerate().map(
-            |(column, b)| {
-                if column < row { String::new() } else { cell(*a, *b) }
-            },
-        );
-        table.row(&std::iter::once(a.to_string()).chain(cells).collect::<Vec<_>>());
+    for a in rows {
+        let mut cells = vec![a.to_string()];
+        for b in &columns {
+            let mut of = trials.clone();
+            of.retain(|trial| trial.pair.a == a && trial.pair.b == *b);
+            cells.push(summary(&of));
+        }
+        table.row(&cells);
     }
     table.print();
     println!();
@@ -86,7 +90,7 @@ fn summary(trials: &[&Trial]) -> String {
     }
 }
 
-fn add_row(table: &mut Table, a: Kind, b: Kind, trials: &[&Trial]) {
+fn add_row(table: &mut Table, pair: Pair, trials: &[&Trial]) {
     let count = |outcome| trials.iter().filter(|trial| trial.outcome == outcome).count().to_string();
     let sum = |of: fn(&Trial) -> usize| trials.iter().map(|trial| of(trial)).sum::<usize>().to_string();
     let times =
@@ -100,8 +104,8 @@ fn add_row(table: &mut Table, a: Kind, b: Kind, trials: &[&Trial]) {
         format!("{:.0}, {:.0}", median(&all), all.iter().copied().fold(0.0, f64::max))
     };
     table.add(&[
-        ("pair", &format!("{a} x {b}")),
-        ("expected", &expected(a, b)),
+        ("pair", &pair),
+        ("expected", &pair.expected()),
         ("direct", &count(Outcome::Direct)),
         ("relayed", &count(Outcome::Relayed)),
         ("failed", &count(Outcome::Failed)),
@@ -127,12 +131,12 @@ fn flaw(trial: &Trial) -> Option<String> {
         Trial { probes, .. } if probes[0].max(probes[1]) > PROBES => {
             format!("the homes sent {probes:?} probes")
         }
-        Trial { a, b, entries, .. } if is_crowded(*a, entries[0]) || is_crowded(*b, entries[1]) => {
+        Trial { pair, entries, .. } if is_crowded(pair.a, entries[0]) || is_crowded(pair.b, entries[1]) => {
             format!("{entries:?} mappings take more than three quarters of a block")
         }
         _ => return None,
     };
-    Some(format!("{} x {}, meeting {}: {flaw}", trial.a, trial.b, trial.number))
+    Some(format!("{}, meeting {}: {flaw}", trial.pair, trial.number))
 }
 
 /// Meetings of those that are left to chance that may end otherwise than is likely: as many as `least` leaves, and a few
@@ -145,7 +149,7 @@ fn misses(meetings: usize, least: f64, few: usize) -> usize {
 /// Whether the pairs that are left to chance, together, are worse than expected. With one meeting each, a pair alone
 /// says nothing.
 fn bad_luck(trials: &[Trial]) -> Option<String> {
-    let likely = |trial: &&Trial| matches!(expected(trial.a, trial.b), Expected::Likely(_));
+    let likely = |trial: &&Trial| matches!(trial.pair.expected(), Expected::Likely(_));
     let likely: Vec<&Trial> = trials.iter().filter(likely).collect();
     let missed = likely.iter().filter(|trial| trial.outcome != Outcome::Direct).count();
     let is_much = missed > misses(likely.len(), LIKELY, 2);
@@ -153,14 +157,14 @@ fn bad_luck(trials: &[Trial]) -> Option<String> {
 }
 
 /// Whether a pair is worse than expected, or better than can be.
-fn shortfall(a: Kind, b: Kind, trials: &[&Trial]) -> Option<String> {
+fn shortfall(pair: Pair, trials: &[&Trial]) -> Option<String> {
     let direct = trials.iter().filter(|trial| trial.outcome == Outcome::Direct).count();
-    let expected = expected(a, b);
+    let expected = pair.expected();
     let is_met = match expected {
         Expected::Direct => direct == trials.len(),
         Expected::Likely(least) => trials.len() - direct <= misses(trials.len(), least, 1),
         Expected::Either => true,
         Expected::Relayed => direct == 0,
     };
-    (!is_met).then(|| format!("{a} x {b}: expected {expected}, direct were {direct} of {}", trials.len()))
+    (!is_met).then(|| format!("{pair}: expected {expected}, direct were {direct} of {}", trials.len()))
 }

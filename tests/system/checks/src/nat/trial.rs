@@ -8,12 +8,13 @@ use serde::Serialize;
 use warren_lab::home::{Home, INTERFACE};
 use warren_lab::kind::Kind;
 use warren_lab::node::{Node, PROMPTLY};
-use warren_lab::program::{PORT, Program};
+use warren_lab::program::{Carrier, PORT, Program};
+use warren_lab::relay_site::{ALL_PORTS, MANUAL_PORTS, Place, RelaySite};
 use warren_lab::wait::{beside, eventually};
 use warren_lab::{EventLog, World};
 
 use super::household::Household;
-use super::kinds::{Expected, expected};
+use super::kinds::{Expected, Pair};
 
 /// The later node is started so much later at most.
 const STAGGER: Duration = Duration::from_secs(1);
@@ -54,13 +55,10 @@ pub(super) struct Meetings {
 #[derive(Clone, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Trial {
-    pub(super) a: Kind,
-    pub(super) b: Kind,
+    #[serde(flatten)]
+    pub(super) pair: Pair,
     #[serde(rename = "trial")]
     pub(super) number: usize,
-    /// The homes know the relay by its DNS name.
-    #[serde(rename = "byName")]
-    pub(super) is_by_name: bool,
     expected: String,
     pub(super) outcome: Outcome,
     /// From the start of the later node until the later of the two first heard the other one. Unit: seconds.
@@ -103,9 +101,8 @@ struct Side {
 
 impl Meetings {
     /// `number` tells it from all other trials, by file and network.
-    pub(super) fn trial(&self, a: Kind, b: Kind, number: usize, is_by_name: bool) -> Trial {
-        let mut trial =
-            Trial { a, b, number, is_by_name, expected: expected(a, b).to_string(), ..Trial::default() };
+    pub(super) fn trial(&self, pair: Pair, number: usize) -> Trial {
+        let mut trial = Trial { pair, number, expected: pair.expected().to_string(), ..Trial::default() };
         if let Err(e) = self.meet(&mut trial) {
             trial.trouble = Some(format!("{e:#}"));
         }
@@ -113,11 +110,17 @@ impl Meetings {
     }
 
     fn meet(&self, trial: &mut Trial) -> Result<()> {
-        let number = trial.number;
-        let mut homes = [self.home(trial.a, number, 2)?, self.home(trial.b, number, 3)?];
+        let Trial { pair, number, .. } = *trial;
+        let mut homes = [self.home(pair.a, number, 2)?, self.home(pair.b, number, 3)?];
         let public = self.home(Kind::Public, number, 1)?;
         let household = Household::new(&homes[1], &public.host, public.public[0])?;
-        let (relay, bootstrap) = self.start_relay(&public, &homes.each_ref(), number, trial.is_by_name)?;
+        let mut ports = if pair.has_all_ports { ALL_PORTS } else { MANUAL_PORTS }.to_vec();
+        let relays_home = if pair.place == Place::Outside { &public } else { &homes[0] };
+        if let (Some(household), Place::Outside) = (&household, pair.place) {
+            ports.push(household.port()?);
+        }
+        let site = RelaySite::new(&self.world.lab, pair.place, relays_home, &format!("{number}-0"), &ports)?;
+        let (relay, bootstrap) = self.start_relay(&site, &homes.each_ref(), number, pair.is_by_name)?;
         // Who is there first is left to chance.
         let is_swapped = fastrand::bool();
         if is_swapped {
@@ -143,6 +146,7 @@ impl Meetings {
             home.remove(&self.world.lab)?;
         }
         drop(relay);
+        site.remove(&self.world.lab)?;
         public.remove(&self.world.lab)?;
         met.and(traffic)
     }
@@ -152,24 +156,29 @@ impl Meetings {
         self.world.home(kind, &format!("{number}-{nth}"), (4 * number + nth) as u16)
     }
 
-    /// Starts a relay on the host `public`, and returns the addresses by which `homes` know it.
+    /// Starts a relay at `site`, and returns the addresses by which `homes` know it.
     pub(super) fn start_relay(
         &self,
-        public: &Home,
+        site: &RelaySite,
         homes: &[&Home],
         number: usize,
         is_by_name: bool,
     ) -> Result<(Node, Vec<String>)> {
-        let relay = self.world.place(&public.host, self.world.warren.relay(&format!("{number}r"), 1000));
+        let relay = self.world.place(&site.host, self.world.warren.relay(&format!("{number}r"), 1000));
         if !is_by_name {
             return relay.start_public().map(|(node, addrs)| (node, addrs.into()));
         }
-        for home in homes.iter().chain([&public]) {
-            self.world.lab.names(&home.host, &format!("{} {RELAY_NAME}\n", public.ip()))?;
+        self.world.lab.names(&site.host, &format!("{} {RELAY_NAME}\n", site.inside))?;
+        for home in homes {
+            let ip = if home.ip() == site.public { site.inside } else { site.public };
+            self.world.lab.names(&home.host, &format!("{ip} {RELAY_NAME}\n"))?;
         }
         let tcp = format!("/dns4/{RELAY_NAME}/tcp/{PORT}");
         let quic = format!("/dns4/{RELAY_NAME}/udp/{PORT}/quic-v1");
-        let (node, _) = relay.each("--external", [&tcp, &quic]).start_public()?;
+        let mut node = relay.each("--external", [&tcp, &quic]).start()?;
+        for carrier in [Carrier::Quic, Carrier::Tcp] {
+            node.address("", carrier)?;
+        }
         Ok((node, vec![tcp]))
     }
 
@@ -187,7 +196,7 @@ impl Meetings {
         let later = sides[0].started.max(sides[1].started);
         let peer = |side: &Side| eventually(PROMPTLY, || side.events.peer().context("a node does not start"));
         let peers = [peer(&sides[0])?, peer(&sides[1])?];
-        let wait = match expected(trial.a, trial.b) {
+        let wait = match trial.pair.expected() {
             Expected::Relayed | Expected::Either => TO_STAY_RELAYED,
             Expected::Direct | Expected::Likely(_) => TO_DIRECT,
         };
