@@ -11,7 +11,7 @@ use crate::{
             history::limits::{ENVELOPE_OVERHEAD_BYTES, FRAME_OVERHEAD_BYTES},
             limits::{ENVELOPE_BYTES, HISTORY_SYNC_BYTES},
         },
-        tunnels::limits::{TUNNEL_CHANNELS, UDP_FLOWS},
+        tunnels::limits::TUNNEL_CHANNELS,
     },
 };
 
@@ -50,7 +50,7 @@ pub(crate) const FLEET_METRICS_BYTES: usize = 512 * 1024;
 /// Maximum number of operator connections. Each costs as much as a client of the control socket.
 pub(crate) const FLEET_CLIENTS: usize = 8;
 
-const _: () = assert!(FLEET_SCRAPE.as_secs() < HTTP_ANSWER_TIME.as_secs() && UDP_FLOWS < TUNNEL_CHANNELS);
+const _: () = assert!(FLEET_SCRAPE.as_secs() < HTTP_ANSWER_TIME.as_secs());
 
 // ---- input, output and the control socket -------------------------------------------------------
 

@@ -66,9 +66,6 @@ pub(crate) const TUNNEL_REFUSALS: usize = 8;
 /// Maximum delay until a peer that has lost a permission loses its channels.
 pub(crate) const TUNNEL_REVIEW: Duration = Duration::from_secs(1);
 
-/// Maximum number of senders to one UDP port that a node of version 0.2 forwards. Each uses a channel.
-pub(crate) const UDP_FLOWS: usize = 48;
-
 /// Idle timeout of a flow of datagrams, from RFC 4787, REQ-5.
 pub(crate) const UDP_FLOW_IDLE: Duration = Duration::from_secs(2 * 60);
 
