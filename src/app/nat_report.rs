@@ -133,7 +133,10 @@ impl fmt::Display for NatReport {
             writeln!(f, "so         {uplink_summary}")?;
         }
         if self.has_no_servers {
-            writeln!(f, "so         no server was asked: name one with --stun-server or --relay")?;
+            writeln!(
+                f,
+                "so         no server was asked: give this command your relay with --relay, or a --stun-server"
+            )?;
         } else if self.nats.is_empty() {
             writeln!(f, "so         no server responds: UDP may be blocked, or the server may be down")?;
         }

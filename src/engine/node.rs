@@ -459,9 +459,7 @@ impl Node {
                 let limits = &self.reloads.config().relay_limits;
                 self.relaying.on_service(request, limits, &mut self.traversal.autonat, &self.connections)
             }
-            LoopEvent::Throttling(event) => self.throttling.with(|throttling| {
-                throttling.on_event(event, &self.connections.table, &self.api.faults, Instant::now())
-            }),
+            LoopEvent::Throttling(event) => self.on_throttling(event),
             LoopEvent::Pulse(event) => {
                 self.pulse.with(|pulse| pulse.on_event(event, &mut self.rooms, Instant::now()))
             }
@@ -503,7 +501,7 @@ impl Node {
         self.poll_listening(now);
         self.with_contacts(|contacts, cx| contacts.poll(cx, now));
         self.poll_pairing(now);
-        relaying::poll_contacts(&mut self.rooms, &mut self.swarm);
+        self.poll_relayed_contacts();
         self.connections.is_strained =
             self.timer.is_starved(now) || self.pulse.get().is_some_and(Pulse::is_strained);
         self.browsers.renew_webtransport(self.swarm.behaviour_mut(), self.timer.wall_clock());
@@ -513,7 +511,7 @@ impl Node {
         Account::Connections.switch();
         self.poll_connections(now);
         self.paths
-            .with(|paths| path_events::poll(paths, &self.connections, &self.rooms, &mut self.swarm, now));
+            .with(|paths| path_events::poll(paths, &mut self.connections, &self.rooms, &mut self.swarm, now));
         Account::Discovery.switch();
         if !self.leaves.is_only_leaf() {
             self.dht.poll(&self.rooms, &mut self.swarm, &mut self.connections, now);

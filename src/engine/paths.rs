@@ -5,6 +5,7 @@
 //! | A handshake gets no answer | Try the other transport, and then the HTTP proxy | [`detours`] |
 //! | QUIC is slow under load | Compare it with TCP, and treat QUIC as blocked if TCP wins | [`trial`] |
 //! | A host is lost | *Knock* by TCP until it answers again | [`outages`] |
+//! | A relay has a quota | Move to a relay that has none, or that does not throttle | [`relays`] |
 //! | A contact is only relayed | Dial its private addresses | [`Paths::on_introduced`] |
 //!
 //! Here, a host is a bootstrap peer or a relay. The regular dials and their back-offs belong to `peering` and
@@ -16,6 +17,7 @@ mod detours;
 mod limits;
 mod outages;
 mod probe;
+mod relays;
 mod replacing;
 mod trial;
 
@@ -38,6 +40,7 @@ use smol::future;
 use self::{
     detours::{Detours, Step, other_transport},
     outages::{Due, Outages},
+    relays::Moves,
     replacing::Replacing,
     trial::Verdict,
 };
@@ -78,6 +81,8 @@ pub(crate) struct Paths {
     outages: Outages,
     /// The running trial, and the addresses for which QUIC is blocked.
     replacing: Replacing,
+    /// Spaces the attempts to move a connection to another relay.
+    moves: Moves,
     /// Relayed peers, and their private addresses that were not dialled yet.
     private_addrs: Vec<(PeerId, Vec<Multiaddr>)>,
     /// The dials under way, whose number the swarm limits.
@@ -130,6 +135,7 @@ impl Paths {
             detours: Detours::default(),
             outages: Outages::default(),
             replacing: Replacing::new(handshakes.clone(), Instant::now()),
+            moves: Moves::default(),
             private_addrs: Vec::new(),
             dials: Vec::new(),
             proxy_failure: None,

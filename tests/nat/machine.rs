@@ -157,6 +157,29 @@ fn a_node_does_not_dial_itself_at_the_address_of_another_bridge() -> Result {
     Ok(())
 }
 
+#[cfg(feature = "kad")]
+#[test]
+#[ignore = "needs root and iproute2"]
+fn the_address_of_a_bridge_is_not_announced_in_the_dht() -> Result {
+    let (world, [home, visitor]) = &two_machines()?;
+    world.lab.ip(home, &["addr add 10.9.0.1/24 dev eth0"])?;
+    for (host, number) in [(home, 1), (visitor, 2)] {
+        world.lab.ip(host, &["link add docker0 type bridge", "link set docker0 up"])?;
+        world.lab.ip(host, &[&format!("addr add 172.17.0.{number}/16 dev docker0")])?;
+    }
+    world.lab.ip(home, &["route add default via 10.9.0.9"])?;
+    // The server is in another room, so only the DHT leads the second node to the first.
+    let server_addr = "/ip4/10.9.0.1/tcp/4009";
+    let _server =
+        started(warren().launch("server", &["run", "--room", "y", "--listen", server_addr]).on(home))?;
+    let options = ["--listen", "/ip4/0.0.0.0/tcp/4001", "--bootstrap", server_addr];
+    let mut first = start(home, "first", &options)?;
+    let mut second = start(visitor, "second", &options)?;
+    connects(&mut second, &mut first)?;
+    assert!(!second.log()?.contains("172.17.0.1"));
+    Ok(())
+}
+
 /// The first one has no address yet.
 fn two_machines() -> Result<(World, [Host; 2])> {
     let world = world()?;

@@ -1,6 +1,8 @@
 //! A member that relays for its family with `--relay-members`, and what all sides report when a relay
 //! throttles. Each machine is in a network of its own, and reaches only the relay.
 
+mod quotas;
+
 use std::fs;
 
 use warren_sim::{
@@ -34,6 +36,27 @@ impl Star {
         Star { relay, addr: world.address(relay), clients: Vec::new() }
     }
 
+    /// Starts a `warren relay` with a quota of so many MiB.
+    fn around_public_relay(world: &mut World, name: &str, mib: &str) -> Self {
+        let relay = world.add_remote_machine(name);
+        let options = ["--no-stdin", "--no-mdns", "--no-portmap", "--json", "--network-mib", mib];
+        let run = world.spawn_command(relay, &[&["relay", "--control", "control"][..], &options].concat());
+        let address = |world: &World| {
+            let mut words = world.output(run).stdout.iter().flat_map(|line| line.split('"'));
+            words
+                .find(|word| word.starts_with("/ip4/10.") && word.contains("/tcp/4001/p2p/"))
+                .map(str::to_owned)
+        };
+        world.wait_until("the relay listens", |world| address(world).is_some());
+        Star { relay, addr: address(world).expect("an address"), clients: Vec::new() }
+    }
+
+    /// Whether a ping from `source` to `target` passes this relay.
+    fn carries(&self, world: &mut World, source: MachineId, target: MachineId) -> bool {
+        let pong = world.ask(source, json!({"cmd": "ping", "peerId": world.peer_id(target)}));
+        pong.is("ok") && self.addr.starts_with(&format!("{}/", pong.text("addr")))
+    }
+
     /// Adds a machine that has a link only to the relay.
     fn add_machine(&mut self, world: &mut World, name: &str) -> MachineId {
         let machine = world.add_remote_machine(name);
@@ -44,13 +67,18 @@ impl Star {
         machine
     }
 
-    /// Starts a node that accepts the files of the room's members.
     fn start(&self, world: &mut World, machine: MachineId, room: &str) {
+        self.start_with(world, machine, room, &[]);
+    }
+
+    /// Starts a node that accepts the files of the room's members.
+    fn start_with(&self, world: &mut World, machine: MachineId, room: &str, more: &[&str]) {
         let rule = format!("from room {ROOM} to {}", world.directory(machine).join("inbox").display());
         let mut options = vec!["--tcp-only", "--dht", "off", "--bootstrap", &self.addr, "--room", room];
         if room.starts_with(&format!("warren:{ROOM}")) {
             options.extend(["--accept-files", &rule]);
         }
+        options.extend(more);
         world.start(machine, &options);
     }
 
@@ -173,7 +201,7 @@ fn without_the_option_a_member_throttles_and_all_three_name_the_option() {
         let (star, ada, bob) = two_members(world, &["--external", "/ip4/10.0.0.1/tcp/4001"]);
         send_file(world, ada, bob, LARGE_FILE_BYTES);
         for machine in [star.relay, ada, bob] {
-            advises(world, machine, "--relay-members");
+            advises(world, machine, "'relay-members'");
         }
         assert!(!has_file(world, bob));
     });
@@ -182,18 +210,13 @@ fn without_the_option_a_member_throttles_and_all_three_name_the_option() {
 #[test]
 fn throttling_at_a_public_relay_is_a_fault_for_as_long_as_it_lasts() {
     simulate(|world| {
-        let relay = world.add_remote_machine("relay");
-        let addr = "/ip4/10.0.0.1/tcp/4001";
-        let options = ["--no-stdin", "--no-mdns", "--no-portmap", "--network-mib", "1", "--external", addr];
-        world.spawn_command(relay, &[&["relay", "--control", "control"][..], &options].concat());
-        world.run_for(seconds(1));
+        let mut star = Star::around_public_relay(world, "relay", "1");
+        let relay = star.relay;
         let at_relay = |world: &mut World| {
             let status = world.command(relay, &["status", "--json"]).stdout.concat();
             let status: Value = serde_json::from_str(&status).expect("a status");
             throttling_in(status["faults"].as_array().expect("a list"))
         };
-        let id = world.command(relay, &["id", "--short"]).stdout.concat();
-        let mut star = Star { relay, addr: format!("{addr}/p2p/{id}"), clients: Vec::new() };
         let ada = star.add_member(world, "ada", "hall");
         let invitation = invite(world, ada, ROOM);
         let bob = star.add_member(world, "bob", &invitation);

@@ -16,4 +16,5 @@ pub mod limits;
 pub mod pruning;
 pub mod same_key;
 pub mod table;
+pub mod throttled;
 pub mod upkeep;

@@ -35,6 +35,7 @@ mod service;
 mod session;
 pub(crate) mod sockets;
 mod subscriber;
+pub(super) mod throttling;
 mod transfers;
 mod up;
 mod wake;
@@ -308,8 +309,8 @@ pub(crate) fn print_invitation(args: Invite) -> Result<(), CtlError> {
     } else {
         show_invitation(&answer, !args.leaf && !args.ephemeral)?;
         if features::MAINLINE.is_built && answer.has("localOnly") {
-            let other = if args.leaf { "--external" } else { "'warren mainline on'" };
-            print_error(&format!("{LOCAL_ONLY}; --relay or {other} lets other homes in"));
+            let other = if args.leaf { "the option 'external'" } else { "'warren mainline on'" };
+            print_error(&format!("{LOCAL_ONLY}; --bootstrap RELAY or {other} lets other homes in"));
         }
     }
     match &room {

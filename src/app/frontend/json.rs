@@ -43,6 +43,7 @@ use crate::{
     },
     engine::api::{
         Answer, Event, PeerInfo, Refusal, RoomInfo, RoomLinks, Stats, Storage, WhoAmI, devices::DeviceRole,
+        route::describe_throttling,
     },
     net::nat::{
         report::{NatInfo, NatSummary, RouterReport, Support},
@@ -424,7 +425,8 @@ fn peer_info(info: &PeerInfo, bytes: Option<&[u64; 2]>) -> String {
         .text("direction", direction(info.inbound))
         .text("path", path(info.is_relayed))
         .maybe_number("rttMs", info.rtt.map(milliseconds))
-        .maybe("agent", info.agent.as_ref());
+        .maybe("agent", info.agent.as_ref())
+        .maybe("throttled", info.throttled.map(describe_throttling).as_ref());
     traffic(object, bytes).line()
 }
 

@@ -104,7 +104,7 @@ impl Picture<'_> {
     fn reachability_advice(&self) -> String {
         match self.verdict {
             Reachability::Unreachable if self.reservations == 0 => {
-                "others cannot dial this node, and no relay helps them: name one with --relay ADDRESS".into()
+                format!("others cannot dial this node, and no relay helps them: {}", relay_remedy(self.named))
             }
             _ => format!("{NOTHING_TO_DO}: others are here"),
         }
@@ -157,9 +157,23 @@ impl WaysIn<'_> {
         }
         let may_offer_dht = features::MAINLINE.is_built && self.mainline.is_none();
         let dht = if may_offer_dht { ", or turn on BitTorrent's DHT with 'warren mainline on'" } else { "" };
-        Some(format!(
-            "peers in other networks may not reach this node, since {why}: name a relay with --relay ADDRESS{dht}"
-        ))
+        let remedy = if self.has_reservation {
+            "forward a port to its relay, and set 'external' in that relay's configuration"
+        } else {
+            relay_remedy(self.named)
+        };
+        Some(format!("peers in other networks may not reach this node, since {why}: {remedy}{dht}"))
+    }
+}
+
+/// Returns the remedy for a node without a reservation. It names `--bootstrap`, because `warren up` has no
+/// `--relay`.
+fn relay_remedy(named: &[NamedHost]) -> &'static str {
+    if named.iter().any(|host| host.kind != HostKind::Stun && host.state == HostState::Up) {
+        "check that the peer which you have named is a relay and serves this node, or name another with \
+         --bootstrap ADDRESS"
+    } else {
+        "name a relay with --bootstrap ADDRESS"
     }
 }
 
@@ -359,7 +373,10 @@ mod tests {
         says(&picture(&trying, &den), &["being dialled", ADDR]);
         let met = Picture { members: 1, peers: 1, ..alone };
         says(&met, &["nothing to do"]);
-        says(&Picture { verdict: Reachability::Unreachable, ..met.clone() }, &["--relay ADDRESS"]);
+        says(
+            &Picture { verdict: Reachability::Unreachable, ..met.clone() },
+            &["name a relay with --bootstrap ADDRESS"],
+        );
         says(&Picture { verdict: Reachability::Unreachable, reservations: 1, ..met }, &["nothing to do"]);
     }
 
@@ -376,6 +393,11 @@ mod tests {
         for (ways, part) in [
             (hidden, "no open port and no relay"),
             (WaysIn { named: &up, ..hidden }, "4001 gives it no reservation"),
+            (WaysIn { named: &up, ..hidden }, "serves this node"),
+            (
+                WaysIn { has_reservation: true, mainline: Some(&random), ..hidden },
+                "that relay's configuration",
+            ),
             (WaysIn { named: &trying, ..hidden }, "being dialled"),
             (WaysIn { has_reservation: true, ..hidden }, "relay has no public address"),
             (WaysIn { mainline: Some(&silent), ..hidden }, "DHT does not answer"),

@@ -1,12 +1,12 @@
 //! Describes the way that data takes to a peer, for `ping` and for file transfers.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use libp2p::{Multiaddr, PeerId, multiaddr::Protocol, swarm::ConnectionId};
 
 use crate::{
     base::model::Nick,
-    net::{connections::table::ConnectionTable, scope},
+    net::{connections::table::ConnectionTable, relay::throttling::QuotaKind, scope},
 };
 
 /// The path of one connection to a peer.
@@ -16,6 +16,8 @@ pub(crate) struct Route {
     pub(crate) addr: Multiaddr,
     /// The relay with its name, or `None` for a direct connection.
     pub(crate) relay: Option<(PeerId, Option<Nick>)>,
+    /// The quota that is used up, if the relay throttles the connection.
+    pub(crate) throttled: Option<QuotaKind>,
 }
 
 impl Route {
@@ -26,6 +28,7 @@ impl Route {
         peer: &PeerId,
         connection: Option<ConnectionId>,
         name_of: &dyn Fn(&PeerId) -> Option<Nick>,
+        now: Instant,
     ) -> Option<Self> {
         let address_of = |peer: &PeerId, connection: Option<ConnectionId>| {
             let entry = table.peers.get(peer)?;
@@ -33,6 +36,7 @@ impl Route {
         };
         let mut addr = address_of(peer, connection)?;
         let relay = scope::relay_of(addr);
+        let throttled = table.throttled.quota(peer, addr, now);
         // A circuit's address may name another transport than the one by which the relay is connected.
         if let Some(of_relay) = relay.and_then(|relay| address_of(&relay, None)) {
             addr = of_relay;
@@ -44,7 +48,7 @@ impl Route {
             }
             first_hop.push(part);
         }
-        Some(Route { addr: first_hop, relay: relay.map(|relay| (relay, name_of(&relay))) })
+        Some(Route { addr: first_hop, relay: relay.map(|relay| (relay, name_of(&relay))), throttled })
     }
 
     /// Returns the name of the transport to the peer or to its relay.
@@ -54,6 +58,24 @@ impl Route {
             (true, true) => "WebTransport",
             (false, false) => "TCP",
             (false, true) => "WebSocket",
+        }
+    }
+}
+
+/// Returns the sentence for a connection that its relay throttles.
+pub(crate) fn describe_throttling(quota: QuotaKind) -> String {
+    format!("the relay throttles this connection, {}", explain_quota(quota))
+}
+
+/// Returns the end of a sentence about throttling, with the cause and the remedy.
+pub(crate) fn explain_quota(quota: QuotaKind) -> &'static str {
+    match quota {
+        QuotaKind::Public => "since the hourly quota is used up; raise --network-mib at the relay, or wait",
+        QuotaKind::Members => {
+            "since the hourly quota is used up; add 'relay-members' to the relay's configuration, or wait"
+        }
+        QuotaKind::Invited => {
+            "since the quota for invitations is used up; have an owner of the room come online"
         }
     }
 }
@@ -81,14 +103,31 @@ pub(crate) enum WhyRelayed {
     SlowUdp,
     /// No STUN server answers this node, and the relay is not connected by QUIC either.
     NoUdp,
+    /// The peer seems to be in the local network, so no NAT is to blame.
+    SameNetwork,
+    /// Both nodes are behind one NAT, but in different subnets.
+    SameNat,
     /// This node has no STUN server that works, so it does not know how its NAT maps ports.
-    NoStun,
+    NoStun(RelayKind),
     /// Both NATs choose a port for each destination that cannot be guessed.
     RandomPorts,
     /// Ports are guessed only at an IP address that a configured relay confirms, and none has.
-    Unconfirmed,
+    Unconfirmed(RelayKind),
     /// The hole punches have failed, and nothing at this end explains that.
     Failed,
+}
+
+/// The kind of relay that carries a connection, which decides how it can be made to help with hole punches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RelayKind {
+    /// A `warren relay` or a family's relay that the user has configured.
+    Named,
+    /// Such a relay that this node has found by itself.
+    Discovered,
+    /// An ordinary member, which neither answers STUN requests nor confirms addresses.
+    Member,
+    /// Another libp2p program, which does neither of these.
+    Foreign,
 }
 
 impl WhyRelayed {
@@ -99,42 +138,67 @@ impl WhyRelayed {
             WhyRelayed::NoQuic => "no_quic",
             WhyRelayed::SlowUdp => "slow_udp",
             WhyRelayed::NoUdp => "no_udp",
-            WhyRelayed::NoStun => "no_stun",
+            WhyRelayed::SameNetwork => "same_network",
+            WhyRelayed::SameNat => "same_nat",
+            WhyRelayed::NoStun(_) => "no_stun",
             WhyRelayed::RandomPorts => "random_ports",
-            WhyRelayed::Unconfirmed => "unconfirmed",
+            WhyRelayed::Unconfirmed(_) => "unconfirmed",
             WhyRelayed::Failed => "failed",
         }
     }
 
-    /// Returns the reason and its remedy, as a sentence for the user.
+    /// Returns the reason and its remedy, as a sentence for the user. Options that `warren up` lacks are
+    /// named as they stand in a configuration file, which every node reads.
     pub(crate) fn advice(self) -> &'static str {
+        use RelayKind::{Discovered, Foreign, Member, Named};
+
         match self {
             WhyRelayed::Trying => "the connection is new, and a direct one is still being tried: ping again",
             WhyRelayed::NoQuic => {
-                "this node does not use QUIC, and TCP passes few NATs: run it without --tcp-only"
+                "this node does not use QUIC, and TCP passes few NATs: remove its option 'tcp-only'"
             }
             WhyRelayed::SlowUdp => {
                 "UDP to this peer was throttled or lost, so it is avoided for half an hour: use another network"
             }
             WhyRelayed::NoUdp => {
-                "no STUN server answers, so UDP seems to be blocked here: let UDP pass this network's firewall"
+                "no STUN server answers, so UDP seems to be blocked: let it pass this network's firewall, and \
+                 open the relay's port for UDP too"
             }
-            WhyRelayed::NoStun => {
-                "this node does not know the ports of its NAT: name a 'warren relay' with --relay, or a \
-                 --stun-server"
+            WhyRelayed::SameNetwork => {
+                "both machines seem to be in one network, but cannot reach each other there: check their own \
+                 firewalls, and whether the Wi-Fi isolates its clients"
+            }
+            WhyRelayed::SameNat => {
+                "both machines have the same public address, but are in different subnets: connect them to one \
+                 network, or set 'lan' to the other's subnet in this node's configuration"
+            }
+            WhyRelayed::NoStun(Member) | WhyRelayed::Unconfirmed(Member) => {
+                "the relay is an ordinary member, which does not help to find the ports of NATs: add \
+                 'relay-members' to its configuration"
+            }
+            WhyRelayed::NoStun(Foreign) | WhyRelayed::Unconfirmed(Foreign) => {
+                "the relay is another program, which does not help to find the ports of NATs: run 'warren relay' \
+                 in its place"
+            }
+            WhyRelayed::NoStun(Discovered) | WhyRelayed::Unconfirmed(Discovered) => {
+                "only a relay that you have named helps to find the ports of NATs: give this one to --bootstrap \
+                 at both ends"
+            }
+            WhyRelayed::NoStun(Named) => {
+                "the relay does not answer this node's STUN requests, so the ports of its NAT are unknown: set \
+                 'stun-server' in this node's configuration"
             }
             WhyRelayed::RandomPorts => {
-                "the NATs at both ends pick random ports: have one router forward a UDP port, and give it to that \
-                 node with --udp-port and --external"
+                "the NATs at both ends pick random ports: have one router forward a UDP port, and set 'udp-port' \
+                 and 'external' in that node's configuration"
             }
-            WhyRelayed::Unconfirmed => {
-                "no relay that you have named confirms the peer's address: name the same 'warren relay' at both \
-                 ends with --relay"
+            WhyRelayed::Unconfirmed(Named) => {
+                "the relay sees the peer at another address than the one that the peer states: have one router \
+                 forward a UDP port, and set 'udp-port' and 'external' in that node's configuration"
             }
             WhyRelayed::Failed => {
-                "no attempt at a direct connection has passed the NATs and firewalls: 'warren ping' at the other \
-                 end may know why, or have one router forward a UDP port, and give it to that node with \
-                 --udp-port and --external"
+                "no attempt at a direct connection has succeeded: 'warren ping' at the other end may know why, or \
+                 have one router forward a UDP port, and set 'udp-port' and 'external' in that node's configuration"
             }
         }
     }
@@ -142,8 +206,6 @@ impl WhyRelayed {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Instant;
-
     use super::*;
     use crate::net::connections::table::{ConnectedPeer, Connection};
 
@@ -168,7 +230,9 @@ mod tests {
         let peer = PeerId::random();
         let relay = PeerId::random();
         let name: Nick = "pi".parse().expect("a nickname");
-        let find = |table: &ConnectionTable, id| Route::find(table, &peer, id, &|_| Some(name.clone()));
+        let find = |table: &ConnectionTable, id| {
+            Route::find(table, &peer, id, &|_| Some(name.clone()), Instant::now())
+        };
         let mut table = ConnectionTable::default();
         assert!(find(&table, None).is_none());
 

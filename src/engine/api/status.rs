@@ -1,6 +1,6 @@
 //! The types in which a node reports on itself, its peers and its rooms, for `status`, `peers` and `rooms`.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use libp2p::{Multiaddr, PeerId};
 
@@ -10,6 +10,7 @@ use crate::{
         connections::table::{ConnectedPeer, ConnectionTable},
         named_hosts::NamedHost,
         nat::{report::Reachability, uplink_report::UplinkInfo},
+        relay::throttling::QuotaKind,
     },
 };
 
@@ -30,6 +31,8 @@ pub(crate) struct PeerInfo {
     pub rtt: Option<Duration>,
     /// The agent version that the peer reports in the identify protocol.
     pub agent: Option<String>,
+    /// The quota that is used up, if a relay throttles the connection.
+    pub throttled: Option<QuotaKind>,
 }
 
 /// A room that the node is in.
@@ -131,10 +134,13 @@ impl PeerInfo {
     pub(crate) fn list(table: &ConnectionTable, nick: impl Fn(&PeerId) -> Option<Nick>) -> Vec<Self> {
         let mut peers: Vec<_> = table.peers.iter().collect();
         peers.sort_by_key(|(peer, _)| **peer);
-        peers.into_iter().map(|(peer, entry)| Self::new(*peer, entry, nick(peer))).collect()
+        let now = Instant::now();
+        let describe =
+            |(peer, entry): (&PeerId, _)| Self::new(*peer, entry, nick(peer), table.throttling(peer, now));
+        peers.into_iter().map(describe).collect()
     }
 
-    fn new(peer: PeerId, entry: &ConnectedPeer, nick: Option<Nick>) -> Self {
+    fn new(peer: PeerId, entry: &ConnectedPeer, nick: Option<Nick>, throttled: Option<QuotaKind>) -> Self {
         PeerInfo {
             peer,
             nick,
@@ -143,6 +149,7 @@ impl PeerInfo {
             is_relayed: entry.is_relayed(),
             rtt: entry.rtt,
             agent: entry.agent.clone(),
+            throttled,
         }
     }
 }

@@ -28,6 +28,19 @@ pub(crate) enum Obstacle {
 impl Obstacle {
     /// Returns one sentence of advice for the user. `other` is the name for the other node.
     pub(crate) fn advice(self, other: &str) -> String {
+        self.describe(
+            other,
+            "a relay helps: run `warren relay` where both can dial it, and name it with --bootstrap",
+        )
+    }
+
+    /// Like [`Self::advice`], for a node that has a reservation.
+    pub(crate) fn advice_with_relay(self, other: &str) -> String {
+        self.describe(other, "this node has a relay: name the same one with --bootstrap at the other end")
+    }
+
+    /// `relay_cure` is the remedy for the obstacles that a relay overcomes.
+    fn describe(self, other: &str, relay_cure: &str) -> String {
         let (subject, what) = match self {
             Obstacle::UdpBlocked => {
                 ("this network", "blocks UDP: the hosts of the mainline DHT answer by TCP only")
@@ -49,7 +62,7 @@ impl Obstacle {
             Obstacle::NoAnswer | Obstacle::NoRecord => {
                 "check that it runs with --mainline, and whether its own advice asks for a relay"
             }
-            _ => "a relay helps: run `warren relay` where both can dial it, and name it with --bootstrap",
+            _ => relay_cure,
         };
         format!("{subject} {what}; {cure}")
     }

@@ -175,12 +175,13 @@ impl Behaviour {
         }
     }
 
-    /// Records that a connected peer is one that the user has set explicitly, such as a bootstrap peer or a
-    /// contact. That exempts the peer from the limits that all peers of its network share.
-    pub(super) fn on_named(&mut self, peer: PeerId) {
-        self.streams.on_named(peer);
+    /// Sets whether a connected peer is exempt from the limits that all peers of its network share.
+    pub(super) fn set_exempt(&mut self, peer: PeerId, is_exempt: bool) {
+        if is_exempt {
+            self.streams.on_named(peer);
+        }
         if let Some(relay) = self.relay_server_mut() {
-            relay.set_standing(&peer, relay::server::Standing::Named);
+            relay.set_exempt(&peer, is_exempt);
         }
     }
 

@@ -50,6 +50,8 @@ pub(super) struct Dht {
     protocol: Protocol<StreamOutcome>,
     /// The number of this node's requests that are under way.
     pending_requests: usize,
+    /// The listen addresses that are not announced.
+    hidden_addrs: Vec<Multiaddr>,
 }
 
 /// An event for [`Dht::on_event`].
@@ -89,6 +91,7 @@ impl Dht {
             reported_table_size: 0,
             protocol: protocol.with_share(limits::DHT_SERVED_PER_PEER),
             pending_requests: 0,
+            hidden_addrs: Vec::new(),
         }
     }
 
@@ -140,6 +143,10 @@ impl Dht {
 
     pub(super) fn set_networks(&mut self, networks: Networks) {
         self.kademlia.networks = networks;
+    }
+
+    pub(super) fn set_hidden_addresses(&mut self, addrs: &[Multiaddr]) {
+        self.hidden_addrs = addrs.to_vec();
     }
 
     /// Sets whether this node answers requests.
@@ -304,6 +311,7 @@ struct KademliaIo<'a> {
     protocol: &'a mut Protocol<StreamOutcome>,
     pending_requests: &'a mut usize,
     rendezvous: &'a Rendezvous,
+    hidden_addrs: &'a [Multiaddr],
     rooms: &'a Rooms,
 }
 
@@ -314,8 +322,8 @@ impl<'a> KademliaIo<'a> {
         swarm: &'a mut Swarm<Behaviour>,
         book: &'a mut Book,
     ) -> (&'a mut Kademlia, Self) {
-        let Dht { kademlia, protocol, pending_requests, rendezvous, .. } = dht;
-        (kademlia, KademliaIo { swarm, book, protocol, pending_requests, rendezvous, rooms })
+        let Dht { kademlia, protocol, pending_requests, rendezvous, hidden_addrs, .. } = dht;
+        (kademlia, KademliaIo { swarm, book, protocol, pending_requests, rendezvous, hidden_addrs, rooms })
     }
 }
 
@@ -374,7 +382,9 @@ impl Network for KademliaIo<'_> {
     }
 
     fn addresses(&self, is_local: bool) -> Vec<Multiaddr> {
-        let listeners = self.swarm.listeners().filter(|addr| is_local || scope::is_circuit(addr));
+        let is_announced =
+            |addr: &&Multiaddr| scope::is_circuit(addr) || (is_local && !self.hidden_addrs.contains(addr));
+        let listeners = self.swarm.listeners().filter(is_announced);
         self.swarm.external_addresses().chain(listeners).cloned().collect()
     }
 }

@@ -35,7 +35,6 @@ use crate::{
         directory::Directory,
         peering::{self, Change, Established},
         rooms,
-        settings::Grantee,
     },
     net::{
         connections::{
@@ -211,16 +210,8 @@ impl Node {
         }
         let is_direct = !self.connections.table.is_relayed(&peer);
         self.traversal.on_connected(peer, is_direct, is_inbound, now, &mut self.api.metrics);
-        let behaviour = self.swarm.behaviour_mut();
-        let is_bootstrap = self.connections.bootstraps.has(&peer);
-        let has_permissions =
-            self.tunnels.get().is_some_and(|tunnels| tunnels.has_grants_to(&Grantee::Peer(peer)))
-                || self.rooms.membership().contact_name(&peer).is_some();
-        if is_bootstrap || has_permissions || behaviour.relay_client.reservations().is_named(&peer) {
-            // A peer that was set explicitly is exempt from the limits that all peers of its network share.
-            behaviour.on_named(peer);
-        }
-        if is_bootstrap {
+        self.update_exemption(peer);
+        if self.connections.bootstraps.has(&peer) {
             self.ask_peers_for_stun();
         }
         self.report_connection(change, peer, addr, is_inbound, is_relayed);
@@ -368,7 +359,14 @@ impl Node {
         self.with_traversal(&mut |traversal, view, _, _| traversal.autonat.on_introduced(peer, info, view));
         self.dht.on_identified(peer, info, &self.rooms, &mut self.swarm, &mut self.connections, now);
         if info.protocols.contains(&relay::HOP) {
-            relaying::on_relay_found(peer, id, info, &self.connections, self.swarm.behaviour_mut());
+            relaying::on_relay_found(
+                peer,
+                id,
+                info,
+                &self.rooms,
+                &self.connections,
+                self.swarm.behaviour_mut(),
+            );
             // The relay may just have announced its QUIC address.
             self.ask_peers_for_stun();
         }
@@ -460,6 +458,7 @@ impl Node {
             self.guess_networks();
         }
         self.traversal.on_listeners_changed(&listeners, now);
+        self.dht.set_hidden_addresses(self.exposure.hidden_addresses());
     }
 
     /// Sets the local networks from the configured addresses, for as long as the node does not listen.
@@ -563,9 +562,12 @@ impl Node {
                 });
             }
         }
-        let reservations =
-            if self.connectivity().is_dialable() || self.leaves.is_only_leaf() { 0 } else { RESERVATIONS };
-        self.swarm.behaviour_mut().relay_client.want(reservations);
+        // Nobody tests `--external`, and peers may know this node only at the relays that it names.
+        let is_named_only = self.exposure.has_external_addrs() && !self.exposure.is_relay();
+        let needs_none = self.leaves.is_only_leaf() || (self.connectivity().is_dialable() && !is_named_only);
+        let relay_client = &mut self.swarm.behaviour_mut().relay_client;
+        relay_client.set_named_only(is_named_only);
+        relay_client.want(if needs_none { 0 } else { RESERVATIONS });
     }
 
     /// Sends STUN requests to the bootstrap peers and the relays, to learn the address at which they see this

@@ -67,6 +67,14 @@ impl Exposure {
         self.container_addrs.contains(addr)
     }
 
+    pub(super) fn hidden_addresses(&self) -> &[Multiaddr] {
+        &self.container_addrs
+    }
+
+    pub(super) fn has_external_addrs(&self) -> bool {
+        self.has_external_addrs
+    }
+
     /// Records an inbound connection that needed no hole punch.
     pub(super) fn on_inbound(&mut self, remote: &Multiaddr) {
         if scope::ip_of(remote).is_some_and(|ip| ip.is_ipv4() && scope::is_public(ip)) {

@@ -97,7 +97,7 @@ pub(super) fn poll(meeting: &mut Meeting, cx: &mut Context<'_>, now: Instant) ->
         dial_and_punch(request, meeting.nat(), cx, now);
     }
     let trouble = trouble(meeting, cx.rooms, &cx.connectivity(), now);
-    Some(describe(meeting.take_if_unreported(trouble)?, cx.rooms))
+    Some(describe(meeting.take_if_unreported(trouble)?, cx.rooms, &cx.connectivity()))
 }
 
 /// Returns the state of the DHT client, or `None` while the DHT is off.
@@ -133,7 +133,7 @@ pub(super) fn advice(
 ) -> Option<String> {
     let is_alone = !connectivity.is_relay() && !has_only_contacts && connectivity.table().is_empty();
     let advice = match trouble(meeting, rooms, connectivity, Instant::now()) {
-        Some(trouble) => return Some(describe(trouble, rooms)),
+        Some(trouble) => return Some(describe(trouble, rooms, connectivity)),
         None if meeting.is_on() => {
             "nobody else seems to be online; this node waits for other members in the mainline DHT; one that cannot get through is told why, \
             and may need a relay"
@@ -166,10 +166,15 @@ fn has_udp(traversal: &Traversal, table: &ConnectionTable) -> bool {
 }
 
 /// Formats the advice for an obstacle, with the name of the peer that it concerns.
-fn describe((obstacle, peer): Trouble, rooms: &Rooms) -> String {
+fn describe((obstacle, peer): Trouble, rooms: &Rooms, connectivity: &Connectivity<'_>) -> String {
     let name =
         peer.map(|peer| rooms.membership().name_of(&peer).map_or(peer.to_base58(), |name| name.to_string()));
-    obstacle.advice(name.as_deref().unwrap_or("the other node"))
+    let other = name.as_deref().unwrap_or("the other node");
+    if connectivity.relays().next().is_some() {
+        obstacle.advice_with_relay(other)
+    } else {
+        obstacle.advice(other)
+    }
 }
 
 /// Collects one [`MeetingTarget`] for each relation, which says whether the node looks for the other end.

@@ -10,7 +10,7 @@ use crate::engine::{paths::Paths, peering::Connections, rooms::Rooms};
 /// Reports the pending dials of bootstrap peers and relays to `paths`, and lets it do the work that is due.
 pub(super) fn poll(
     paths: &mut Paths,
-    connections: &Connections,
+    connections: &mut Connections,
     rooms: &Rooms,
     swarm: &mut Swarm<Behaviour>,
     now: Instant,
@@ -23,6 +23,8 @@ pub(super) fn poll(
         paths.on_dialing(id, &[addr], now);
     }
     paths.poll(connections, rooms, swarm, now);
+    let without_quota: Vec<PeerId> = swarm.behaviour().relay_client.reservations().without_quota().collect();
+    paths.choose_relays(&without_quota, connections, swarm, now);
 }
 
 /// Reports that the last connection to a peer has closed. The peer must still be in the table of

@@ -7,6 +7,7 @@
 use std::{
     future::poll_fn,
     io,
+    net::{IpAddr, SocketAddr},
     task::{Context, Poll, ready},
     time::{Duration, Instant},
 };
@@ -26,15 +27,20 @@ use crate::{
             Answer, AnswerSender, Refusal,
             limits::{PING_WAIT, PUNCHING_TIME},
             reply,
-            route::{Pong, Route, WhyRelayed},
+            route::{Pong, RelayKind, Route, WhyRelayed, describe_throttling},
         },
         directory::Directory,
+        peering::Connections,
         tunnels::limits::TUNNEL_SEEK_TIMEOUT,
     },
     net::{
-        connections::upkeep::{PING, ping},
+        connections::{
+            table::AGENT,
+            upkeep::{PING, ping},
+        },
         nat::hole_punch::PunchObstacle,
         protocols::{Lease, Streams},
+        relay::throttling::QuotaKind,
         scope,
     },
 };
@@ -125,11 +131,13 @@ impl Ping {
         }
     }
 
-    /// Explains why there is no answer. `nick` is the peer's name.
-    fn failure(&self, nick: Option<&Nick>) -> Refusal {
-        let why = match self.exchange {
-            Some(_) => "it is connected, but busy or just gone",
-            None => {
+    /// Explains why there is no answer. `nick` is the peer's name, and `throttled` is the quota that slows
+    /// its connection.
+    fn failure(&self, nick: Option<&Nick>, throttled: Option<QuotaKind>) -> Refusal {
+        let why = match (throttled, &self.exchange) {
+            (Some(quota), _) => &describe_throttling(quota),
+            (None, Some(_)) => "it is connected, but busy or just gone",
+            (None, None) => {
                 "it is offline, refuses this node, or has no relay in common with it; see 'warren status' at both \
                  ends"
             }
@@ -167,27 +175,58 @@ impl Node {
         let directory = Directory::new(&self.rooms, &self.leaves, &mut self.seen);
         let nick = directory.name_of(&peer);
         let connection = ping.exchange.as_ref().map(|(connection, _)| *connection);
-        let route = Route::find(&self.connections.table, &peer, connection, &|peer| directory.name_of(peer));
+        let route =
+            Route::find(&self.connections.table, &peer, connection, &|peer| directory.name_of(peer), now);
         let (Some(round_trip), Some(route)) = (ping.round_trip, route) else {
-            // The check closes a dead connection, so that the next ping dials the peer again.
-            self.connections.check(peer);
-            return reply(&ping.answer, Err(ping.failure(nick.as_ref())));
+            let throttled = self.connections.table.throttling(&peer, now);
+            // The check closes a dead connection, so that the next ping dials the peer again. A throttled one
+            // is alive, and would fail the check too.
+            if throttled.is_none() {
+                self.connections.check(peer);
+            }
+            return reply(&ping.answer, Err(ping.failure(nick.as_ref(), throttled)));
         };
-        let why_relayed = route.relay.is_some().then(|| self.relay_facts(&peer, &route, now).why_relayed());
+        let facts = route.relay.as_ref().map(|(relay, _)| self.relay_facts(&peer, relay, &route, now));
+        let why_relayed = facts.map(RelayFacts::why_relayed);
         reply(&ping.answer, Ok(Answer::Pong(Box::new(Pong { peer, nick, round_trip, route, why_relayed }))));
     }
 
-    fn relay_facts(&self, peer: &PeerId, route: &Route, now: Instant) -> RelayFacts {
+    fn relay_facts(&self, peer: &PeerId, relay: &PeerId, route: &Route, now: Instant) -> RelayFacts {
         let entry = self.connections.table.peers.get(peer);
         let nats = self.traversal.stun.summaries();
+        let obstacle = self.traversal.hole_punch.obstacle(peer);
+        let Connections { book, bootstraps, table, .. } = &self.connections;
+        let is_on_link = |ip: IpAddr| scope::is_local(ip) && book.networks().is_on_link(ip);
+        let own_ips = || nats.iter().flat_map(|nat| &nat.external).map(SocketAddr::ip);
+        let peer_ips = || book.addresses(*peer).filter_map(|(addr, _)| scope::ip_of(addr));
+        let is_behind_same_nat = obstacle == Some(PunchObstacle::SameNat)
+            || peer_ips().any(|ip| ip.is_ipv4() && scope::is_public(ip) && own_ips().any(|own| own == ip));
+        let is_all_local = scope::ip_of(&route.addr).is_some_and(is_on_link)
+            && !own_ips().chain(peer_ips()).any(scope::is_public);
+        let reservations = self.swarm.behaviour().relay_client.reservations();
+        let relay_agent = table.peers.get(relay).and_then(|entry| entry.agent.as_ref());
+        let relay = if relay_agent.is_some_and(|agent| !agent.starts_with(AGENT)) {
+            RelayKind::Foreign
+        } else if reservations.is_for_members(relay) {
+            RelayKind::Member
+        } else if bootstraps.has(relay) || reservations.is_named(relay) {
+            RelayKind::Named
+        } else {
+            RelayKind::Discovered
+        };
         RelayFacts {
+            relay,
+            // Many homes have the same private subnet, so an address in it proves nothing by itself.
+            is_in_same_network: self.connections.lan_peers().any(|other| other == peer)
+                || ((is_behind_same_nat || is_all_local) && peer_ips().any(is_on_link)),
+            is_behind_same_nat,
             is_new: entry.is_some_and(|entry| now < entry.last_established_at + PUNCHING_TIME),
             has_quic: self.reloads.config().transports.has_quic(),
             is_quic_shunned: self.paths.get().is_some_and(|paths| paths.is_shunned(peer)),
             is_relay_by_quic: scope::is_quic(&route.addr),
             has_asked_stun: self.traversal.stun.has_servers(),
             has_stun_answered: nats.iter().any(|nat| !nat.external.is_empty()),
-            obstacle: self.traversal.hole_punch.obstacle(peer),
+            obstacle,
         }
     }
 }
@@ -195,6 +234,10 @@ impl Node {
 /// The facts that explain why the connection to a peer is relayed.
 #[derive(Clone, Copy)]
 struct RelayFacts {
+    relay: RelayKind,
+    is_in_same_network: bool,
+    /// Whether the peer has this node's public IPv4 address.
+    is_behind_same_nat: bool,
     /// Whether the first hole punches may still be running.
     is_new: bool,
     has_quic: bool,
@@ -211,18 +254,20 @@ struct RelayFacts {
 impl RelayFacts {
     fn why_relayed(self) -> WhyRelayed {
         match self.obstacle {
+            _ if self.is_in_same_network && !self.is_new => WhyRelayed::SameNetwork,
             // This is certain, so there is no point in waiting for further attempts.
             Some(PunchObstacle::RandomPorts) => WhyRelayed::RandomPorts,
             // A hole punch over TCP may succeed despite each of the reasons below.
             _ if self.is_new => WhyRelayed::Trying,
+            _ if self.is_behind_same_nat => WhyRelayed::SameNat,
             _ if !self.has_quic => WhyRelayed::NoQuic,
             _ if self.is_quic_shunned => WhyRelayed::SlowUdp,
             _ if self.has_asked_stun && !self.has_stun_answered && !self.is_relay_by_quic => {
                 WhyRelayed::NoUdp
             }
-            _ if !self.has_stun_answered => WhyRelayed::NoStun,
-            Some(PunchObstacle::NotAttested) => WhyRelayed::Unconfirmed,
-            Some(PunchObstacle::SameNat) | None => WhyRelayed::Failed,
+            _ if !self.has_stun_answered => WhyRelayed::NoStun(self.relay),
+            Some(PunchObstacle::NotAttested) => WhyRelayed::Unconfirmed(self.relay),
+            _ => WhyRelayed::Failed,
         }
     }
 }
@@ -234,6 +279,9 @@ mod tests {
     #[test]
     fn each_fact_has_its_reason() {
         let usual = RelayFacts {
+            relay: RelayKind::Named,
+            is_in_same_network: false,
+            is_behind_same_nat: false,
             is_new: false,
             has_quic: true,
             is_quic_shunned: false,
@@ -248,13 +296,18 @@ mod tests {
         for (facts, why) in [
             (usual, WhyRelayed::Failed),
             (silent, WhyRelayed::NoUdp),
-            (RelayFacts { is_relay_by_quic: true, ..silent }, WhyRelayed::NoStun),
-            (without_stun, WhyRelayed::NoStun),
+            (RelayFacts { is_relay_by_quic: true, ..silent }, WhyRelayed::NoStun(RelayKind::Named)),
+            (without_stun, WhyRelayed::NoStun(RelayKind::Named)),
             (RelayFacts { has_quic: false, ..without_stun }, WhyRelayed::NoQuic),
             (RelayFacts { is_new: true, ..without_stun }, WhyRelayed::Trying),
             (RelayFacts { is_quic_shunned: true, ..usual }, WhyRelayed::SlowUdp),
             (RelayFacts { is_new: true, obstacle: random, ..usual }, WhyRelayed::RandomPorts),
-            (RelayFacts { obstacle: Some(PunchObstacle::NotAttested), ..usual }, WhyRelayed::Unconfirmed),
+            (
+                RelayFacts { obstacle: Some(PunchObstacle::NotAttested), ..usual },
+                WhyRelayed::Unconfirmed(RelayKind::Named),
+            ),
+            (RelayFacts { is_in_same_network: true, ..silent }, WhyRelayed::SameNetwork),
+            (RelayFacts { is_behind_same_nat: true, ..usual }, WhyRelayed::SameNat),
         ] {
             assert_eq!(facts.why_relayed(), why);
         }

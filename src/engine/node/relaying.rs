@@ -27,7 +27,7 @@ use crate::{
         introduction::Introduction,
         nat::autonat::AutoNat,
         protocols::{Caller, Streams},
-        relay::{Attestor, RelayLimits, attestation, server::Role},
+        relay::{Attestor, RelayLimits, attestation, rendezvous, server::Role},
         scope::{self, Networks},
     },
 };
@@ -166,13 +166,6 @@ pub(super) fn on_announcement(peer: PeerId, rooms: &Rooms, behaviour: &mut Behav
     }
 }
 
-/// Applies any change of the contacts, whom only a family's relay serves.
-pub(super) fn poll_contacts(rooms: &mut Rooms, swarm: &mut Swarm<Behaviour>) {
-    if swarm.behaviour().is_family_relay() && rooms.membership_mut().take_contacts_changed() {
-        update_members(rooms, swarm);
-    }
-}
-
 /// Calls [`update_member`] for all connected peers, after the private rooms or their members may have
 /// changed.
 pub(super) fn update_members(rooms: &Rooms, swarm: &mut Swarm<Behaviour>) {
@@ -189,6 +182,7 @@ pub(super) fn on_relay_found(
     peer: PeerId,
     id: ConnectionId,
     info: &Introduction,
+    rooms: &Rooms,
     connections: &Connections,
     behaviour: &mut Behaviour,
 ) {
@@ -203,8 +197,16 @@ pub(super) fn on_relay_found(
         && let Ok(addr) = addr.clone().with_p2p(peer)
     {
         behaviour.relay_client.on_relay(peer, id, addr);
+        // An ordinary member is a bootstrap peer because of its invitation, and was not chosen as a relay.
+        behaviour.relay_client.set_bootstrap(&peer, !is_member && connections.bootstraps.has(&peer));
         if features::PRIVATE.is_built {
             behaviour.relay_client.set_for_members(&peer, is_member);
+            // A stranger must not attract this node's connections by posing as a family's relay.
+            let is_trusted = connections.bootstraps.has(&peer)
+                || behaviour.relay_client.reservations().is_named(&peer)
+                || rooms.membership().lists(&peer)
+                || rooms.membership().contact_name(&peer).is_some();
+            behaviour.relay_client.set_for_family(&peer, is_trusted && is_family_relay(info));
         }
     }
 }
@@ -216,6 +218,11 @@ fn is_member_relay(info: &Introduction) -> bool {
     features::PRIVATE.is_built
         && info.agent_version.starts_with(AGENT)
         && !info.protocols.contains(&attestation::PROTOCOL)
+}
+
+/// Whether a peer that offers to relay is a family's relay. Only a `warren relay` is a rendezvous point.
+fn is_family_relay(info: &Introduction) -> bool {
+    info.protocols.contains(&attestation::PROTOCOL) && !info.protocols.contains(&rendezvous::PROTOCOL)
 }
 
 /// Picks the address of a relay: the one that this node has `dialled`, or else one that the relay has

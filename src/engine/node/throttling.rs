@@ -1,36 +1,34 @@
 //! Reports a throttled circuit as a fault, at the relay and at both ends of the circuit.
 //!
 //! A relay slows the circuits of a network down once that network has used up its hourly quota. The relay
-//! server reports such circuits to this module, which notifies their ends (`net/relay/throttling.rs`).
+//! server reports such circuits to this module, which notifies their ends (`net/relay/throttling.rs`). An end
+//! records the notice in its connection table, where commands find it, and `paths` looks for another relay.
+//!
+//! This module also decides which peers have no quota at this node.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use futures::{FutureExt, StreamExt, channel::mpsc};
 use libp2p::PeerId;
 use smol::future;
 
+use super::{Node, relaying};
 use crate::{
     base::{
         faults::{FaultList, Kind, faults},
         features::{self, Optional},
     },
+    engine::{api::route::explain_quota, settings::Grantee},
     net::{
-        connections::table::ConnectionTable,
+        connections::{table::ConnectionTable, throttled::THROTTLING_LAPSE},
         protocols::Streams,
-        relay::{
-            limits::THROTTLE_NOTICE_INTERVAL,
-            throttling::{QuotaKind, ThrottleNotices, ThrottledCircuit},
-        },
+        relay::throttling::{QuotaKind, ThrottleNotice, ThrottleNotices, ThrottledCircuit},
         scope,
     },
 };
 
 /// Whether this build reports throttling. The smallest build can neither relay nor show its status.
 pub(super) const IS_BUILT: bool = features::CONTROL.is_built || features::RELAY_SERVER.is_built;
-
-/// Time after the latest report at which the fault ends. It outlasts two lost notices, and the pause in which
-/// the ends replace a circuit.
-const FAULT_LAPSE: Duration = THROTTLE_NOTICE_INTERVAL.saturating_mul(4);
 
 /// Passes the reports about throttled circuits on, and turns them into faults.
 pub(super) struct Throttling {
@@ -45,12 +43,12 @@ struct Reports {
     receiver: mpsc::Receiver<ThrottledCircuit>,
 }
 
-/// An event for [`Throttling::on_event`].
+/// An event for [`Node::on_throttling`].
 pub(super) enum Event {
     /// This node throttles a circuit.
     Throttles(Box<ThrottledCircuit>),
     /// A peer claims to throttle a circuit of this node.
-    Notified(PeerId, QuotaKind),
+    Notified(Box<ThrottleNotice>),
 }
 
 impl Reports {
@@ -79,32 +77,67 @@ impl Throttling {
     }
 
     pub(super) async fn next(&mut self) -> Event {
-        let notice = self.notices.next().map(|(relay, quota)| Event::Notified(relay, quota));
+        let notice = self.notices.next().map(|notice| Event::Notified(Box::new(notice)));
         future::or(self.reports.next(Reports::next), notice).await
     }
 
-    pub(super) fn on_event(
-        &mut self,
-        event: Event,
-        table: &ConnectionTable,
-        faults: &FaultList,
-        now: Instant,
-    ) {
+    fn on_event(&mut self, event: Event, table: &mut ConnectionTable, faults: &FaultList, now: Instant) {
         let faults = faults!(faults, Kind::OverBudget);
         match event {
             Event::Throttles(circuit) if features::RELAY_SERVER.is_built => {
                 let message =
-                    format!("this relay throttles a network's connections{}", explain(circuit.quota));
-                faults.begin_until(&"relay quota", message, now + FAULT_LAPSE);
+                    format!("this relay throttles a network's connections, {}", explain_quota(circuit.quota));
+                faults.begin_until(&"relay quota", message, now + THROTTLING_LAPSE);
                 self.notices.send(*circuit);
             }
-            Event::Notified(relay, quota) if is_relayed_by(relay, table) => {
-                let subject = format!("relay {relay}");
-                let message = format!("the {subject} throttles this node's connections{}", explain(quota));
-                faults.begin_until(&subject, message, now + FAULT_LAPSE);
+            Event::Notified(notice) if is_relayed_by(notice.relay, table) => {
+                table.throttled.add(*notice, now);
+                let subject = format!("relay {}", notice.relay);
+                let message = format!(
+                    "the {subject} throttles this node's connections, {}",
+                    explain_quota(notice.quota)
+                );
+                faults.begin_until(&subject, message, now + THROTTLING_LAPSE);
             }
             _ => {}
         }
+    }
+}
+
+impl Node {
+    pub(super) fn on_throttling(&mut self, event: Event) {
+        // The circuit's source may have been given a permission since it connected.
+        if let Event::Throttles(circuit) = &event
+            && circuit.quota != QuotaKind::Invited
+            && self.update_exemption(circuit.ends[0])
+        {
+            return;
+        }
+        if let Some(throttling) = self.throttling.get_mut() {
+            throttling.on_event(event, &mut self.connections.table, &self.api.faults, Instant::now());
+        }
+    }
+
+    /// Applies any change of the contacts to what this node relays for the connected peers.
+    pub(super) fn poll_relayed_contacts(&mut self) {
+        if features::RELAY_SERVER.is_built && self.rooms.membership_mut().take_contacts_changed() {
+            relaying::update_members(&self.rooms, &mut self.swarm);
+            let peers: Vec<PeerId> = self.swarm.connected_peers().copied().collect();
+            for peer in peers {
+                self.update_exemption(peer);
+            }
+        }
+    }
+
+    /// Exempts a connected peer from the limits that all peers of its network share, if the user has
+    /// configured it, paired with it or given it a permission. Returns whether it is exempt.
+    pub(super) fn update_exemption(&mut self, peer: PeerId) -> bool {
+        let is_exempt = self.connections.bootstraps.has(&peer)
+            || self.swarm.behaviour().relay_client.reservations().is_named(&peer)
+            || self.rooms.membership().contact_name(&peer).is_some()
+            || self.tunnels.get().is_some_and(|tunnels| tunnels.has_grants_to(&Grantee::Peer(peer)));
+        self.swarm.behaviour_mut().set_exempt(peer, is_exempt);
+        is_exempt
     }
 }
 
@@ -118,25 +151,15 @@ fn is_relayed_by(relay: PeerId, table: &ConnectionTable) -> bool {
     false
 }
 
-/// Returns the end of a fault's message, with the cause and the remedy.
-fn explain(quota: QuotaKind) -> &'static str {
-    match quota {
-        QuotaKind::Public => ", since the hourly quota is used up; raise --network-mib at the relay, or wait",
-        QuotaKind::Members => {
-            ", since the hourly quota is used up; start the relay with --relay-members, or wait"
-        }
-        QuotaKind::Invited => {
-            ", since the quota for invitations is used up; have an owner of the room come online"
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::{net::protocols::streams, tests::peer};
+    use crate::{
+        net::{protocols::streams, relay::limits::THROTTLE_NOTICE_INTERVAL},
+        tests::peer,
+    };
 
     fn throttling() -> Throttling {
         Throttling::new(&Streams::new(streams::Behaviour::default().control(), Arc::default()))
@@ -145,8 +168,12 @@ mod tests {
     #[test]
     fn a_peer_that_relays_nothing_for_this_node_cannot_raise_a_fault() {
         let faults = FaultList::default();
-        let notice = Event::Notified(peer(1), QuotaKind::Public);
-        throttling().on_event(notice, &ConnectionTable::default(), &faults, Instant::now());
+        let notice = Event::Notified(Box::new(ThrottleNotice {
+            relay: peer(1),
+            peer: None,
+            quota: QuotaKind::Public,
+        }));
+        throttling().on_event(notice, &mut ConnectionTable::default(), &faults, Instant::now());
         assert!(!faults.has(Kind::OverBudget));
     }
 
@@ -154,17 +181,17 @@ mod tests {
     fn a_relay_names_the_remedy_until_its_reports_stop() {
         for (quota, remedy) in [
             (QuotaKind::Public, "--network-mib"),
-            (QuotaKind::Members, "--relay-members"),
+            (QuotaKind::Members, "relay-members"),
             (QuotaKind::Invited, "an owner"),
         ] {
             let faults = FaultList::default();
             let now = Instant::now();
             let report = Event::Throttles(Box::new(ThrottledCircuit { ends: [peer(1), peer(2)], quota }));
-            throttling().on_event(report, &ConnectionTable::default(), &faults, now);
+            throttling().on_event(report, &mut ConnectionTable::default(), &faults, now);
             faults.probe(now + 2 * THROTTLE_NOTICE_INTERVAL);
             let has_remedy = faults.active(now).iter().any(|fault| fault.message.contains(remedy));
             assert_eq!(has_remedy, features::RELAY_SERVER.is_built);
-            faults.probe(now + FAULT_LAPSE);
+            faults.probe(now + THROTTLING_LAPSE);
             assert!(!faults.has(Kind::OverBudget));
         }
     }

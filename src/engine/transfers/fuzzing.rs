@@ -121,7 +121,16 @@ fn receiver(Offer { token, name, traits, .. }: Offer, size: usize, scratch: &Scr
     };
     let (reports, stop) = (async_channel::bounded(1).0, async_channel::bounded(1).1);
     let inboxes = super::inboxes::Inboxes::new(None, &record.faults);
-    Worker { slot: 0, record, reports, stop, inboxes, next_report: Instant::now(), is_unsaved: false }
+    Worker {
+        slot: 0,
+        record,
+        reports,
+        stop,
+        inboxes,
+        next_report: Instant::now(),
+        reported_offset: None,
+        is_unsaved: false,
+    }
 }
 
 /// A stream that is cut after these bytes.

@@ -1,7 +1,6 @@
 //! Estimates the rate of a transfer from the offsets that its worker reports.
 //!
-//! A worker reports only whole pieces of [`PIECE_BYTES`], so the reports of a slow transfer can be minutes
-//! apart.
+//! Flow control lets a slow sender write only in bursts, so its reports can be minutes apart.
 
 use std::time::{Duration, Instant};
 
@@ -24,9 +23,9 @@ impl RateMeter {
     pub(super) fn record(&mut self, offset: u64, now: Instant) {
         // After an interruption, the sender repeats what the receiver had not stored.
         self.samples.retain(|(_, earlier)| *earlier <= offset);
-        // The latest sample stays however old it is, since a rate needs two.
-        while let [(oldest_at, _), _, ..] = self.samples[..]
-            && (now > oldest_at + RATE_WINDOW || self.samples.len() >= RATE_SAMPLES)
+        // One sample from before the window stays, so that the pause before a burst counts.
+        while let [_, (second_at, _), ..] = self.samples[..]
+            && (now > second_at + RATE_WINDOW || self.samples.len() >= RATE_SAMPLES)
         {
             self.samples.remove(0);
         }
@@ -89,6 +88,8 @@ mod tests {
         let later = now + Duration::from_secs(64);
         meter.record(481 * PIECE, later);
         assert_eq!(meter.rate(later), Some(PIECE / 64));
+        meter.record(482 * PIECE, later + TRANSFER_REPORT);
+        assert!(meter.rate(later + TRANSFER_REPORT) < Some(PIECE / 32));
     }
 
     #[test]

@@ -43,7 +43,8 @@ use crate::{
     engine::{
         api::{
             self, Answer, EventBus, FileCommand, Refusal, Transfer, TransferState as State, UploadDetails,
-            obstacle, reply, route::Route,
+            obstacle, reply,
+            route::{Route, describe_throttling},
         },
         directory::Directory,
         limits::FILE_BYTES,
@@ -314,9 +315,10 @@ impl Transfers {
     /// Notes the current path of each unfinished transfer. The node calls this before it passes on an event or
     /// a command.
     pub(crate) fn update_routes(&mut self, table: &ConnectionTable, directory: &Directory<'_>) {
+        let now = Instant::now();
         for slot in self.slots.iter_mut().filter(|slot| !slot.state().has_ended()) {
             slot.route =
-                Route::find(table, &slot.record.transfer.peer, None, &|peer| directory.name_of(peer));
+                Route::find(table, &slot.record.transfer.peer, None, &|peer| directory.name_of(peer), now);
         }
     }
 
@@ -599,6 +601,7 @@ impl Transfers {
             stop,
             inboxes: self.inboxes.clone(),
             next_report: Instant::now(),
+            reported_offset: None,
             is_unsaved: false,
         };
         on_thread::detach(move || worker.run(job))?;
@@ -710,6 +713,11 @@ fn describe(slot: &Slot, rooms: &Rooms) -> Transfer {
         _ => "",
     });
     note(&slot.record.skipped);
+    if matches!(slot.state(), State::Running | State::Waiting)
+        && let Some(quota) = slot.route.as_ref().and_then(|route| route.throttled)
+    {
+        note(&describe_throttling(quota));
+    }
     let (count, unit) = match slot.lease.as_ref().map(|lease| lease.circuit_limit()).unwrap_or_default() {
         CircuitLimit::Ample => return transfer,
         CircuitLimit::Bytes(bytes) => (bytes, "bytes"),

@@ -40,7 +40,7 @@ use crate::{
         },
         hash::sha256,
         store::Watch,
-        timeout::io_timeout,
+        timeout::timeout,
     },
     engine::api::{Transfer, TransferState as State, obstacle},
 };
@@ -82,6 +82,8 @@ pub(super) struct Worker {
     pub(super) inboxes: Inboxes,
     /// The earliest time for the next report of progress.
     pub(super) next_report: Instant,
+    /// The offset in the latest report of progress.
+    pub(super) reported_offset: Option<u64>,
     /// Whether the worker has failed to save the record.
     pub(super) is_unsaved: bool,
 }
@@ -115,7 +117,7 @@ impl Worker {
             Job::MovePieces(mut stream, version) => {
                 // Give the stream a lower priority than the connection's other streams, and a larger window.
                 crate::net::unread::bulk::mark_bulk(&mut stream);
-                let mut stream = BlockingStream { stream, stop: self.stop.clone() };
+                let mut stream = BlockingStream { stream, stop: self.stop.clone(), blocked_since: None };
                 let buffer = &mut vec![0; HASH_BYTES + limits::PIECE_BYTES];
                 if self.record.transfer.is_inbound {
                     self.receive(&mut stream, buffer, version).map(|()| {
@@ -258,13 +260,22 @@ impl Worker {
             // `piece[100..132]`, and the 101st byte of the data follows it.
             let rest = &mut piece[(sent - offset) as usize..];
             rest[..HASH_BYTES].copy_from_slice(&hash);
-            stream.write_all(if preface.is_blank { &hash } else { rest }).map_err(JobError::Interrupted)?;
+            let mut unwritten: &[u8] = if preface.is_blank { &hash } else { rest };
             offset += length as u64;
+            while !unwritten.is_empty() {
+                let progress = offset.saturating_sub(unwritten.len() as u64).max(sent);
+                self.report_progress(progress);
+                unwritten = &unwritten[self.run_reporting(progress, || stream.write(unwritten))?..];
+            }
             sent = offset;
         }
-        stream.flush().map_err(JobError::Interrupted)?;
-        let reply =
-            future::block_on(Reply::read(&mut AllowStdIo::new(stream))).map_err(JobError::Interrupted)?;
+        // The last bytes may be under way for long, and until the verdict the file has not arrived.
+        let progress = size.saturating_sub(1);
+        self.run_reporting(progress, || stream.flush())?;
+        let mut first_byte = [0];
+        self.run_reporting(progress, || stream.read(&mut first_byte))?;
+        let mut reply = AllowStdIo::new(Read::chain(&first_byte[..], stream));
+        let reply = future::block_on(Reply::read(&mut reply)).map_err(JobError::Interrupted)?;
         self.record.on_verdict(reply.verdict, &reply.exceptions);
         Ok(())
     }
@@ -305,7 +316,8 @@ impl Worker {
     ) -> Result<(), JobError> {
         let size = self.record.transfer.size;
         let reply = OfferStatus::Send.encode(part.offset + part.unverified_bytes as u64);
-        stream.write_all(&reply).and_then(|()| stream.flush()).map_err(JobError::Interrupted)?;
+        stream.write_all(&reply).map_err(JobError::Interrupted)?;
+        self.run_reporting(part.offset + part.unverified_bytes as u64, || stream.flush())?;
         while part.offset < size {
             self.report_progress(part.offset + part.unverified_bytes as u64);
             let (hash, data) = wire::piece(buffer, part.offset, size).split_at_mut(HASH_BYTES);
@@ -319,9 +331,11 @@ impl Worker {
                 part.unverified_bytes = data.len();
             }
             while part.unverified_bytes < data.len() {
+                let progress = part.offset + part.unverified_bytes as u64;
+                self.report_progress(progress);
+                let missing = &mut data[part.unverified_bytes..];
                 // The stream returns an error at its end, never 0.
-                part.unverified_bytes +=
-                    stream.read(&mut data[part.unverified_bytes..]).map_err(JobError::Interrupted)?;
+                part.unverified_bytes += self.run_reporting(progress, || stream.read(missing))?;
             }
             if *hash != sha256(&*data) {
                 part.unverified_bytes = 0;
@@ -338,12 +352,28 @@ impl Worker {
         Watch::new(&self.record.source(), faults!(self.record.faults, faults::Kind::Unavailable))
     }
 
-    /// Records the offset, and reports it unless the last report was too recent.
+    /// Runs an operation on the stream, and reports `offset` while it blocks. The latest report may be from
+    /// before a burst, after which a slow stream can block for a minute.
+    fn run_reporting<T>(
+        &mut self,
+        offset: u64,
+        mut operation: impl FnMut() -> io::Result<T>,
+    ) -> Result<T, JobError> {
+        loop {
+            match operation() {
+                Err(e) if e.kind() == io::ErrorKind::Interrupted => self.report_progress(offset),
+                result => return result.map_err(JobError::Interrupted),
+            }
+        }
+    }
+
+    /// Records the offset, and reports it unless it was reported already, or the last report was too recent.
     fn report_progress(&mut self, offset: u64) {
         self.record.transfer.offset = offset;
         let now = Instant::now();
-        if now >= self.next_report {
+        if now >= self.next_report && self.reported_offset != Some(offset) {
             self.next_report = now + limits::TRANSFER_REPORT;
+            self.reported_offset = Some(offset);
             self.record.set_state(State::Running, "");
             self.report(Some(&self.record), false);
         }
@@ -415,6 +445,8 @@ fn size_and_time(file: &File) -> io::Result<(u64, u64)> {
 struct BlockingStream {
     stream: Stream,
     stop: Receiver<()>,
+    /// When the present operation was first tried, if it has been interrupted since.
+    blocked_since: Option<Instant>,
 }
 
 type Operation<'a> = &'a mut dyn FnMut(Pin<&mut Stream>, &mut Context<'_>) -> Poll<io::Result<usize>>;
@@ -422,16 +454,25 @@ type Operation<'a> = &'a mut dyn FnMut(Pin<&mut Stream>, &mut Context<'_>) -> Po
 impl BlockingStream {
     /// Blocks until the operation completes, the stream stalls, or the job is stopped. The end of the stream
     /// is an error.
+    ///
+    /// So that the caller can report progress, the wait ends with [`io::ErrorKind::Interrupted`] after each
+    /// [`limits::TRANSFER_REPORT`]. `read_exact` and `write_all` then try again by themselves.
     fn wait(&mut self, operation: Operation<'_>) -> io::Result<usize> {
+        let began = self.blocked_since.take().unwrap_or_else(Instant::now);
         let stopped = async {
             // Nothing is ever sent, so this returns when the channel is closed.
             let _ = self.stop.recv().await;
             Err(io::ErrorKind::ConnectionAborted.into())
         };
         let done = future::poll_fn(|cx| operation(Pin::new(&mut self.stream), cx));
-        match future::block_on(io_timeout(limits::TRANSFER_STALL, future::or(stopped, done))) {
-            Ok(0) => Err(io::ErrorKind::ConnectionReset.into()),
-            result => result,
+        match future::block_on(timeout(limits::TRANSFER_REPORT, future::or(stopped, done))) {
+            Some(Ok(0)) => Err(io::ErrorKind::ConnectionReset.into()),
+            Some(result) => result,
+            None if began.elapsed() >= limits::TRANSFER_STALL => Err(io::ErrorKind::TimedOut.into()),
+            None => {
+                self.blocked_since = Some(began);
+                Err(io::ErrorKind::Interrupted.into())
+            }
         }
     }
 }

@@ -16,12 +16,14 @@ use warren_base::flat::FlatSet;
 use super::{
     limits,
     pruning::{Link, PeerValue},
+    throttled::ThrottledCircuits,
 };
 use crate::{
     CircuitLimit,
     address::{Host, quic_multiaddr},
     features,
     limits::PENDING_OUTBOUND,
+    relay::throttling::QuotaKind,
     resolved::Resolution,
     scope::{self, is_for_browsers},
     server_name::ServerName,
@@ -41,6 +43,7 @@ pub struct ConnectionTable {
     /// The next check for redundant connections, if one is scheduled.
     #[doc(hidden)]
     pub surplus: Option<Surplus>,
+    pub throttled: ThrottledCircuits,
 }
 
 /// A scheduled check for redundant connections: those to a peer other than its best one. Of the two ends,
@@ -67,6 +70,8 @@ pub struct ConnectedPeer {
     pub is_relay: bool,
     /// The limit that the peer has announced for its circuits.
     pub circuit_limit: Option<CircuitLimit>,
+    /// A relay without a quota, whose circuit to this peer is preferred to other circuits.
+    pub preferred_relay: Option<PeerId>,
     /// The address of the latest successful dial. A direct address with a DNS name is not replaced, since IP
     /// addresses may change.
     pub dialled: Option<Multiaddr>,
@@ -141,6 +146,12 @@ impl ConnectionTable {
     /// Returns a circuit address of a peer that is connected only through relays.
     pub fn relayed_at(&self, peer: &PeerId) -> Option<&Multiaddr> {
         self.peers.get(peer).filter(|link| link.is_relayed())?.addresses().next()
+    }
+
+    /// Returns the quota that is used up, if a relay throttles the best connection to a peer.
+    pub fn throttling(&self, peer: &PeerId, now: Instant) -> Option<QuotaKind> {
+        let entry = self.peers.get(peer)?;
+        self.throttled.quota(peer, &entry.connections.get(&entry.best()?)?.addr, now)
     }
 
     /// The addresses of the connections of selected peers.
@@ -285,6 +296,7 @@ impl ConnectedPeer {
             keeps_history: false,
             is_relay: false,
             circuit_limit: None,
+            preferred_relay: None,
             dialled: None,
             named_quic_port: None,
             is_wanted: false,
@@ -332,18 +344,18 @@ impl ConnectedPeer {
     /// The connection that [`Self::surplus`] would keep, of those over which the peer has identified itself.
     pub fn best(&self) -> Option<ConnectionId> {
         let usable = self.connections.iter().filter(|(_, connection)| connection.is_identified);
-        usable.min_by_key(|(id, connection)| (rank(&connection.addr), Reverse(**id))).map(|(id, _)| *id)
+        usable.min_by_key(|(id, connection)| (self.rank(&connection.addr), Reverse(**id))).map(|(id, _)| *id)
     }
 
     /// Returns all connections except the best one.
     ///
-    /// Direct connections are preferred to relayed ones, and QUIC to TCP (a lost packet delays only one
-    /// stream, and the connection survives an address change). Then newer ones are preferred, since older
-    /// ones may have died unnoticed. If two nodes share the peer's key, each keeps one connection, or it
-    /// would reconnect at once.
+    /// Direct connections are preferred to relayed ones, a relay without a quota to other relays, and QUIC to
+    /// TCP (a lost packet delays only one stream, and the connection survives an address change). Then newer
+    /// ones are preferred, since older ones may have died unnoticed. If two nodes share the peer's key, each
+    /// keeps one connection, or it would reconnect at once.
     pub fn surplus(&self) -> Vec<ConnectionId> {
         let ranked = |(id, connection): (&ConnectionId, &Connection)| {
-            (rank(&connection.addr), Reverse(*id), connection.boot_id)
+            (self.rank(&connection.addr), Reverse(*id), connection.boot_id)
         };
         let mut ranked: Vec<_> = self.connections.iter().map(ranked).collect();
         ranked.sort();
@@ -359,11 +371,11 @@ impl ConnectedPeer {
         });
         ranked.into_iter().map(|(_, Reverse(id), _)| id).collect()
     }
-}
 
-/// Returns a sort key for a connection's path. Lower is better.
-fn rank(addr: &Multiaddr) -> (bool, bool) {
-    (scope::is_circuit(addr), !scope::is_quic(addr))
+    /// Returns a sort key for a connection's path. Lower is better.
+    fn rank(&self, addr: &Multiaddr) -> (bool, bool, bool) {
+        (scope::is_circuit(addr), scope::relay_of(addr) != self.preferred_relay, !scope::is_quic(addr))
+    }
 }
 
 #[cfg(test)]

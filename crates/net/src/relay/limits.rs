@@ -143,7 +143,7 @@ pub const RELAY_SLOW_INTERVAL: Duration = Duration::from_millis(250);
 /// about 200 bytes, which is little even beside the throttled rate.
 pub const THROTTLE_NOTICE_INTERVAL: Duration = Duration::from_secs(15);
 
-/// Maximum size of such a notice in bytes. It has 2, and the rest is for the fields of later versions.
+/// Maximum size of such a notice in bytes. It has about 45, and the rest is for the fields of later versions.
 pub(crate) const THROTTLE_NOTICE_BYTES: usize = 256;
 
 /// Maximum number of such notices that are being sent, and also of those that are being read. Each has a

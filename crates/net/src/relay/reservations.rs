@@ -3,7 +3,8 @@
 //!
 //! A node that peers cannot dial keeps reservations at two relays, so that one still works if the other
 //! fails. Relays that the user configured ("named" relays) are preferred to discovered ones. At most one
-//! discovered relay in use is a relay for members, since other peers cannot use such a relay.
+//! discovered relay in use is a relay for members, since other peers cannot use such a relay. A family's
+//! relay, which has no quota, gets a reservation even if that is the third.
 //!
 //! Renewals are timed by a monotonic clock, from the reservation's lifetime if that is known, and otherwise
 //! from the usual lifetime, `limits::RELAY_RESERVATION`.
@@ -30,6 +31,8 @@ pub struct Reservations {
     known: Box<LinearMap<PeerId, KnownRelay, { limits::RELAYS }>>,
     /// How many reservations this node needs.
     wanted: usize,
+    /// Whether only the relays that the user configured, also as bootstrap peers, get a reservation.
+    is_named_only: bool,
 }
 
 #[derive(Debug)]
@@ -40,6 +43,9 @@ struct KnownRelay {
     named: Option<Multiaddr>,
     /// Whether the relay serves only its members.
     is_for_members: bool,
+    /// Whether the relay is a family's relay that this node trusts.
+    is_for_family: bool,
+    is_bootstrap: bool,
     state: ReservationState,
     /// The delay before the next request, if this one fails.
     delay: Duration,
@@ -156,6 +162,44 @@ impl Reservations {
         features::MEMBER_RELAYS && self.known.get(peer).is_some_and(|relay| relay.is_for_members)
     }
 
+    pub(crate) fn set_for_family(&mut self, peer: &PeerId, is_for_family: bool) {
+        if let Some(relay) = self.known.get_mut(peer) {
+            relay.is_for_family = is_for_family;
+        }
+    }
+
+    pub(crate) fn set_bootstrap(&mut self, peer: &PeerId, is_bootstrap: bool) {
+        if let Some(relay) = self.known.get_mut(peer) {
+            relay.is_bootstrap = is_bootstrap;
+        }
+    }
+
+    /// Returns the family's relays at which this node has a reservation, and therefore no quota.
+    pub fn without_quota(&self) -> impl Iterator<Item = PeerId> {
+        self.held().filter(|peer| self.known.get(peer).is_some_and(|relay| relay.is_for_family))
+    }
+
+    fn uses_family_relay(&self) -> bool {
+        self.known.values().any(|relay| relay.is_for_family && !relay.is_idle())
+    }
+
+    /// Whether this node wants a reservation at `relay` in addition to the `used` ones.
+    fn wants_another_at(&self, relay: &KnownRelay, used: usize) -> bool {
+        if self.wanted == 0 || self.is_ruled_out(relay) || self.is_redundant(relay) {
+            return false;
+        }
+        used < self.wanted || (relay.is_for_family && !self.uses_family_relay())
+    }
+
+    fn is_ruled_out(&self, relay: &KnownRelay) -> bool {
+        self.is_named_only && !relay.is_configured()
+    }
+
+    /// Sets whether only configured relays get a reservation. Returns whether that has changed.
+    pub(crate) fn set_named_only(&mut self, is_named_only: bool) -> bool {
+        std::mem::replace(&mut self.is_named_only, is_named_only) != is_named_only
+    }
+
     /// Whether `relay` is a discovered relay for members while another such relay is already in use.
     fn is_redundant(&self, relay: &KnownRelay) -> bool {
         let is_discovered_for_members = |relay: &KnownRelay| relay.is_for_members && relay.named.is_none();
@@ -186,7 +230,9 @@ impl Reservations {
 
     /// Whether this node needs a reservation and knows a relay, but has no reservation yet.
     pub fn is_awaited(&self) -> bool {
-        self.wanted > 0 && !self.known.is_empty() && self.held().next().is_none()
+        self.wanted > 0
+            && self.known.values().any(|relay| !self.is_ruled_out(relay))
+            && self.held().next().is_none()
     }
 
     /// Returns the relays at which this node has a reservation.
@@ -199,27 +245,35 @@ impl Reservations {
     /// Returns the next action that is due. Call it until it returns `None`.
     pub fn poll(&mut self, now: Instant) -> Option<ReservationAction> {
         let used = self.used_count();
-        if used > self.wanted {
-            // Release discovered relays before named ones, and requests before reservations.
+        let allowed = self.wanted + usize::from(self.wanted > 0 && self.uses_family_relay());
+        if used > allowed || self.known.values().any(|relay| !relay.is_idle() && self.is_ruled_out(relay)) {
+            // Release relays that are ruled out first, then discovered relays before named ones, and requests
+            // before reservations.
+            let is_named_only = self.is_named_only;
             let surplus = self.known.iter_mut().filter(|(_, relay)| !relay.is_idle());
             let surplus = surplus.min_by_key(|&(peer, ref relay)| {
-                (relay.named.is_some(), matches!(relay.state, ReservationState::Held { .. }), peer)
+                let is_allowed = !is_named_only || relay.is_configured();
+                (
+                    is_allowed,
+                    relay.named.is_some(),
+                    matches!(relay.state, ReservationState::Held { .. }),
+                    peer,
+                )
             });
             return surplus.and_then(|(_, relay)| relay.release(now)).map(ReservationAction::Close);
         }
         if let Some(action) = self.poll_held(now) {
             return Some(action);
         }
-        if used == self.wanted {
-            return None;
-        }
         let may_request = |relay: &KnownRelay| {
-            matches!(relay.state, ReservationState::Idle(at) if at <= now) && !self.is_redundant(relay)
+            matches!(relay.state, ReservationState::Idle(at) if at <= now)
+                && self.wants_another_at(relay, used)
         };
         let candidates = self.known.iter().filter(|(_, relay)| may_request(relay));
-        // Prefer named relays, and then those with the fewest recent failures, whose delay is the shortest.
-        let (peer, relay) =
-            candidates.min_by_key(|&(peer, relay)| (relay.named.is_none(), relay.delay, peer))?;
+        // Prefer named relays, then a family's relay, and then those with the fewest recent failures, whose
+        // delay is the shortest.
+        let (peer, relay) = candidates
+            .min_by_key(|&(peer, relay)| (relay.named.is_none(), !relay.is_for_family, relay.delay, peer))?;
         Some(ReservationAction::Reserve(*peer, relay.addr.clone()))
     }
 
@@ -248,7 +302,7 @@ impl Reservations {
     pub fn next_timeout(&self) -> Option<Instant> {
         let used = self.used_count();
         let due = |relay: &KnownRelay| match relay.state {
-            ReservationState::Idle(at) => (used < self.wanted && !self.is_redundant(relay)).then_some(at),
+            ReservationState::Idle(at) => self.wants_another_at(relay, used).then_some(at),
             ReservationState::Requested(_) => None,
             ReservationState::Held { renew: Renew::At(at), expires, .. } => Some(at.min(expires)),
             ReservationState::Held { renew: Renew::Requested, expires, .. } => Some(expires),
@@ -364,7 +418,20 @@ impl KnownRelay {
     fn new(addr: Multiaddr, named: Option<Multiaddr>, now: Instant) -> Self {
         let state = ReservationState::Idle(now);
         let delay = RETRY.first;
-        KnownRelay { addr, named, is_for_members: false, state, delay, health: Health::new(now) }
+        KnownRelay {
+            addr,
+            named,
+            is_for_members: false,
+            is_for_family: false,
+            is_bootstrap: false,
+            state,
+            delay,
+            health: Health::new(now),
+        }
+    }
+
+    fn is_configured(&self) -> bool {
+        self.named.is_some() || self.is_bootstrap
     }
 
     /// Whether no reservation is held or requested at this relay.

@@ -45,13 +45,13 @@ use libp2p::{
 };
 use warren_base::{delay::Delay, logs, task::wake};
 
+pub use self::{budget::Standing, role::Role};
 use self::{
-    budget::SharedBudgets,
+    budget::{Exemption, SharedBudgets},
     handler::{CircuitOffer, Handler, HandlerCommand, HandlerEvent},
     message::HopRequest,
     quota::{CircuitId, PeerBuckets, Quota, QuotaRefusal},
 };
-pub use self::{budget::Standing, role::Role};
 use super::{
     RelayLimits as Limits, limits,
     proto::Status,
@@ -113,9 +113,10 @@ struct PeerState {
     connections: HashMap<ConnectionId, Option<IpAddr>>,
     /// The token buckets that limit the rate of the peer's requests.
     buckets: PeerBuckets,
-    /// Which data budget the peer's circuits use: that of strangers, that of members, or none. Unlike
-    /// `role`, it is never lowered. A family's relay ignores it.
+    /// Which data budget the peer's circuits use. Unlike `role`, it is never lowered. A family's relay
+    /// ignores it.
     standing: Standing,
+    exemption: Exemption,
     /// The role that decides which requests a relay for members grants to the peer.
     role: Role,
     /// Whether a relay for members currently offers the protocol on this peer's connections.
@@ -295,6 +296,13 @@ impl Behaviour {
         }
     }
 
+    /// Sets whether the circuits that a connected peer opens, or has opened, are exempt from the data budget.
+    pub fn set_exempt(&mut self, peer: &PeerId, is_exempt: bool) {
+        if let Some(peer_state) = self.peers.get(peer) {
+            peer_state.exemption.set(is_exempt);
+        }
+    }
+
     /// Sets the networks of this machine. Peers in them are exempt from the per-network limits.
     pub fn set_networks(&mut self, networks: Networks) {
         self.networks = networks;
@@ -409,12 +417,13 @@ impl Behaviour {
         let Some([(peer, connection), (target_peer, _)]) = self.quota.ends(circuit) else { return };
         let Some(source) = self.waiting_sources.remove(&circuit) else { return };
         let is_small = self.quota.is_small(circuit);
-        let standing = match self.peers.get(&peer) {
-            Some(peer_state) if !is_small => peer_state.standing,
-            _ => Standing::Stranger,
+        let (standing, exemption) = match self.peers.get(&peer) {
+            Some(peer_state) if !is_small => (peer_state.standing, peer_state.exemption.clone()),
+            _ => (Standing::Stranger, Exemption::default()),
         };
         // The meter charges the circuit's data to the budget of the source's network.
         let mut meter = Box::new(self.budgets.meter(self.quota.origin(circuit), standing));
+        meter.exemption = exemption;
         if let Some(sender) = &self.throttle_reports {
             let quota = match self.audience {
                 Audience::Public => QuotaKind::Public,

@@ -7,6 +7,7 @@ use std::{
         fd::{AsFd, OwnedFd},
         unix::net::UnixStream,
     },
+    path::PathBuf,
     time::{Duration, Instant},
 };
 
@@ -44,6 +45,8 @@ pub(in crate::app::frontend) struct Claimed {
     pub(in crate::app::frontend) name: String,
     pub(in crate::app::frontend) socket: UnixStream,
     pub(in crate::app::frontend) work: Work,
+    /// The path of the local node's control socket.
+    pub(in crate::app::frontend) node_socket: Option<PathBuf>,
 }
 
 /// A job or a request that a device has been given. Dropping it tells the node that the work has not failed.
@@ -117,6 +120,7 @@ impl Query {
     ) -> Result<Claimed, CtlError> {
         let (client, answer) = self.search(Object::new(), limit, on_wait)?;
         let began_at = Instant::now();
+        let node_socket = client.socket_path();
         let mut node = client.into_stream()?.into_inner();
         let mut sockets = Vec::new();
         node.write_all(b"\n")
@@ -128,6 +132,7 @@ impl Query {
             peer: answer.text("peerId").into(),
             name: answer.text("name").into(),
             socket: OwnedFd::from(socket).into(),
+            node_socket,
             work: Work {
                 node,
                 began_at,
@@ -197,14 +202,6 @@ impl Query {
         }
         Ok((client, answer))
     }
-}
-
-/// Gives the local node a command without arguments, and returns the answer.
-pub(in crate::app::frontend) fn ask_node(
-    control: Option<String>,
-    command: &str,
-) -> Result<JsonValue, CtlError> {
-    Ok(connect(control)?.ask(&Object::command(command))?.value)
 }
 
 /// Replaces the refusal of a node that does not know an upgrade.

@@ -156,6 +156,11 @@ impl ControlClient {
         }
     }
 
+    /// Returns the path of the node's socket, or `None` for a node in this process.
+    pub(super) fn socket_path(&self) -> Option<PathBuf> {
+        self.stream.get_ref().peer_addr().ok()?.as_pathname().map(PathBuf::from)
+    }
+
     /// Enables warnings about a room that the client is about to enter, and warns if its name looks mistyped.
     pub(super) fn enable_room_warnings(&mut self, room: &Room) {
         self.quoted_room = Some(format!("'{room}'"));
@@ -242,8 +247,7 @@ impl ControlClient {
     /// blamed on the peer, unless the node also fails to answer a probe on a second connection.
     pub(super) fn open(&mut self, peer: PeerName, service: Service, time: Duration) -> Result<(), CtlError> {
         let name = peer.to_string();
-        let socket =
-            self.stream.get_ref().peer_addr().ok().and_then(|addr| addr.as_pathname().map(PathBuf::from));
+        let socket = self.socket_path();
         self.answer_timeout = time;
         match self.upgrade(&Upgrade::Open(peer, service)) {
             Err(CtlError::Broken(e))

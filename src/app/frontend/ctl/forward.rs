@@ -27,6 +27,7 @@ use super::{
     connect, contacts, is_node_absent, limits,
     own_node::{OwnNode, Start, open},
     print_progress,
+    throttling::ThrottlingWatch,
 };
 use crate::{
     app::{
@@ -119,6 +120,7 @@ pub(crate) fn forward_port(args: Forward, start: Start<'_>) -> Result<(), CtlErr
     let peer: PeerName = name.parse()?;
     let connect_to_node = |start| node(args.control.clone(), &args.bootstrap, start);
     let (mut client, is_temporary) = connect_to_node(start)?;
+    let _watch = ThrottlingWatch::begin(client.socket_path(), peer.clone(), name, print_error);
     if args.stdio {
         return join_stdio(client, &Upgrade::Open(peer, route.ends.service)).map_err(explain_old_node);
     }

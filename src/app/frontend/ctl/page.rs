@@ -17,7 +17,7 @@ use crate::{
 
 /// The warning for a page whose addresses are not reachable from other networks.
 const LOCAL_ONLY: &str = "this file works only in this network: the node knows of no open port and no public relay, and a \
-                          browser cannot use the mainline DHT; for a friend elsewhere, give the node --relay, or forward its UDP port";
+                          browser cannot use the mainline DHT; for a friend elsewhere, give the node --bootstrap RELAY, or forward its UDP port";
 
 /// Prints the browser client, configured with the node's addresses and an invitation.
 pub(crate) fn print_page(args: Page) -> Result<(), CtlError> {

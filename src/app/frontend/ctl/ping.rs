@@ -91,5 +91,8 @@ fn print_summary(last_pong: &JsonValue, answered: usize, count: Option<usize>) -
     if last_pong.has("advice") {
         print_progress(&display::why_relayed(last_pong))?;
     }
+    if last_pong.has("throttled") {
+        print_progress(&one_line(last_pong.text("throttled")))?;
+    }
     Ok(())
 }

@@ -37,6 +37,7 @@ use super::{
     own_node::Start,
     print_progress,
     pubsub::{number, parse_timeout},
+    throttling::ThrottlingWatch,
 };
 use crate::{
     app::{
@@ -119,6 +120,8 @@ fn ask_any(query: &Query, request: &[u8], time: Duration, is_json: bool) -> Resu
     let deadline = Deadline { at: Instant::now() + time, watched: None };
     let mut peer = None;
     let response = query.claim(Some(time), &mut |_| {}).and_then(|device| {
+        let _watch =
+            ThrottlingWatch::begin(device.node_socket, device.peer.parse()?, &device.name, print_error);
         peer = Some(device.peer);
         let socket = device.socket.as_fd();
         // If the write fails, the response explains why the request was not accepted.
@@ -177,6 +180,7 @@ fn exchange(
 ) -> Result<Vec<u8>, CtlError> {
     let deadline = Deadline { at: Instant::now() + time, watched: None };
     let service_label = format!("'{service}' at {peer}");
+    let _watch = ThrottlingWatch::begin(client.socket_path(), peer.clone(), &peer.to_string(), print_error);
     client.open(peer, service, time).map_err(|e| match e {
         // Use exit code 1, as for a late response, since the local node works.
         CtlError::Broken(e) if PeerSilent::is(&e) => CtlError::Failed(e.to_string()),

@@ -17,6 +17,7 @@ use std::{
 };
 
 use rustix::event::{PollFd, PollFlags, Timespec};
+use tinyjson::JsonValue;
 
 use super::{
     CtlError,
@@ -28,7 +29,7 @@ use super::{
 use crate::{
     app::frontend::{
         display::{self, count, transfer_state},
-        json::{Object, Reading},
+        json::{self, Object, Reading},
         text,
     },
     base::{
@@ -108,6 +109,7 @@ pub(super) fn send(job: &Job<'_>) -> Result<(), CtlError> {
         failure,
         last_offer_at: Instant::now(),
         has_explained_wait: false,
+        has_reported_throttling: false,
     };
     // Bundle the small files only if they are more than the node transfers to one peer at once.
     if small_paths.len() > TRANSFERS_PER_PEER && sender.send_bundle(small_paths)? {
@@ -146,6 +148,7 @@ struct Sender<'a> {
     /// Whether a long wait has been reported. That happens once, and only if standard error is not a
     /// terminal.
     has_explained_wait: bool,
+    has_reported_throttling: bool,
 }
 
 impl Sender<'_> {
@@ -335,6 +338,7 @@ impl Sender<'_> {
                         _ => transfer_state(transfer),
                     });
                     is_running |= state == "running";
+                    self.report_throttling(transfer);
                     self.unfinished.push((number, given));
                 }
             }
@@ -350,6 +354,22 @@ impl Sender<'_> {
         }
         show_progress(&progress.unwrap_or_default());
         Ok(())
+    }
+
+    /// Reports once that a relay throttles a transfer. The progress line is too short for that, and only a
+    /// terminal shows it.
+    fn report_throttling(&mut self, transfer: &JsonValue) {
+        if let Some(connection) = json::value::field(transfer, "connection")
+            && connection.has("throttled")
+            && !self.has_reported_throttling
+        {
+            self.has_reported_throttling = true;
+            print_error(&format!(
+                "the connection to {} is slow: {}",
+                self.peer,
+                connection.text("throttled")
+            ));
+        }
     }
 }
 

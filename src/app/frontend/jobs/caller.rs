@@ -4,7 +4,6 @@ mod environment;
 mod manifest;
 pub(super) mod notices;
 mod outputs;
-mod quota;
 mod results;
 mod session;
 pub(super) mod signals;
@@ -34,6 +33,7 @@ use crate::{
                 CtlError,
                 any::{Claimed, Query, print_details},
                 pubsub::{parse_timeout, seconds},
+                throttling::ThrottlingWatch,
             },
             json::Reading,
         },
@@ -133,7 +133,9 @@ impl Call {
     fn run_on_one(&self, mut query: Query, label: Option<&str>) -> Result<u8, CtlError> {
         let mut has_declined = false;
         loop {
-            let Claimed { peer, name, socket, work } = match query.claim(self.wait, &mut wait_reporter()) {
+            let Claimed { peer, name, socket, work, node_socket } = match query
+                .claim(self.wait, &mut wait_reporter())
+            {
                 // The boards that have declined were reported already.
                 Err(CtlError::Refused(_)) if has_declined => return Ok(FAILED),
                 // With `--all`, the headline that no board can run the program would be wrong.
@@ -144,7 +146,8 @@ impl Call {
             };
             let results =
                 Results::new(&self.manifest.job.results, label.map(|name| results::folder_of(name, &peer)));
-            let session = Session::new(&self.manifest, &name, &peer, Outputs::new(label), results);
+            let session = Session::new(&self.manifest, &name, Outputs::new(label), results);
+            let _watch = ThrottlingWatch::begin(node_socket, peer.parse()?, &name, notices::print);
             let ending = session.run(socket, label.is_none());
             if let (Ending::Failed(_) | Ending::OutputClosed, Some(signal)) =
                 (&ending, signals::abandoning_signal())

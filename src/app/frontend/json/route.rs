@@ -1,7 +1,7 @@
 //! The JSON of the path to a peer, and of the answer to `ping`.
 
 use super::{milliseconds, nicknamed, object::Object, path};
-use crate::engine::api::route::{Pong, Route};
+use crate::engine::api::route::{Pong, Route, describe_throttling};
 
 pub(super) fn pong(ok: Object, pong: &Pong) -> Object {
     let ok = nicknamed(ok.show("peerId", &pong.peer), pong.nick.as_ref());
@@ -17,7 +17,8 @@ pub(super) fn fields(object: Object, route: &Route) -> Object {
     let object = object
         .text("path", path(route.relay.is_some()))
         .text("transport", route.transport())
-        .show("addr", &route.addr);
+        .show("addr", &route.addr)
+        .maybe("throttled", route.throttled.map(describe_throttling).as_ref());
     match &route.relay {
         Some(relay) => object.raw("relay", &super::named_peer(relay)),
         None => object,

@@ -83,8 +83,9 @@ impl Question {
         };
         if choice.is_some() {
             // Only an inviting user needs a hint. The node itself warns users who join.
-            return invite
-                .map(|_| ScreenUpdate::Text("* /mainline on, or --relay, lets other homes in".into()));
+            return invite.map(|_| {
+                ScreenUpdate::Text("* /mainline on, or --bootstrap RELAY, lets other homes in".into())
+            });
         }
         self.is_open = true;
         self.invite = invite;

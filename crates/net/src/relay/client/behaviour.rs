@@ -205,6 +205,23 @@ impl Behaviour {
         self.reservations.set_for_members(relay, is_for_members);
     }
 
+    /// Records whether a relay is a family's relay, which is preferred because it has no quota.
+    pub fn set_for_family(&mut self, relay: &PeerId, is_for_family: bool) {
+        self.reservations.set_for_family(relay, is_for_family);
+    }
+
+    /// Records whether the user configured a relay as a bootstrap peer.
+    pub fn set_bootstrap(&mut self, relay: &PeerId, is_bootstrap: bool) {
+        self.reservations.set_bootstrap(relay, is_bootstrap);
+    }
+
+    /// Sets whether only the relays that the user configured, also as bootstrap peers, get a reservation.
+    pub fn set_named_only(&mut self, is_named_only: bool) {
+        if self.reservations.set_named_only(is_named_only) {
+            wake(&mut self.waker);
+        }
+    }
+
     /// Cancels the backoff of the connected relays, because a relay that has refused this node may serve it
     /// now.
     #[doc(hidden)]

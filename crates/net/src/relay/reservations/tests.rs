@@ -40,6 +40,23 @@ fn members_get_one_reservation_and_leave_the_other_to_a_relay() {
 }
 
 #[test]
+fn one_familys_relay_gets_a_third_reservation() {
+    let now = Instant::now();
+    let [one, two, family, other_family] = [(); 4].map(|()| PeerId::random());
+    let mut relays = relays(&[one, two], 2, now);
+    assert_eq!(request(&mut relays, now).len(), 2);
+    for relay in [family, other_family] {
+        relays.on_relay_found(relay, addr(relay), now);
+        relays.set_for_family(&relay, true);
+    }
+    let [(third, _)] = request(&mut relays, now)[..] else { panic!("not one request") };
+    assert_eq!((relays.poll(now), relays.next_timeout()), (None, None));
+    assert_eq!(relays.without_quota().next(), None);
+    relays.on_accepted(&third, None, now);
+    assert_eq!(relays.without_quota().next(), Some(third));
+}
+
+#[test]
 fn two_relays_are_requested_and_named_ones_first() {
     let (now, [one, two, three]) = (Instant::now(), [(); 3].map(|()| PeerId::random()));
     let mut relays = relays(&[two], 2, now);

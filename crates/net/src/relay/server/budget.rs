@@ -6,7 +6,10 @@
 
 use std::{
     pin::Pin,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     task::{Context, Poll, ready},
     time::{Duration, Instant},
 };
@@ -38,14 +41,23 @@ const THROTTLED_RATE: Rate = Rate { burst: limits::RELAY_SLOW_BURST, interval: l
 /// How a relay treats the circuits of a peer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Standing {
-    /// A peer that is neither a member nor configured.
+    /// A peer that is in no room of this node.
     #[default]
     Stranger,
     /// The peer is a member of a room of this node. The members in a network have a separate, larger budget,
     /// which strangers cannot use up. It is still limited, since anybody can become a member.
     Member,
-    /// The user configured the peer, so no budget applies.
-    Named,
+}
+
+/// Whether a peer's circuits are exempt from the budgets. The relay shares this with their meters, so that a
+/// change applies to open circuits.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Exemption(Arc<AtomicBool>);
+
+impl Exemption {
+    pub(super) fn set(&self, is_exempt: bool) {
+        self.0.store(is_exempt, Ordering::Relaxed);
+    }
 }
 
 /// The budgets of all networks.
@@ -104,10 +116,10 @@ impl SharedBudgets {
     /// Creates the meter for a circuit that a peer requested. `origin` is the peer's IP address, or `None` if
     /// the peer is exempt from the limits per network.
     pub(super) fn meter(&self, origin: Origin, standing: Standing) -> Meter {
-        let charged_ip = if standing == Standing::Named { None } else { origin };
         Meter {
             budgets: self.clone(),
-            account: charged_ip.map(|ip| (Prefix::of_owner(ip), standing)),
+            account: origin.map(|ip| (Prefix::of_owner(ip), standing)),
+            exemption: Exemption::default(),
             throttle: None,
             uncharged_bytes: 0,
             pause: Delay::never(),
@@ -120,8 +132,9 @@ impl SharedBudgets {
 #[derive(Debug)]
 pub struct Meter {
     budgets: SharedBudgets,
-    /// The budget to charge. `None` if the circuit is exempt.
+    /// The budget to charge. `None` if the source's network has none.
     account: Option<Account>,
+    pub(super) exemption: Exemption,
     /// The token bucket that throttles the circuit while the budget is spent.
     throttle: Option<Bucket>,
     /// Bytes that are not charged yet, because they are worth less than one token (see `budget_factor`).
@@ -155,8 +168,13 @@ impl Meter {
         }
     }
 
+    /// Returns the budget to charge now, or `None` if the circuit is exempt.
+    fn account(&self) -> Option<Account> {
+        if self.exemption.0.load(Ordering::Relaxed) { None } else { self.account }
+    }
+
     pub(super) fn is_of_stranger(&self) -> bool {
-        matches!(self.account, Some((_, Standing::Stranger)))
+        matches!(self.account(), Some((_, Standing::Stranger)))
     }
 
     /// Waits until the circuit may carry more, and returns how many bytes, up to `max_bytes`.
@@ -174,7 +192,7 @@ impl Meter {
 
     /// Returns how many bytes the circuit may carry now, or else when it may carry some.
     fn allowed_bytes(&self, max_bytes: usize, now: Instant) -> Result<usize, Instant> {
-        let Some(account) = self.account else { return Ok(max_bytes) };
+        let Some(account) = self.account() else { return Ok(max_bytes) };
         let budgets = self.budgets.0.lock();
         // An upper bound on the tokens that `max_bytes` will cost. The extra token covers
         // `self.uncharged_bytes`.
@@ -196,13 +214,13 @@ impl Meter {
 
     /// Charges `bytes` that the circuit has carried, which must be no more than [`Self::poll`] returned.
     pub(super) fn count(&mut self, bytes: usize) {
-        if self.account.is_some() {
+        if self.account().is_some() {
             self.count_at(bytes, Instant::now());
         }
     }
 
     fn count_at(&mut self, bytes: usize, now: Instant) {
-        let Some(account) = self.account else { return };
+        let Some(account) = self.account() else { return };
         // Charge only whole tokens, and carry over the rest, so that small messages are not rounded up.
         let (network, standing) = account;
         let bytes_per_token = budget_factor(standing) as usize * KIB;
@@ -284,7 +302,11 @@ mod tests {
         let members = carry(&mut meter(Standing::Member), now, now);
         let max_bytes = limits::RELAY_MEMBER_PART as usize * 8 * MIB;
         assert!((max_bytes - MIB..=max_bytes + MIB).contains(&members), "{members}");
-        assert!(carry(&mut meter(Standing::Named), now, now) >= 1000 * MIB);
+        let mut named = meter(Standing::Stranger);
+        named.exemption.set(true);
+        assert!(carry(&mut named, now, now) >= 1000 * MIB);
+        named.exemption.set(false);
+        assert!(carry(&mut named, now, now) < MIB);
         assert!(carry(&mut budgets.meter(None, Standing::Stranger), now, now) >= 1000 * MIB, "a neighbour");
     }
 

@@ -51,8 +51,6 @@ pub(super) struct Manifest {
     /// Whether the program gets this process's standard input.
     pub(super) has_input: bool,
     pub(super) upload_time: Duration,
-    /// The value of `--control`.
-    pub(super) control: Option<String>,
 }
 
 impl Manifest {
@@ -102,7 +100,7 @@ impl Manifest {
             ));
         }
         let has_input = !args.no_stdin;
-        Ok(Manifest { job, uploads, architecture, has_input, upload_time, control: args.control.clone() })
+        Ok(Manifest { job, uploads, architecture, has_input, upload_time })
     }
 }
 

@@ -34,7 +34,6 @@ const BACKGROUND_PAUSE: Duration = Duration::from_millis(200);
 pub(super) struct Session<'a> {
     manifest: &'a Manifest,
     board: &'a str,
-    peer: &'a str,
     outputs: Outputs,
     results: Results<'a>,
     /// The path of the result that is being received.
@@ -73,14 +72,12 @@ impl<'a> Session<'a> {
     pub(super) fn new(
         manifest: &'a Manifest,
         board: &'a str,
-        peer: &'a str,
         outputs: Outputs,
         results: Results<'a>,
     ) -> Self {
         Session {
             manifest,
             board,
-            peer,
             outputs,
             results,
             result_path: String::new(),
@@ -167,7 +164,7 @@ impl<'a> Session<'a> {
         let sources = if kind == Kind::Missing { &uploads.of_job } else { &uploads.of_project };
         let upload = match self.upload.take() {
             Some(upload) => upload,
-            None => Upload::begin(self.manifest, self.board, self.peer, writer)?,
+            None => Upload::begin(self.manifest, writer)?,
         };
         self.upload.insert(upload).send(sources, is_missing, self.has_abilities)
     }

@@ -10,10 +10,7 @@ use async_channel::{Receiver, Sender};
 use futures::channel::oneshot;
 use smol::future::block_on;
 
-use super::{
-    manifest::{Manifest, Source},
-    notices, quota,
-};
+use super::manifest::{Manifest, Source};
 use crate::{
     app::frontend::jobs::wire::{FrameWriter, Kind, PIECE_BYTES},
     base::{
@@ -34,9 +31,6 @@ const PLAIN_PIECES: usize = 15;
 /// Interval between updates of the progress. An upload that is quicker shows none.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Interval at which a slow upload asks the node whether a relay's quota is the reason.
-const QUOTA_INTERVAL: Duration = Duration::from_secs(2);
-
 /// The uploads of one job to one board.
 pub(super) struct Upload {
     state: Arc<Mutex<State>>,
@@ -55,33 +49,18 @@ struct State {
     failure: Option<String>,
 }
 
-/// The thread that shows the progress, reports a quota, and enforces the time limit.
+/// The thread that shows the progress, and enforces the time limit.
 struct Watcher {
     state: Arc<Mutex<State>>,
     writer: FrameWriter,
-    board: String,
-    peer: String,
-    control: Option<String>,
     limit: Duration,
 }
 
 impl Upload {
-    pub(super) fn begin(
-        manifest: &Manifest,
-        board: &str,
-        peer: &str,
-        writer: &FrameWriter,
-    ) -> io::Result<Self> {
+    pub(super) fn begin(manifest: &Manifest, writer: &FrameWriter) -> io::Result<Self> {
         let state = Arc::<Mutex<State>>::default();
         let (watching, stopped) = async_channel::bounded(1);
-        let watcher = Watcher {
-            state: state.clone(),
-            writer: writer.clone(),
-            board: board.into(),
-            peer: peer.into(),
-            control: manifest.control.clone(),
-            limit: manifest.upload_time,
-        };
+        let watcher = Watcher { state: state.clone(), writer: writer.clone(), limit: manifest.upload_time };
         let watcher = Some(on_thread::begin(move || watcher.run(&stopped))?);
         Ok(Upload { state, writer: writer.clone(), watching, watcher, senders: Vec::new() })
     }
@@ -129,19 +108,9 @@ impl Upload {
 impl Watcher {
     fn run(self, stopped: &Receiver<()>) {
         let began = Instant::now();
-        let mut next_quota_check = Some(QUOTA_INTERVAL);
         let mut line = ProgressLine::default();
         while block_on(timeout(PROGRESS_INTERVAL, stopped.recv())).is_none() {
-            let elapsed = began.elapsed();
-            if next_quota_check.is_some_and(|time| time <= elapsed) {
-                next_quota_check = Some(elapsed + QUOTA_INTERVAL);
-                if let Some(why) = quota::throttling(self.control.clone(), &self.peer) {
-                    line.clear();
-                    notices::print(&format!("the upload to {} is slow: {why}", self.board));
-                    next_quota_check = None;
-                }
-            }
-            if elapsed >= self.limit {
+            if began.elapsed() >= self.limit {
                 self.state.lock().failure =
                     Some(format!("the upload took longer than {} s", self.limit.as_secs()));
                 self.writer.shut_down();
@@ -165,7 +134,8 @@ impl ProgressLine {
         if io::stderr().is_terminal() {
             let [sent, total] = [sent_bytes, total_bytes].map(|bytes| bytes.div_ceil(1000));
             let percent = 100 * sent / total.max(1);
-            write_error(format!("\rwarren: uploading, {percent} % ({sent} of {total} kB)\x1b[K"));
+            // The cursor returns to the start of the line, so that a notice overwrites the progress.
+            write_error(format!("\rwarren: uploading, {percent} % ({sent} of {total} kB)\x1b[K\r"));
             self.is_shown = true;
         }
     }
