@@ -40,34 +40,9 @@ pub(crate) const HISTORY_FORMER_AUTHORS: usize = 2048;
 /// Maximum number of retained values that are compared with a peer without terms.
 pub(crate) const RETAINED_SUBJECTS: usize = 1000;
 
-/// Maximum number of neighbours that a node asks for a subject's version before it writes a retained value.
-/// Several neighbours are asked, since some may have just started themselves.
-pub(crate) const INQUIRY_PEERS: usize = 8;
-
 /// How long a retained value waits for the first answer about its version: two round trips on a bad mobile
 /// link.
 pub(crate) const INQUIRY_PATIENCE: Duration = Duration::from_secs(3);
-
-/// How long the value waits for the other answers after the first one.
-pub(crate) const INQUIRY_GRACE: Duration = Duration::from_millis(500);
-
-/// How long the answers also apply to further values of the subject, so that values which are piped in line
-/// by line do not each wait for answers.
-pub(crate) const INQUIRY_VALID: Duration = INQUIRY_PATIENCE.saturating_add(INQUIRY_GRACE);
-
-/// How long a neighbour that gave no answer is not asked again, so that it does not delay each value.
-pub(crate) const INQUIRY_PAUSE: Duration = Duration::from_secs(60);
-
-/// Maximum bytes of the retained values that a node wrote while it was alone in a room, and may have to
-/// repeat. The states of 500 devices fit.
-pub(crate) const LONE_BYTES: usize = 256 * 1024;
-
-/// Maximum bytes that each of those values takes beside its payload.
-pub(crate) const LONE_VALUE_BYTES: usize = 448;
-
-/// How long such a value counts as later than one of unknown age: as long as a node may take to connect after
-/// its start.
-pub(crate) const LONE_RECENT: Duration = Duration::from_secs(60);
 
 /// Minimum interval between two warnings that retained values were evicted.
 pub(crate) const RETAINED_REPORT: Duration = Duration::from_secs(10);

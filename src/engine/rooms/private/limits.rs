@@ -21,15 +21,8 @@ pub(crate) const PRIVATE_EPOCHS: usize = 32;
 /// new key each week for 39 years. Each takes 32 bytes of the file, and about 500 of memory.
 pub(crate) const KEPT_EPOCHS: usize = 2048;
 
-/// How long an invitation that the pairing of two nodes delivers counts as new, whatever the clocks say. An
-/// owner lists the guest within seconds.
-pub(crate) const PAIRED_WAIT: Duration = Duration::from_secs(2 * 60);
-
 /// Maximum number of private rooms that a node knows, including those that it is not in now.
 pub(crate) const PRIVATE_ROOMS: usize = 2 * ROOMS;
-
-/// How long members still receive messages under the former key, from those that do not have the new one yet.
-pub(crate) const EPOCH_OVERLAP: Duration = Duration::from_secs(30);
 
 /// Timeout of one exchange of notices.
 pub(crate) const NOTICE_TIMEOUT: Duration = Duration::from_secs(10);

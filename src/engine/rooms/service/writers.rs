@@ -2,7 +2,10 @@
 //! `Sending` asks before it sends such a value. If this node has not yet fetched the room's values, it first
 //! asks some neighbours for the subject's version, which is an inquiry.
 
-use std::{io, time::Instant};
+use std::{
+    io,
+    time::{Duration, Instant},
+};
 
 use libp2p::PeerId;
 
@@ -19,6 +22,20 @@ use crate::{
     },
     net::gossip::Router,
 };
+
+/// Maximum number of neighbours that a node asks for a subject's version before it writes a retained value.
+/// Several neighbours are asked, since some may have just started themselves.
+const INQUIRY_PEERS: usize = 8;
+
+/// How long the value waits for the other answers after the first one.
+const INQUIRY_GRACE: Duration = Duration::from_millis(500);
+
+/// How long the answers also apply to further values of the subject, so that values which are piped in line
+/// by line do not each wait for answers.
+const INQUIRY_VALID: Duration = limits::INQUIRY_PATIENCE.saturating_add(INQUIRY_GRACE);
+
+/// How long a neighbour that gave no answer is not asked again, so that it does not delay each value.
+const INQUIRY_PAUSE: Duration = Duration::from_secs(60);
 
 /// This node's knowledge of the versions of retained values, for each joined room.
 pub(super) struct VersionLookups {
@@ -100,8 +117,7 @@ impl VersionLookups {
         let Some(lookup) = self.rooms.get_mut(room) else { return };
         let now = shared.clocks.now();
         let until = now + limits::INQUIRY_PATIENCE;
-        let is_recent =
-            |inquiry: &Inquiry| inquiry.subject == subject && now < inquiry.began + limits::INQUIRY_VALID;
+        let is_recent = |inquiry: &Inquiry| inquiry.subject == subject && now < inquiry.began + INQUIRY_VALID;
         if lookup.has_fetched_values || lookup.inquiry.as_ref().is_some_and(is_recent) {
             return;
         }
@@ -110,7 +126,7 @@ impl VersionLookups {
             !state.is_sender(peer) && lookup.silent_peers.iter().all(|(other, _)| other != peer)
         };
         let peers: Vec<_> =
-            state.members().iter_neighbours().copied().filter(may_know).take(limits::INQUIRY_PEERS).collect();
+            state.members().iter_neighbours().copied().filter(may_know).take(INQUIRY_PEERS).collect();
         if peers.is_empty() {
             return;
         }
@@ -206,10 +222,10 @@ impl VersionLookup {
         match answer.map_err(|e| e.kind()) {
             Ok(version) => {
                 inquiry.version = inquiry.version.max(version);
-                inquiry.until = inquiry.until.min(now + limits::INQUIRY_GRACE);
+                inquiry.until = inquiry.until.min(now + INQUIRY_GRACE);
             }
             Err(io::ErrorKind::Unsupported | io::ErrorKind::TimedOut) => {
-                self.silent_peers.push((peer, now + limits::INQUIRY_PAUSE));
+                self.silent_peers.push((peer, now + INQUIRY_PAUSE));
             }
             // The peer was busy or its connection has closed, so it may be asked again at once.
             Err(_) => {}
@@ -221,7 +237,7 @@ impl VersionLookup {
         let is_overdue = |inquiry: &&mut Inquiry| inquiry.until <= now && !inquiry.awaited.is_empty();
         let Some(inquiry) = self.inquiry.as_mut().filter(is_overdue) else { return false };
         while let Some(peer) = inquiry.awaited.pop() {
-            self.silent_peers.push((peer, now + limits::INQUIRY_PAUSE));
+            self.silent_peers.push((peer, now + INQUIRY_PAUSE));
         }
         true
     }

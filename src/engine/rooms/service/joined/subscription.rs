@@ -4,21 +4,24 @@
 //! a while, for the members that lack the new key. [`Codecs`] registers an abridger for each topic: a codec
 //! with which a connection leaves out the parts of a message that the other end knows.
 
-use std::{sync::Arc, time::Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use libp2p::PeerId;
 
 use crate::{
-    engine::rooms::{
-        abridging::Envelopes,
-        private::{Access, limits::EPOCH_OVERLAP},
-    },
+    engine::rooms::{abridging::Envelopes, private::Access},
     net::gossip::{
         Router, TopicId,
         link::{self, Abridgers},
         set_audience,
     },
 };
+
+/// How long members still receive messages under the former key, from those that do not have the new one yet.
+const EPOCH_OVERLAP: Duration = Duration::from_secs(30);
 
 /// The gossip topics to which this node subscribes for one room.
 pub(crate) struct Subscription {

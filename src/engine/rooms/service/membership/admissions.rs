@@ -4,7 +4,7 @@
 //! Such an invitation therefore counts as new for a while, whatever the clock shows. And an invitation that
 //! was refused as expired is tried again when the clock is corrected.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use libp2p::PeerId;
 
@@ -14,10 +14,14 @@ use crate::{
         model::{Room, Secret, Timestamp, invitation::secret::RoomId},
     },
     engine::rooms::{
-        private::{Access, Admission, limits::PAIRED_WAIT},
+        private::{Access, Admission},
         service::clocks::Clocks,
     },
 };
+
+/// How long an invitation that the pairing of two nodes delivers counts as new, whatever the clocks say. An
+/// owner lists the guest within seconds.
+const PAIRED_WAIT: Duration = Duration::from_secs(2 * 60);
 
 /// The invitations for which this node does not simply trust its clock.
 pub(crate) struct Admissions {

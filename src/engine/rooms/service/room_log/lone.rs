@@ -6,7 +6,7 @@
 //! has only a lower version to give. When they meet, `on` wins although it is older, so this node writes
 //! `off` again with a version above 7.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::RoomLog;
 use crate::{
@@ -20,12 +20,23 @@ use crate::{
         mutex::Mutex,
     },
     engine::rooms::{
-        history::{Entry, limits, version::Version},
+        history::{Entry, version::Version},
         limits::CLOCK_FOLLOWED,
         series::HEADER_BYTES,
         service::clocks::Clocks,
     },
 };
+
+/// Maximum bytes of the retained values that a node wrote while it was alone in a room, and may have to
+/// repeat. The states of 500 devices fit.
+const LONE_BYTES: usize = 256 * 1024;
+
+/// Maximum bytes that each of those values takes beside its payload.
+const LONE_VALUE_BYTES: usize = 448;
+
+/// How long such a value counts as later than one of unknown age: as long as a node may take to connect after
+/// its start.
+const LONE_RECENT: Duration = Duration::from_secs(60);
 
 /// A value that this node wrote while it was alone.
 pub(super) struct LoneValue {
@@ -72,8 +83,8 @@ impl RoomLog {
             return;
         }
         let used_bytes: usize =
-            lone_values.iter().map(|value| value.data.bytes.len() + limits::LONE_VALUE_BYTES).sum();
-        if used_bytes < limits::LONE_BYTES
+            lone_values.iter().map(|value| value.data.bytes.len() + LONE_VALUE_BYTES).sum();
+        if used_bytes < LONE_BYTES
             && let Origin::Client(client) = batch.origin
             && let Some(entry) = self.history.retained_value(room, subject)
         {
@@ -137,7 +148,7 @@ impl RoomLog {
             let is_by_this_node = rival.author() == author_of(&self.local);
             let is_dated_earlier = rival.shown_ms() < history.now.back(lone_age).ms();
             let is_dated_in_future = rival.shown_ms() > history.now.ahead(CLOCK_FOLLOWED).ms();
-            let is_future_date_doubted = own.had_no_value && lone_age < limits::LONE_RECENT;
+            let is_future_date_doubted = own.had_no_value && lone_age < LONE_RECENT;
             is_by_this_node || is_dated_earlier || (is_dated_in_future && is_future_date_doubted)
         };
         let Some(rival) = history.retained_value(room, own.subject).filter(|current| current.id != own.id)
