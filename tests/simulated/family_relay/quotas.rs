@@ -133,6 +133,8 @@ fn forward_ping_and_ask_name_the_quota() {
         assert!(names_the_remedy(&[ping.stdout, ping.stderr].concat()));
         let ask = world.command(ada, &["ask", "--timeout", "3", &peer, "anything"]);
         assert!(names_the_remedy(&ask.stderr), "{ask:?}");
+        let remote = world.command(ada, &["status", "--timeout", "3", "--peer", &peer]);
+        assert!(names_the_remedy(&remote.stderr), "{remote:?}");
         let target = format!("{peer}:{SERVER_PORT}");
         let ssh = world.spawn_command(ada, &["forward", "--stdio", &target]);
         world.wait_until("ssh's proxy names the quota", |world| names_the_remedy(&world.output(ssh).stderr));

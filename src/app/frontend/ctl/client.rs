@@ -22,7 +22,7 @@ use rustix::{
 use socket2::{Domain, SockAddr, Socket, Type};
 use tinyjson::JsonValue;
 
-use super::{CtlError, RefusedCommand, limits};
+use super::{CtlError, RefusedCommand, limits, throttling::ThrottlingWatch};
 use crate::{
     app::frontend::{
         json::{self, Object, Reading, Upgrade},
@@ -79,6 +79,8 @@ pub(in crate::app::frontend) struct ControlClient {
     pub(super) line_bytes: usize,
     /// If set, these signals interrupt [`Self::wait`] instead of terminating the process.
     pub(super) signals: Option<Signals>,
+    /// Reports a relay's quota for as long as this client gives commands to a remote peer.
+    pub(super) throttling_watch: Option<ThrottlingWatch>,
 }
 
 /// A line from the node, and its JSON value.
@@ -138,6 +140,7 @@ impl ControlClient {
             remote_peer: None,
             line_bytes: limits::CONTROL_LINE_BYTES,
             signals: None,
+            throttling_watch: None,
         }
     }
 

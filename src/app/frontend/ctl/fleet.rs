@@ -19,6 +19,7 @@ use super::{
     own_node::started_or_running,
     print_progress,
     pubsub::parse_timeout,
+    throttling::ThrottlingWatch,
 };
 use crate::{
     app::{
@@ -33,7 +34,7 @@ use crate::{
     base::{
         features,
         on_thread::{self, start_reactor},
-        standard_streams::waiting,
+        standard_streams::{print_error, waiting},
         timeout::timeout,
     },
     engine::{api::Command, settings::Service, tunnels::limits::FLEET_NODES},
@@ -137,6 +138,11 @@ impl Addressee {
             && let Some(peer) = &self.peer
         {
             let open_timeout = self.answer_timeout.unwrap_or(limits::TUNNEL_ANSWER);
+            // With `--all`, each absent node would have a thread that keeps asking.
+            if !self.is_all {
+                let watch = ThrottlingWatch::begin(client.socket_path(), peer.parse()?, peer, print_error);
+                client.throttling_watch = Some(watch);
+            }
             client.open(peer.parse()?, Service::Control, open_timeout)?;
             // `--all` reads from many nodes at once, so each gets an eighth of the limit.
             client.line_bytes = limits::FLEET_LINE_BYTES / if self.is_all { 8 } else { 1 };
